@@ -9,6 +9,7 @@
 //! only newer garbage.
 
 mod auto;
+mod gate;
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -22,6 +23,7 @@ use tracing::warn;
 
 pub use self::auto::reported_limit;
 pub(crate) use self::auto::{forget_old_unpins, make_space};
+pub use self::gate::Check;
 use super::Error;
 use super::lease::{CollectionStart, key};
 use super::local_walk::{Found, LocalWalk, scratch_failed};
@@ -45,6 +47,7 @@ pub struct Collector {
     policy: Option<auto::Policy>,
     /// Held for a whole collection. It has the last automatic one if that did not free enough.
     running: Mutex<Option<auto::Attempt>>,
+    gate: gate::Gate,
     is_requested: AtomicBool,
     has_kept_garbage: AtomicBool,
     /// How often missing blocks have turned out to be leaves, which restrict no collection.
@@ -58,12 +61,18 @@ impl Collector {
         Self {
             policy: auto::Policy::of(config),
             running: Mutex::default(),
+            gate: gate::Gate::default(),
             is_requested: AtomicBool::new(false),
             has_kept_garbage: AtomicBool::new(false),
             n_leaf_records: AtomicU64::new(0),
             n_collections: AtomicU64::new(0),
             collected_bytes: AtomicU64::new(0),
         }
+    }
+
+    /// Makes each automatic collection ask `check` first. Only the first call has an effect.
+    pub fn set_gate(&self, check: Check) {
+        let _ = self.gate.check.set(check);
     }
 
     /// Returns whether the last collection has met a missing DAG node.

@@ -294,6 +294,7 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) {
 
     node.set_holders(Box::new(cluster.holders()));
     node.set_cluster(super::embedded::cluster_view(cluster));
+    node.set_collection_check(Box::new(cluster.collection_check()));
 
     let store = node.store();
     cluster.set_store_report(move || super::embedded::store_report(store.status()));

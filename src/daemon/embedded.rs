@@ -34,7 +34,9 @@ pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
         keypair: None,
         is_alone: false,
     };
-    let node = Node::start_with(node_args, NodeOptions::from(&*config)).await;
+    let mut options = NodeOptions::from(&*config);
+    options.has_collection_check = true;
+    let node = Node::start_with(node_args, options).await;
     let node = node.map_err(Error::step("starting the embedded IPFS node"))?;
 
     warn_of_other_daemons(config);

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cluster_types::backoff::{Backoff, Policy};
-use cluster_types::{Block, Cid};
+use cluster_types::{Block, Cid, Pin};
 use parking_lot::{Mutex, MutexGuard};
 use store::{Kv, Table};
 use tokio::sync::Notify;
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::gc_lock::GcLock;
-use super::{Client, Error};
+use super::{Client, Error, LocalContent};
 
 /// Key prefix in [`Table::Meta`], followed by the root of a temporary pin. The value lists the CIDs
 /// that the temporary pin waits for: cluster pins, or another temporary pin. If the list starts
@@ -69,6 +69,8 @@ struct TempPin {
     /// Whether the request to create the temporary pin got no response. The daemon may then create
     /// the pin late, so the pin must be removed twice.
     is_unconfirmed: bool,
+    /// Whether its removal from the daemon has begun.
+    is_released: bool,
 }
 
 impl TempPin {
@@ -82,6 +84,7 @@ impl TempPin {
             check_at: now,
             backoff: CHECK_BACKOFF.start(),
             is_unconfirmed: state == State::InUse,
+            is_released: false,
         }
     }
 }
@@ -168,6 +171,19 @@ impl Drop for TempPinGuard {
 impl TempPins {
     fn lock(&self) -> MutexGuard<'_, HashMap<Cid, TempPin>> {
         self.by_root.lock()
+    }
+
+    /// Returns whether the daemon has created a temporary pin, and should still have it.
+    fn is_established(&self, root: &Cid) -> bool {
+        self.lock()
+            .get(root)
+            .is_some_and(|temp_pin| !temp_pin.is_unconfirmed && !temp_pin.is_released)
+    }
+
+    fn is_released(&self, root: &Cid) -> bool {
+        self.lock()
+            .get(root)
+            .is_none_or(|temp_pin| temp_pin.is_released)
     }
 
     /// Makes all temporary pins stop waiting for `pin`, whose content no longer needs their
@@ -383,10 +399,33 @@ impl Client {
         Ok(())
     }
 
+    /// Pins the temporary pins again that the daemon has lost, if it still has their blocks.
+    pub async fn restore_temp_pins(&self) -> Result<(), Error> {
+        let temp_pins = &self.inner.temp_pins;
+        let roots: Vec<Cid> = temp_pins.lock().keys().copied().collect();
+
+        for root in roots {
+            if !temp_pins.is_established(&root) {
+                continue;
+            }
+
+            let content = self.pin_local(&Pin::new(root)).await?;
+            // A concurrent release may have come before the new pin, which would then stay forever.
+            if content == LocalContent::Pinned && temp_pins.is_released(&root) {
+                self.remove_pin(&root).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Removes a temporary pin from the daemon and the database. If that fails, the pin is checked
     /// again later.
     pub async fn release_temp_pin(&self, root: &Cid) {
         let temp_pins = &self.inner.temp_pins;
+        if let Some(temp_pin) = temp_pins.lock().get_mut(root) {
+            temp_pin.is_released = true;
+        }
+
         let mut result = self.remove_pin(root).await;
         if matches!(&result, Err(Error::Daemon { message, .. }) if message == NOT_IN_PINSET) {
             // The daemon is the IPFS proxy of another cluster, which unpins only CIDs in its own

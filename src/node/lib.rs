@@ -67,6 +67,8 @@ use tracing::{info, warn};
 
 use self::cluster::{Cluster, Content};
 pub use self::cluster::{ClusterView, Member};
+pub use self::content::collection_gate::CollectionCheck;
+use self::content::collection_gate::CollectionGate;
 use self::content::denylist::{Denylist, ServedBlocks};
 pub use self::content::denylist::{check_denylists, unread_denylists};
 use self::content::heal;
@@ -135,6 +137,8 @@ pub struct NodeOptions {
     /// `cluster.memory_limit`, from which the gateway's budget follows. 0 selects the default
     /// budget.
     pub memory_limit: u64,
+    /// Whether garbage is collected only with the consent of [`Node::set_collection_check`].
+    pub has_collection_check: bool,
 }
 
 impl From<&Config> for NodeOptions {
@@ -145,6 +149,7 @@ impl From<&Config> for NodeOptions {
             published_hosts: config.names.hosts.clone(),
             site_listeners: config.names.listen_multiaddress.clone(),
             memory_limit: config.cluster.memory_limit,
+            has_collection_check: false,
         }
     }
 }
@@ -156,6 +161,7 @@ struct Core {
     denylist: Option<Arc<Denylist>>,
     gateway_budget: gateway::Budget,
     repo: Repo,
+    collection_gate: CollectionGate,
     swarm: Swarm,
     fetcher: Arc<Fetcher>,
     cluster: Cluster,
@@ -276,6 +282,7 @@ impl Node {
             published_hosts,
             site_listeners,
             memory_limit,
+            has_collection_check,
         } = options;
         let NodeArgs {
             mut config,
@@ -311,6 +318,7 @@ impl Node {
         config.gateway_listen_multiaddress.clone_from(&gateways);
 
         let tasks = Tasks::new();
+        let collection_gate = CollectionGate::start(&repo, has_collection_check, &tasks);
         let swarm_args = SwarmArgs {
             keypair: keypair.clone(),
             secret,
@@ -368,6 +376,7 @@ impl Node {
             denylist,
             gateway_budget: gateway::Budget::new(memory_limit),
             repo,
+            collection_gate,
             swarm,
             fetcher,
             cluster,
@@ -484,6 +493,12 @@ impl Node {
         }
         self.core.swarm.set_members(view.trusted_nodes());
         self.core.cluster.set_view(view);
+    }
+
+    /// Sets the check that every garbage collection must pass. Until then, a node with
+    /// [`NodeOptions::has_collection_check`] collects nothing. Only the first call has an effect.
+    pub fn set_collection_check(&self, check: CollectionCheck) {
+        self.core.collection_gate.set_check(check);
     }
 
     /// Gives the node access to the versions of published names. Only the first call has an effect.

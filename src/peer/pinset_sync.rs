@@ -9,6 +9,8 @@
 //!
 //! Go peers and older Rust peers cannot be asked for their heads. They list their pins instead.
 
+mod freshness;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +30,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 use wire::replicas::{Position, decode_position};
+
+use self::freshness::Freshness;
 
 /// Timeout for a peer to send its heads.
 const HEADS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -102,6 +106,8 @@ pub struct PinsetSync {
     unanswered: Mutex<BTreeSet<PeerId>>,
     /// When each peer that can only announce its heads was first reached.
     listening_since: Mutex<BTreeMap<PeerId, Instant>>,
+    /// The lock is never held across an await.
+    freshness: Mutex<Freshness>,
 }
 
 impl PinsetSync {
@@ -151,6 +157,7 @@ impl PinsetSync {
             rpc: rpc::Client::on(Arc::clone(&network)),
             unanswered: Mutex::new(told_of.clone()),
             listening_since: Mutex::default(),
+            freshness: Mutex::new(Freshness::Unknown),
             max_silence: contacts.rebroadcast_interval * REBROADCASTS_UNTIL_EMPTY,
             is_synced: watch::Sender::new(is_synced),
             consensus,
@@ -187,18 +194,7 @@ impl PinsetSync {
             ));
         }
 
-        let unanswered = self.unanswered.lock();
-        let named: Vec<String> = unanswered
-            .iter()
-            .take(MAX_NAMED)
-            .map(PeerId::to_string)
-            .collect();
-        let awaited = match unanswered.len().saturating_sub(MAX_NAMED) {
-            _ if named.is_empty() => "another member".to_owned(),
-            0 => named.join(", "),
-            n_more => format!("{} and {n_more} more", named.join(", ")),
-        };
-
+        let awaited = name_peers(&self.unanswered.lock());
         Err(Error::internal(format!(
             "this peer has not received the pinset since its state was created or cleaned, and \
              is waiting for {awaited}. Start a trusted member that has the pinset. If there is \
@@ -224,13 +220,13 @@ impl PinsetSync {
     /// Takes the operator's word that this peer's pinset is complete.
     pub(crate) async fn assume_synced(&self) -> Result<()> {
         if self.consensus.dag_heads().is_none() {
-            return self.require();
+            self.require()?;
         }
 
-        if !self.is_synced() {
-            warn!(target: "cluster", "an operator has declared the pinset of this peer complete");
-        }
-        self.mark_synced().await
+        warn!(target: "cluster", "an operator has declared the pinset of this peer complete");
+        self.mark_synced().await?;
+        *self.freshness.lock() = Freshness::Assumed;
+        Ok(())
     }
 
     async fn mark_synced(&self) -> Result<()> {
@@ -333,6 +329,7 @@ impl PinsetSync {
             if self.consensus.dag_heads().is_none() || self.round(&mut partial).await {
                 match self.mark_synced().await {
                     Ok(()) => {
+                        self.mark_compared();
                         if has_warned {
                             info!(target: "cluster", "this peer has received the pinset");
                         }
@@ -528,6 +525,20 @@ impl PinsetSync {
             self.consensus.is_trusted(peer) && self.network.speaks(peer, rpc::PROTOCOL)
         });
         peers
+    }
+}
+
+/// Names the first few of the peers that this one waits for, and counts the rest.
+fn name_peers(peers: &BTreeSet<PeerId>) -> String {
+    let named: Vec<String> = peers
+        .iter()
+        .take(MAX_NAMED)
+        .map(PeerId::to_string)
+        .collect();
+    match peers.len().saturating_sub(MAX_NAMED) {
+        _ if named.is_empty() => "another member".to_owned(),
+        0 => named.join(", "),
+        n_more => format!("{} and {n_more} more", named.join(", ")),
     }
 }
 

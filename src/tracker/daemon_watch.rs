@@ -102,6 +102,9 @@ impl Tracker {
         let watch = &self.shared.daemon_watch;
         let mut observed = watch.observed.lock();
         let was_down = std::mem::replace(&mut observed.is_down, id.is_none());
+        if was_down || observed.id != id {
+            self.shared.loss_signs.record();
+        }
         let Some(id) = id else { return };
 
         match observed.id.replace(id).or(observed.confirmed_by) {

@@ -31,11 +31,13 @@
 //! - `reconcile` and `scrub`: background searches for pins that the daemon has lost, and for
 //!   damaged blocks.
 //! - `damage`: the pins that the embedded IPFS node reports as damaged.
+//! - `collection`: restoring the daemon's pins before a garbage collection.
 //!
 //! The design is described in `docs/design/tracker.md`.
 
 mod aborted;
 mod activity;
+mod collection;
 mod daemon_watch;
 mod damage;
 mod failing;
@@ -81,6 +83,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info};
 use wire::pin_pb;
 
+use self::collection::LossSigns;
+pub use self::collection::Unprotected;
 use self::daemon_watch::DaemonWatch;
 pub use self::failing::{Failing, FailureCursor};
 use self::handover::RetainedReplicas;
@@ -200,6 +204,7 @@ struct Shared {
     /// Whether a confirmed pin was found missing from the IPFS daemon since the whole pinset was
     /// compared with it.
     has_seen_loss: AtomicBool,
+    loss_signs: LossSigns,
     /// Wakes the retry task after a failure, whose retry may be due before all others.
     next_retry_changed: Notify,
     /// Number of failures since the start, for subscribers that wait for the next failure.
@@ -382,6 +387,7 @@ impl Shared {
             pins_drained: Notify::new(),
             reconcile_requested: Notify::new(),
             has_seen_loss: AtomicBool::new(false),
+            loss_signs: LossSigns::new(),
             next_retry_changed: Notify::new(),
             n_failures: watch::Sender::new(0),
             is_daemon_unreachable: AtomicBool::new(false),

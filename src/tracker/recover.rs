@@ -184,6 +184,7 @@ impl Tracker {
 
         if status == TrackerStatus::UNEXPECTEDLY_UNPINNED {
             self.shared.on_lost(cid);
+            self.shared.loss_signs.record();
         }
         let word = if kind == Kind::Pin { "pin" } else { "unpin" };
         info!(target: "pintracker", "Restarting {word} operation for {cid}");

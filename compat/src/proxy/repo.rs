@@ -7,10 +7,11 @@ use cluster_api::ClusterApi;
 use cluster_http::client::no_body;
 use cluster_http::conn::Request;
 use cluster_http::respond::{Lines, Response, X_STREAM_ERROR, header_safe};
-use cluster_types::Cid;
+use cluster_types::api::phrases::GC_REFUSED;
 use cluster_types::go::json;
 use cluster_types::go::query::Query;
 use cluster_types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
+use cluster_types::{Cid, RepoGc, RepoGcKey};
 use futures::stream;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT};
 use http_body::Frame;
@@ -121,7 +122,7 @@ pub(super) async fn gc(api: &dyn ClusterApi, query: &Query) -> Response {
     let mut frames = Vec::new();
     let mut errors = String::new();
     let peers = result.peer_map.into_values();
-    for key in peers.flat_map(|peer| peer.keys.unwrap_or_default()) {
+    for key in peers.flat_map(entries_of) {
         let has_failed = !key.error.is_empty();
         if has_failed && !shows_errors {
             errors.push_str(&key.error);
@@ -147,6 +148,16 @@ pub(super) async fn gc(api: &dyn ClusterApi, query: &Query) -> Response {
         frames.push(Ok(Frame::trailers(trailers)));
     }
     streamed(stream::iter(frames))
+}
+
+/// Returns the entries of one peer's collection. As in Go, a peer whose daemon has failed has none.
+/// A refusal becomes an error entry, because the client has to act on it.
+fn entries_of(peer: RepoGc) -> Vec<RepoGcKey> {
+    if peer.error.starts_with(GC_REFUSED) {
+        let error = format!("peer {}: {}", peer.peername, peer.error);
+        return vec![RepoGcKey { key: None, error }];
+    }
+    peer.keys.unwrap_or_default()
 }
 
 fn with_trailer_header(mut response: Response) -> Response {

@@ -154,6 +154,10 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
         return;
     }
 
+    if !repo.collector().gate.is_open() {
+        return;
+    }
+
     let started_at = Instant::now();
     let causes = Causes::of(repo);
     // Twice the headroom keeps the next write from starting another collection.

@@ -21,6 +21,9 @@ use crate::{Core, blocking};
 /// Number of output rows buffered before a slow client applies backpressure.
 const MAX_QUEUED: usize = 256;
 
+/// How long `repo/gc` waits for the permission of the cluster peer.
+const GATE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// What is wrong with a stored block.
 #[derive(Debug, thiserror::Error)]
 enum Corruption {
@@ -59,6 +62,9 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
 pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let streams_errors = call.flag("stream-errors");
     let is_silent = call.flag("silent");
+
+    let passed = core.collection_gate.pass(GATE_TIMEOUT).await;
+    passed.map_err(Failure::new)?;
 
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let repo = core.repo.clone();

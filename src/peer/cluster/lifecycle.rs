@@ -122,8 +122,13 @@ impl Lifecycle {
             return;
         }
         let sync = Arc::clone(&self.sync);
+        let placement = self.placement.clone();
         self.tasks
-            .spawn_until_stopped("first synchronisation", async move { sync.run().await });
+            .spawn_until_stopped("first synchronisation", async move {
+                sync.run().await;
+                sync.compare_after_start(move || placement.membership().members())
+                    .await;
+            });
         self.log_members().await;
 
         self.stage.send_replace(Stage::Daemon);

@@ -372,6 +372,25 @@ impl Cluster {
         }
     }
 
+    /// Returns a function that prepares a garbage collection of the embedded node, or says why it
+    /// is not safe. Its argument is how long it may wait. It does not keep the peer alive.
+    pub fn collection_check(
+        &self,
+    ) -> impl Fn(std::time::Duration) -> futures::future::BoxFuture<'static, Result<(), String>>
+    + Send
+    + Sync
+    + use<> {
+        let gate = Arc::downgrade(&self.inner.repos.gate);
+        move |timeout| {
+            let gate = gate.upgrade();
+            Box::pin(async move {
+                let gate = gate.ok_or_else(|| "the cluster peer has stopped".to_owned())?;
+                let passed = gate.pass_for_node(timeout).await;
+                passed.map_err(|cause| cause.message)
+            })
+        }
+    }
+
     /// Sets the scoped tokens that the APIs accept. Only the first call has an effect.
     pub fn set_tokens(&self, tokens: Tokens) {
         let _ = self.inner.tokens.set(tokens);

@@ -1,5 +1,6 @@
 //! Tests of the tracker with a fake daemon and an in-memory pinset.
 
+mod collection;
 mod consistency;
 mod daemon;
 mod damage;

@@ -725,7 +725,9 @@ refuses \"orphans rm\", \"peers safe-to-stop\" and \"backup\".
 
 This command ends the wait of the contacted peer. Use it only if those members will
 never return: afterwards \"orphans rm\" can unpin content that only their pinset lists.
-It does nothing on a peer that is synchronised.
+
+It also lets a peer collect garbage although it has not caught up since its start.
+The collection then deletes any content that the peer's pinset does not list.
 ",
             vec![],
         ),

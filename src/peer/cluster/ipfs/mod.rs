@@ -1,6 +1,7 @@
 //! The members' IPFS daemons: their connections, repositories, temporary pins, MFS and IPNS
 //! records.
 
+pub(super) mod collection_gate;
 pub(super) mod content;
 pub(super) mod daemon_connector;
 pub(super) mod daemons;

@@ -2,6 +2,7 @@
 //! `RepoGC`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_api::Result;
 use cluster_config as config;
@@ -12,9 +13,13 @@ use net::rpc::{Call, NOTHING};
 use state::consensus::Consensus;
 use tracing::{debug, error};
 
+use super::collection_gate::CollectionGate;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
+
+/// How long a garbage collection waits to become safe before it is refused.
+const GATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Operations on the repositories of the members' IPFS daemons.
 pub(crate) struct Repos {
@@ -23,6 +28,8 @@ pub(crate) struct Repos {
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
     members: Arc<MemberClient>,
+    /// Shared with the embedded node, which also starts collections by itself.
+    pub(crate) gate: Arc<CollectionGate>,
 }
 
 impl Repos {
@@ -33,6 +40,7 @@ impl Repos {
             consensus: Arc::clone(&handles.consensus),
             ipfs: handles.ipfs.clone(),
             members: Arc::clone(members),
+            gate: CollectionGate::new(handles),
         })
     }
 
@@ -108,8 +116,9 @@ impl Repos {
         }
     }
 
-    /// Runs garbage collection on this peer's IPFS daemon.
+    /// Runs garbage collection on this peer's IPFS daemon, once that is safe.
     pub(crate) async fn gc_local(&self) -> Result<RepoGc> {
+        let _permit = self.gate.pass(GATE_TIMEOUT).await?;
         let (keys, failure) = self.ipfs.repo_gc().await;
         match failure {
             Some(cause) => Err(internal_error(cause)),

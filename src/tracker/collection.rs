@@ -1,0 +1,260 @@
+//! Prepares the daemon for a garbage collection, which deletes every block that it has not pinned.
+//!
+//! The whole pinset is [joined](super::merge_join) with the daemon's pins. If the daemon lacks a
+//! pin but has its blocks, it pins them without downloading anything. This covers:
+//! - the temporary pins;
+//! - the pins that are allocated to this peer, whether they are lost, queued or failing;
+//! - the pins of other peers that have an outbox row, unless the handover rule releases them;
+//! - all other pins of other peers, on the same condition. Each costs a request, so they are looked
+//!   up only if the daemon may have lost pins.
+//!
+//! An incomplete DAG cannot be pinned. It is given up, because a collection is the remedy for a
+//! full disk, unless it is what remains of a confirmed replica and no other peer has the content.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cluster_types::{Cid, PeerId, Pin, PinType, Replica, TrackerStatus};
+use futures::{StreamExt as _, stream};
+use kubo::LocalContent;
+
+use super::merge_join::{MergeJoin, Next};
+use super::{Shared, Tracker};
+
+/// Maximum number of pins that the daemon is asked to restore concurrently.
+const MAX_CONCURRENT_PINS: usize = 8;
+
+/// Why the daemon must not collect garbage yet.
+#[derive(Debug, thiserror::Error)]
+pub enum Unprotected {
+    /// The daemon has failed to list its pins, or to pin local blocks.
+    #[error("could not restore the pins of the IPFS daemon: {0}")]
+    Daemon(#[from] kubo::Error),
+    /// The pinset could not be read.
+    #[error("could not read the pinset: {0}")]
+    Pinset(#[from] state::Error),
+    /// What remains of a confirmed replica cannot be pinned, and no other peer has the content.
+    #[error(
+        "the IPFS daemon has lost its pin of {0} and may lack some of the blocks, and no other \
+         peer confirms a replica. Start a peer that has the content, add the content again, or \
+         give it up with `ipfs-cluster-ctl pin rm {0}`"
+    )]
+    LastReplica(Cid),
+    /// The daemon fails to pin a complete DAG, and no other peer has the content.
+    #[error(
+        "the IPFS daemon has all blocks of {0} but fails to pin them, and no other peer confirms \
+         a replica. Correct the error that `ipfs-cluster-ctl status {0}` shows, or give the \
+         content up with `ipfs-cluster-ctl pin rm {0}`"
+    )]
+    PinFailed(Cid),
+}
+
+/// Counts the signs that the daemon may have lost pins. The start of the peer is the first.
+pub(super) struct LossSigns {
+    n_seen: AtomicU64,
+    /// The value that `n_seen` had when the last successful search of all pins began.
+    n_handled: AtomicU64,
+}
+
+impl LossSigns {
+    pub(super) const fn new() -> Self {
+        Self {
+            n_seen: AtomicU64::new(1),
+            n_handled: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn record(&self) {
+        self.n_seen.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of signs so far, unless all of them have been handled.
+    fn unhandled(&self) -> Option<u64> {
+        let n_seen = self.n_seen.load(Ordering::Relaxed);
+        (self.n_handled.load(Ordering::Relaxed) < n_seen).then_some(n_seen)
+    }
+}
+
+/// Which pins of other peers are looked up in the daemon.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Remotes {
+    /// Those whose handover has not ended.
+    Unfinished,
+    All,
+}
+
+impl Tracker {
+    /// Pins whatever the cluster needs of the daemon's unpinned blocks. A garbage collection may
+    /// follow if this succeeds. `members` are the peers that may have a pin without allocations.
+    pub async fn prepare_collection(&self, members: &[PeerId]) -> Result<(), Unprotected> {
+        let shared = &self.shared;
+        // A lower cluster keeps its own pinset, and prepares its own daemons.
+        if shared.ipfs.is_cluster() {
+            return Ok(());
+        }
+
+        shared.ipfs.restore_temp_pins().await?;
+
+        let signs = &shared.loss_signs;
+        if signs.unhandled().is_none() {
+            self.restore_pins(Remotes::Unfinished, members).await?;
+        }
+        // The first search may have found a lost pin.
+        if let Some(n_seen) = signs.unhandled() {
+            self.restore_pins(Remotes::All, members).await?;
+            signs.n_handled.fetch_max(n_seen, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Restores the pins that the daemon does not list. A pin that cannot be restored does not keep
+    /// the others from it.
+    async fn restore_pins(&self, remotes: Remotes, members: &[PeerId]) -> Result<(), Unprotected> {
+        let shared = &self.shared;
+        if shared.pinset.is_empty()? {
+            return Ok(());
+        }
+
+        let mut join = MergeJoin::new(shared, shared.n_held.load(Ordering::Relaxed));
+        let mut first_refusal = None;
+        loop {
+            let mut pins = match join.next(shared).await {
+                Next::Pins(pins) => pins,
+                Next::Progress => continue,
+                Next::DaemonFailed(cause) => return Err(cause.into()),
+                Next::PinsetFailed(cause) => return Err(cause.into()),
+                Next::End => return first_refusal.map_or(Ok(()), Err),
+            };
+            // The listing may be the first response that shows what the daemon is.
+            if shared.ipfs.is_cluster() {
+                return Ok(());
+            }
+
+            // Kubo cannot pin while it lists its pins, so nothing is pinned until the listing ends.
+            pins.retain(|pin| {
+                let is_listed = join.take(&pin.cid).is_some();
+                shared.may_be_unprotected(pin, is_listed, remotes) && !join.defer(&pin.cid)
+            });
+
+            let mut results = stream::iter(pins)
+                .map(|pin| self.restore_pin(pin, members))
+                .buffer_unordered(MAX_CONCURRENT_PINS);
+            while let Some(result) = results.next().await {
+                match result {
+                    Ok(()) => {}
+                    Err(refusal @ (Unprotected::LastReplica(_) | Unprotected::PinFailed(_))) => {
+                        first_refusal.get_or_insert(refusal);
+                    }
+                    Err(failure) => return Err(failure),
+                }
+            }
+        }
+    }
+
+    async fn restore_pin(&self, pin: Pin, members: &[PeerId]) -> Result<(), Unprotected> {
+        let shared = &self.shared;
+        if pin.is_remote(&shared.peer) && !self.must_retain(&pin).await? {
+            return Ok(());
+        }
+
+        let was_confirmed = shared.is_confirmed(&pin);
+        shared.wait_for_release(&pin.cid).await;
+        let content = shared.ipfs.pin_local(&pin).await?;
+        if was_confirmed && content != LocalContent::WasPinned {
+            shared.loss_signs.record();
+        }
+
+        match content {
+            LocalContent::WasPinned | LocalContent::Absent => Ok(()),
+            LocalContent::Pinned => {
+                // A pin that is not allocated to this peer, or no longer, needs an outbox row in
+                // order to be released later.
+                let current = shared.pinset.get(&pin.cid)?;
+                if current.is_none_or(|current| current.is_remote(&shared.peer)) {
+                    self.resync(pin.cid).await;
+                }
+                Ok(())
+            }
+            LocalContent::Incomplete | LocalContent::Unsupported => {
+                self.check_expendable(&pin, content, members).await
+            }
+        }
+    }
+
+    /// Returns whether the daemon has the root block of another peer's pin, and too few of the
+    /// allocated peers have the content.
+    async fn must_retain(&self, pin: &Pin) -> Result<bool, kubo::Error> {
+        match self.shared.ipfs.has_block(&pin.cid).await {
+            Ok(true) => Ok(self.retention_of(pin).await.is_some()),
+            // A daemon that does not offer the lookup could otherwise never collect.
+            Ok(false)
+            | Err(kubo::Error::Refused {
+                status: 401 | 403 | 404,
+                ..
+            }) => Ok(false),
+            Err(cause) => Err(cause),
+        }
+    }
+
+    /// Fails unless a collection may delete the blocks of a pin that could not be restored.
+    async fn check_expendable(
+        &self,
+        pin: &Pin,
+        content: LocalContent,
+        members: &[PeerId],
+    ) -> Result<(), Unprotected> {
+        let shared = &self.shared;
+        let cid = pin.cid;
+        let replica = self.replicas(&[cid]).await.pop().map(|found| found.replica);
+
+        let refusal = match replica {
+            Some(Replica::Confirmed) => return Ok(()),
+            _ if content == LocalContent::Incomplete && shared.ipfs.has_all(&cid, 0).await => {
+                Unprotected::PinFailed(cid)
+            }
+            Some(Replica::Lost | Replica::Unknown) => Unprotected::LastReplica(cid),
+            _ => return Ok(()),
+        };
+        if shared.is_confirmed_elsewhere(pin, members).await {
+            return Ok(());
+        }
+
+        // Another IPFS node may have the missing blocks. If the queue is full, the next recovery
+        // asks for them.
+        if shared.is_confirmed(pin) {
+            let _ = self.retry(&cid, TrackerStatus::UNEXPECTEDLY_UNPINNED).await;
+        }
+        Err(refusal)
+    }
+}
+
+impl Shared {
+    /// Returns whether the daemon must be asked about a pin, given whether it has listed the CID.
+    fn may_be_unprotected(&self, pin: &Pin, is_listed: bool, remotes: Remotes) -> bool {
+        if pin.pin_type == PinType::Meta {
+            return false;
+        }
+
+        // A row that cannot be read counts as unfinished work.
+        let is_unfinished = || !matches!(self.outbox.open_row(&pin.cid), Ok(None));
+        if pin.is_remote(&self.peer) {
+            return !is_listed && (remotes == Remotes::All || is_unfinished());
+        }
+
+        // The daemon may list a direct pin that has yet to become recursive.
+        !is_listed || pin.max_depth != 0 && is_unfinished()
+    }
+
+    async fn is_confirmed_elsewhere(&self, pin: &Pin, members: &[PeerId]) -> bool {
+        let Some(check) = self.replica_check.get() else {
+            return false;
+        };
+
+        let mut holders = if pin.is_pin_everywhere() {
+            members.to_vec()
+        } else {
+            pin.allocations.clone().unwrap_or_default()
+        };
+        holders.retain(|peer| *peer != self.peer);
+        !check.confirm(&pin.cid, &holders).await.is_empty()
+    }
+}
