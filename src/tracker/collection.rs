@@ -4,7 +4,7 @@
 //! pin but has its blocks, it pins them without downloading anything. This covers:
 //! - the temporary pins;
 //! - the pins that are allocated to this peer, whether they are lost, queued or failing;
-//! - the pins of other peers that have an outbox row, unless the handover rule releases them;
+//! - the pins of other peers that have an outbox row, unless the release rule lets them go;
 //! - all other pins of other peers, on the same condition. Each costs a request, so they are looked
 //!   up only if the daemon may have lost pins.
 //!
@@ -13,7 +13,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cluster_types::{Cid, PeerId, Pin, PinType, Replica, TrackerStatus};
+use cluster_types::{Cid, Pin, PinType, Replica, TrackerStatus};
 use futures::{StreamExt as _, stream};
 use kubo::LocalContent;
 
@@ -84,8 +84,8 @@ enum Remotes {
 
 impl Tracker {
     /// Pins whatever the cluster needs of the daemon's unpinned blocks. A garbage collection may
-    /// follow if this succeeds. `members` are the peers that may have a pin without allocations.
-    pub async fn prepare_collection(&self, members: &[PeerId]) -> Result<(), Unprotected> {
+    /// follow if this succeeds.
+    pub async fn prepare_collection(&self) -> Result<(), Unprotected> {
         let shared = &self.shared;
         // A lower cluster keeps its own pinset, and prepares its own daemons.
         if shared.ipfs.is_cluster() {
@@ -96,11 +96,11 @@ impl Tracker {
 
         let signs = &shared.loss_signs;
         if signs.unhandled().is_none() {
-            self.restore_pins(Remotes::Unfinished, members).await?;
+            self.restore_pins(Remotes::Unfinished).await?;
         }
         // The first search may have found a lost pin.
         if let Some(n_seen) = signs.unhandled() {
-            self.restore_pins(Remotes::All, members).await?;
+            self.restore_pins(Remotes::All).await?;
             signs.n_handled.fetch_max(n_seen, Ordering::Relaxed);
         }
         Ok(())
@@ -108,7 +108,7 @@ impl Tracker {
 
     /// Restores the pins that the daemon does not list. A pin that cannot be restored does not keep
     /// the others from it.
-    async fn restore_pins(&self, remotes: Remotes, members: &[PeerId]) -> Result<(), Unprotected> {
+    async fn restore_pins(&self, remotes: Remotes) -> Result<(), Unprotected> {
         let shared = &self.shared;
         if shared.pinset.is_empty()? {
             return Ok(());
@@ -136,7 +136,7 @@ impl Tracker {
             });
 
             let mut results = stream::iter(pins)
-                .map(|pin| self.restore_pin(pin, members))
+                .map(|pin| self.restore_pin(pin))
                 .buffer_unordered(MAX_CONCURRENT_PINS);
             while let Some(result) = results.next().await {
                 match result {
@@ -150,7 +150,7 @@ impl Tracker {
         }
     }
 
-    async fn restore_pin(&self, pin: Pin, members: &[PeerId]) -> Result<(), Unprotected> {
+    async fn restore_pin(&self, pin: Pin) -> Result<(), Unprotected> {
         let shared = &self.shared;
         if pin.is_remote(&shared.peer) && !self.must_retain(&pin).await? {
             return Ok(());
@@ -175,16 +175,16 @@ impl Tracker {
                 Ok(())
             }
             LocalContent::Incomplete | LocalContent::Unsupported => {
-                self.check_expendable(&pin, content, members).await
+                self.check_expendable(&pin, content).await
             }
         }
     }
 
-    /// Returns whether the daemon has the root block of another peer's pin, and too few of the
-    /// allocated peers have the content.
+    /// Returns whether the daemon has the root block of another peer's pin, and the release
+    /// rule does not let its blocks go.
     async fn must_retain(&self, pin: &Pin) -> Result<bool, kubo::Error> {
         match self.shared.ipfs.has_block(&pin.cid).await {
-            Ok(true) => Ok(self.retention_of(pin).await.is_some()),
+            Ok(true) => Ok(!self.shared.may_collect(pin).await),
             // A daemon that does not offer the lookup could otherwise never collect.
             Ok(false)
             | Err(kubo::Error::Refused {
@@ -196,12 +196,7 @@ impl Tracker {
     }
 
     /// Fails unless a collection may delete the blocks of a pin that could not be restored.
-    async fn check_expendable(
-        &self,
-        pin: &Pin,
-        content: LocalContent,
-        members: &[PeerId],
-    ) -> Result<(), Unprotected> {
+    async fn check_expendable(&self, pin: &Pin, content: LocalContent) -> Result<(), Unprotected> {
         let shared = &self.shared;
         let cid = pin.cid;
         let replica = self.replicas(&[cid]).await.pop().map(|found| found.replica);
@@ -214,7 +209,7 @@ impl Tracker {
             Some(Replica::Lost | Replica::Unknown) => Unprotected::LastReplica(cid),
             _ => return Ok(()),
         };
-        if shared.is_confirmed_elsewhere(pin, members).await {
+        if shared.may_collect(pin).await {
             return Ok(());
         }
 
@@ -244,17 +239,10 @@ impl Shared {
         !is_listed || pin.max_depth != 0 && is_unfinished()
     }
 
-    async fn is_confirmed_elsewhere(&self, pin: &Pin, members: &[PeerId]) -> bool {
-        let Some(check) = self.replica_check.get() else {
-            return false;
-        };
-
-        let mut holders = if pin.is_pin_everywhere() {
-            members.to_vec()
-        } else {
-            pin.allocations.clone().unwrap_or_default()
-        };
-        holders.retain(|peer| *peer != self.peer);
-        !check.confirm(&pin.cid, &holders).await.is_empty()
+    async fn may_collect(&self, pin: &Pin) -> bool {
+        match self.replica_check.get() {
+            Some(check) => check.may_collect(pin).await,
+            None => false,
+        }
     }
 }

@@ -39,6 +39,9 @@ const RESCAN_EVERY: Duration = Duration::from_secs(600);
 pub trait ReplicaCheck: Send + Sync + 'static {
     /// Decides what becomes of the local copy of a pin that is allocated to other peers.
     async fn judge(&self, pin: &Pin) -> Handover;
+
+    /// Returns whether a garbage collection may delete the local, unpinned blocks of a pin.
+    async fn may_collect(&self, pin: &Pin) -> bool;
 }
 
 /// What becomes of the local copy of a pin that is allocated to other peers.

@@ -10,6 +10,7 @@ use tracing::debug;
 use tracker::{Handover, ReplicaCheck};
 
 use super::context::Context;
+use super::coverage::{self, Goal};
 use super::inquiry::{Inquiry, Question};
 
 /// The tracker's way to the release rule.
@@ -22,6 +23,23 @@ impl ReplicaCheck for HandoverCheck {
             Some(context) => judge(&context, pin).await,
             None => Handover::unconfirmed(pin),
         }
+    }
+
+    async fn may_collect(&self, pin: &Pin) -> bool {
+        let Some(context) = self.0.upgrade() else {
+            return false;
+        };
+
+        // Nothing is read, or a collection would wait for a read of all that has moved away.
+        let pins = vec![pin.clone()];
+        let inquiries = coverage::begin(&context, context.peer, Goal::Remove, Intent::Stop, pins);
+        let mut inquiries = inquiries.await;
+        for inquiry in &mut inquiries {
+            inquiry.ask_distrustful(&context).await;
+        }
+        inquiries
+            .iter()
+            .all(|inquiry| inquiry.verdict().is_allowed())
     }
 }
 

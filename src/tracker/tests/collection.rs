@@ -24,7 +24,7 @@ async fn lab_without(absent: &[u16]) -> Lab {
 
 impl Lab {
     async fn prepare(&self) -> Result<(), Unprotected> {
-        self.tracker.prepare_collection(&[peer(1), peer(9)]).await
+        self.tracker.prepare_collection().await
     }
 
     fn fail_to_pin(&self, n: u16) {

@@ -203,6 +203,10 @@ impl ReplicaCheck for FakePeers {
             }
         }
     }
+
+    async fn may_collect(&self, _: &Pin) -> bool {
+        self.lacking.lock().is_empty()
+    }
 }
 
 async fn lab() -> Lab {

@@ -91,7 +91,7 @@ impl CollectionGate {
         let current = self.sync.require_current(&members).await;
         current.map_err(|cause| Obstacle::Unsafe(cause.message))?;
 
-        match self.tracker.prepare_collection(&members).await {
+        match self.tracker.prepare_collection().await {
             Ok(()) => Ok(()),
             Err(Unprotected::Daemon(cause @ kubo::Error::Unreachable { .. })) => {
                 Err(Obstacle::Unreachable(cause))

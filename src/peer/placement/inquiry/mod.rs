@@ -230,7 +230,7 @@ impl Inquiry {
 
     /// Asks the staying peers that do not trust this one. They say only whether they have verified
     /// their replica.
-    async fn ask_distrustful(&mut self, context: &Context) {
+    pub(super) async fn ask_distrustful(&mut self, context: &Context) {
         let cid = self.pin.cid;
         let questions = self
             .evidence
