@@ -1,9 +1,7 @@
 //! Checks the invariants of the rule on every combination of its inputs.
 //!
-//! The default run covers up to three peers. The ignored test covers four, and needs a release
-//! build.
-
-use std::collections::BTreeSet;
+//! With four peers, the default run leaves out the daemon and the trust of staying peers that have
+//! no replica. `CUSTODY_EXHAUSTIVE=1` includes them, and takes several minutes.
 
 use super::Possession::{Blocks, Nothing, Pinned, Unknown, Verified};
 use super::*;
@@ -56,8 +54,12 @@ impl Input<'_> {
             let wanted = replicas
                 .iter()
                 .filter(|peer| peer.is_trusted || !only_trusted);
-            let known: BTreeSet<PeerId> = wanted.clone().filter_map(|peer| peer.daemon).collect();
-            known.len().max(usize::from(wanted.count() > 0))
+            let daemons = wanted.clone().filter_map(|peer| peer.daemon.as_ref());
+            let is_first = |(at, daemon): &(usize, &PeerId)| {
+                !daemons.clone().take(*at).any(|earlier| earlier == *daemon)
+            };
+            let n_known = daemons.clone().enumerate().filter(is_first).count();
+            n_known.max(usize::from(wanted.count() > 0))
         };
         // Beside a known daemon, an unknown one could be the same, so it is not counted at all.
         let n_needed = self.need.n_replicas().max(n_trusted);
@@ -94,7 +96,7 @@ impl Input<'_> {
         assert_eq!(verdict.is_allowed(), self.is_safe(), "{self:#?}");
 
         let Some(shortfall) = verdict.shortfall() else {
-            return;
+            return self.check_that_ignorance_permits_nothing();
         };
         let n_judged = shortfall.tally.counted.len() + shortfall.tally.flaws.len();
         assert_eq!(n_judged, self.peers.len() - self.n_leaving, "{self:#?}");
@@ -109,95 +111,122 @@ impl Input<'_> {
                 "{self:#?}"
             );
         }
-
-        self.check_that_ignorance_permits_nothing();
     }
 
-    /// Takes one fact at a time away from a refused input. Further losses are inputs of their own.
+    /// Checks that an allowed input stays allowed whatever an unknown fact turns out to be. So no
+    /// refusal becomes a permission by losing that fact.
     fn check_that_ignorance_permits_nothing(&self) {
         let mut peers = self.peers.to_vec();
-        for (at, known) in self.peers.iter().enumerate() {
-            let mut vaguer = [*known; 3];
-            vaguer[0].possession = Unknown;
-            vaguer[1].daemon = None;
-            if known.possession == Verified {
-                vaguer[2].possession = Pinned;
-            }
+        for (at, vague) in self.peers.iter().enumerate() {
+            let possessions: &[Possession] = match vague.possession {
+                Unknown => &[Verified, Pinned, Blocks, Nothing],
+                Pinned => &[Verified],
+                _ => &[],
+            };
+            let daemons = self
+                .peers
+                .iter()
+                .map(|other| other.daemon.or(Some(other.peer)));
+            let daemons = daemons.filter(|_| vague.daemon.is_none() && at >= self.n_leaving);
 
-            for witness in vaguer.into_iter().filter(|witness| witness != known) {
+            let with_possession = possessions.iter().map(|possession| Witness {
+                possession: *possession,
+                ..*vague
+            });
+            let with_daemon = daemons.map(|daemon| Witness { daemon, ..*vague });
+            for witness in with_possession.chain(with_daemon) {
                 peers[at] = witness;
                 let input = Input {
                     peers: &peers,
                     ..*self
                 };
-                assert!(!input.verdict().is_allowed(), "{self:#?} and {witness:#?}");
+                assert!(input.verdict().is_allowed(), "{self:#?} and {witness:#?}");
             }
-            peers[at] = *known;
+            peers[at] = *vague;
         }
     }
 }
 
-/// Enumerates the states of the peers for one question.
+/// Enumerates the states of the peers for one question. Of inputs that differ only in the order of
+/// the staying or the leaving peers, one is checked.
 struct Enumeration {
     ids: Vec<PeerId>,
     needs: Vec<Need>,
     n_leaving: usize,
-    n_checked: u64,
+    is_exhaustive: bool,
+    n_checked: usize,
 }
 
 impl Enumeration {
-    /// Returns every state of the next peer. The rule reads neither the daemon of a leaving peer
-    /// nor whether it is departing. A staying peer uses an unknown daemon, that of an earlier peer,
-    /// or its own.
-    fn next_peers(&self, earlier: &[Witness]) -> Vec<Witness> {
+    /// Returns every state of the next peer that has a number of at least `first`. The rule reads
+    /// neither the daemon of a leaving peer nor whether it is departing. A staying peer uses an
+    /// unknown daemon, that of an earlier peer, or its own.
+    fn next_peers(&self, earlier: &[Witness], first: usize) -> Vec<(usize, Witness)> {
         let peer = self.ids[earlier.len()];
         let is_leaving = earlier.len() < self.n_leaving;
-        let mut daemons = BTreeSet::from([None]);
+        let mut daemons = vec![None];
         if !is_leaving {
             daemons.extend(earlier.iter().map(|witness| witness.daemon));
-            daemons.insert(Some(peer));
+            daemons.push(Some(peer));
+            daemons.sort_unstable();
+            daemons.dedup();
         }
 
         let mut witnesses = Vec::new();
-        for possession in POSSESSIONS {
+        let n_states = POSSESSIONS.len() * if is_leaving { 4 } else { 8 };
+        for number in first..n_states {
+            let flags = number / POSSESSIONS.len();
             for daemon in &daemons {
-                for flags in 0..if is_leaving { 4 } else { 8 } {
-                    witnesses.push(Witness {
-                        is_allocated: flags & 1 != 0,
-                        is_trusted: flags & 2 != 0,
-                        is_departing: flags & 4 != 0,
-                        ..Witness::new(peer, *daemon, possession)
-                    });
+                let witness = Witness {
+                    is_allocated: flags & 1 == 0,
+                    is_trusted: flags & 2 == 0,
+                    is_departing: flags & 4 != 0,
+                    ..Witness::new(peer, *daemon, POSSESSIONS[number % POSSESSIONS.len()])
+                };
+                if is_leaving || self.is_exhaustive || is_representative(&witness) {
+                    witnesses.push((number, witness));
                 }
             }
         }
         witnesses
     }
 
-    fn extend(&mut self, peers: &mut Vec<Witness>) {
+    fn extend(&mut self, peers: &mut Vec<Witness>, first: usize) {
         if peers.len() == self.ids.len() {
-            return self.check(peers);
+            return self.check(peers.clone());
         }
 
-        for witness in self.next_peers(peers) {
+        let first = if peers.len() == self.n_leaving {
+            0
+        } else {
+            first
+        };
+        for (number, witness) in self.next_peers(peers, first) {
             peers.push(witness);
-            self.extend(peers);
+            self.extend(peers, number);
             peers.pop();
         }
     }
 
-    fn check(&mut self, peers: &[Witness]) {
+    fn check(&mut self, mut peers: Vec<Witness>) {
         // The other intents have no leaving peers.
         let intents = INTENTS
             .into_iter()
             .filter(|intent| intent.concerns_leaving_peers() == (self.n_leaving > 0));
         for intent in intents {
+            // The order changes from one input to the next, so that a dependence on it shows.
+            let staying = &mut peers[self.n_leaving..];
+            staying.rotate_left(usize::from(!staying.is_empty()));
+            if self.n_checked % 2 == 1 {
+                staying.reverse();
+            }
+
             for need in &self.needs {
                 let input = Input {
                     intent,
                     need,
                     n_leaving: self.n_leaving,
-                    peers,
+                    peers: &peers,
                 };
                 input.check();
                 self.n_checked += 1;
@@ -206,44 +235,56 @@ impl Enumeration {
     }
 }
 
-/// Checks all inputs with `n_peers` peers, of which `n_leaving` leave. Returns their number.
-fn check_all(n_peers: usize, n_leaving: usize) -> u64 {
-    // A need above the number of staying peers is never met, so one such need stands for all.
-    let max_needed = n_peers - n_leaving + 1;
-    let mut needs = vec![Need::each(max_needed)];
-    for n_replicas in 1..max_needed {
-        for n_trusted in 0..=n_replicas {
-            needs.push(Need::each(n_replicas).with_trusted(n_trusted));
-        }
+/// Returns whether a staying peer has a replica, or lacks one for exactly one reason.
+fn is_representative(witness: &Witness) -> bool {
+    let is_pinned = matches!(witness.possession, Verified | Pinned);
+    let is_ordinary =
+        witness.is_trusted && !witness.is_departing && witness.daemon == Some(witness.peer);
+    match (is_pinned, witness.is_allocated) {
+        (true, true) => true,
+        (true, false) | (false, true) => is_ordinary,
+        (false, false) => false,
     }
-    needs.push(Need::each(1).with_trusted(2));
+}
 
-    let mut enumeration = Enumeration {
-        ids: (0..n_peers).map(|_| PeerId::random()).collect(),
-        needs,
-        n_leaving,
-        n_checked: 0,
-    };
-    enumeration.extend(&mut Vec::new());
-    enumeration.n_checked
+/// Checks all inputs with `n_peers` peers, and returns their number.
+fn check_all(n_peers: usize, is_exhaustive: bool) -> usize {
+    let mut n_checked = 0;
+    for n_leaving in 0..=n_peers {
+        // A need above the number of staying peers is never met, so one such need stands for all.
+        let n_staying = n_peers - n_leaving;
+        let mut needs = vec![Need::each(n_staying + 1), Need::each(1).with_trusted(2)];
+        for n_replicas in 1..=n_staying {
+            needs.extend((0..=n_replicas).map(|n| Need::each(n_replicas).with_trusted(n)));
+        }
+
+        let mut enumeration = Enumeration {
+            ids: (0..n_peers).map(|_| PeerId::random()).collect(),
+            needs,
+            n_leaving,
+            is_exhaustive,
+            n_checked: 0,
+        };
+        enumeration.extend(&mut Vec::new(), 0);
+        n_checked += enumeration.n_checked;
+    }
+    n_checked
 }
 
 #[test]
 fn rule_keeps_its_invariants_for_up_to_three_peers() {
     for n_peers in 1..=3 {
-        for n_leaving in usize::from(n_peers == 3)..=n_peers {
-            assert!(check_all(n_peers, n_leaving) > 0);
-        }
+        assert!(check_all(n_peers, true) > 0);
     }
 }
 
 #[test]
-#[ignore = "takes minutes in a release build"]
 fn rule_keeps_its_invariants_for_four_peers() {
-    for (n_peers, n_leaving) in [(3, 0), (4, 4), (4, 3), (4, 2), (4, 1), (4, 0)] {
-        let n_checked = check_all(n_peers, n_leaving);
-        println!("{n_peers} peers, {n_leaving} leaving: {n_checked} inputs");
-    }
+    let is_exhaustive = std::env::var_os("CUSTODY_EXHAUSTIVE").is_some();
+    let n_checked = check_all(4, is_exhaustive);
+
+    println!("{n_checked} inputs");
+    assert!(n_checked > 1_000_000);
 }
 
 #[test]
