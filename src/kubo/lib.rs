@@ -72,7 +72,7 @@ pub use self::pin::{PIN_UNCONFIRMED, Progress};
 use self::request::{Daemon, Limit};
 use self::temp_pin::TempPins;
 pub use self::temp_pin::{AwaitedPins, DueTempPin, TempPinGuard, temp_pin_rows};
-pub use self::verify::Verified;
+pub use self::verify::{Verified, means_overload};
 
 /// Delay between connection attempts while waiting for the daemon to start.
 const READY_PAUSE: Duration = Duration::from_secs(1);

@@ -54,13 +54,15 @@ json::object! {
     }
 }
 
+/// Returns whether a daemon's error message says that it is stopping or overloaded.
+pub fn means_overload(message: &str) -> bool {
+    TRANSIENT_ERRORS.iter().any(|text| message.contains(text))
+}
+
 impl Error {
     /// Returns whether the daemon has failed because it is stopping or overloaded.
     pub(super) fn is_overload(&self) -> bool {
-        let Self::Daemon { message, .. } = self else {
-            return false;
-        };
-        TRANSIENT_ERRORS.iter().any(|text| message.contains(text))
+        matches!(self, Self::Daemon { message, .. } if means_overload(message))
     }
 
     /// Returns whether a check has failed because the daemon cannot check this pin at all, and

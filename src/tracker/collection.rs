@@ -9,7 +9,7 @@
 //!   up only if the daemon may have lost pins.
 //!
 //! An incomplete DAG cannot be pinned. It is given up, because a collection is the remedy for a
-//! full disk, unless it is what remains of a confirmed replica and no other peer has the content.
+//! full disk, unless it is what may remain of a replica and no other peer has the content.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -32,7 +32,7 @@ pub enum Unprotected {
     /// The pinset could not be read.
     #[error("could not read the pinset: {0}")]
     Pinset(#[from] state::Error),
-    /// What remains of a confirmed replica cannot be pinned, and no other peer has the content.
+    /// What may remain of a replica cannot be pinned, and no other peer has the content.
     #[error(
         "the IPFS daemon has lost its pin of {0} and may lack some of the blocks, and no other \
          peer confirms a replica. Start a peer that has the content, add the content again, or \
@@ -206,7 +206,13 @@ impl Tracker {
             _ if content == LocalContent::Incomplete && shared.ipfs.has_all(&cid, 0).await => {
                 Unprotected::PinFailed(cid)
             }
-            Some(Replica::Lost | Replica::Unknown) => Unprotected::LastReplica(cid),
+            Some(Replica::Lost | Replica::Missing | Replica::Unknown) => {
+                Unprotected::LastReplica(cid)
+            }
+            // A retained replica keeps its outbox row.
+            Some(Replica::Unallocated) if shared.has_unfinished_work(&cid) => {
+                Unprotected::LastReplica(cid)
+            }
             _ => return Ok(()),
         };
         if shared.may_collect(pin).await {
@@ -229,14 +235,18 @@ impl Shared {
             return false;
         }
 
-        // A row that cannot be read counts as unfinished work.
-        let is_unfinished = || !matches!(self.outbox.open_row(&pin.cid), Ok(None));
+        let is_unfinished = || self.has_unfinished_work(&pin.cid);
         if pin.is_remote(&self.peer) {
             return !is_listed && (remotes == Remotes::All || is_unfinished());
         }
 
         // The daemon may list a direct pin that has yet to become recursive.
         !is_listed || pin.max_depth != 0 && is_unfinished()
+    }
+
+    /// Returns whether a CID has an outbox row. One that cannot be read counts too.
+    fn has_unfinished_work(&self, cid: &Cid) -> bool {
+        !matches!(self.outbox.open_row(cid), Ok(None))
     }
 
     async fn may_collect(&self, pin: &Pin) -> bool {

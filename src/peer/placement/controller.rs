@@ -21,6 +21,7 @@ use wire::replicas::{Evidence, Reason};
 
 use super::context::Context;
 use super::failed_targets::{AVOIDED_FOR, FailedTargets, LAST_RESORT_AFTER};
+use super::inquiry::Explanation;
 use super::permits::{Judged, Observed, Permits, ReallocationError, reallocation};
 use super::plan::{Health, Obstacle, Replication, Situation, Step, without};
 use super::rate_limit::RateLimit;
@@ -96,6 +97,9 @@ pub(super) enum ReconcileError {
 enum MoveError {
     #[error("{0}")]
     Blocked(Obstacle),
+    /// The release rule keeps refusing to let the source go.
+    #[error("{0}")]
+    Refused(String),
     #[error("other writes keep removing the target{last_error}")]
     TargetRemoved { last_error: String },
 }
@@ -140,6 +144,8 @@ struct Attempt {
     /// The peers that the last write added to the allocations.
     added: Vec<PeerId>,
     n_adds: u32,
+    /// Since when the release rule has refused for a reason that needs the operator.
+    stuck_since: Option<Instant>,
     /// Whether the rate limiter has already allowed the next write that adds peers to the pin.
     is_admitted: bool,
     /// Whether a peer had the content when the replicas were last checked.
@@ -178,6 +184,7 @@ impl Attempt {
             since: Instant::now(),
             added: Vec::new(),
             n_adds: 0,
+            stuck_since: None,
             is_admitted: false,
             has_source: false,
             failure: None,
@@ -396,7 +403,7 @@ impl Controller {
             };
 
             if let Some(move_request) = move_request.clone()
-                && let Some(result) = self.result_of_move(&step, &attempt)
+                && let Some(result) = self.result_of_move(&step, refusal.as_ref(), &attempt)
             {
                 let failure = result.err().map(|cause| cause.to_string());
                 context.moves.finish(move_request, failure).await?;
@@ -506,6 +513,12 @@ impl Controller {
             .permits
             .judge(&self.context, &observed, step, need)
             .await;
+
+        let is_stuck = judged
+            .refusal
+            .as_ref()
+            .is_some_and(|refusal| refusal.is_stuck);
+        attempt.stuck_since = is_stuck.then(|| attempt.stuck_since.unwrap_or_else(Instant::now));
         self.note_wait(&observed, &judged, attempt.since, wait);
         judged
     }
@@ -640,7 +653,17 @@ impl Controller {
 
     /// Returns the result of a replica move if the planned `step` ends the move without a pinset
     /// write. A move that cannot proceed fails after a grace period.
-    fn result_of_move(&self, step: &Step, attempt: &Attempt) -> Option<Result<(), MoveError>> {
+    fn result_of_move(
+        &self,
+        step: &Step,
+        refusal: Option<&Explanation>,
+        attempt: &Attempt,
+    ) -> Option<Result<(), MoveError>> {
+        if let Some((refusal, since)) = refusal.zip(attempt.stuck_since) {
+            let is_late = since.elapsed() >= self.grace();
+            return is_late.then(|| Err(MoveError::Refused(refusal.text.clone())));
+        }
+
         match step {
             Step::Done => Some(Ok(())),
             Step::Blocked(obstacle) if attempt.since.elapsed() >= self.grace() => {

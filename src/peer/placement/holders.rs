@@ -57,7 +57,11 @@ impl Holders {
         }
 
         let mut inquiry = self.inquiry(existing, &others, &chosen, chosen.len());
-        if inquiry.decide(&self.context).await.is_allowed() {
+        if inquiry
+            .decide_reallocation(&self.context)
+            .await
+            .is_allowed()
+        {
             return chosen;
         }
 
@@ -90,7 +94,7 @@ impl Holders {
 
         let staying = [chosen, &sources].concat();
         let mut inquiry = self.inquiry(existing, &rest, &staying, sources.len());
-        let verdict = inquiry.decide(&self.context).await;
+        let verdict = inquiry.decide_reallocation(&self.context).await;
         verdict.is_allowed().then_some(sources)
     }
 

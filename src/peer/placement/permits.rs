@@ -131,7 +131,7 @@ impl Permits {
         let mut inquiry = observed.inquiry(intent, need, dropped);
         let verdict = {
             let _slot = self.inquiries.acquire().await;
-            inquiry.decide(context).await
+            inquiry.decide_reallocation(context).await
         };
         if let Verdict::Allowed(permit) = verdict {
             return Judged {

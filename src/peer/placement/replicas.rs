@@ -1,7 +1,9 @@
 //! Counts the replicas of pins as the release rule does, for reports and for successors.
 
+use std::collections::HashSet;
+
 use cluster_types::{
-    GlobalPinInfo, PeerId, Pin, Purpose, Replica, ReplicaCount, ReplicaReport, TrackerStatus,
+    Cid, GlobalPinInfo, PeerId, Pin, Purpose, Replica, ReplicaCount, ReplicaReport, TrackerStatus,
 };
 use custody::{Flaw, Intent, Need};
 use futures::future::join_all;
@@ -15,12 +17,14 @@ use super::inquiry::{Inquiry, Question};
 const MAX_NEEDED_EVERYWHERE: usize = 2;
 
 /// Returns whether the rule is satisfied with each of a few dozen unsharded pins at most. Without
-/// `n_replicas`, a pin needs its minimum.
+/// `n_replicas`, a pin needs its minimum. The pins in `verified` are not read, and those that are
+/// read now are added.
 pub(super) async fn suffice(
     context: &Context,
     pins: &[Pin],
     intent: Intent,
     n_replicas: Option<usize>,
+    verified: &mut HashSet<Cid>,
 ) -> bool {
     let view = context.view();
     let questions = pins.iter().map(|pin| {
@@ -37,13 +41,22 @@ pub(super) async fn suffice(
 
         if intent != Intent::Supersede {
             question.need = question.need.with_trusted(1);
+        } else if verified.contains(&pin.cid) {
+            question.intent = Intent::Advance;
         }
         question
     });
 
     let inquiries = Inquiry::begin_all(context, questions.collect()).await;
-    let verified = verify_all(context, inquiries, intent).await;
-    verified.iter().all(|pin| pin.verdict().is_allowed())
+    let mut suffice = true;
+    for inquiry in verify_all(context, inquiries, intent).await {
+        if inquiry.verdict().is_allowed() {
+            verified.insert(inquiry.pin.cid);
+        } else {
+            suffice = false;
+        }
+    }
+    suffice
 }
 
 /// Asks the allocated peers of a few dozen unsharded pins at most. The result has one entry per

@@ -1,5 +1,6 @@
 //! The facade of placement: starts its components and is the interface for the rest of the peer.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -318,18 +319,21 @@ impl Placement {
     }
 
     /// Returns whether the release rule is satisfied with the replicas of each of a few dozen
-    /// unsharded pins at most. Without `n_replicas`, a pin needs its minimum.
+    /// unsharded pins at most. Without `n_replicas`, a pin needs its minimum. `verified` collects
+    /// the pins of which a replica has been read, and those are not read again.
     pub(crate) fn replicas_suffice<'a>(
         &'a self,
         pins: &'a [Pin],
         intent: Intent,
         n_replicas: Option<usize>,
+        verified: &'a mut HashSet<Cid>,
     ) -> BoxFuture<'a, bool> {
         Box::pin(super::replicas::suffice(
             &self.context,
             pins,
             intent,
             n_replicas,
+            verified,
         ))
     }
 
@@ -437,9 +441,14 @@ impl Placement {
         coverage::pins_at_risk(Arc::clone(&self.context), peer)
     }
 
-    /// Returns whether a peer is online, and its IPFS daemon responds right now.
-    pub(crate) async fn has_working_daemon(&self, peer: PeerId) -> bool {
-        !self.context.membership.is_missing(&peer) && self.context.repo_stat(peer).await.is_ok()
+    /// Returns whether a peer or its IPFS daemon is known to be offline. A daemon that has only just
+    /// failed is noticed too.
+    pub(crate) async fn is_down(&self, peer: PeerId) -> bool {
+        !self.context.membership.is_online(&peer)
+            || matches!(
+                self.context.repo_stat(peer).await,
+                Err(rpc::Error::Method(_))
+            )
     }
 
     /// Lists the pins of which `peer` may have the last copy. No replica is read.

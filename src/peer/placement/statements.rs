@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use tracing::error;
 use wire::statements::{self as messages, Clearance, Statement, fingerprint};
 
+use super::coverage::is_on;
 use super::write_store;
 
 /// Maximum number of peers about which a statement is stored. Nothing is presumed of the others.
@@ -117,6 +118,11 @@ impl Statements {
         let Some(clearance) = state.clearance_of(peer) else {
             return Possession::Unknown;
         };
+
+        // An upload through another peer may have sent its blocks to the peer since.
+        if is_on(pin, peer) {
+            return Possession::Unknown;
+        }
 
         let is_listed = clearance.lacking.binary_search(&fingerprint(&pin.cid));
         if is_listed.is_ok() || pin.timestamp.unix() > clearance.at {
@@ -291,7 +297,7 @@ mod tests {
             pin_of(0, 100, other),
             pin_of(1, 101, other),
             pin_of(2, 100, other),
-            pin_of(3, 100, peer),
+            pin_of(3, 101, peer),
         ];
 
         let statements = Statements::load(Arc::clone(&db), peer);

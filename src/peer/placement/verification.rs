@@ -85,9 +85,14 @@ pub(super) fn verify(
         let context = Arc::clone(&context);
         let on_reading = on_reading.clone();
         async move {
+            // An older peer says only that it has not verified the replica yet, and forgets the
+            // result unless it is asked again soon.
             let mut backoff = POLL_BACKOFF.start();
             while !inquiry.decide(&context).await.is_allowed()
-                && inquiry.unverified() == Some(&Verification::StillReading)
+                && matches!(
+                    inquiry.unverified(),
+                    Some(Verification::StillReading | Verification::Waiting(_))
+                )
             {
                 on_reading(&inquiry);
                 sleep(backoff.next_delay()).await;

@@ -149,7 +149,7 @@ impl PeerRemoval {
         }
 
         let mut pins = self.placement.last_replicas(peer);
-        if !self.placement.has_working_daemon(peer).await {
+        if self.placement.is_down(peer).await {
             self.warn_about(peer, pins).await;
             return Ok(());
         }

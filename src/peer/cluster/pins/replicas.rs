@@ -1,22 +1,34 @@
 //! Counts the replicas of whole and of sharded pins, and asks the release rule whether a pin may
 //! take the place of other content.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_api::Result;
 use cluster_types::{Cid, GlobalPinInfo, MAX_COUNTED_PINS, Pin, PinType, Purpose, ReplicaCount};
 use custody::Intent;
 use futures::future::{BoxFuture, FutureExt as _};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::reader::PinReader;
 use super::sharded::ShardedPins;
 use crate::placement::Placement;
+
+/// Maximum number of sharded successors whose verified shards are remembered.
+const MAX_ROOTS_BEING_READ: usize = 256;
+/// How long they are remembered after the last question about their root.
+const VERIFIED_SHARDS_KEPT_FOR: Duration = Duration::from_hours(1);
 
 /// Counts the replicas of whole and of sharded pins.
 pub(crate) struct ReplicaCounter {
     placement: Placement,
     reader: Arc<PinReader>,
     shards: Arc<ShardedPins>,
+    /// For each sharded successor that is being read, when it was last asked about and the shards
+    /// that are done. The lock is never held across an await.
+    verified_shards: Mutex<HashMap<Cid, (Instant, HashSet<Cid>)>>,
 }
 
 impl ReplicaCounter {
@@ -29,6 +41,7 @@ impl ReplicaCounter {
             placement: placement.clone(),
             reader: Arc::clone(reader),
             shards: Arc::clone(shards),
+            verified_shards: Mutex::default(),
         })
     }
 
@@ -64,13 +77,46 @@ impl ReplicaCounter {
         intent: Intent,
         n_replicas: Option<usize>,
     ) -> BoxFuture<'a, bool> {
-        if pin.pin_type == PinType::Meta {
-            let judged = self.shards_suffice(pin, intent, n_replicas);
-            return judged.map(|suffice| suffice.unwrap_or(false)).boxed();
-        }
+        async move {
+            if pin.pin_type != PinType::Meta {
+                let pins = std::slice::from_ref(pin);
+                let verified = &mut HashSet::new();
+                return self
+                    .placement
+                    .replicas_suffice(pins, intent, n_replicas, verified)
+                    .await;
+            }
 
-        let pins = std::slice::from_ref(pin);
-        self.placement.replicas_suffice(pins, intent, n_replicas)
+            let is_reading = intent == Intent::Supersede;
+            let mut verified = if is_reading {
+                self.take_verified_shards(&pin.cid)
+            } else {
+                HashSet::new()
+            };
+            let judged = self.shards_suffice(pin, intent, n_replicas, &mut verified);
+            let suffice = judged.await.unwrap_or(false);
+            if is_reading && !suffice {
+                self.keep_verified_shards(pin.cid, verified);
+            }
+            suffice
+        }
+        .boxed()
+    }
+
+    fn take_verified_shards(&self, root: &Cid) -> HashSet<Cid> {
+        let mut roots = self.verified_shards.lock();
+        roots.retain(|_, (asked_at, _)| asked_at.elapsed() < VERIFIED_SHARDS_KEPT_FOR);
+        roots
+            .remove(root)
+            .map(|(_, shards)| shards)
+            .unwrap_or_default()
+    }
+
+    fn keep_verified_shards(&self, root: Cid, shards: HashSet<Cid>) {
+        let mut roots = self.verified_shards.lock();
+        if !shards.is_empty() && roots.len() < MAX_ROOTS_BEING_READ {
+            roots.insert(root, (Instant::now(), shards));
+        }
     }
 
     async fn shards_suffice(
@@ -78,6 +124,7 @@ impl ReplicaCounter {
         root: &Pin,
         intent: Intent,
         n_replicas: Option<usize>,
+        verified: &mut HashSet<Cid>,
     ) -> Result<bool> {
         let cids = self.shards.shards_of(root).await?;
         let mut suffice = !cids.is_empty();
@@ -90,7 +137,7 @@ impl ReplicaCounter {
             };
             suffice &= self
                 .placement
-                .replicas_suffice(&shards, intent, n_replicas)
+                .replicas_suffice(&shards, intent, n_replicas, verified)
                 .await;
         }
         Ok(suffice && self.shards.contain_root(root).await?)

@@ -126,7 +126,12 @@ impl Inquiry {
                  with \"peers rm\")"
             ));
         }
-        if !shortfall.tally.counted.is_empty() {
+
+        // The advice would be wrong if a peer that cannot be relied on has the content.
+        let tally = &shortfall.tally;
+        let may_have_it =
+            |(_, flaw): &(PeerId, Flaw)| matches!(flaw, Flaw::Departing | Flaw::Silent);
+        if !tally.counted.is_empty() || tally.flaws.iter().any(may_have_it) {
             return None;
         }
 

@@ -123,6 +123,41 @@ impl Inquiry {
         self.verdict()
     }
 
+    /// Like [`Self::decide`], for a write that removes the leaving peers from the allocations.
+    pub(super) async fn decide_reallocation(&mut self, context: &Context) -> Verdict {
+        self.discount_endangered(context).await;
+        self.decide(context).await
+    }
+
+    /// Stops counting the replicas that a leaving peer would unpin together with its own, because
+    /// it uses the same daemon and does not look out for that.
+    async fn discount_endangered(&mut self, context: &Context) {
+        if self.intent != Intent::Discard || !self.view.has_twins {
+            return;
+        }
+
+        let leaving: Vec<PeerId> = self.leaving.iter().map(|witness| witness.peer).collect();
+        for peer in leaving {
+            // A lower cluster tells its users apart.
+            let mut twins = self.view.twins_of(&peer);
+            twins.retain(|twin| self.evidence.contains_key(twin));
+            if twins.is_empty()
+                || self.view.has_lower_cluster(&peer)
+                || !Box::pin(possession::lacks_ledger(context, peer, self.pin.cid)).await
+            {
+                continue;
+            }
+
+            let name = context.membership.label_of(&peer);
+            let cause =
+                format!("{name} would unpin it from the IPFS daemon that they share (stop {name})");
+            for twin in twins {
+                self.on_verification(twin, Verification::NotStored);
+                self.unverified = Some((twin, Verification::failed(&cause)));
+            }
+        }
+    }
+
     /// Counts the staying replicas, whether or not their peers are trusted.
     pub(super) fn tally(&self) -> Tally {
         Tally::of(self.intent, &self.staying, usize::MAX)

@@ -33,6 +33,21 @@ pub(super) async fn of(context: &Context, peer: PeerId, pins: &[&Pin]) -> Vec<Po
     possessions
 }
 
+/// Returns whether a peer works, and is a Go peer or an older one. Such a peer unpins a replica
+/// that has moved even if the new holder uses the same daemon.
+pub(super) async fn lacks_ledger(context: &Context, peer: PeerId, cid: Cid) -> bool {
+    if peer == context.peer || context.membership.is_missing(&peer) {
+        return false;
+    }
+
+    let command = Query::Possession(vec![cid]).to_command();
+    let response = timeout(
+        BATCH_TIMEOUT,
+        query_json::<Possessions>(context, peer, &command),
+    );
+    !matches!(response.await, Ok(Ok(_)))
+}
+
 async fn ask(context: &Context, peer: PeerId, cids: &[Cid]) -> Vec<Possession> {
     if peer == context.peer {
         return context.tracker.possessions(cids).await;
@@ -59,6 +74,7 @@ async fn infer(context: &Context, peer: PeerId, cids: &[Cid]) -> Vec<Possession>
             let command = format!("block/stat?arg={cid}&offline=true");
             match query_json::<serde_json::Value>(context, peer, &command).await {
                 Ok(_) => {}
+                Err(Failure::Daemon(message)) if kubo::means_overload(&message) => {}
                 Err(Failure::Daemon(_)) => possession = Possession::Nothing,
                 Err(_) => can_probe = false,
             }

@@ -126,8 +126,10 @@ async fn is_offline(request: &Request<'_>, peer: PeerId) -> bool {
 #[derive(Default)]
 struct LastReplicas {
     n_pins: usize,
-    /// The first [`MAX_RECHECKED`] of them.
+    /// The first [`MAX_RECHECKED`] of them, other than the root of the peer's MFS.
     cids: Vec<Cid>,
+    /// Stands for the latest writes to MFS, which may be lost although this root has replicas.
+    mfs_root: Option<Cid>,
 }
 
 impl LastReplicas {
@@ -137,7 +139,9 @@ impl LastReplicas {
             match pins.try_next().await {
                 Ok(Some(pin)) => {
                     self.n_pins += 1;
-                    if self.cids.len() < MAX_RECHECKED {
+                    if pin.name.starts_with("mfs/") {
+                        self.mfs_root = Some(pin.cid);
+                    } else if self.cids.len() < MAX_RECHECKED {
                         self.cids.push(pin.cid);
                     }
                 }
@@ -169,7 +173,8 @@ impl LastReplicas {
 
         let at_least = if is_incomplete { "at least " } else { "" };
         let pins = if self.n_pins == 1 { "pin" } else { "pins" };
-        let example = self.cids.first().map(|cid| format!(", for example {cid}"));
+        let example = self.cids.first().or(self.mfs_root.as_ref());
+        let example = example.map(|cid| format!(", for example {cid}"));
         output.note(&format!(
             "Warning: {name} may have the last replica of {at_least}{} {pins}{}. Keep its IPFS \
              repository until \"audit\" shows that other peers have the content.",
