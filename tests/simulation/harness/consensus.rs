@@ -2,9 +2,9 @@
 //! network.
 //!
 //! It has no batching, snapshots, compaction or index. An untrusted peer is a follower, and so
-//! writes nothing.
+//! writes nothing. With a [`Roster`] it has Raft's explicit membership, but not its consistency.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,7 +37,15 @@ const FETCH_EVERY: Duration = Duration::from_secs(1);
 /// Number of DAG nodes that arrive in one round trip.
 const NODES_PER_ROUND: usize = 256;
 
-type Members = Box<dyn Fn() -> Vec<PeerId> + Send + Sync>;
+/// An explicit list of members, which all peers share.
+pub(super) type Roster = Arc<Mutex<BTreeSet<PeerId>>>;
+
+/// How a replica learns who the members are.
+pub(super) enum Members {
+    /// The function returns the peers that send pings.
+    Pinging(Box<dyn Fn() -> Vec<PeerId> + Send + Sync>),
+    Listed(Roster),
+}
 
 /// One peer's replica of the pinset.
 pub(super) struct Replica {
@@ -303,7 +311,10 @@ impl Consensus for Replica {
     }
 
     async fn peers(&self) -> Result<Vec<PeerId>, Error> {
-        let mut peers = (self.members)();
+        let mut peers = match &self.members {
+            Members::Pinging(pinging) => pinging(),
+            Members::Listed(roster) => return Ok(roster.lock().iter().copied().collect()),
+        };
         peers.push(self.port.local_peer());
         peers.sort_unstable();
         peers.dedup();
@@ -326,10 +337,19 @@ impl Consensus for Replica {
         Ok(())
     }
 
-    async fn rm_peer(&self, _: PeerId) -> Result<(), Error> {
-        Err(Error::Message(
-            "crdt consensus component cannot remove peers".into(),
-        ))
+    fn can_remove(&self) -> bool {
+        matches!(self.members, Members::Listed(_))
+    }
+
+    async fn rm_peer(&self, peer: PeerId) -> Result<(), Error> {
+        let Members::Listed(roster) = &self.members else {
+            return Err(Error::Message(
+                "crdt consensus component cannot remove peers".into(),
+            ));
+        };
+
+        roster.lock().remove(&peer);
+        Ok(())
     }
 
     async fn prepare_backup(&self) -> Result<(), Error> {
@@ -353,7 +373,7 @@ fn simulated_replica_passes_the_consensus_suite() {
             &config::Crdt::default(),
             disk,
             port,
-            Box::new(Vec::new),
+            Members::Pinging(Box::new(Vec::new)),
             sender,
             &tasks,
         );

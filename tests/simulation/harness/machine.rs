@@ -18,7 +18,8 @@ use tokio::sync::mpsc;
 use tracker::{Tracker, TrackerArgs};
 
 use super::Disk;
-use super::consensus::Replica;
+use super::consensus::{Members, Replica, Roster};
+use super::go_peer::{GoPeer, GoPeerArgs};
 use super::network::Switch;
 
 /// Capacity of the channel that carries pinset changes to the peer, as in the daemon.
@@ -33,11 +34,16 @@ pub(super) struct Machine {
     pub(super) running: super::proxy::Running,
     /// The machine whose proxy is the daemon of this one.
     pub(super) lower: Option<(usize, super::Lower)>,
+    /// The machine whose daemon the peer uses. That is usually its own.
+    pub(super) daemon: usize,
+    pub(super) is_go: bool,
+    pub(super) roster: Option<Roster>,
 }
 
 /// A running peer.
 pub(super) struct Process {
-    pub(super) cluster: Cluster,
+    /// `None` for a Go peer.
+    pub(super) cluster: Option<Cluster>,
     pub(super) consensus: Arc<dyn Consensus>,
     pub(super) tasks: Tasks,
 }
@@ -71,15 +77,36 @@ impl Process {
         };
         let monitor = Monitor::start_on(Some(Arc::clone(&network)), monitor_args).unwrap();
         let pings = monitor.clone();
-        let members = Box::new(move || {
+        let pinging = Box::new(move || {
             pings
                 .latest_valid(PING)
                 .into_iter()
                 .filter_map(|ping| ping.peer)
                 .collect()
         });
+        let members = match &machine.roster {
+            Some(roster) => Members::Listed(Arc::clone(roster)),
+            None => Members::Pinging(pinging),
+        };
         let consensus =
             Replica::start(&config.crdt, disk.clone(), port, members, events_tx, &tasks);
+
+        if machine.is_go {
+            let args = GoPeerArgs {
+                config: config.clone(),
+                network,
+                monitor,
+                ipfs,
+                pinset: consensus.pinset(),
+                tasks: tasks.clone(),
+            };
+            GoPeer::start(args, events, calls);
+            return Self {
+                cluster: None,
+                consensus,
+                tasks,
+            };
+        }
 
         let daemon_seen = DaemonSeen::default();
         let seen = daemon_seen.clone();
@@ -126,7 +153,7 @@ impl Process {
             cluster.replicate_mfs();
         }
         Self {
-            cluster,
+            cluster: Some(cluster),
             consensus,
             tasks,
         }

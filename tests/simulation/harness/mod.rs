@@ -4,6 +4,7 @@
 mod consensus;
 mod daemon;
 mod disk;
+mod go_peer;
 mod machine;
 mod network;
 mod operator;
@@ -25,11 +26,12 @@ use tokio::time::{Instant, sleep};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
-pub(crate) use self::daemon::{Content, Ipfs, NO_SPACE, Repo};
+use self::consensus::Roster;
+pub(crate) use self::daemon::{Blocks, Content, Ipfs, NO_SPACE, Repo, Shape};
 pub(crate) use self::disk::Disk;
 use self::machine::{Machine, Process};
 use self::network::Switch;
-pub(crate) use self::operator::{on, replicas};
+pub(crate) use self::operator::{Removal, on, replicas};
 pub(crate) use self::proxy::Lower;
 use self::proxy::Proxy;
 pub(crate) use self::sharded::Sharded;
@@ -105,6 +107,9 @@ impl Sim {
                 process: None,
                 running: Arc::default(),
                 lower: None,
+                daemon: n,
+                is_go: false,
+                roster: None,
             }
         };
         let machines = (0..n_machines).map(machine).collect();
@@ -156,16 +161,47 @@ impl Sim {
         self.machines[upper].lower = Some((lower, kind));
     }
 
-    fn daemon_of(&self, at: usize) -> Arc<dyn kubo::InProcessDaemon> {
+    /// Makes the peer `at` use the daemon of the machine `owner`, from its next start.
+    pub(crate) fn share_daemon(&mut self, at: usize, owner: usize) {
+        self.machines[at].daemon = owner;
+        self.ipfs.stop(at);
+    }
+
+    /// Returns the machine whose daemon a peer uses.
+    pub(crate) fn daemon_of(&self, at: usize) -> usize {
+        self.machines[at].daemon
+    }
+
+    /// Makes a machine run a model of a Go peer, from its next start. It has no [`Sim::peer`].
+    pub(crate) fn make_go(&mut self, at: usize) {
+        self.machines[at].is_go = true;
+        self.switch.hide_rust_methods(self.ids[at]);
+    }
+
+    pub(crate) fn is_go(&self, at: usize) -> bool {
+        self.machines[at].is_go
+    }
+
+    /// Gives the cluster an explicit membership as with Raft, so that a running peer can be removed.
+    /// Call it before any peer starts.
+    pub(crate) fn list_members(&mut self) {
+        let roster = Roster::default();
+        roster.lock().extend(&self.ids);
+        for machine in &mut self.machines {
+            machine.roster = Some(Arc::clone(&roster));
+        }
+    }
+
+    fn daemon_api(&self, at: usize) -> Arc<dyn kubo::InProcessDaemon> {
         let Some((lower, kind)) = self.machines[at].lower else {
-            return self.ipfs.api(at);
+            return self.ipfs.api(self.daemon_of(at));
         };
         let peer = Arc::clone(&self.machines[lower].running);
         Arc::new(Proxy {
             kind,
             upper: self.ids[at],
             peer,
-            daemon: self.daemon_of(lower),
+            daemon: self.daemon_api(lower),
         })
     }
 
@@ -185,15 +221,18 @@ impl Sim {
 
     /// Starts a machine's daemon and peer, unless they are running.
     pub(crate) fn start(&mut self, at: usize) {
-        self.ipfs.start(at);
+        self.ipfs.start(self.daemon_of(at));
         if self.machines[at].process.is_none() {
             let process = Process::start(
                 self.ids[at],
                 &self.machines[at],
                 &self.switch,
-                self.daemon_of(at),
+                self.daemon_api(at),
             );
-            *self.machines[at].running.lock() = Some(process.cluster.clone());
+            self.machines[at]
+                .running
+                .lock()
+                .clone_from(&process.cluster);
             self.machines[at].process = Some(process);
         }
     }
@@ -224,7 +263,7 @@ impl Sim {
 
     /// Cuts a machine's power.
     pub(crate) async fn crash(&mut self, at: usize) {
-        self.ipfs.stop(at);
+        self.ipfs.stop(self.daemon_of(at));
         self.kill_peer(at).await;
     }
 
@@ -261,17 +300,22 @@ impl Sim {
         self.switch.connect(self.ids[a], self.ids[b]);
     }
 
+    /// Returns whether two peers are running and have a connection.
+    pub(crate) fn are_connected(&self, a: usize, b: usize) -> bool {
+        self.switch.are_connected(&self.ids[a], &self.ids[b])
+    }
+
     pub(crate) fn is_running(&self, at: usize) -> bool {
         self.machines[at].process.is_some()
     }
 
     /// Returns the API of a running peer.
     pub(crate) fn peer(&self, at: usize) -> &Cluster {
-        &self.machines[at]
+        self.machines[at]
             .process
             .as_ref()
-            .expect("the peer must be running")
-            .cluster
+            .and_then(|process| process.cluster.as_ref())
+            .expect("a Rust peer must be running")
     }
 
     /// Waits until a condition holds, and returns how long that took. Panics with `what` after

@@ -24,8 +24,9 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use wire::call::ServiceId;
 
-use super::{Disk, address_of};
+use super::{Disk, address_of, go_peer};
 
 /// How long it takes to find out that a peer cannot be reached.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -40,7 +41,7 @@ pub(super) async fn latency() {
 }
 
 /// An incoming RPC stream and its caller.
-type Call = (PeerId, Box<dyn RpcStream>);
+pub(super) type IncomingCall = (PeerId, Box<dyn RpcStream>);
 
 struct Subscription {
     validator: Validator,
@@ -49,7 +50,7 @@ struct Subscription {
 
 /// A running peer, as the network sees it.
 struct Host {
-    calls: mpsc::Sender<Call>,
+    calls: mpsc::Sender<IncomingCall>,
     topics: BTreeMap<String, Subscription>,
     /// The connections, each with the token that cuts it.
     links: BTreeMap<PeerId, CancellationToken>,
@@ -64,6 +65,8 @@ struct Wiring {
     hosts: BTreeMap<PeerId, Host>,
     /// The peers on the far side of the partition.
     apart: BTreeSet<PeerId>,
+    /// The peers that lack the RPC methods that only Rust peers have.
+    go_peers: BTreeSet<PeerId>,
 }
 
 impl Wiring {
@@ -142,7 +145,7 @@ impl Switch {
         peer: PeerId,
         mut known: BTreeSet<PeerId>,
         disk: Disk,
-    ) -> (Port, mpsc::Receiver<Call>) {
+    ) -> (Port, mpsc::Receiver<IncomingCall>) {
         let (calls, incoming) = mpsc::channel(rpc::MAX_WAITING);
         let unplugged = CancellationToken::new();
         known.remove(&peer);
@@ -183,6 +186,17 @@ impl Switch {
             .lock()
             .connect(a, b)
             .expect("both peers must be running");
+    }
+
+    pub(super) fn hide_rust_methods(&self, peer: PeerId) {
+        self.wiring.lock().go_peers.insert(peer);
+    }
+
+    /// Returns whether two peers are running and have a connection.
+    pub(super) fn are_connected(&self, a: &PeerId, b: &PeerId) -> bool {
+        let wiring = self.wiring.lock();
+        let host = wiring.hosts.get(a);
+        host.is_some_and(|host| host.links.contains_key(b))
     }
 
     pub(super) fn partition(&self, apart: BTreeSet<PeerId>) {
@@ -310,8 +324,10 @@ impl ClusterNetwork for Port {
         self.link(peer).await.map(drop)
     }
 
-    fn speaks(&self, peer: &PeerId, _: &str) -> bool {
-        self.with_host(|host| host.links.contains_key(peer))
+    fn speaks(&self, peer: &PeerId, protocol: &str) -> bool {
+        let is_go = self.switch.wiring.lock().go_peers.contains(peer);
+        let is_offered = !is_go || protocol == rpc::PROTOCOL;
+        is_offered && self.with_host(|host| host.links.contains_key(peer))
     }
 
     fn has_trusted_quota(&self, _: &PeerId) -> bool {
@@ -373,9 +389,11 @@ impl ClusterNetwork for Port {
 
     async fn open_rpc(&self, peer: PeerId) -> Result<Box<dyn RpcStream>, Error> {
         let link = self.link(peer).await?;
-        let end = |bytes| {
+        let is_go = self.switch.wiring.lock().go_peers.contains(&peer);
+        let end = |bytes, is_header_for_go| {
             Box::new(Stream {
                 bytes,
+                is_header_for_go,
                 link: link.clone(),
                 cut: Box::pin(link.clone().cancelled_owned()),
             })
@@ -383,16 +401,31 @@ impl ClusterNetwork for Port {
         let (own, theirs) = tokio::io::duplex(STREAM_BYTES);
         let calls = self.switch.wiring.lock().hosts[&peer].calls.clone();
         calls
-            .send((self.peer, end(theirs)))
+            .send((self.peer, end(theirs, false)))
             .await
             .map_err(|_| Error::Stopped)?;
-        Ok(end(own))
+        Ok(end(own, is_go))
     }
+}
+
+/// Spells the method of a request in lower case unless Go peers have it. The server then responds
+/// that it cannot find the method, as a Go peer does.
+fn hide_rust_method(request: &[u8]) -> Vec<u8> {
+    let mut header = ServiceId::decode(request).unwrap();
+    if !go_peer::METHODS.contains(&header.method.as_str()) {
+        header.method.make_ascii_lowercase();
+    }
+
+    let mut bytes = header.encode();
+    bytes.extend(&request[bytes.len()..]);
+    bytes
 }
 
 /// One end of a stream, which fails when its connection is cut.
 struct Stream {
     bytes: DuplexStream,
+    /// Whether the next write begins a request to a Go peer.
+    is_header_for_go: bool,
     link: CancellationToken,
     cut: Pin<Box<WaitForCancellationFutureOwned>>,
 }
@@ -426,6 +459,11 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if std::mem::take(&mut self.is_header_for_go) {
+            let request = hide_rust_method(buf);
+            return self.poll(cx, |bytes, cx| bytes.poll_write(cx, &request));
+        }
+
         self.poll(cx, |bytes, cx| bytes.poll_write(cx, buf))
     }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use cluster_compat::api::{ClusterApi as _, Result};
+use cluster_compat::api::{ClusterApi as _, MfsWrite, Result};
 use cluster_compat::types::{
     AuditRow, Drain, HealthState, HealthSummary, Pin, PinAtRisk, PinOptions, ProblemKind,
 };
@@ -27,6 +27,16 @@ pub(crate) fn on(machines: &[usize]) -> PinOptions {
         user_allocations,
         ..replicas(machines.len() as i64, machines.len() as i64)
     }
+}
+
+/// How `peers rm` has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removal {
+    Refused,
+    /// The peer was removed, and the operator was told to keep its repository.
+    Warned,
+    /// The peer was removed without a warning.
+    Silent,
 }
 
 impl Sim {
@@ -165,6 +175,30 @@ impl Sim {
             .safe_to_stop(self.ids[of].to_string())
             .try_collect()
             .await
+    }
+
+    /// Runs `peers rm` for a machine's peer, as ctl does.
+    pub(crate) async fn remove_peer(&self, via: usize, of: usize) -> Removal {
+        let offline = self.peer(via).missing_peers().await.unwrap();
+        let is_offline = offline.iter().any(|peer| peer.id == self.ids[of]);
+        let has_warning = is_offline
+            && match self.at_risk(via, of).await {
+                Ok(pins) => pins.iter().any(|pin| pin.remaining == 0),
+                Err(_) => true,
+            };
+
+        match self.peer(via).peer_rm(self.ids[of]).await {
+            Err(_) => Removal::Refused,
+            Ok(()) if has_warning => Removal::Warned,
+            Ok(()) => Removal::Silent,
+        }
+    }
+
+    /// Replaces the root of MFS through a peer's proxy, which must be in `kubo` mode.
+    pub(crate) async fn write_mfs(&self, via: usize, root: &Content) {
+        self.peer(via).on_mfs_write(MfsWrite::Starting).await;
+        self.ipfs.set_mfs(self.daemon_of(via), root);
+        self.peer(via).on_mfs_write(MfsWrite::Finished).await;
     }
 
     pub(crate) async fn drain(&self, via: usize, of: usize) -> Result<Drain> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_compat::api::{ClusterApi, FetchLimits, MfsWrite, PinRequest, Requester};
+use cluster_compat::api::{ClusterApi, FetchLimits, PinRequest, Requester};
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::testing::samples::peer;
@@ -34,12 +34,6 @@ async fn kubo_mode(n_peers: usize) -> Sim {
         config.cluster.state_sync_interval = Duration::from_secs(10);
     })
     .await
-}
-
-async fn write_mfs(sim: &Sim, at: usize, root: &Content) {
-    sim.peer(at).on_mfs_write(MfsWrite::Starting).await;
-    sim.ipfs.set_mfs(at, root);
-    sim.peer(at).on_mfs_write(MfsWrite::Finished).await;
 }
 
 /// A random history of requests, and the claims that it should leave.
@@ -217,7 +211,7 @@ impl History {
                     .unwrap();
             }
             10 => {
-                write_mfs(&self.sim, 0, &Content::new(n)).await;
+                self.sim.write_mfs(0, &Content::new(n)).await;
                 self.mfs = Some(n);
             }
             11 if has_partitions => {
@@ -397,7 +391,7 @@ fn content_that_mfs_links_to_survives_an_unpin_through_another_peer() {
         let sim = kubo_mode(2).await;
         let linked = sim.store(1, 0..1, on(&[1])).await.remove(0);
         sim.ipfs.set_refusal(1, NO_SPACE);
-        write_mfs(&sim, 0, &Content::new(1)).await;
+        sim.write_mfs(0, &Content::new(1)).await;
         sim.peer(0).on_mfs_link(linked.cid).await;
         sleep(secs(1)).await;
         sim.peer(1).unpin(linked.cid).await.unwrap();
@@ -417,11 +411,11 @@ fn newer_mfs_root_stays_after_the_peer_or_its_daemon_is_restored_from_an_image()
         simulate(0, async {
             let mut sim = kubo_mode(2).await;
             let roots = [0, 1, 2].map(Content::new);
-            write_mfs(&sim, 0, &roots[0]).await;
+            sim.write_mfs(0, &roots[0]).await;
             sleep(secs(30)).await;
             let disk = sim.disk(0).image();
             let repo = sim.ipfs.image(0);
-            write_mfs(&sim, 0, &roots[1]).await;
+            sim.write_mfs(0, &roots[1]).await;
             sleep(secs(30)).await;
             assert_eq!(
                 (sim.ipfs.holders(&roots[0]), sim.ipfs.holders(&roots[1])),
@@ -432,7 +426,7 @@ fn newer_mfs_root_stays_after_the_peer_or_its_daemon_is_restored_from_an_image()
                 sim.replace_disk(0, disk).await;
                 sim.start_all(&[0]).await;
             }
-            write_mfs(&sim, 0, &roots[2]).await;
+            sim.write_mfs(0, &roots[2]).await;
             sleep(mins(5)).await;
             collect_garbage(&sim);
             assert!(

@@ -1,0 +1,230 @@
+//! The RPC API of a simulated daemon.
+
+use std::fmt;
+use std::hash::Hash as _;
+
+use bytes::Bytes;
+use cluster_compat::go::time::Time;
+use cluster_compat::rpc::NOT_PINNED;
+use futures::future::{self, BoxFuture};
+use futures::{FutureExt as _, StreamExt as _, stream};
+use kubo::{InProcessBody, InProcessDaemon};
+use serde_json::json;
+
+use super::walk::Walk;
+use super::{Blocks, Ipfs, Repo, World};
+
+const BLOCK_BYTES: u64 = 500;
+
+pub(super) const NOT_FOUND: &str = "block was not found locally (offline)";
+
+pub(in crate::harness) type Response = std::io::Result<(u16, InProcessBody)>;
+
+pub(in crate::harness) fn body(status: u16, text: String) -> Response {
+    Ok((status, stream::iter([Ok(Bytes::from(text))]).boxed()))
+}
+
+pub(in crate::harness) fn error(message: &str) -> Response {
+    body(
+        500,
+        json!({ "Message": message, "Code": 0, "Type": "error" }).to_string(),
+    )
+}
+
+/// The RPC API of one daemon.
+pub(super) struct Api {
+    pub(super) ipfs: Ipfs,
+    pub(super) at: usize,
+}
+
+impl fmt::Debug for Api {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "daemon {}", self.at)
+    }
+}
+
+/// A parsed request.
+struct Command<'a> {
+    name: &'a str,
+    query: &'a str,
+    args: Vec<&'a str>,
+    /// The first argument, as the text of a CID.
+    dag: &'a str,
+}
+
+impl<'a> Command<'a> {
+    fn parse(text: &'a str) -> Self {
+        let (name, query) = text.split_once('?').unwrap_or((text, ""));
+        let args: Vec<&str> = query
+            .split('&')
+            .filter_map(|part| part.strip_prefix("arg="))
+            .collect();
+        let dag = args
+            .first()
+            .map_or("", |arg| arg.trim_start_matches("/ipfs/"));
+
+        Self {
+            name,
+            query,
+            args,
+            dag,
+        }
+    }
+
+    fn has(&self, option: &str) -> bool {
+        self.query.split('&').any(|part| part == option)
+    }
+
+    fn is_offline(&self) -> bool {
+        self.has("offline=true")
+    }
+}
+
+impl InProcessDaemon for Api {
+    fn run(&self, text: &str) -> BoxFuture<'static, Response> {
+        let command = Command::parse(text);
+        let mut world = self.ipfs.0.lock();
+        (self.at, text, Time::now().unix_nanos()).hash(&mut world.trace);
+        tracing::debug!(target: "daemon", "n{}: {text}", self.at);
+
+        let daemon = &world.daemons[self.at];
+        if daemon.run.is_cancelled() {
+            let refused = std::io::Error::other("connect: connection refused");
+            return future::err(refused).boxed();
+        }
+
+        if command.name == "dag/stat" && !daemon.is_lying {
+            return Walk::new(self, &world, command.dag).stat().boxed();
+        }
+        future::ready(self.respond(&mut world, &command)).boxed()
+    }
+}
+
+impl Api {
+    /// Runs a command whose response begins at once.
+    fn respond(&self, world: &mut World, command: &Command<'_>) -> Response {
+        let dag = command.dag;
+        let daemon = &mut world.daemons[self.at];
+        let has_root = daemon.repo.stored(dag).contains(Blocks::ROOT);
+
+        match command.name {
+            "id" => body(
+                200,
+                format!(r#"{{"ID":"{}","Addresses":[]}}"#, daemon.repo.id),
+            ),
+            "swarm/peers" => list_peers(world),
+            "repo/stat" => self.repo_stat(world),
+            "repo/gc" => {
+                daemon.collect_garbage();
+                body(200, String::new())
+            }
+            "pin/ls" => list_pins(&daemon.repo, &command.args, command.has("type=recursive")),
+            "pin/verify" => list_pins(&daemon.repo, &[], true),
+            "pin/rm" => match daemon.repo.pins.remove(dag) {
+                Some(_) => {
+                    daemon.usage_mut(dag).unpinned_at = Some(tokio::time::Instant::now());
+                    body(200, "{}".into())
+                }
+                None => error(NOT_PINNED),
+            },
+            "pin/add" | "dag/stat" | "block/stat" if daemon.is_lying => {
+                if command.name == "pin/add" {
+                    let is_recursive = command.has("recursive=true");
+                    daemon.repo.pins.insert(dag.into(), is_recursive);
+                }
+                body(200, json!({ "Pins": [dag] }).to_string())
+            }
+            "pin/add" => match daemon.refusal {
+                Some(refusal) => error(refusal),
+                None if command.is_offline() && !has_root => error(NOT_FOUND),
+                None => {
+                    daemon.downloads.push(dag.into());
+                    let walk = Walk::new(self, world, dag);
+                    Ok((200, walk.pin(command.has("recursive=true"))))
+                }
+            },
+            "block/get" => match world.root_blocks.get(dag) {
+                Some(block) if self.finds_root(world, command) => {
+                    Ok((200, stream::iter([Ok(block.clone())]).boxed()))
+                }
+                _ => error(NOT_FOUND),
+            },
+            "refs" if self.finds_root(world, command) => {
+                let walk = Walk::new(self, world, dag);
+                Ok((200, walk.refs(command.is_offline())))
+            }
+            "resolve" => {
+                let path = format!("/ipfs/{}", dag.trim_start_matches("%2Fipfs%2F"));
+                body(200, json!({ "Path": path }).to_string())
+            }
+            "files/stat" if dag == "/" => {
+                let root = world.daemons[self.at].repo.mfs.as_deref();
+                let n_links = u8::from(root.is_some());
+                let hash = root.unwrap_or("");
+                let stat = json!({ "Hash": hash, "Blocks": n_links, "Type": "directory" });
+                body(200, stat.to_string())
+            }
+            "block/stat" | "files/stat" if has_root => {
+                let size = world.size_of(dag);
+                let stat = json!({ "Size": BLOCK_BYTES, "CumulativeSize": size, "Type": "file" });
+                body(200, stat.to_string())
+            }
+            "block/stat" | "files/stat" | "refs" => error(NOT_FOUND),
+            name => error(&format!("the simulated daemon has no command {name}")),
+        }
+    }
+
+    /// Returns whether the daemon has the root block of a command's DAG, or may fetch it.
+    fn finds_root(&self, world: &World, command: &Command<'_>) -> bool {
+        let blocks = if command.is_offline() {
+            world.daemons[self.at].repo.stored(command.dag)
+        } else {
+            world.obtainable(self.at, command.dag)
+        };
+        blocks.contains(Blocks::ROOT)
+    }
+
+    fn repo_stat(&self, world: &World) -> Response {
+        let daemon = &world.daemons[self.at];
+        let dags = daemon.repo.blocks.keys();
+        let size: u64 = dags.map(|dag| world.size_of(dag)).sum();
+
+        let max = daemon.storage_max;
+        body(200, format!(r#"{{"RepoSize":{size},"StorageMax":{max}}}"#))
+    }
+}
+
+impl World {
+    fn size_of(&self, dag: &str) -> u64 {
+        u64::from(self.shape(dag).n_blocks) * BLOCK_BYTES
+    }
+}
+
+fn list_peers(world: &World) -> Response {
+    let peers: Vec<_> = world
+        .daemons
+        .iter()
+        .map(|daemon| json!({ "Peer": daemon.repo.id.to_string() }))
+        .collect();
+    body(200, json!({ "Peers": peers }).to_string())
+}
+
+fn list_pins(repo: &Repo, dags: &[&str], is_recursive: bool) -> Response {
+    let kind = if is_recursive { "recursive" } else { "direct" };
+    let line = |dag: &str| format!("{{\"Cid\":\"{dag}\",\"Type\":\"{kind}\"}}\n");
+    match dags
+        .iter()
+        .find(|dag| repo.pins.get(**dag) != Some(&is_recursive))
+    {
+        Some(dag) => error(&format!("path '{dag}' is not pinned")),
+        None if dags.is_empty() => body(
+            200,
+            repo.pins
+                .iter()
+                .filter(|(_, kind)| **kind == is_recursive)
+                .map(|(dag, _)| line(dag))
+                .collect(),
+        ),
+        None => body(200, dags.iter().map(|dag| line(dag)).collect()),
+    }
+}

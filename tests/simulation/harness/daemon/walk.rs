@@ -1,0 +1,221 @@
+//! The commands that visit every block of a DAG, and so take time: `pin/add`, `refs` and
+//! `dag/stat`.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use kubo::InProcessBody;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::api::{Api, NOT_FOUND, Response, body, error};
+use super::{Blocks, Ipfs, Shape, Usage, World};
+
+/// Interval at which a download looks for a daemon that has a missing block.
+const SEARCH_EVERY: Duration = Duration::from_secs(3);
+
+/// One daemon's traversal of one DAG.
+pub(super) struct Walk {
+    ipfs: Ipfs,
+    at: usize,
+    dag: Arc<str>,
+    shape: Shape,
+    /// Cancelled when the daemon stops.
+    run: CancellationToken,
+    visited: Blocks,
+    /// Whether the daemon lists this walk among its downloads.
+    is_download: bool,
+}
+
+impl Walk {
+    pub(super) fn new(api: &Api, world: &World, dag: &str) -> Self {
+        Self {
+            ipfs: api.ipfs.clone(),
+            at: api.at,
+            dag: dag.into(),
+            shape: world.shape(dag),
+            run: world.daemons[api.at].run.clone(),
+            visited: Blocks::NONE,
+            is_download: false,
+        }
+    }
+
+    /// Runs `dag/stat`, which fetches nothing and fails at the first missing block.
+    pub(super) async fn stat(mut self) -> Response {
+        self.record(|usage| usage.n_reads += 1);
+
+        while let Some(block) = self.unvisited().first() {
+            if !self.stored().contains(block) {
+                self.record(|usage| usage.failed_read_at = Some(Instant::now()));
+                return error(NOT_FOUND);
+            }
+            self.read(block).await?;
+        }
+
+        self.record(|usage| usage.found_whole_at = Some(Instant::now()));
+        body(200, "{}".into())
+    }
+
+    /// Runs `refs`, which streams one line for each block. It ends with an error if a block cannot
+    /// be found.
+    pub(super) fn refs(self, is_offline: bool) -> InProcessBody {
+        let lines = stream::unfold(Some(self), move |walk| async move {
+            let mut walk = walk?;
+            if walk.visited.is_empty() {
+                walk.record(|usage| usage.n_reads += 1);
+            }
+
+            let Some(block) = walk.next_block(is_offline) else {
+                return Some((Ok(line(&json!({ "Err": NOT_FOUND }))), None));
+            };
+            let visit = if walk.stored().contains(block) {
+                walk.read(block).await
+            } else {
+                walk.fetch(block).await
+            };
+            if let Err(cause) = visit {
+                return Some((Err(cause), None));
+            }
+
+            let is_last = walk.unvisited().is_empty();
+            if is_last {
+                walk.record(|usage| usage.found_whole_at = Some(Instant::now()));
+            }
+            Some((Ok(line(&json!({ "Err": "" }))), (!is_last).then_some(walk)))
+        });
+        lines.boxed()
+    }
+
+    /// Runs `pin/add`, which streams one line for each block and pins the DAG after the last. The
+    /// caller has added it to the daemon's downloads.
+    pub(super) fn pin(mut self, is_recursive: bool) -> InProcessBody {
+        self.is_download = true;
+
+        let lines = stream::unfold(Some(self), move |walk| async move {
+            let mut walk = walk?;
+            if let Err(cause) = walk.obtain_next().await {
+                return Some((Err(cause), None));
+            }
+
+            let is_last = walk.unvisited().is_empty() || !is_recursive;
+            if is_last {
+                walk.store_pin(is_recursive);
+            }
+            let pins = is_last.then(|| [walk.dag.to_string()]);
+            let progress = json!({ "Progress": walk.visited.len(), "Pins": pins });
+            Some((Ok(line(&progress)), (!is_last).then_some(walk)))
+        });
+        lines.boxed()
+    }
+
+    fn store_pin(&self, is_recursive: bool) {
+        self.ipfs.with(self.at, |daemon| {
+            daemon.repo.pins.insert(Arc::clone(&self.dag), is_recursive);
+        });
+        if is_recursive {
+            self.record(|usage| usage.found_whole_at = Some(Instant::now()));
+        }
+    }
+
+    /// Visits one more block, and waits for a source if necessary.
+    async fn obtain_next(&mut self) -> io::Result<()> {
+        let before = self.visited;
+        while self.visited == before {
+            match self.next_block(false) {
+                Some(block) if self.stored().contains(block) => self.visited = before | block,
+                Some(block) => self.fetch(block).await?,
+                None => self.wait(SEARCH_EVERY).await?,
+            }
+        }
+        self.wait(Duration::ZERO).await
+    }
+
+    /// Returns an unvisited block that can be had now. The root comes first, because it has the
+    /// links.
+    fn next_block(&self, is_offline: bool) -> Option<Blocks> {
+        let available = if is_offline {
+            self.stored()
+        } else {
+            self.obtainable()
+        };
+        let wanted = if self.visited.is_empty() {
+            Blocks::ROOT
+        } else {
+            self.unvisited()
+        };
+        (wanted & available).first()
+    }
+
+    async fn read(&mut self, block: Blocks) -> io::Result<()> {
+        self.wait(self.shape.read_time / self.shape.n_blocks)
+            .await?;
+        self.visited = self.visited | block;
+        Ok(())
+    }
+
+    /// Downloads a block. It stays unvisited if its source has gone meanwhile.
+    async fn fetch(&mut self, block: Blocks) -> io::Result<()> {
+        let own_time = self.ipfs.with(self.at, |daemon| daemon.block_time);
+        let copy_time = self.ipfs.0.lock().shape(&self.dag).copy_time;
+        self.wait(own_time + copy_time / self.shape.n_blocks)
+            .await?;
+
+        if self.obtainable().contains(block) {
+            self.ipfs
+                .with(self.at, |daemon| daemon.repo.store(&self.dag, block));
+            self.visited = self.visited | block;
+        }
+        Ok(())
+    }
+
+    /// Lets time pass. Fails if the daemon stops.
+    async fn wait(&self, time: Duration) -> io::Result<()> {
+        if !time.is_zero() {
+            self.run.run_until_cancelled(sleep(time)).await;
+        }
+
+        if self.run.is_cancelled() {
+            return Err(io::Error::other("unexpected EOF"));
+        }
+        Ok(())
+    }
+
+    fn unvisited(&self) -> Blocks {
+        self.shape.blocks() - self.visited
+    }
+
+    fn stored(&self) -> Blocks {
+        self.ipfs
+            .with(self.at, |daemon| daemon.repo.stored(&self.dag))
+    }
+
+    fn obtainable(&self) -> Blocks {
+        self.ipfs.0.lock().obtainable(self.at, &self.dag)
+    }
+
+    fn record(&self, change: impl FnOnce(&mut Usage)) {
+        self.ipfs
+            .with(self.at, |daemon| change(daemon.usage_mut(&self.dag)));
+    }
+}
+
+impl Drop for Walk {
+    fn drop(&mut self) {
+        if !self.is_download {
+            return;
+        }
+
+        self.ipfs.with(self.at, |daemon| {
+            let found = daemon.downloads.iter().position(|dag| *dag == self.dag);
+            found.map(|at| daemon.downloads.swap_remove(at))
+        });
+    }
+}
+
+fn line(value: &Value) -> Bytes {
+    Bytes::from(format!("{value}\n"))
+}

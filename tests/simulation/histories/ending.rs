@@ -1,0 +1,280 @@
+//! The end of a history: the faults are healed, and drains and repairs must finish.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cluster_compat::api::ClusterApi as _;
+use cluster_compat::types::{Drain, Pin};
+use futures::TryStreamExt as _;
+use tokio::time::{Instant, sleep};
+
+use super::History;
+use super::oracle::Violation;
+use super::swarm::{Peers, Step};
+use crate::harness::{Content, Shape, mins, secs};
+
+/// How long drains and repairs may take apart from copies and reads. It covers the longest backoff
+/// of a failed pin, and the grace period of a peer that has been flapping.
+const BASE_TIME: Duration = mins(45);
+/// How many times in a row each DAG may be copied and read within the time limit.
+const PASSES: u32 = 4;
+
+impl History {
+    pub(super) async fn end(&mut self) {
+        self.heal();
+        for at in 0..self.swarm.n_machines {
+            self.sim.ipfs.set_block_time(at, secs(1) / 50);
+        }
+        for content in &self.slow_downloads {
+            let shape = Shape {
+                copy_time: Duration::ZERO,
+                ..self.sim.ipfs.shape(content)
+            };
+            self.sim.ipfs.define(content, shape);
+        }
+        sleep(self.oracle.detection_time()).await;
+        self.oracle.check_safety(&self.sim);
+
+        if self.chance.one_in(4) {
+            self.lose_machine().await;
+        }
+        let via = self.any_rust_peer().await;
+        if self.swarm.has(Step::Drain) && self.drains(via).await.is_empty() {
+            self.drain().await;
+            sleep(secs(5)).await;
+        }
+
+        self.finish_drains(via).await;
+        if self.swarm.repairs {
+            self.finish_repairs(via).await;
+        }
+    }
+
+    /// Destroys one machine for good, if a Rust peer and another peer remain.
+    async fn lose_machine(&mut self) {
+        if self.oracle.members().len() < 3 {
+            return;
+        }
+
+        let dead = self.any_member();
+        self.kill_peer(dead).await;
+        for daemon in self.oracle.daemons_only_of(&self.sim, &[dead]) {
+            self.sim.ipfs.stop(daemon);
+            self.wipe_daemon(daemon, true);
+        }
+    }
+
+    /// Returns the drains of members, each with the number of the machine.
+    async fn drains(&self, via: usize) -> Vec<(usize, Drain)> {
+        let mut drains = Vec::new();
+        for of in self.oracle.members() {
+            if let Some(drain) = self.sim.drain_of(via, *of).await {
+                drains.push((*of, drain));
+            }
+        }
+        drains
+    }
+
+    async fn pinset(&self, via: usize) -> Vec<Pin> {
+        let pins = self.sim.disk(via).pinset().stream();
+        pins.try_collect().await.unwrap()
+    }
+
+    /// Returns the daemons of the running members, apart from the `drained` ones.
+    fn remaining_daemons(&self, drained: &[usize]) -> BTreeSet<usize> {
+        let members = self.oracle.members().iter();
+        members
+            .filter(|at| self.sim.is_running(**at) && !drained.contains(at))
+            .map(|at| self.sim.daemon_of(*at))
+            .collect()
+    }
+
+    fn time_limit(&self, pins: &[Pin]) -> Duration {
+        let shapes = pins
+            .iter()
+            .map(|pin| self.sim.ipfs.shape(&Content::of(pin.cid)));
+        let work: Duration = shapes.map(|shape| shape.copy_time + shape.read_time).sum();
+        BASE_TIME * self.swarm.pace.timer_factor() + work * PASSES
+    }
+
+    /// Waits for a while that grows with the time since `began`, and then checks safety.
+    async fn pause(&mut self, began: Instant) {
+        sleep((began.elapsed() / 4).max(secs(5))).await;
+        self.oracle.check_safety(&self.sim);
+    }
+
+    /// Progress: every drain with enough space ends. A drain may wait for content that cannot be
+    /// copied, but must then name it, and end once the operator has dealt with it.
+    async fn finish_drains(&mut self, via: usize) {
+        let pins = self.pinset(via).await;
+        let drained = self.make_space(via, &pins).await;
+        let limit = self.time_limit(&pins);
+        let began = Instant::now();
+        let mut deadline = began + limit;
+        let mut helped = BTreeSet::new();
+
+        loop {
+            self.oracle.check_drains(&self.sim, via).await;
+            let mut drains = self.drains(via).await;
+            drains.retain(|(_, drain)| drain.left != Some(0));
+            if drains.is_empty() {
+                return;
+            }
+
+            for (of, drain) in &drains {
+                let obstacles = self.obstacles(via, *of, &drained).await;
+                let named = obstacles
+                    .iter()
+                    .find(|content| drain.reason.contains(&content.cid.to_string()));
+
+                if let Some(content) = named.filter(|content| !helped.contains(*content)) {
+                    helped.insert(content.clone());
+                    self.clear_obstacle(via, content, &drained).await;
+                    deadline = Instant::now() + limit;
+                } else if self.waits_for_dead_mfs(*of, drain, began) {
+                    self.remove_peer(via, *of).await;
+                } else if Instant::now() >= deadline {
+                    return self.report_drain(*of, drain, &obstacles, &pins, began);
+                }
+            }
+            self.pause(began).await;
+        }
+    }
+
+    /// Ends drains until the other daemons suffice for every pin's minimum. Returns the peers that
+    /// are still drained.
+    async fn make_space(&mut self, via: usize, pins: &[Pin]) -> Vec<usize> {
+        let minimums = pins.iter().map(|pin| pin.options.replication_factor_min);
+        let n_needed = usize::try_from(minimums.fold(1, i64::max)).unwrap();
+
+        let drains = self.drains(via).await;
+        let mut drained: Vec<usize> = drains.into_iter().map(|(of, _)| of).collect();
+        while self.remaining_daemons(&drained).len() < n_needed && !drained.is_empty() {
+            let of = drained.remove(self.chance.below(drained.len()));
+            self.undrain(via, of).await;
+        }
+        drained
+    }
+
+    /// Returns the content for which the drain of `of` may wait for ever.
+    async fn obstacles(&self, via: usize, of: usize, drained: &[usize]) -> Vec<Content> {
+        // Nobody can find out what a dead peer or a Go peer has outside its allocations.
+        let is_opaque = !self.sim.is_running(of) || self.sim.is_go(of);
+        let sources = self.remaining_daemons(if is_opaque { drained } else { &[] });
+
+        let pins = self.pinset(via).await;
+        let mut contents: Vec<Content> = pins.iter().map(|pin| Content::of(pin.cid)).collect();
+        contents.retain(|content| {
+            let copies = self.sim.ipfs.copies(content);
+            !self.sim.ipfs.shape(content).is_public && !copies.iter().any(|at| sources.contains(at))
+        });
+        contents
+    }
+
+    /// Unpins the content that a drain waits for, or supplies it.
+    async fn clear_obstacle(&mut self, via: usize, content: &Content, drained: &[usize]) {
+        // The peer would pin the current root of its MFS again.
+        if !self.oracle.is_mfs_root(content) && self.chance.one_in(2) {
+            self.note(format!("the operator unpins {}", content.cid));
+            self.oracle.on_unpinned(content);
+            let _ = self.sim.peer(via).unpin(content.cid).await;
+            return;
+        }
+
+        self.note(format!("the operator supplies {}", content.cid));
+        for daemon in self.remaining_daemons(drained) {
+            self.sim.ipfs.put(daemon, content);
+        }
+        self.oracle.on_supplied(content);
+        let _ = self.sim.peer(via).recover(content.cid, false).await;
+    }
+
+    /// Returns whether a drain may be waiting for the MFS of a dead peer, whose last root nobody
+    /// can know. It must give some reason.
+    fn waits_for_dead_mfs(&self, of: usize, drain: &Drain, began: Instant) -> bool {
+        self.swarm.has(Step::WriteMfs)
+            && !self.sim.is_running(of)
+            && !drain.reason.is_empty()
+            && began.elapsed() > self.oracle.detection_time() * 4
+    }
+
+    fn report_drain(
+        &mut self,
+        of: usize,
+        drain: &Drain,
+        obstacles: &[Content],
+        pins: &[Pin],
+        began: Instant,
+    ) {
+        let state = format!(
+            "after {} min, the drain of n{of} has {:?} pins left and the reason {:?}",
+            began.elapsed().as_secs() / 60,
+            drain.left,
+            drain.reason
+        );
+        if let Some(obstacle) = obstacles.first() {
+            let text = format!("{state}, which does not name {}", obstacle.cid);
+            return self.oracle.report(Violation::UnexplainedWait, text);
+        }
+
+        let mut n_reads = 0;
+        for pin in pins {
+            for daemon in 0..self.swarm.n_machines {
+                let usage = self.sim.ipfs.usage(daemon, &Content::of(pin.cid));
+                n_reads = n_reads.max(usage.n_reads);
+            }
+        }
+        let text = format!("{state}; one replica was read {n_reads} times");
+        self.oracle.report(Violation::EndlessDrain, text);
+    }
+
+    /// Progress: every pin that still has a holder regains its replicas, up to its maximum or on
+    /// all running daemons.
+    async fn finish_repairs(&mut self, via: usize) {
+        for (of, _) in self.drains(via).await {
+            self.undrain(via, of).await;
+        }
+
+        let limit = self.time_limit(&self.pinset(via).await);
+        let began = Instant::now();
+        loop {
+            let pins = self.pinset(via).await;
+            let Some(pin) = pins.iter().find(|pin| self.lacks_replicas(pin)) else {
+                return;
+            };
+
+            if began.elapsed() >= limit {
+                let content = Content::of(pin.cid);
+                let text = format!(
+                    "{} is only on {:?}, although it is allocated to {:?} and its maximum is {}",
+                    pin.cid,
+                    self.sim.ipfs.holders(&content),
+                    self.sim.allocations(via, &content),
+                    pin.options.replication_factor_max
+                );
+                return self.oracle.report(Violation::NoRepair, text);
+            }
+            self.pause(began).await;
+        }
+    }
+
+    fn lacks_replicas(&self, pin: &Pin) -> bool {
+        let content = Content::of(pin.cid);
+        if !self.oracle.is_needed(&content) || self.sim.ipfs.holders(&content).is_empty() {
+            return false;
+        }
+
+        // Two allocations on one daemon may use up the maximum.
+        let factor = if self.swarm.peers == Peers::LastSharesDaemon {
+            pin.options.replication_factor_min
+        } else {
+            pin.options.replication_factor_max
+        };
+        let daemons = self.remaining_daemons(&[]);
+        let n_wanted = usize::try_from(factor).map_or(daemons.len(), |n| n.min(daemons.len()));
+
+        // A rotten replica counts, because only the daily verification would find it.
+        let is_pinned = |at: &&usize| self.sim.ipfs.is_recursive(**at, &content) == Some(true);
+        daemons.iter().filter(is_pinned).count() < n_wanted
+    }
+}

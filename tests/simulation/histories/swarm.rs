@@ -1,0 +1,257 @@
+//! Swarm testing: each seed chooses a cluster and a subset of the kinds of step.
+//!
+//! A history with few kinds repeats and combines them, which one with all kinds rarely does.
+
+use std::time::Duration;
+
+use cluster_compat::config::Config;
+use cluster_compat::go::time;
+use cluster_compat::testing::chance::Chance;
+
+use crate::harness::{Shape, Sim, mins, secs};
+
+/// One history in this many starts with thousands of pins, and another one has a dozen peers or
+/// more. They are slow in a debug build.
+const LARGE_EVERY: u64 = 500;
+const MANY_PEERS_SEED: u64 = 498;
+const MANY_PINS_SEED: u64 = 499;
+
+/// A kind of step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    Pin,
+    Upload,
+    PinBehindPeer,
+    WriteMfs,
+    FillQueue,
+    Unpin,
+    ChangeFactors,
+    Move,
+    Drain,
+    RemovePeer,
+    CollectGarbage,
+    Crash,
+    StopDaemon,
+    KillPeer,
+    Restart,
+    Partition,
+    SlowDaemon,
+    Wipe,
+    Restore,
+    CleanState,
+    ForgetPins,
+    Corrupt,
+    Heal,
+}
+
+/// The kinds that a seed may switch on, each with the percentage of seeds that do.
+const STEPS: [(Step, usize); 22] = [
+    (Step::Pin, 50),
+    (Step::Upload, 40),
+    (Step::PinBehindPeer, 25),
+    (Step::WriteMfs, 20),
+    (Step::FillQueue, 25),
+    (Step::Unpin, 20),
+    (Step::ChangeFactors, 45),
+    (Step::Move, 25),
+    (Step::Drain, 60),
+    (Step::RemovePeer, 25),
+    (Step::CollectGarbage, 40),
+    (Step::Crash, 30),
+    (Step::StopDaemon, 20),
+    (Step::KillPeer, 20),
+    (Step::Restart, 20),
+    (Step::Partition, 25),
+    (Step::SlowDaemon, 25),
+    (Step::Wipe, 25),
+    (Step::Restore, 20),
+    (Step::CleanState, 15),
+    (Step::ForgetPins, 25),
+    (Step::Corrupt, 40),
+];
+
+/// How long the large DAGs of a history take to copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    Milliseconds,
+    Seconds,
+    Minutes,
+    Hours,
+}
+
+impl Pace {
+    /// Returns the longest time that a copy takes. A read takes up to a fifth of that.
+    pub(super) fn max_copy_time(self) -> Duration {
+        match self {
+            Self::Milliseconds => Duration::from_millis(100),
+            Self::Seconds => secs(30),
+            Self::Minutes => mins(5),
+            Self::Hours => mins(120),
+        }
+    }
+
+    /// Returns the factor for the peers' intervals. Long histories would otherwise spend their CPU
+    /// time on pings.
+    pub(super) fn timer_factor(self) -> u32 {
+        if self == Self::Hours { 16 } else { 1 }
+    }
+}
+
+/// What the peers of a history are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Peers {
+    /// Each is a Rust peer with a daemon of its own.
+    Rust,
+    /// The last one is a Go peer.
+    LastIsGo,
+    /// The last one uses the daemon of the first.
+    LastSharesDaemon,
+}
+
+/// The choices that hold for a whole history.
+#[derive(Debug)]
+pub(super) struct Swarm {
+    pub(super) n_machines: usize,
+    pub(super) n_first_pins: usize,
+    pub(super) peers: Peers,
+    pub(super) pace: Pace,
+    pub(super) steps: Vec<Step>,
+    pub(super) repairs: bool,
+    /// Whether the membership is explicit, as with Raft.
+    pub(super) lists_members: bool,
+    /// Whether the daemons collect garbage on their own after each step.
+    pub(super) daemons_collect: bool,
+    /// The default replication factor, which applies to the roots of MFS.
+    default_factor: i64,
+}
+
+impl Swarm {
+    pub(super) fn new(seed: u64, chance: &mut Chance) -> Self {
+        let pace = match chance.below(40) {
+            0 => Pace::Hours,
+            1..=10 => Pace::Minutes,
+            11..=24 => Pace::Seconds,
+            _ => Pace::Milliseconds,
+        };
+        let peers = match chance.below(8) {
+            0..=1 => Peers::LastIsGo,
+            2 => Peers::LastSharesDaemon,
+            _ => Peers::Rust,
+        };
+        let n_machines = match pace {
+            Pace::Hours => 2,
+            _ => [2, 2, 3, 3, 3, 3, 4, 5][chance.below(8)],
+        };
+
+        let mut swarm = Self {
+            n_machines: n_machines.max(2 + usize::from(peers == Peers::LastSharesDaemon)),
+            n_first_pins: 1 + chance.below(4),
+            peers,
+            pace,
+            steps: Vec::new(),
+            repairs: !chance.one_in(4),
+            lists_members: chance.one_in(6),
+            daemons_collect: !chance.one_in(3),
+            default_factor: [-1, 1, 2][chance.below(3)],
+        };
+        swarm.choose_steps(chance);
+
+        match seed % LARGE_EVERY {
+            MANY_PEERS_SEED => swarm.n_machines = 12 + chance.below(9),
+            MANY_PINS_SEED => swarm.n_first_pins = 2000,
+            _ => return swarm,
+        }
+        swarm.pace = Pace::Milliseconds;
+        swarm
+    }
+
+    fn choose_steps(&mut self, chance: &mut Chance) {
+        while self.steps.len() < 2 {
+            let chosen = STEPS.iter().filter(|(_, share)| chance.below(100) < *share);
+            self.steps = chosen.map(|(step, _)| *step).collect();
+
+            // The replicas of the pinset would diverge, which those of Raft do not.
+            if self.lists_members {
+                let diverging = [Step::Partition, Step::Restore, Step::CleanState];
+                self.steps.retain(|step| !diverging.contains(step));
+            }
+        }
+
+        let outages = [
+            Step::Crash,
+            Step::StopDaemon,
+            Step::KillPeer,
+            Step::Partition,
+        ];
+        if outages.iter().any(|step| self.has(*step)) {
+            self.steps.push(Step::Heal);
+        }
+    }
+
+    pub(super) fn has(&self, step: Step) -> bool {
+        self.steps.contains(&step)
+    }
+
+    /// Returns the machines, whose peers do not run yet.
+    pub(super) fn build(&self) -> Sim {
+        let mut sim = Sim::new(self.n_machines);
+        for at in 0..self.n_machines {
+            self.configure(sim.config(at));
+        }
+
+        let last = self.n_machines - 1;
+        match self.peers {
+            Peers::Rust => {}
+            Peers::LastIsGo => sim.make_go(last),
+            Peers::LastSharesDaemon => sim.share_daemon(last, 0),
+        }
+        if self.lists_members {
+            sim.list_members();
+        }
+        sim
+    }
+
+    fn configure(&self, config: &mut Config) {
+        config.cluster.disable_repinning = !self.repairs;
+        config.cluster.replication_factor_min = self.default_factor.min(1);
+        config.cluster.replication_factor_max = self.default_factor;
+        if self.has(Step::WriteMfs) {
+            config.ipfsproxy.value.mode = "kubo".into();
+        }
+        if self.has(Step::FillQueue) {
+            config.stateless.value.concurrent_pins = 1;
+        }
+
+        let timers: [&mut time::Duration; 8] = [
+            &mut config.cluster.monitor_ping_interval,
+            &mut config.cluster.peer_watch_interval,
+            &mut config.pubsubmon.value.check_interval,
+            &mut config.crdt.value.rebroadcast_interval,
+            &mut config.disk.value.metric_ttl,
+            &mut config.tags.value.metric_ttl,
+            &mut config.pinqueue.value.metric_ttl,
+            &mut config.ipfshttp.value.pin_timeout,
+        ];
+        for timer in timers {
+            timer.0 *= i64::from(self.pace.timer_factor());
+        }
+    }
+
+    /// Returns the shape of a new DAG. Half of them are large.
+    pub(super) fn any_shape(&self, chance: &mut Chance) -> Shape {
+        if chance.one_in(2) {
+            return Shape {
+                n_blocks: 1 + chance.below(4) as u32,
+                ..Shape::default()
+            };
+        }
+
+        let copy_time = self.pace.max_copy_time() / (1 + chance.below(3) as u32);
+        Shape {
+            n_blocks: 8 + chance.below(5) as u32,
+            copy_time,
+            read_time: copy_time / [5, 15, 50][chance.below(3)],
+            is_public: false,
+        }
+    }
+}
