@@ -19,13 +19,14 @@ impl History {
     }
 
     fn any_options(&mut self) -> PinOptions {
+        let high_min = 1 + i64::from(self.swarm.has_high_minimums);
         match self.chance.below(8) {
             0..=1 => replicas(-1, -1),
             2 => replicas(1, 1),
             3 => replicas(1, 2),
             4 => on(&[self.any_member()]),
-            5 => replicas(2, 3),
-            _ => replicas(2, 2),
+            5 => replicas(high_min, 3),
+            _ => replicas(high_min, 2),
         }
     }
 
@@ -42,6 +43,8 @@ impl History {
         let content = self.new_content();
         let daemon = self.sim.daemon_of(via);
         let origin = if is_given && self.sim.ipfs.is_up(daemon) {
+            // The blocks of an upload pass through the peer, which so notices a returned daemon.
+            let _ = self.sim.peer(via).id().await;
             self.sim.ipfs.put(daemon, &content);
             Origin::Given
         } else {
@@ -79,7 +82,8 @@ impl History {
     /// `add --local` leaves. The importer cannot run, because the daemons receive no request bodies.
     pub(super) async fn upload(&mut self) {
         let via = self.any_rust_peer().await;
-        let options = on(&[self.any_member()]);
+        let members = self.oracle.members().to_vec();
+        let options = on(&[self.any_of(&members).unwrap()]);
         self.pin_new(via, options, true).await;
     }
 
@@ -227,7 +231,7 @@ impl History {
         if !self.swarm.lists_members && others.iter().any(|at| !self.sim.is_running(*at)) {
             others.retain(|at| !self.sim.is_running(*at));
         }
-        if let Some(of) = self.any_of(&others) {
+        if let Some(of) = self.any_machine(&others) {
             self.remove_peer(via, of).await;
         }
     }
@@ -256,5 +260,6 @@ impl History {
 
         self.oracle.check_safety(&self.sim);
         let _ = self.sim.peer(via).repo_gc(is_local).await;
+        self.oracle.check_safety(&self.sim);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster_compat::api::ClusterApi as _;
-use cluster_compat::types::{Drain, Pin};
+use cluster_compat::types::{Cid, Drain, Pin};
 use futures::TryStreamExt as _;
 use tokio::time::{Instant, sleep};
 
@@ -16,6 +16,8 @@ use crate::harness::{Content, Shape, mins, secs};
 /// How long drains and repairs may take apart from copies and reads. It covers the longest backoff
 /// of a failed pin, and the grace period of a peer that has been flapping.
 const BASE_TIME: Duration = mins(45);
+/// How long a drain that cannot end may name no pin at all, apart from copies and reads.
+const EXPLANATION_TIME: Duration = mins(8);
 /// How many times in a row each DAG may be copied and read within the time limit.
 const PASSES: u32 = 4;
 
@@ -34,6 +36,7 @@ impl History {
         }
         sleep(self.oracle.detection_time()).await;
         self.oracle.check_safety(&self.sim);
+        self.ask_questions().await;
 
         if self.chance.one_in(4) {
             self.lose_machine().await;
@@ -89,12 +92,13 @@ impl History {
             .collect()
     }
 
-    fn time_limit(&self, pins: &[Pin]) -> Duration {
+    /// Adds the time for copying, reading and detecting to `base`.
+    fn time_limit(&self, base: Duration, pins: &[Pin]) -> Duration {
         let shapes = pins
             .iter()
             .map(|pin| self.sim.ipfs.shape(&Content::of(pin.cid)));
         let work: Duration = shapes.map(|shape| shape.copy_time + shape.read_time).sum();
-        BASE_TIME * self.swarm.pace.timer_factor() + work * PASSES
+        base + (work + self.oracle.detection_time()) * PASSES
     }
 
     /// Waits for a while that grows with the time since `began`, and then checks safety.
@@ -108,9 +112,11 @@ impl History {
     async fn finish_drains(&mut self, via: usize) {
         let pins = self.pinset(via).await;
         let drained = self.make_space(via, &pins).await;
-        let limit = self.time_limit(&pins);
+        let limit = self.time_limit(BASE_TIME, &pins);
+        let explanation_limit = self.time_limit(EXPLANATION_TIME, &pins);
         let began = Instant::now();
         let mut deadline = began + limit;
+        let mut explained_at = began;
         let mut helped = BTreeSet::new();
 
         loop {
@@ -123,18 +129,22 @@ impl History {
 
             for (of, drain) in &drains {
                 let obstacles = self.obstacles(via, *of, &drained).await;
-                let named = obstacles
-                    .iter()
-                    .find(|content| drain.reason.contains(&content.cid.to_string()));
+                let names = |cid: &Cid| drain.reason.contains(&cid.to_string());
+                let named = obstacles.iter().find(|content| names(&content.cid));
+                if obstacles.is_empty() || pins.iter().any(|pin| names(&pin.cid)) {
+                    explained_at = Instant::now();
+                }
+                let is_overdue =
+                    Instant::now() >= deadline || explained_at.elapsed() >= explanation_limit;
 
                 if let Some(content) = named.filter(|content| !helped.contains(*content)) {
                     helped.insert(content.clone());
                     self.clear_obstacle(via, content, &drained).await;
                     deadline = Instant::now() + limit;
+                } else if is_overdue {
+                    return self.report_drain(*of, drain, &obstacles, &pins, began);
                 } else if self.waits_for_dead_mfs(*of, drain, began) {
                     self.remove_peer(via, *of).await;
-                } else if Instant::now() >= deadline {
-                    return self.report_drain(*of, drain, &obstacles, &pins, began);
                 }
             }
             self.pause(began).await;
@@ -235,7 +245,7 @@ impl History {
             self.undrain(via, of).await;
         }
 
-        let limit = self.time_limit(&self.pinset(via).await);
+        let limit = self.time_limit(BASE_TIME, &self.pinset(via).await);
         let began = Instant::now();
         loop {
             let pins = self.pinset(via).await;
@@ -264,8 +274,10 @@ impl History {
             return false;
         }
 
-        // Two allocations on one daemon may use up the maximum.
-        let factor = if self.swarm.peers == Peers::LastSharesDaemon {
+        // Two allocations on one daemon may use up the maximum. A change of the factors adds
+        // replicas only up to the minimum.
+        let is_shared = self.swarm.peers == Peers::LastSharesDaemon;
+        let factor = if is_shared || self.oracle.has_changed_factors(&content) {
             pin.options.replication_factor_min
         } else {
             pin.options.replication_factor_max

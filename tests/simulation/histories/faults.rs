@@ -83,7 +83,7 @@ impl History {
             return;
         };
         let holders = self.sim.ipfs.holders(&content);
-        let Some(daemon) = self.any_of(&holders) else {
+        let Some(daemon) = self.any_machine(&holders) else {
             return;
         };
 

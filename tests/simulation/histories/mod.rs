@@ -20,7 +20,7 @@ use cluster_compat::testing::chance::Chance;
 use tokio::time::sleep;
 
 use self::oracle::Oracle;
-use self::swarm::{Peers, Step, Swarm};
+use self::swarm::{Collector, Peers, Step, Swarm};
 use crate::harness::{Content, Disk, Repo, Sim, secs, simulate};
 
 /// Number of histories in a default run.
@@ -69,9 +69,17 @@ impl History {
         (!items.is_empty()).then(|| items[self.chance.below(items.len())].clone())
     }
 
+    /// Returns one of some machines, which is often the seed's focus.
+    fn any_machine(&mut self, machines: &[usize]) -> Option<usize> {
+        if machines.contains(&self.swarm.focus) && self.chance.one_in(2) {
+            return Some(self.swarm.focus);
+        }
+        self.any_of(machines)
+    }
+
     fn any_member(&mut self) -> usize {
-        let members = self.oracle.members();
-        members[self.chance.below(members.len())]
+        let members = self.oracle.members().to_vec();
+        self.any_machine(&members).unwrap()
     }
 
     /// Returns a machine whose Rust peer runs, and starts one if necessary.
@@ -85,7 +93,7 @@ impl History {
         }
 
         peers.retain(|at| self.sim.is_running(*at));
-        self.any_of(&peers).unwrap()
+        self.any_machine(&peers).unwrap()
     }
 
     /// Starts the cluster, and writes the first pins.
@@ -143,23 +151,34 @@ impl History {
         }
     }
 
-    /// Lets time pass, collects garbage, and compares what one peer says with the daemons' blocks.
+    /// Lets time pass, collects garbage, and usually asks questions.
     async fn observe(&mut self) {
-        let pause = secs([0, 0, 2, 10, 55, 100][self.chance.below(6)]);
+        let pause = secs([0, 0, 2, 2, 10, 55, 70][self.chance.below(7)]);
         sleep(pause * self.swarm.pace.timer_factor()).await;
 
         self.oracle.check_safety(&self.sim);
-        for daemon in 0..self.swarm.n_machines {
-            if self.swarm.daemons_collect && !self.oracle.has_forgotten_pins(daemon) {
-                self.sim.ipfs.collect_garbage(daemon);
-            }
+        match self.swarm.collector {
+            Collector::Nobody => {}
+            Collector::Daemons => self.let_daemons_collect(),
+            Collector::Cluster => self.collect_garbage().await,
         }
 
         // Questions take time and refresh what peers know, so some steps follow without any.
-        if pause.is_zero() && self.chance.one_in(2) {
-            return;
+        if !pause.is_zero() || self.chance.one_in(2) {
+            self.ask_questions().await;
         }
+    }
 
+    fn let_daemons_collect(&self) {
+        for daemon in 0..self.swarm.n_machines {
+            if !self.oracle.has_forgotten_pins(daemon) {
+                self.sim.ipfs.collect_garbage(daemon);
+            }
+        }
+    }
+
+    /// Compares what one peer says with the daemons' blocks.
+    async fn ask_questions(&mut self) {
         let via = self.any_rust_peer().await;
         self.oracle.check_health(&self.sim, via).await;
         self.oracle.check_drains(&self.sim, via).await;

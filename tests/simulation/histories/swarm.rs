@@ -46,7 +46,7 @@ pub(super) enum Step {
 
 /// The kinds that a seed may switch on, each with the percentage of seeds that do.
 const STEPS: [(Step, usize); 22] = [
-    (Step::Pin, 50),
+    (Step::Pin, 35),
     (Step::Upload, 40),
     (Step::PinBehindPeer, 25),
     (Step::WriteMfs, 20),
@@ -56,7 +56,7 @@ const STEPS: [(Step, usize); 22] = [
     (Step::Move, 25),
     (Step::Drain, 60),
     (Step::RemovePeer, 25),
-    (Step::CollectGarbage, 40),
+    (Step::CollectGarbage, 15),
     (Step::Crash, 30),
     (Step::StopDaemon, 20),
     (Step::KillPeer, 20),
@@ -108,6 +108,15 @@ pub(super) enum Peers {
     LastSharesDaemon,
 }
 
+/// Who collects garbage after each step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Collector {
+    Nobody,
+    Daemons,
+    /// An operator, with the cluster's own command.
+    Cluster,
+}
+
 /// The choices that hold for a whole history.
 #[derive(Debug)]
 pub(super) struct Swarm {
@@ -119,8 +128,11 @@ pub(super) struct Swarm {
     pub(super) repairs: bool,
     /// Whether the membership is explicit, as with Raft.
     pub(super) lists_members: bool,
-    /// Whether the daemons collect garbage on their own after each step.
-    pub(super) daemons_collect: bool,
+    pub(super) collector: Collector,
+    /// The machine that half of all choices fall on, so that faults and commands meet.
+    pub(super) focus: usize,
+    /// Whether pins may need two replicas. If not, a small cluster has space for a drain.
+    pub(super) has_high_minimums: bool,
     /// The default replication factor, which applies to the roots of MFS.
     default_factor: i64,
 }
@@ -129,8 +141,8 @@ impl Swarm {
     pub(super) fn new(seed: u64, chance: &mut Chance) -> Self {
         let pace = match chance.below(40) {
             0 => Pace::Hours,
-            1..=10 => Pace::Minutes,
-            11..=24 => Pace::Seconds,
+            1..=13 => Pace::Minutes,
+            14..=27 => Pace::Seconds,
             _ => Pace::Milliseconds,
         };
         let peers = match chance.below(8) {
@@ -140,18 +152,32 @@ impl Swarm {
         };
         let n_machines = match pace {
             Pace::Hours => 2,
-            _ => [2, 2, 3, 3, 3, 3, 4, 5][chance.below(8)],
+            _ => match chance.below(20) {
+                0..=6 => 2,
+                7..=16 => 3,
+                17..=18 => 4,
+                _ => 5,
+            },
+        };
+
+        let n_machines = n_machines.max(2 + usize::from(peers == Peers::LastSharesDaemon));
+        let collector = match chance.below(4) {
+            0 => Collector::Nobody,
+            1 => Collector::Cluster,
+            _ => Collector::Daemons,
         };
 
         let mut swarm = Self {
-            n_machines: n_machines.max(2 + usize::from(peers == Peers::LastSharesDaemon)),
+            n_machines,
             n_first_pins: 1 + chance.below(4),
             peers,
             pace,
             steps: Vec::new(),
-            repairs: !chance.one_in(4),
+            repairs: !chance.one_in(3),
             lists_members: chance.one_in(6),
-            daemons_collect: !chance.one_in(3),
+            collector,
+            focus: chance.below(n_machines),
+            has_high_minimums: peers == Peers::LastSharesDaemon || chance.one_in(2),
             default_factor: [-1, 1, 2][chance.below(3)],
         };
         swarm.choose_steps(chance);
@@ -170,10 +196,12 @@ impl Swarm {
             let chosen = STEPS.iter().filter(|(_, share)| chance.below(100) < *share);
             self.steps = chosen.map(|(step, _)| *step).collect();
 
-            // The replicas of the pinset would diverge, which those of Raft do not.
+            // An explicit membership matters only to removals. It stands for Raft, whose replicas
+            // of the pinset do not diverge.
             if self.lists_members {
                 let diverging = [Step::Partition, Step::Restore, Step::CleanState];
                 self.steps.retain(|step| !diverging.contains(step));
+                self.steps.push(Step::RemovePeer);
             }
         }
 

@@ -56,6 +56,7 @@ struct Need {
     origin: Origin,
     /// The lowest minimum that was ever requested. Concurrent requests may win in any order.
     min: usize,
+    has_changed_factors: bool,
     /// The blocks that have been protected, and that no fault has destroyed since.
     kept: Blocks,
     /// The daemon that has forgotten its pin of the last replica.
@@ -63,7 +64,7 @@ struct Need {
     rots: Vec<Rot>,
     /// When a request or a fault last concerned the content.
     touched_at: Instant,
-    /// When a fault last damaged a replica.
+    /// When a fault last took a daemon's replica or its pin.
     harmed_at: Option<Instant>,
 }
 
@@ -135,6 +136,11 @@ impl Oracle {
         self.needs.contains_key(content)
     }
 
+    pub(super) fn has_changed_factors(&self, content: &Content) -> bool {
+        let need = self.needs.get(content);
+        need.is_some_and(|need| need.has_changed_factors)
+    }
+
     pub(super) fn is_mfs_root(&self, content: &Content) -> bool {
         let need = self.needs.get(content);
         need.is_some_and(|need| matches!(need.origin, Origin::Mfs(_)))
@@ -175,6 +181,7 @@ impl Oracle {
         let need = Need {
             origin,
             min: usize::try_from(min).unwrap_or(1),
+            has_changed_factors: false,
             kept,
             forgotten_on: None,
             rots: Vec::new(),
@@ -203,6 +210,7 @@ impl Oracle {
 
         need.touched_at = Instant::now();
         if let Some(min) = min {
+            need.has_changed_factors = true;
             need.min = need.min.min(usize::try_from(min).unwrap_or(1));
         }
     }
@@ -297,7 +305,6 @@ impl Oracle {
         let need = self.needs.get_mut(content).unwrap();
         need.rots.push(Rot { daemon, block, at });
         need.touched_at = at;
-        need.harmed_at = Some(at);
         need.kept = need.kept & surviving(sim, content, need);
     }
 
