@@ -4,8 +4,8 @@
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::types::{PinEdit, PinOptions};
 
-use super::History;
 use super::oracle::Origin;
+use super::{History, note};
 use crate::harness::{Content, Removal, Shape, mins, on, replicas};
 
 impl History {
@@ -59,7 +59,7 @@ impl History {
                 .on_acknowledged(&self.sim, &content, origin, min);
         }
 
-        self.note(format!(
+        note(format!(
             "{} is pinned through n{via} with {min}..{max} on {:?}: {origin:?}, {:?}, \
              acknowledged: {is_acknowledged}",
             content.cid,
@@ -101,7 +101,7 @@ impl History {
         let at = self.any_rust_peer().await;
         let daemon = self.sim.daemon_of(at);
         if self.sim.ipfs.is_up(daemon) {
-            self.note(format!("the daemon of n{at} pins {}", content.cid));
+            note(format!("the daemon of n{at} pins {}", content.cid));
             self.sim.ipfs.pin(daemon, &content);
             self.oracle.on_supplied(&content);
         }
@@ -115,7 +115,7 @@ impl History {
         }
 
         let root = self.new_content();
-        self.note(format!("{} becomes the MFS root of n{via}", root.cid));
+        note(format!("{} becomes the MFS root of n{via}", root.cid));
         self.sim.write_mfs(via, &root).await;
         self.oracle.on_mfs_write(&self.sim, &root, via);
     }
@@ -138,7 +138,7 @@ impl History {
         } else {
             (replicas(-1, -1), "every peer".to_owned())
         };
-        self.note(format!("{} fills the queue of {whose}", content.cid));
+        note(format!("{} fills the queue of {whose}", content.cid));
         let _ = self.sim.pin(via, &content, options).await;
         self.slow_downloads.push(content);
     }
@@ -149,7 +149,7 @@ impl History {
             return;
         };
 
-        self.note(format!("{} is unpinned through n{via}", content.cid));
+        note(format!("{} is unpinned through n{via}", content.cid));
         self.oracle.on_unpinned(&content);
         let _ = self.sim.peer(via).unpin(content.cid).await;
     }
@@ -176,7 +176,7 @@ impl History {
             } else {
                 self.sim.pin(via, &content, options).await
             };
-            self.note(format!(
+            note(format!(
                 "{} is changed through n{via} to {min}..{max} on {:?}: {:?}",
                 content.cid,
                 self.sim.allocations(via, &content),
@@ -194,7 +194,7 @@ impl History {
         let from = self.any_of(&allocations).map(|from| format!("n{from}"));
         let to = format!("n{}", self.any_member());
 
-        self.note(format!(
+        note(format!(
             "{} is moved from {from:?} to {to} through n{via}",
             content.cid
         ));
@@ -208,7 +208,7 @@ impl History {
         let via = self.any_rust_peer().await;
         let of = self.any_member();
         if self.sim.drain_of(via, of).await.is_none() {
-            self.note(format!("n{of} is drained through n{via}"));
+            note(format!("n{of} is drained through n{via}"));
             self.oracle.on_drain(of);
             let _ = self.sim.drain(via, of).await;
         } else if self.chance.one_in(2) {
@@ -217,7 +217,7 @@ impl History {
     }
 
     pub(super) async fn undrain(&mut self, via: usize, of: usize) {
-        self.note(format!("n{of} is undrained through n{via}"));
+        note(format!("n{of} is undrained through n{via}"));
         let peer = self.sim.ids[of].to_string();
         let _ = self.sim.peer(via).undrain(&peer).await;
     }
@@ -239,7 +239,7 @@ impl History {
     /// Runs `peers rm`, and scraps the machine if that succeeds.
     pub(super) async fn remove_peer(&mut self, via: usize, of: usize) {
         let removal = self.oracle.check_removal(&self.sim, via, of).await;
-        self.note(format!("n{of} is removed through n{via}: {removal:?}"));
+        note(format!("n{of} is removed through n{via}: {removal:?}"));
         if removal == Removal::Refused {
             return;
         }
@@ -256,7 +256,7 @@ impl History {
     pub(super) async fn collect_garbage(&mut self) {
         let via = self.any_rust_peer().await;
         let is_local = self.chance.one_in(3);
-        self.note(format!("repo gc through n{via} (local: {is_local})"));
+        note(format!("repo gc through n{via} (local: {is_local})"));
 
         self.oracle.check_safety(&self.sim);
         let _ = self.sim.peer(via).repo_gc(is_local).await;

@@ -8,9 +8,9 @@ use cluster_compat::types::{Cid, Drain, Pin};
 use futures::TryStreamExt as _;
 use tokio::time::{Instant, sleep};
 
-use super::History;
 use super::oracle::Violation;
 use super::swarm::{Peers, Step};
+use super::{History, note};
 use crate::harness::{Content, Shape, mins, secs};
 
 /// How long drains and repairs may take apart from copies and reads. It covers the longest backoff
@@ -23,6 +23,7 @@ const PASSES: u32 = 4;
 
 impl History {
     pub(super) async fn end(&mut self) {
+        note("the faults end");
         self.heal();
         for at in 0..self.swarm.n_machines {
             self.sim.ipfs.set_block_time(at, secs(1) / 50);
@@ -185,13 +186,13 @@ impl History {
     async fn clear_obstacle(&mut self, via: usize, content: &Content, drained: &[usize]) {
         // The peer would pin the current root of its MFS again.
         if !self.oracle.is_mfs_root(content) && self.chance.one_in(2) {
-            self.note(format!("the operator unpins {}", content.cid));
+            note(format!("the operator unpins {}", content.cid));
             self.oracle.on_unpinned(content);
             let _ = self.sim.peer(via).unpin(content.cid).await;
             return;
         }
 
-        self.note(format!("the operator supplies {}", content.cid));
+        note(format!("the operator supplies {}", content.cid));
         for daemon in self.remaining_daemons(drained) {
             self.sim.ipfs.put(daemon, content);
         }

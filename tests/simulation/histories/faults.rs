@@ -4,24 +4,24 @@ use cluster_compat::api::ClusterApi as _;
 use futures::StreamExt as _;
 use tokio::time::sleep;
 
-use super::History;
+use super::{History, note};
 use crate::harness::{Blocks, secs};
 
 impl History {
     pub(super) async fn crash(&mut self, at: usize) {
-        self.note(format!("n{at} loses power"));
+        note(format!("n{at} loses power"));
         self.sim.crash(at).await;
         self.oracle.on_outage();
     }
 
     pub(super) fn stop_daemon(&mut self, at: usize) {
-        self.note(format!("the daemon of n{at} stops"));
+        note(format!("the daemon of n{at} stops"));
         self.sim.ipfs.stop(self.sim.daemon_of(at));
         self.oracle.on_outage();
     }
 
     pub(super) async fn kill_peer(&mut self, at: usize) {
-        self.note(format!("the peer n{at} is killed"));
+        note(format!("the peer n{at} is killed"));
         self.sim.kill_peer(at).await;
         self.oracle.on_outage();
     }
@@ -31,7 +31,7 @@ impl History {
             return;
         }
 
-        self.note(format!("n{at} starts"));
+        note(format!("n{at} starts"));
         self.sim.start(at);
         self.oracle.on_return();
     }
@@ -41,14 +41,14 @@ impl History {
             .filter(|n| *n == at || self.chance.one_in(4))
             .collect();
 
-        self.note(format!("{side:?} are cut off"));
+        note(format!("{side:?} are cut off"));
         self.sim.partition(&side);
         self.oracle.set_partitioned(true);
     }
 
     /// Heals the network, and starts all members.
     pub(super) fn heal(&mut self) {
-        self.note("the network is whole".into());
+        note("the network is whole");
         self.sim.partition(&[]);
         self.oracle.set_partitioned(false);
 
@@ -59,12 +59,12 @@ impl History {
 
     pub(super) fn slow_daemon(&mut self, at: usize) {
         let time = secs(1 + self.chance.below(10) as u64);
-        self.note(format!("n{at} takes {time:?} for a block"));
+        note(format!("n{at} takes {time:?} for a block"));
         self.sim.ipfs.set_block_time(self.sim.daemon_of(at), time);
     }
 
     pub(super) fn wipe_daemon(&mut self, daemon: usize, keeps_id: bool) {
-        self.note(format!(
+        note(format!(
             "the daemon of n{daemon} is wiped (keeps its ID: {keeps_id})"
         ));
         self.oracle
@@ -72,7 +72,7 @@ impl History {
     }
 
     pub(super) fn forget_pins(&mut self, at: usize) {
-        self.note(format!("the daemon of n{at} forgets its pins"));
+        note(format!("the daemon of n{at} forgets its pins"));
         self.oracle.forget_pins(&self.sim, self.sim.daemon_of(at));
     }
 
@@ -89,7 +89,7 @@ impl History {
 
         let n_blocks = self.sim.ipfs.shape(&content).n_blocks;
         let block = Blocks::only(self.chance.below(n_blocks as usize) as u32);
-        self.note(format!(
+        note(format!(
             "block {block:?} of {} rots on n{daemon}",
             content.cid
         ));
@@ -108,7 +108,7 @@ impl History {
         self.take_image(at);
 
         let what = ["database", "repository", "both"][self.chance.below(3)];
-        self.note(format!("n{at} is restored from an image: {what}"));
+        note(format!("n{at} is restored from an image: {what}"));
         self.sim.crash(at).await;
         if what != "repository" {
             self.sim.replace_disk(at, disk).await;
@@ -124,7 +124,7 @@ impl History {
 
     pub(super) async fn clean_state(&mut self) {
         let at = self.any_rust_peer().await;
-        self.note(format!(
+        note(format!(
             "the state of n{at} is cleaned, and its orphans are removed"
         ));
         self.sim.clean_state(at).await;

@@ -14,6 +14,7 @@ mod stored;
 mod swarm;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use cluster_compat::go::time::Time;
 use cluster_compat::testing::chance::Chance;
@@ -39,8 +40,6 @@ struct History {
     slow_downloads: Vec<Content>,
     /// The last image of each machine's disks.
     images: BTreeMap<usize, (Disk, Repo)>,
-    /// Whether the steps are printed.
-    is_replay: bool,
 }
 
 impl History {
@@ -55,13 +54,6 @@ impl History {
             n_contents: 0,
             slow_downloads: Vec::new(),
             images: BTreeMap::new(),
-            is_replay: std::env::var_os("CLUSTER_SEED").is_some(),
-        }
-    }
-
-    fn note(&self, step: String) {
-        if self.is_replay {
-            println!("{} {step}", Time::now());
         }
     }
 
@@ -98,7 +90,7 @@ impl History {
 
     /// Starts the cluster, and writes the first pins.
     async fn begin(&mut self) {
-        self.note(format!("{:?}", self.swarm));
+        note(format!("{:?}", self.swarm));
         let mut first = self.oracle.members().to_vec();
         if self.swarm.peers == Peers::LastSharesDaemon && self.chance.one_in(2) {
             first.pop();
@@ -191,6 +183,13 @@ impl History {
     }
 }
 
+/// Prints a step or a violation, if a single seed is replayed.
+fn note(text: impl Display) {
+    if std::env::var_os("CLUSTER_SEED").is_some() {
+        println!("{} {text}", Time::now());
+    }
+}
+
 /// What a history has shown.
 #[derive(Debug, PartialEq, Eq)]
 struct Outcome {
@@ -208,7 +207,7 @@ fn run(seed: u64) -> Outcome {
             history.observe().await;
         }
         Box::pin(history.end()).await;
-        history.note("the history ends".into());
+        note("the history ends");
 
         Outcome {
             trace: history.sim.ipfs.trace(),

@@ -10,7 +10,6 @@ mod exemptions;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_compat::go::time::Time;
 use tokio::time::Instant;
 
 use crate::harness::{Blocks, Content, Sim, secs};
@@ -157,7 +156,8 @@ impl Oracle {
 
     pub(super) fn report(&mut self, kind: Violation, text: String) {
         if self.violations.iter().all(|(found, _)| *found != kind) {
-            let text = format!("{kind:?}: {text} (at {})", Time::now());
+            let text = format!("{kind:?}: {text}");
+            super::note(&text);
             self.violations.push((kind, text));
         }
     }
