@@ -35,7 +35,11 @@ impl History {
         let pinset = self.sim.disk(via).pinset();
         let mut pins = self.oracle.pins();
         pins.retain(|content| pinset.contains(&content.cid).unwrap());
-        self.any_of(&pins)
+
+        match self.damaged.clone() {
+            Some(damaged) if pins.contains(&damaged) && self.chance.one_in(2) => Some(damaged),
+            _ => self.any_of(&pins),
+        }
     }
 
     /// Pins new content. The daemon of `via` gets its blocks first if `is_given` is set.

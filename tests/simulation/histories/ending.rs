@@ -173,19 +173,30 @@ impl History {
         let is_opaque = !self.sim.is_running(of) || self.sim.is_go(of);
         let sources = self.remaining_daemons(if is_opaque { drained } else { &[] });
 
-        let pins = self.pinset(via).await;
-        let mut contents: Vec<Content> = pins.iter().map(|pin| Content::of(pin.cid)).collect();
-        contents.retain(|content| {
-            let copies = self.sim.ipfs.copies(content);
-            !self.sim.ipfs.shape(content).is_public && !copies.iter().any(|at| sources.contains(at))
-        });
-        contents
+        let mut obstacles = Vec::new();
+        for pin in self.pinset(via).await {
+            let content = Content::of(pin.cid);
+            let copies = self.sim.ipfs.copies(&content);
+            let has_source = self.sim.ipfs.shape(&content).is_public
+                || copies.iter().any(|at| sources.contains(at));
+            if !has_source || self.is_stranded(via, &content, drained) {
+                obstacles.push(content);
+            }
+        }
+        obstacles
+    }
+
+    /// Returns whether a pin stays allocated to a dead peer, because repair is off.
+    fn is_stranded(&self, via: usize, content: &Content, drained: &[usize]) -> bool {
+        let is_dead = |at: &usize| !self.sim.is_running(*at) && !drained.contains(at);
+        !self.swarm.repairs && self.sim.allocations(via, content).iter().any(is_dead)
     }
 
     /// Unpins the content that a drain waits for, or supplies it.
     async fn clear_obstacle(&mut self, via: usize, content: &Content, drained: &[usize]) {
-        // The peer would pin the current root of its MFS again.
-        if !self.oracle.is_mfs_root(content) && self.chance.one_in(2) {
+        // A peer would pin the current root of its MFS again, which helps only if it is stranded.
+        let must_unpin = self.is_stranded(via, content, drained);
+        if must_unpin || !self.oracle.is_mfs_root(content) && self.chance.one_in(2) {
             note(format!("the operator unpins {}", content.cid));
             self.oracle.on_unpinned(content);
             let _ = self.sim.peer(via).unpin(content.cid).await;

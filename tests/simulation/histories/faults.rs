@@ -94,6 +94,7 @@ impl History {
             content.cid
         ));
         self.oracle.corrupt(&self.sim, daemon, &content, block);
+        self.damaged = Some(content);
     }
 
     pub(super) fn take_image(&mut self, at: usize) {

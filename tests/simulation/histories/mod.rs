@@ -38,6 +38,8 @@ struct History {
     n_contents: usize,
     /// The DAGs that were pinned only to fill queues.
     slow_downloads: Vec<Content>,
+    /// The DAG that was damaged last. Half of the commands concern it.
+    damaged: Option<Content>,
     /// The last image of each machine's disks.
     images: BTreeMap<usize, (Disk, Repo)>,
 }
@@ -53,6 +55,7 @@ impl History {
             chance,
             n_contents: 0,
             slow_downloads: Vec::new(),
+            damaged: None,
             images: BTreeMap::new(),
         }
     }
