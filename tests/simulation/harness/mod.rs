@@ -182,8 +182,8 @@ impl Sim {
         self.machines[at].is_go
     }
 
-    /// Gives the cluster an explicit membership as with Raft, so that a running peer can be removed.
-    /// Call it before any peer starts.
+    /// Gives the cluster an explicit membership as with Raft, so that a running peer can be
+    /// removed. Call it before any peer starts.
     pub(crate) fn list_members(&mut self) {
         let roster = Roster::default();
         roster.lock().extend(&self.ids);

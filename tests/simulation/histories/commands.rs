@@ -83,7 +83,8 @@ impl History {
     }
 
     /// Pins content that only the contacted daemon has, and allocates it to one peer. That is what
-    /// `add --local` leaves. The importer cannot run, because the daemons receive no request bodies.
+    /// `add --local` leaves. The importer cannot run, because the daemons receive no request
+    /// bodies.
     pub(super) async fn upload(&mut self) {
         let via = self.any_rust_peer().await;
         let members = self.oracle.members().to_vec();
@@ -158,14 +159,19 @@ impl History {
         let _ = self.sim.peer(via).unpin(content.cid).await;
     }
 
-    /// Edits the replication factors of some pins, or pins them again with other options.
+    /// Edits the replication factors of some pins, or pins them again with other options. A third
+    /// of the changes keep only one of the allocated peers.
     pub(super) async fn change_factors(&mut self) {
         let via = self.any_rust_peer().await;
         for _ in 0..=self.chance.below(3) {
             let Some(content) = self.any_pin(via) else {
                 return;
             };
-            let options = self.any_options();
+            let holders = self.sim.allocations(via, &content);
+            let options = match self.any_machine(&holders) {
+                Some(holder) if self.chance.one_in(3) => on(&[holder]),
+                _ => self.any_options(),
+            };
             let min = options.replication_factor_min;
             let max = options.replication_factor_max;
             self.oracle.on_changed(&content, Some(min));

@@ -65,8 +65,10 @@ impl Repo {
 pub(crate) struct Usage {
     /// How many reads of the whole DAG have begun, with `dag/stat` or `refs`.
     pub(crate) n_reads: u32,
-    /// When a read or a recursive pin last ended without a missing block.
+    /// When a read or a download last ended without a missing block.
     pub(crate) found_whole_at: Option<Instant>,
+    /// When `pin/add` last made a recursive pin, whether or not it had to download anything.
+    pub(crate) pinned_at: Option<Instant>,
     /// When `dag/stat` last met a missing block.
     pub(crate) failed_read_at: Option<Instant>,
     pub(crate) unpinned_at: Option<Instant>,

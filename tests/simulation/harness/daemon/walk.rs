@@ -27,6 +27,7 @@ pub(super) struct Walk {
     /// Cancelled when the daemon stops.
     run: CancellationToken,
     visited: Blocks,
+    has_fetched: bool,
     /// Whether the daemon lists this walk among its downloads.
     is_download: bool,
 }
@@ -40,6 +41,7 @@ impl Walk {
             shape: world.shape(dag),
             run: world.daemons[api.at].run.clone(),
             visited: Blocks::NONE,
+            has_fetched: false,
             is_download: false,
         }
     }
@@ -117,6 +119,9 @@ impl Walk {
             daemon.repo.pins.insert(Arc::clone(&self.dag), is_recursive);
         });
         if is_recursive {
+            self.record(|usage| usage.pinned_at = Some(Instant::now()));
+        }
+        if is_recursive && self.has_fetched {
             self.record(|usage| usage.found_whole_at = Some(Instant::now()));
         }
     }
@@ -167,6 +172,7 @@ impl Walk {
         if self.obtainable().contains(block) {
             self.ipfs
                 .with(self.at, |daemon| daemon.repo.store(&self.dag, block));
+            self.has_fetched = true;
             self.visited = self.visited | block;
         }
         Ok(())

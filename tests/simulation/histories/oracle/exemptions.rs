@@ -24,7 +24,9 @@ impl Oracle {
         sim.is_running(at)
             && sim.ipfs.is_up(sim.daemon_of(at))
             && !self.is_partitioned
-            && self.returned_at.elapsed() >= self.detection_time()
+            && self
+                .returned_at
+                .is_none_or(|at| at.elapsed() >= self.detection_time())
     }
 
     pub(super) fn note_contacts(&mut self, sim: &Sim) {
@@ -70,9 +72,10 @@ impl Oracle {
             });
             // A Go peer obeys allocations that were decided long ago, or without knowing of each
             // other, when it or their author catches up.
-            let catching_up = self.returned_at..self.returned_at + self.detection_time() * 2;
-            let was_stale = catching_up.contains(&unpinned_at)
-                || self.is_partitioned && unpinned_at >= self.returned_at;
+            let was_stale = self.returned_at.is_some_and(|returned_at| {
+                let has_caught_up = unpinned_at >= returned_at + self.detection_time() * 2;
+                unpinned_at >= returned_at && (self.is_partitioned || !has_caught_up)
+            });
             if has_raced || sim.is_go(at) && was_stale {
                 return need.kept;
             }
@@ -80,8 +83,11 @@ impl Oracle {
 
         // A Go peer cannot verify its replica. Another replica may rot during the read that
         // justifies a release, or while the result of that read is still used.
+        let unpins = daemons(sim).filter_map(|at| sim.ipfs.usage(at, content).unpinned_at);
+        let decided_at = unpins.max().map(|at| at - RELEASE_DELAY);
         hidden_rot(sim, content, need, |rot| {
-            sim.is_go(rot.daemon) || was_verified_since(sim, rot.daemon, content, rot.at)
+            let since = decided_at.map_or(rot.at, |decided_at| decided_at.max(rot.at));
+            sim.is_go(rot.daemon) || was_verified_since(sim, rot.daemon, content, since)
         })
     }
 
@@ -142,11 +148,15 @@ impl Oracle {
             return self.unnoticed_rot(sim, content, need);
         }
 
-        // A drain reads one remaining replica, once. It need not read any for content that the
-        // peer has released before, and it cannot read that of a Go peer.
+        // A drain reads one remaining replica, once, unless that is pinned during the drain. It
+        // need not read any for content that the peer has released before, and it cannot read that
+        // of a Go peer.
         let is_verified = self.drained_at.get(&of).is_some_and(|drained_at| {
             let mut others = daemons(sim).filter(|at| *at != daemon);
-            others.any(|at| was_verified_since(sim, at, content, *drained_at))
+            others.any(|at| {
+                let is_new = sim.ipfs.usage(at, content).pinned_at >= Some(*drained_at);
+                is_new || was_verified_since(sim, at, content, *drained_at)
+            })
         });
         hidden_rot(sim, content, need, |rot| {
             rot.daemon != daemon && (is_verified || is_garbage || sim.is_go(rot.daemon))

@@ -83,8 +83,8 @@ pub(super) struct Oracle {
     is_partitioned: bool,
     /// When the last fault began or ended.
     disturbed_at: Instant,
-    /// When a peer last started, or a partition last ended.
-    returned_at: Instant,
+    /// When a peer last started, or a partition last began or ended.
+    returned_at: Option<Instant>,
     /// When each machine was last seen to be in contact with the cluster.
     heard_at: Vec<Instant>,
     /// When each machine was first drained.
@@ -102,7 +102,7 @@ impl Oracle {
             timer_factor,
             is_partitioned: false,
             disturbed_at: now,
-            returned_at: now,
+            returned_at: None,
             heard_at: vec![now; n_machines],
             drained_at: BTreeMap::new(),
             violations: Vec::new(),
@@ -234,7 +234,7 @@ impl Oracle {
 
     pub(super) fn on_return(&mut self) {
         self.disturbed_at = Instant::now();
-        self.returned_at = Instant::now();
+        self.returned_at = Some(Instant::now());
     }
 
     pub(super) fn set_partitioned(&mut self, is_partitioned: bool) {
