@@ -160,7 +160,7 @@ impl History {
     }
 
     /// Edits the replication factors of some pins, or pins them again with other options. A third
-    /// of the changes keep only one of the allocated peers.
+    /// of the changes ask for only one of the allocated peers.
     pub(super) async fn change_factors(&mut self) {
         let via = self.any_rust_peer().await;
         for _ in 0..=self.chance.below(3) {

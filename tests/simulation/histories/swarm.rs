@@ -102,6 +102,8 @@ impl Pace {
 pub(super) enum Peers {
     /// Each is a Rust peer with a daemon of its own.
     Rust,
+    /// The first one is a Go peer. Its place affects which replica a lowered factor keeps.
+    FirstIsGo,
     /// The last one is a Go peer.
     LastIsGo,
     /// The last one uses the daemon of the first.
@@ -146,7 +148,8 @@ impl Swarm {
             _ => Pace::Milliseconds,
         };
         let peers = match chance.below(8) {
-            0..=1 => Peers::LastIsGo,
+            0 => Peers::FirstIsGo,
+            1 => Peers::LastIsGo,
             2 => Peers::LastSharesDaemon,
             _ => Peers::Rust,
         };
@@ -230,6 +233,7 @@ impl Swarm {
         let last = self.n_machines - 1;
         match self.peers {
             Peers::Rust => {}
+            Peers::FirstIsGo => sim.make_go(0),
             Peers::LastIsGo => sim.make_go(last),
             Peers::LastSharesDaemon => sim.share_daemon(last, 0),
         }
