@@ -9,7 +9,7 @@ use cluster_compat::types::{
 };
 use futures::TryStreamExt as _;
 
-use super::{Content, Sim, mins, peer_id};
+use super::{Content, Sim, mins, peer_id, secs};
 
 /// Returns the options of a pin with the given replication factors.
 pub(crate) fn replicas(min: i64, max: i64) -> PinOptions {
@@ -179,13 +179,10 @@ impl Sim {
 
     /// Runs `peers rm` for a machine's peer, as ctl does.
     pub(crate) async fn remove_peer(&self, via: usize, of: usize) -> Removal {
-        let offline = self.peer(via).missing_peers().await.unwrap();
-        let is_offline = offline.iter().any(|peer| peer.id == self.ids[of]);
-        let has_warning = is_offline
-            && match self.at_risk(via, of).await {
-                Ok(pins) => pins.iter().any(|pin| pin.remaining == 0),
-                Err(_) => true,
-            };
+        let mut pins = self.peer(via).last_replicas(self.ids[of].to_string());
+        let first = tokio::time::timeout(secs(30), pins.try_next()).await;
+        let has_warning = !matches!(first, Ok(Ok(None)));
+        drop(pins);
 
         match self.peer(via).peer_rm(self.ids[of]).await {
             Err(_) => Removal::Refused,
