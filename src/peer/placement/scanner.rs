@@ -116,15 +116,17 @@ impl Scanner {
         self.is_scan_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Schedules a follow-up check if a pin was just allocated to too many peers or to offline
-    /// peers. The peer that wrote the pin normally corrects the allocations; otherwise this peer
-    /// does.
+    /// Schedules a follow-up check if a pin was just allocated to too many peers, to offline peers
+    /// or to peers that share a daemon. The peer that wrote the pin normally corrects the
+    /// allocations; otherwise this peer does.
     pub(super) fn on_pinned(&self, pin: &Pin) {
         let Some(Replication { max, peers, .. }) = Replication::of(pin) else {
             return;
         };
         let membership = &self.context.membership;
-        if peers.len() <= max && peers.iter().all(|peer| membership.is_online(peer)) {
+        let are_all_online = peers.iter().all(|peer| membership.is_online(peer));
+        let has_twins = || peers.len() > 1 && !self.context.view().later_twins(peers).is_empty();
+        if peers.len() <= max && are_all_online && !has_twins() {
             return;
         }
 

@@ -2,6 +2,7 @@
 
 mod claims;
 mod coordinators;
+mod custody;
 mod drains;
 mod evidence;
 mod file_info;

@@ -164,8 +164,13 @@ impl Oracle {
     }
 
     /// Returns whether a drained peer may have gone silent before it could report a change of some
-    /// content. A finished drain stays finished if the peer is switched off.
+    /// content. A finished drain stays finished if the peer is switched off. But a peer can report
+    /// content that it acknowledges before it does so.
     fn may_be_cleared(&self, sim: &Sim, of: usize, need: &Need) -> bool {
+        if need.announced_at == Some(need.touched_at) && need.origin != Origin::Absent {
+            return false;
+        }
+
         let drained_at = self.drained_at.get(&of);
         drained_at.is_some_and(|drained_at| need.touched_at >= *drained_at)
             && need.touched_at + self.detection_time() >= self.heard_at[of]

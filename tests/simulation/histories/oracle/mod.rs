@@ -63,6 +63,8 @@ struct Need {
     rots: Vec<Rot>,
     /// When a request or a fault last concerned the content.
     touched_at: Instant,
+    /// When a peer acknowledged the content while it could tell all members about it.
+    announced_at: Option<Instant>,
     /// When a fault last took a daemon's replica or its pin.
     harmed_at: Option<Instant>,
 }
@@ -186,6 +188,10 @@ impl Oracle {
             forgotten_on: None,
             rots: Vec::new(),
             touched_at: Instant::now(),
+            announced_at: self
+                .has_settled()
+                .then(Instant::now)
+                .filter(|_| !self.is_partitioned),
             harmed_at: None,
         };
         self.needs.insert(content.clone(), need);
@@ -218,6 +224,9 @@ impl Oracle {
     /// Records that a daemon has received content behind its peer's back.
     pub(super) fn on_supplied(&mut self, content: &Content) {
         self.on_changed(content, None);
+        if let Some(need) = self.needs.get_mut(content) {
+            need.announced_at = None;
+        }
     }
 
     pub(super) fn on_unpinned(&mut self, content: &Content) {
