@@ -105,6 +105,11 @@ impl Context {
         (!needs_trusted || is_trusted()) && (!needs_untrusted || !is_trusted())
     }
 
+    /// Returns whether a replica on a peer may replace one on a trusted peer.
+    pub(super) fn is_trusted(&self, peer: &PeerId) -> bool {
+        *peer == self.peer || counts_untrusted(&self.config) || self.consensus.is_trusted(peer)
+    }
+
     /// Returns a view of the cluster that is at most [`VIEW_LIFETIME`] old.
     pub(super) fn view(&self) -> Arc<ClusterView> {
         let now = self.membership.uptime();
@@ -152,9 +157,7 @@ impl Context {
             let lacks_space = free_space.is_some_and(|metric| metric.is_discarded_at(Time::now()));
 
             let ping = self.membership.last_ping(&peer).unwrap_or_default();
-            let is_trusted = peer == self.peer
-                || counts_untrusted(&self.config)
-                || self.consensus.is_trusted(&peer);
+            let is_trusted = self.is_trusted(&peer);
             if is_trusted && let Some((id, cluster)) = ping.daemon_id().zip(ping.lower_cluster()) {
                 view.lower_clusters.entry(id).or_insert(cluster);
             }

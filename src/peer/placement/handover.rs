@@ -79,7 +79,7 @@ async fn judge(context: &Context, pin: &Pin) -> Handover {
         question.intent = Intent::Stop;
     }
 
-    let mut inquiry = Inquiry::new(view, question, &evidence);
+    let mut inquiry = Inquiry::new(context, view, question, &evidence);
     inquiry.set_possession(&context.peer, Possession::Pinned);
     inquiry.verify(context).await;
 

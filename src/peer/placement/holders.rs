@@ -112,6 +112,6 @@ impl Holders {
             leaving: leaving.to_vec(),
             staying: staying.to_vec(),
         };
-        Inquiry::new(self.context.view(), question, &self.evidence)
+        Inquiry::new(&self.context, self.context.view(), question, &self.evidence)
     }
 }

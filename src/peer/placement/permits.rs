@@ -62,7 +62,13 @@ impl Observed<'_> {
         self.pin.allocations.as_deref().unwrap_or_default()
     }
 
-    fn inquiry(&self, intent: Intent, need: Need, leaving: Vec<PeerId>) -> Inquiry {
+    fn inquiry(
+        &self,
+        context: &Context,
+        intent: Intent,
+        need: Need,
+        leaving: Vec<PeerId>,
+    ) -> Inquiry {
         let question = Question {
             pin: self.pin.clone(),
             intent,
@@ -70,7 +76,7 @@ impl Observed<'_> {
             staying: without(self.peers(), &leaving),
             leaving,
         };
-        Inquiry::new(Arc::clone(self.view), question, self.evidence)
+        Inquiry::new(context, Arc::clone(self.view), question, self.evidence)
     }
 
     /// Returns the allocated peers that are drained or being removed.
@@ -85,7 +91,7 @@ impl Observed<'_> {
         let leaving = self.leaving();
         let need = Need::replicas(self.pin, self.peers().len() - leaving.len()).with_trusted(0);
 
-        let mut inquiry = self.inquiry(Intent::Stop, need, leaving);
+        let mut inquiry = self.inquiry(context, Intent::Stop, need, leaving);
         for (peer, evidence) in self.evidence {
             inquiry.set_possession(peer, possession_in(evidence));
         }
@@ -128,7 +134,7 @@ impl Permits {
             return step.into();
         }
 
-        let mut inquiry = observed.inquiry(intent, need, dropped);
+        let mut inquiry = observed.inquiry(context, intent, need, dropped);
         let verdict = {
             let _slot = self.inquiries.acquire().await;
             inquiry.decide_reallocation(context).await

@@ -95,7 +95,7 @@ pub(super) fn count_listed(context: &Context, pin: &Pin, info: &GlobalPinInfo) -
         .iter()
         .map(|peer| (*peer, listed(peer)))
         .collect();
-    let inquiry = Inquiry::new(view, question, &evidence);
+    let inquiry = Inquiry::new(context, view, question, &evidence);
     to_count(context, &inquiry, Purpose::Report)
 }
 
@@ -139,7 +139,6 @@ async fn verify_all(
 fn to_count(context: &Context, inquiry: &Inquiry, purpose: Purpose) -> ReplicaCount {
     let tally = inquiry.tally();
     let is_unverified = purpose == Purpose::Release && !inquiry.verdict().is_allowed();
-    let view = context.view();
 
     let mut reports = Vec::new();
     for (peer, evidence) in inquiry.evidence() {
@@ -151,7 +150,7 @@ fn to_count(context: &Context, inquiry: &Inquiry, purpose: Purpose) -> ReplicaCo
 
         let error = evidence.error.clone();
         let mut report = ReplicaReport::new(*peer, evidence.replica, evidence.status, error);
-        report.is_trusted = view.is_trusted(peer);
+        report.is_trusted = context.is_trusted(peer);
         if report.replica.counts() {
             discount(context, &mut report, flaw, is_unverified);
         }

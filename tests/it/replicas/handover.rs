@@ -166,7 +166,7 @@ async fn drain_names_a_retained_replica_and_the_next_step() {
         .rest("POST", &format!("/peers/{}/drain", members.ids[0]))
         .await;
 
-    let example = format!("such as {},", cid(0));
+    let example = format!("{} waits because", cid(0));
     for peer in &members.peers {
         let is_named = async || {
             let response = peer.rest("GET", "/peers/drained").await;

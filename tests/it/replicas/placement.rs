@@ -22,6 +22,10 @@ async fn store(members: &Members, n: usize, which: &[usize]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn safe_to_stop_maintenance_and_moves_have_routes() {
     let members = start_connected(3).await;
+    // A daemon that cannot look up blocks may have any of them.
+    let not_found = r#"{"Message":"block was not found locally (offline)"}"#;
+    let lacks_blocks = Rule::reply("/api/v0/block/stat", "500 Internal Server Error", not_found);
+    members.daemons[2].set_rules(vec![lacks_blocks]);
     store(&members, 0, &[1]).await;
     pin(&members.peers[0], 1, "replication-min=2&replication-max=3").await;
     let at_risk = async |peer: &str| -> Vec<Value> {

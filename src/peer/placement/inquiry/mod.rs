@@ -47,6 +47,7 @@ pub(super) struct Inquiry {
 impl Inquiry {
     /// Begins with evidence that the caller has. A staying peer that `evidence` lacks has nothing.
     pub(super) fn new(
+        context: &Context,
         view: Arc<ClusterView>,
         question: Question,
         evidence: &[(PeerId, Evidence)],
@@ -57,13 +58,15 @@ impl Inquiry {
             .cloned()
             .collect();
 
-        let staying = question
-            .staying
-            .iter()
-            .map(|peer| match evidence.get(peer) {
+        // The view assumes that a peer is trusted until it has heard of it, which is safe only for
+        // a leaving peer.
+        let staying = question.staying.iter().map(|peer| Witness {
+            is_trusted: context.is_trusted(peer),
+            ..match evidence.get(peer) {
                 Some(evidence) => view.witness_of(peer, evidence),
                 None => view.witness(peer, Possession::Nothing),
-            });
+            }
+        });
         let leaving = question.leaving.iter().map(|peer| Witness {
             is_allocated: !question.pin.is_remote(peer),
             ..view.witness(peer, Possession::Unknown)
@@ -93,7 +96,7 @@ impl Inquiry {
         questions
             .into_iter()
             .zip(evidence)
-            .map(|(question, evidence)| Self::new(Arc::clone(&view), question, &evidence))
+            .map(|(question, evidence)| Self::new(context, Arc::clone(&view), question, &evidence))
             .collect()
     }
 
@@ -101,7 +104,7 @@ impl Inquiry {
     pub(super) async fn begin(context: &Context, question: Question) -> Self {
         let asked = [(question.pin.cid, question.staying.clone())];
         let evidence = context.replicas_among(&asked).await.concat();
-        Self::new(context.view(), question, &evidence)
+        Self::new(context, context.view(), question, &evidence)
     }
 
     /// Applies the rule to the evidence so far.
