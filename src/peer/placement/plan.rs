@@ -38,6 +38,12 @@ pub(super) enum Obstacle {
     SharedDaemon(PeerId),
     #[error("no other peer can take a replica: they are offline, drained, full or in maintenance")]
     NoCandidate,
+    /// The pin has its minimum, but this peer could later keep it at its maximum.
+    #[error(
+        "no other peer can take a replica: they are offline, drained, full or in maintenance, \
+         like {0}"
+    )]
+    AwaitedCandidate(PeerId),
     #[error(
         "a replica on an untrusted peer does not replace a trusted one unless \
          repair.count_untrusted_replicas is set"
@@ -59,6 +65,9 @@ impl Obstacle {
             Self::Unavailable(_) => "make that peer available, or drain without a successor",
             Self::SharedDaemon(_) => "choose another peer",
             Self::NoCandidate => "add a peer, free space, or lower the pin's replication factors",
+            Self::AwaitedCandidate(_) => {
+                "make that peer available, remove it with \"peers rm\", or lower the pin's maximum"
+            }
             Self::Untrusted => "add a trusted peer",
             Self::OthersMoving => "wait for \"moves ls\" to be empty",
             Self::Refused | Self::NoSource => "add the content again, or unpin it",
@@ -405,8 +414,11 @@ impl Situation<'_> {
         }
 
         let is_reduced = selected.len() < max && dropped.iter().any(|peer| self.is_drained(peer));
-        if is_reduced && (selected.len() < min || self.may_get_candidate(peers)) {
+        if is_reduced && selected.len() < min {
             return Step::Blocked(Obstacle::NoCandidate);
+        }
+        if is_reduced && let Some(peer) = self.later_candidate(peers, &selected) {
+            return Step::Blocked(Obstacle::AwaitedCandidate(peer));
         }
 
         let is_lost = |peer: &PeerId| self.is(peer, Health::Failed) && self.lost.contains(peer);
@@ -429,15 +441,15 @@ impl Situation<'_> {
         Step::Release(without(peers, &dropped))
     }
 
-    /// Returns whether a trusted peer exists that could take a replica later, for example when it
-    /// comes back online.
-    fn may_get_candidate(&self, allocations: &[PeerId]) -> bool {
-        let mut others = self
-            .view
-            .peers
+    /// Returns a trusted peer that could add a replica to those on `staying` later, for example
+    /// when it comes back online.
+    fn later_candidate(&self, allocations: &[PeerId], staying: &[PeerId]) -> Option<PeerId> {
+        let view = self.view;
+        view.peers
             .iter()
-            .filter(|(peer, _)| !allocations.contains(peer));
-        others.any(|(_, other)| other.is_trusted && other.is_eligible && !other.is_leaving)
+            .filter(|(peer, _)| !allocations.contains(peer) && !view.has_twin_among(peer, staying))
+            .find(|(_, other)| other.is_trusted && other.is_eligible && !other.is_leaving)
+            .map(|(peer, _)| *peer)
     }
 
     /// Chooses the `n` replicas to keep. The preferences, in order: working over failed, trusted

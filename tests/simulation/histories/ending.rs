@@ -144,6 +144,8 @@ impl History {
                     deadline = Instant::now() + limit;
                 } else if is_overdue {
                     return self.report_drain(*of, drain, &obstacles, &pins, began);
+                } else if let Some(dead) = self.awaited_dead_peer(drain) {
+                    self.remove_peer(via, dead).await;
                 } else if self.waits_for_dead_mfs(*of, drain, began) {
                     self.remove_peer(via, *of).await;
                 }
@@ -209,6 +211,15 @@ impl History {
         }
         self.oracle.on_supplied(content);
         let _ = self.sim.peer(via).recover(content.cid, false).await;
+    }
+
+    /// Returns a dead peer that a drain names as the only one with space for a replica, together
+    /// with the advice to remove it.
+    fn awaited_dead_peer(&self, drain: &Drain) -> Option<usize> {
+        (0..self.swarm.n_machines).find(|at| {
+            let advice = format!("like {} (make that peer available", self.sim.ids[*at]);
+            !self.sim.is_running(*at) && drain.reason.contains(&advice)
+        })
     }
 
     /// Returns whether a drain may be waiting for the MFS of a dead peer, whose last root nobody
