@@ -636,7 +636,10 @@ impl Controller {
     /// with the peers whose failures are not recent.
     fn plan_with_last_resort(&self, situation: &Situation<'_>, has_source: bool) -> Step {
         let step = situation.plan();
-        let may_lack_target = matches!(step, Step::Blocked(Obstacle::NoCandidate) | Step::Done);
+        let may_lack_target = matches!(
+            step,
+            Step::Blocked(Obstacle::NoCandidate | Obstacle::AwaitedCandidate(_)) | Step::Done
+        );
         if !may_lack_target || !has_source {
             return step;
         }

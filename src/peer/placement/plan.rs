@@ -14,7 +14,7 @@ use custody::Need;
 use store::move_requests::Move;
 
 use super::failure_detector::Uptime;
-use super::view::ClusterView;
+use super::view::{ClusterView, PeerView};
 
 /// The state of a pin's replica on an allocated peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -407,7 +407,7 @@ impl Situation<'_> {
         let dropped = without(peers, &kept);
         if dropped.is_empty() {
             return if outgoing.is_empty() {
-                Step::Done
+                self.plan_refill(replication)
             } else {
                 Step::Blocked(Obstacle::NoCandidate)
             };
@@ -439,6 +439,25 @@ impl Situation<'_> {
             return Step::Blocked(Obstacle::NoSource);
         }
         Step::Release(without(peers, &dropped))
+    }
+
+    /// Keeps a pin below its maximum pending if a peer lacks only its metrics, as just after an
+    /// undrain. Otherwise it would wait for the hourly scan.
+    fn plan_refill(&self, replication: &Replication<'_>) -> Step {
+        let Replication { max, peers, .. } = *replication;
+        let is_expected = |(peer, other): &(&PeerId, &PeerView)| {
+            other.is_target()
+                && !peers.contains(peer)
+                && !self.failed_targets.contains(peer)
+                && !self.view.has_twin_among(peer, peers)
+        };
+
+        match self.view.peers.iter().find(is_expected) {
+            Some((peer, _)) if peers.len() < max => {
+                Step::Blocked(Obstacle::AwaitedCandidate(*peer))
+            }
+            _ => Step::Done,
+        }
     }
 
     /// Returns a trusted peer that could add a replica to those on `staying` later, for example

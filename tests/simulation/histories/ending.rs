@@ -20,6 +20,8 @@ const BASE_TIME: Duration = mins(45);
 const EXPLANATION_TIME: Duration = mins(8);
 /// How many times in a row each DAG may be copied and read within the time limit.
 const PASSES: u32 = 4;
+/// Maximum number of pins that the operator deals with one at a time, as a drain names them.
+const MAX_SINGLE_OBSTACLES: usize = 20;
 
 impl History {
     pub(super) async fn end(&mut self) {
@@ -139,11 +141,21 @@ impl History {
                     Instant::now() >= deadline || explained_at.elapsed() >= explanation_limit;
 
                 if let Some(content) = named.filter(|content| !helped.contains(*content)) {
-                    helped.insert(content.clone());
-                    self.clear_obstacle(via, content, &drained).await;
+                    // An operator would take a long list from `audit`, and not one pin at a time.
+                    let is_long = obstacles.len() > MAX_SINGLE_OBSTACLES;
+                    for content in obstacles
+                        .iter()
+                        .filter(|other| is_long || *other == content)
+                    {
+                        if helped.insert(content.clone()) {
+                            self.clear_obstacle(via, content, &drained).await;
+                        }
+                    }
                     deadline = Instant::now() + limit;
                 } else if is_overdue {
                     return self.report_drain(*of, drain, &obstacles, &pins, began);
+                } else if drain.reason.contains("health assume-synced") {
+                    self.assume_synced(drain).await;
                 } else if let Some(dead) = self.awaited_dead_peer(drain) {
                     self.remove_peer(via, dead).await;
                 } else if self.waits_for_dead_mfs(*of, drain, began) {
@@ -211,6 +223,20 @@ impl History {
         }
         self.oracle.on_supplied(content);
         let _ = self.sim.peer(via).recover(content.cid, false).await;
+    }
+
+    /// Follows the advice of a coordinator that waits for the pinset of a peer that is gone.
+    async fn assume_synced(&self, drain: &Drain) {
+        let is_coordinator = |at: &usize| self.sim.ids[*at] == drain.moved_by;
+        let coordinator = (0..self.swarm.n_machines).find(is_coordinator);
+        let has_lost_peer = (0..self.swarm.n_machines).any(|at| !self.sim.is_running(at));
+
+        if let Some(at) = coordinator.filter(|at| has_lost_peer && self.sim.is_running(*at)) {
+            note(format!(
+                "the operator declares the pinset of n{at} complete"
+            ));
+            let _ = self.sim.peer(at).assume_synced().await;
+        }
     }
 
     /// Returns a dead peer that a drain names as the only one with space for a replica, together

@@ -10,7 +10,6 @@ use cluster_types::testing::samples::pin;
 use custody::{Intent, Possession};
 
 use super::super::failure_detector::MassFailure;
-use super::super::view::PeerView;
 use super::Health::{Failed, Fetching, Pinned, Unknown};
 use super::*;
 

@@ -69,6 +69,8 @@ pub(crate) struct Usage {
     pub(crate) found_whole_at: Option<Instant>,
     /// When `pin/add` last made a recursive pin, whether or not it had to download anything.
     pub(crate) pinned_at: Option<Instant>,
+    /// When the daemon last downloaded a block.
+    pub(crate) fetched_at: Option<Instant>,
     /// When `dag/stat` last met a missing block.
     pub(crate) failed_read_at: Option<Instant>,
     pub(crate) unpinned_at: Option<Instant>,

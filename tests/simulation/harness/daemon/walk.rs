@@ -173,6 +173,7 @@ impl Walk {
             self.ipfs
                 .with(self.at, |daemon| daemon.repo.store(&self.dag, block));
             self.has_fetched = true;
+            self.record(|usage| usage.fetched_at = Some(Instant::now()));
             self.visited = self.visited | block;
         }
         Ok(())

@@ -133,9 +133,12 @@ impl Oracle {
 
         // Without a pin and without the root block, nothing leads to the other blocks.
         let is_untraceable = is_garbage && !stored.contains(Blocks::ROOT);
-        // The progress of a drain comes from reports.
+        // The progress of a drain comes from reports. A drained peer still downloads the pins for
+        // every peer.
+        let fetched_at = sim.ipfs.usage(daemon, content).fetched_at;
+        let changed_at = fetched_at.map_or(need.touched_at, |at| at.max(need.touched_at));
         let is_unreported = claim == Claim::Drained
-            && (!self.has_settled() || need.touched_at.elapsed() < self.detection_time());
+            && (!self.has_settled() || changed_at.elapsed() < self.detection_time());
         if is_untraceable
             || is_unreported
             || self.may_be_cleared(sim, of, need)
