@@ -30,12 +30,25 @@ pub fn all(view: &dyn KvRead) -> Result<Vec<Member>, Error> {
 /// Inserts or overwrites a member's record.
 pub fn put(transaction: &mut dyn KvWrite, member: &Member) -> Result<(), Error> {
     let row = [&member.seen_at.to_be_bytes(), member.name.as_bytes()].concat();
+    transaction.delete(Table::Meta, &former_key(&member.peer))?;
     transaction.put(Table::Meta, &key(&member.peer), &row)
 }
 
 /// Deletes a member's record.
 pub fn remove(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), Error> {
     transaction.delete(Table::Meta, &key(peer)).map(drop)
+}
+
+/// Deletes a member's record, and remembers that the operator has removed it until it is seen
+/// again.
+pub fn retire(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), Error> {
+    remove(transaction, peer)?;
+    transaction.put(Table::Meta, &former_key(peer), b"")
+}
+
+/// Returns whether the operator has removed a member.
+pub fn is_retired(view: &dyn KvRead, peer: &PeerId) -> Result<bool, Error> {
+    Ok(view.get(Table::Meta, &former_key(peer))?.is_some())
 }
 
 /// Deletes all member records. The peer may join another cluster next, which must not inherit them.
@@ -48,6 +61,10 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
 
 fn key(peer: &PeerId) -> Vec<u8> {
     [meta::MEMBER_PREFIX, &peer.to_bytes()].concat()
+}
+
+fn former_key(peer: &PeerId) -> Vec<u8> {
+    [meta::FORMER_MEMBER_PREFIX, &peer.to_bytes()].concat()
 }
 
 fn parse(key: &[u8], row: &[u8]) -> Option<Member> {

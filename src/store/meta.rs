@@ -21,6 +21,10 @@ pub const WAL_EPOCH: &[u8] = b"wal epoch";
 /// (`i64`), then its name.
 pub const MEMBER_PREFIX: &[u8] = b"member/";
 
+/// [`crate::members`]: key prefix, followed by the id of a member that the operator has removed.
+/// Value: empty.
+pub const FORMER_MEMBER_PREFIX: &[u8] = b"former member/";
+
 /// [`crate::move_requests`]: key prefix, followed by a CID. Value: the pin's number of allocations
 /// (`u32`), the length of the source peer's id (`u8`), the source id, the target id, and
 /// `replication_factor_max` (`i64`), which older releases omit.

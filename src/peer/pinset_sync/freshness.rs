@@ -11,6 +11,7 @@ use cluster_api::{Error, Result};
 use cluster_types::{PeerId, multiaddr_peer, parse_multiaddr};
 use futures::{StreamExt as _, stream};
 use net::rpc;
+use store::{kv, members};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -121,7 +122,8 @@ impl PinsetSync {
         let lines = self.network.peerstore_lines();
         let saved = lines
             .iter()
-            .filter_map(|line| multiaddr_peer(&parse_multiaddr(line).ok()?));
+            .filter_map(|line| multiaddr_peer(&parse_multiaddr(line).ok()?))
+            .filter(|peer| !self.is_retired(peer));
         let others: BTreeSet<PeerId> = saved
             .chain(members.iter().copied())
             .chain(self.trusted_neighbours())
@@ -138,6 +140,11 @@ impl PinsetSync {
              Otherwise {OVERRIDE}",
             name_peers(&others)
         )))
+    }
+
+    /// Returns whether the operator has removed a peer, whose address may still be configured.
+    fn is_retired(&self, peer: &PeerId) -> bool {
+        kv::read(&*self.db, |view| members::is_retired(view, peer)).unwrap_or(false)
     }
 
     /// Asks each connected trusted peer once, and returns whether this peer has all changes of one.

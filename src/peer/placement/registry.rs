@@ -64,7 +64,7 @@ impl MemberRegistry {
 
     pub(super) async fn forget(&self, peer: PeerId) {
         if self.members().remove(&peer).is_some() {
-            self.write(move |t| members::remove(t, &peer)).await;
+            self.write(move |t| members::retire(t, &peer)).await;
         }
     }
 
@@ -106,6 +106,8 @@ mod tests {
         let again = MemberRegistry::new(db.clone());
         assert_eq!(again.load().unwrap(), [other.peer]);
         assert_eq!(again.all()[&other.peer], other);
+        let is_retired = |peer| kv::read(&*db, |view| members::is_retired(view, peer)).unwrap();
+        assert!(is_retired(&one.peer) && !is_retired(&other.peer));
         kv::write(&*db, members::clean).unwrap();
         assert!(MemberRegistry::new(db).load().unwrap().is_empty());
     }

@@ -213,6 +213,11 @@ async fn removing_the_dead_member_lets_a_restarted_peer_collect() {
         .unwrap();
 
     assert_eq!(collect(peer).await, Ok(()));
+
+    // The address of the removed member is still configured.
+    assert!(members.peers[0].stop().await.success());
+    members.peers[0].start().await;
+    assert_eq!(collect(&members.peers[0]).await, Ok(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
