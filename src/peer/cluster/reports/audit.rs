@@ -119,7 +119,13 @@ impl Audit {
             return;
         };
 
-        for peer in peers.iter().filter(|peer| pin.is_remote(peer)) {
+        // The pin on a daemon that an allocated peer uses too is the replica of that peer.
+        let view = self.auditor.placement.view();
+        let allocated = pin.allocations.as_deref().unwrap_or_default();
+        let is_stray =
+            |peer: &&PeerId| pin.is_remote(peer) && !view.has_twin_among(peer, allocated);
+
+        for peer in peers.iter().filter(is_stray) {
             if let Some(short) = info.peer_map.get(&peer.to_string())
                 && short.retained.is_none()
             {
