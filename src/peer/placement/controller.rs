@@ -638,7 +638,11 @@ impl Controller {
         let step = situation.plan();
         let may_lack_target = matches!(
             step,
-            Step::Blocked(Obstacle::NoCandidate | Obstacle::AwaitedCandidate(_)) | Step::Done
+            Step::Blocked(
+                Obstacle::NoCandidate
+                    | Obstacle::AwaitedCandidate(_)
+                    | Obstacle::FailedCandidate(_)
+            ) | Step::Done
         );
         if !may_lack_target || !has_source {
             return step;

@@ -44,6 +44,8 @@ pub(super) enum Obstacle {
          like {0}"
     )]
     AwaitedCandidate(PeerId),
+    #[error("no other peer can take a replica, and {0} has just failed to fetch it")]
+    FailedCandidate(PeerId),
     #[error(
         "a replica on an untrusted peer does not replace a trusted one unless \
          repair.count_untrusted_replicas is set"
@@ -67,6 +69,9 @@ impl Obstacle {
             Self::NoCandidate => "add a peer, free space, or lower the pin's replication factors",
             Self::AwaitedCandidate(_) => {
                 "make that peer available, remove it with \"peers rm\", or lower the pin's maximum"
+            }
+            Self::FailedCandidate(_) => {
+                "it is tried again after five minutes; check that the IPFS daemons reach each other"
             }
             Self::Untrusted => "add a trusted peer",
             Self::OthersMoving => "wait for \"moves ls\" to be empty",
@@ -414,6 +419,10 @@ impl Situation<'_> {
         }
 
         let is_reduced = selected.len() < max && dropped.iter().any(|peer| self.is_drained(peer));
+        let has_failed = |peer: &&PeerId| self.view.peer(peer).is_target() && !peers.contains(peer);
+        if is_reduced && let Some(peer) = self.failed_targets.iter().find(has_failed) {
+            return Step::Blocked(Obstacle::FailedCandidate(*peer));
+        }
         if is_reduced && selected.len() < min {
             return Step::Blocked(Obstacle::NoCandidate);
         }
@@ -441,15 +450,12 @@ impl Situation<'_> {
         Step::Release(without(peers, &dropped))
     }
 
-    /// Keeps a pin below its maximum pending if a peer lacks only its metrics, as just after an
-    /// undrain. Otherwise it would wait for the hourly scan.
+    /// Keeps a pin below its maximum pending if a peer has failed to fetch it or lacks its metrics,
+    /// as just after an undrain. Otherwise it would wait for the hourly scan.
     fn plan_refill(&self, replication: &Replication<'_>) -> Step {
         let Replication { max, peers, .. } = *replication;
         let is_expected = |(peer, other): &(&PeerId, &PeerView)| {
-            other.is_target()
-                && !peers.contains(peer)
-                && !self.failed_targets.contains(peer)
-                && !self.view.has_twin_among(peer, peers)
+            other.is_target() && !peers.contains(peer) && !self.view.has_twin_among(peer, peers)
         };
 
         match self.view.peers.iter().find(is_expected) {

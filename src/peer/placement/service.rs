@@ -381,7 +381,11 @@ impl Placement {
                 .list()
                 .into_iter()
                 .find(|drain| drain.id == peer);
-            drain.filter(|drain| drain.left != Some(0))?;
+            let drain = drain.filter(|drain| drain.left != Some(0))?;
+            // The drain also knows why no peer can take the pin.
+            if drain.stuck > 0 && drain.reason.starts_with(&pin.cid.to_string()) {
+                return Some(drain.reason);
+            }
 
             // Only a pin that is allocated to the peer is being verified anyway.
             let intent = if pin.is_remote(&peer) {
@@ -441,8 +445,8 @@ impl Placement {
         coverage::pins_at_risk(Arc::clone(&self.context), peer)
     }
 
-    /// Returns whether a peer or its IPFS daemon is known to be offline. A daemon that has only just
-    /// failed is noticed too.
+    /// Returns whether a peer or its IPFS daemon is known to be offline. A daemon that has only
+    /// just failed is noticed too.
     pub(crate) async fn is_down(&self, peer: PeerId) -> bool {
         !self.context.membership.is_online(&peer)
             || matches!(

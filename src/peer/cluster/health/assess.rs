@@ -95,7 +95,8 @@ impl Member {
             .is_some_and(|drain| drain.left == Some(0))
     }
 
-    /// Returns whether the member cannot be asked, and may have content that is allocated to others.
+    /// Returns whether the member cannot be asked, and may have content that is allocated to
+    /// others.
     pub(super) fn may_hide_content(&self) -> bool {
         self.is_trusted && !self.works() && !self.is_drained()
     }

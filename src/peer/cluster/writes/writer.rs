@@ -330,8 +330,8 @@ impl PinWriter {
         Ok(())
     }
 
-    /// Appends the peers of `existing` whose copies may not go yet to the allocations that a request
-    /// has given.
+    /// Appends the peers of `existing` whose copies may not go yet to the allocations that a
+    /// request has given.
     async fn keep_holders(&self, pin: &mut Pin, existing: &Pin) {
         let has_replicas = pin.pin_type != PinType::Meta && existing.pin_type != PinType::Meta;
         let Some(chosen) = pin.allocations.clone().filter(|chosen| !chosen.is_empty()) else {

@@ -67,19 +67,16 @@ impl Inquiry {
         let found = obstacles
             .into_iter()
             .find(|obstacle| obstacle.is_stuck != will_end);
-        found.unwrap_or_else(|| self.describe_lack_of_peers(shortfall))
+        found.unwrap_or_else(|| self.describe_lack_of_peers())
     }
 
-    fn describe_lack_of_peers(&self, shortfall: &Shortfall) -> Explanation {
+    fn describe_lack_of_peers(&self) -> Explanation {
         Explanation::stuck(if self.pin.is_pin_everywhere() {
             "every other member is offline, drained or in maintenance (start or add a peer)"
                 .to_owned()
         } else {
-            format!(
-                "it is allocated to fewer than {} other peers (pin it again, add a peer, or lower \
-                 its replication factors)",
-                shortfall.n_needed
-            )
+            "too few other peers are allocated to it (add a peer or free space, and pin it again)"
+                .to_owned()
         })
     }
 
@@ -135,6 +132,10 @@ impl Inquiry {
             return None;
         }
 
+        let is_stalled = |evidence: &Evidence| evidence.is_stalled || !evidence.error.is_empty();
+        if holder.possession == Possession::Pinned && !self.evidence.values().any(is_stalled) {
+            return Some(format!("{name} has the only copy"));
+        }
         Some(format!(
             "{name} may have the only copy (if no peer has all of its blocks, add the content \
              again or unpin it)"

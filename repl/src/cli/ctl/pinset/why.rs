@@ -543,6 +543,9 @@ pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Ve
              in the shell"
         )];
     }
+    if why.peers.iter().any(|peer| !peer.error.is_empty()) {
+        return vec!["see the message above".to_owned()];
+    }
     vec!["no action is needed".to_owned()]
 }
 
