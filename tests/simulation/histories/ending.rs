@@ -210,6 +210,11 @@ impl History {
     async fn clear_obstacle(&mut self, via: usize, content: &Content, drained: &[usize]) {
         // A peer would pin the current root of its MFS again, which helps only if it is stranded.
         let must_unpin = self.is_stranded(via, content, drained);
+        if must_unpin && self.oracle.is_mfs_root(content) {
+            // The new pin must not be allocated to a dead peer that still seems to be online.
+            sleep(self.oracle.detection_time()).await;
+        }
+
         if must_unpin || !self.oracle.is_mfs_root(content) && self.chance.one_in(2) {
             note(format!("the operator unpins {}", content.cid));
             self.oracle.on_unpinned(content);
