@@ -2,7 +2,8 @@
 //! until a block is read.
 //!
 //! A large replica takes longer to read than the other peer waits. The check then continues in the
-//! background, and its result is kept until somebody has collected it.
+//! background, and its result is kept until somebody has collected it. A result that nobody comes
+//! back for soon is too old to rely on, so a later question starts one more check.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,8 +20,11 @@ use super::{Shared, Tracker};
 
 /// How long a question waits for the check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a result waits to be collected. Whoever wanted it has given up by then.
-const COLLECT_WITHIN: Duration = Duration::from_hours(1);
+/// How long a result waits to be collected, in addition to the time that the check took. A peer
+/// that wants it asks at least every 30 s, unless it is overloaded.
+const COLLECT_WITHIN: Duration = Duration::from_secs(45);
+/// How long the result of a repeated check waits, so that even an overloaded peer collects it.
+const COLLECT_REPEAT_WITHIN: Duration = Duration::from_hours(1);
 /// How long a success is reused after it was last collected, in addition to the time that the check
 /// took. The peer that releases its replica asks soon after the one that changed the allocations.
 const REUSE_FOR: Duration = Duration::from_secs(30);
@@ -50,6 +54,8 @@ struct Ended {
 struct Check {
     outcome: Outcome,
     collected_at: Option<Instant>,
+    /// Whether the result of the previous check had expired before anybody collected it.
+    is_repeat: bool,
 }
 
 impl Check {
@@ -61,7 +67,8 @@ impl Check {
         };
 
         match self.collected_at {
-            None => ended.at.elapsed() < COLLECT_WITHIN,
+            None if self.is_repeat => ended.at.elapsed() < COLLECT_REPEAT_WITHIN,
+            None => ended.at.elapsed() < COLLECT_WITHIN + ended.took,
             Some(at) => {
                 ended.verification == Verification::Whole && at.elapsed() < REUSE_FOR + ended.took
             }
@@ -93,9 +100,11 @@ impl Checks {
             by_cid.retain(|_, check| check.outcome.borrow().is_none());
         }
 
+        let previous = by_cid.get(&cid);
         let check = Check {
             outcome,
             collected_at: None,
+            is_repeat: previous.is_some_and(|previous| previous.collected_at.is_none()),
         };
         by_cid.insert(cid, check);
     }
@@ -224,5 +233,39 @@ impl Shared {
             Err(cause) if cause.is_unverifiable() && !self.ipfs.is_cluster() => Verification::Whole,
             Err(cause) => Verification::failed(cause),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    /// Records a successful check that has just ended.
+    fn finish_check(checks: &Checks, cid: Cid, took: Duration) {
+        let (_, outcome) = watch::channel(Some(Ended {
+            verification: Verification::Whole,
+            at: Instant::now(),
+            took,
+        }));
+        checks.insert(cid, outcome);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn abandoned_result_expires_but_that_of_the_repeated_check_waits() {
+        let checks = Checks::new();
+        let cid = Cid::default();
+        let took = Duration::from_secs(3);
+
+        finish_check(&checks, cid, took);
+        advance(Duration::from_secs(40)).await;
+        assert!(checks.current(&cid).is_some());
+        advance(Duration::from_secs(10)).await;
+        assert!(checks.current(&cid).is_none());
+
+        finish_check(&checks, cid, took);
+        advance(Duration::from_mins(50)).await;
+        assert!(checks.current(&cid).is_some());
     }
 }
