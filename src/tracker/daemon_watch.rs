@@ -121,14 +121,28 @@ impl Tracker {
         }
     }
 
+    /// Asks the daemon for its ID, and notes the response.
+    pub async fn identify_daemon(&self) -> Result<Option<PeerId>, kubo::Error> {
+        let id = self.shared.ipfs.id().await.map(|daemon| daemon.id);
+        self.on_daemon_id(id.as_ref().ok().copied().flatten());
+        id
+    }
+
+    /// Returns the ID with which the daemon responded last. The daemon is asked only if none is
+    /// known.
+    pub async fn daemon_id(&self) -> Option<PeerId> {
+        let known = self.shared.daemon_watch.observed.lock().id;
+        match known {
+            Some(id) => Some(id),
+            None => self.identify_daemon().await.ok().flatten(),
+        }
+    }
+
     /// Looks for signs that the daemon has lost pins. If there are any, waits briefly for the
     /// comparison.
     pub(super) async fn check_daemon(&self) -> Result<(), Error> {
-        let shared = &self.shared;
-        let watch = &shared.daemon_watch;
-        let daemon = shared.ipfs.id().await;
-        self.on_daemon_id(daemon.as_ref().ok().and_then(|daemon| daemon.id));
-        daemon.map_err(Error::Listing)?;
+        let watch = &self.shared.daemon_watch;
+        self.identify_daemon().await.map_err(Error::Listing)?;
 
         if !watch.withdrawals().is_active() && self.suspects_losses().await? {
             watch.withdraw();

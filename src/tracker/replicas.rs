@@ -233,20 +233,17 @@ impl Tracker {
         let mut replicas: Vec<Evidence> = replicas.buffered(MAX_CONCURRENT_QUERIES).collect().await;
 
         if replicas.iter().any(|evidence| evidence.replica.counts()) {
-            let daemon = self.daemon_id().await;
-            for evidence in &mut replicas {
-                evidence.daemon = daemon;
+            // The last ping may name a daemon that has been replaced since.
+            match self.identify_daemon().await {
+                Ok(daemon) => {
+                    for evidence in &mut replicas {
+                        evidence.daemon = daemon;
+                    }
+                }
+                Err(cause) => replicas.fill(Evidence::unknown(cause)),
             }
         }
         replicas
-    }
-
-    /// Returns the last known ID of the daemon. The daemon is asked only if none is known.
-    pub async fn daemon_id(&self) -> Option<PeerId> {
-        match (self.shared.ipfs_id)() {
-            (Some(id), _) => Some(id),
-            (None, _) => self.shared.ipfs.id().await.ok()?.id,
-        }
     }
 
     /// Lists the allocated pins that this peer has not confirmed. It first checks that the daemon

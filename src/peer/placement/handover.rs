@@ -5,7 +5,7 @@ use std::sync::Weak;
 
 use async_trait::async_trait;
 use cluster_types::{PeerId, Pin, Retention};
-use custody::{Intent, Need, Possession, Shortfall, Verdict};
+use custody::{Intent, Need, Permit, Possession, Shortfall, Verdict};
 use tracing::debug;
 use tracker::{Handover, ReplicaCheck};
 
@@ -85,12 +85,10 @@ async fn judge(context: &Context, pin: &Pin) -> Handover {
 
     match inquiry.verdict() {
         Verdict::Allowed(_) if is_shared => Handover::Share,
-        // This comes after the verification, because a peer pins its marker before it verifies.
-        Verdict::Allowed(permit) => match context.ipfs.is_shared_pin(pin).await {
-            Ok(false) => Handover::Release(permit),
-            Ok(true) => Handover::Share,
+        Verdict::Allowed(permit) => match release(context, pin, daemon, permit).await {
+            Ok(handover) => handover,
             Err(cause) => {
-                debug!(target: "cluster", cid = %pin.cid, "looking for markers: {cause}");
+                debug!(target: "cluster", cid = %pin.cid, "checking who uses the daemon: {cause}");
                 Handover::unconfirmed(pin)
             }
         },
@@ -98,6 +96,26 @@ async fn judge(context: &Context, pin: &Pin) -> Handover {
             Handover::Retain(retention(&shortfall))
         }
     }
+}
+
+/// Decides on a copy that the rule lets go, and whose `daemon` no allocated peer has named as its
+/// own.
+async fn release(
+    context: &Context,
+    pin: &Pin,
+    daemon: PeerId,
+    permit: Permit,
+) -> Result<Handover, kubo::Error> {
+    // An allocated peer may have known the new ID of a shared daemon before this one did.
+    if context.tracker.identify_daemon().await? != Some(daemon) {
+        return Ok(Handover::unconfirmed(pin));
+    }
+
+    // This comes after the verification, because a peer pins its marker before it verifies.
+    if context.ipfs.is_shared_pin(pin).await? {
+        return Ok(Handover::Share);
+    }
+    Ok(Handover::Release(permit))
 }
 
 /// Describes a refusal in the status of a retained replica. A replica that is still being read is
