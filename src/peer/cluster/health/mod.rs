@@ -13,6 +13,7 @@
 mod assess;
 mod census;
 mod counter;
+mod facts;
 mod replicas;
 mod reports;
 #[cfg(test)]
@@ -30,8 +31,9 @@ use state::consensus::Consensus;
 use store::Storage;
 use wire::health::Report;
 
-use self::assess::{Facts, Member, assess};
+use self::assess::assess;
 use self::counter::PinCounter;
+use self::facts::{Facts, Member};
 use self::replicas::{CouldSpread, Replicas};
 use self::reports::{FaultReporter, Outcome, Reports, StoreReporter};
 use super::handles::Handles;

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use cluster_types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Replica};
 use custody::{Intent, Need, Possession, Witness};
 
-use super::assess::{Facts, Member};
 use super::census::{Allocation, Group};
+use super::facts::{Facts, Member};
 
 /// Tells whether replicas on the given peers could be spread over more failure domains.
 pub(super) type CouldSpread<'a> = &'a dyn Fn(&[PeerId]) -> bool;

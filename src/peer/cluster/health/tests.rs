@@ -9,8 +9,9 @@ use cluster_types::{
 };
 use wire::health::{FaultKind, Report, StoreFault, StoreReport, Unconfirmed};
 
-use super::assess::{Facts, Member, assess};
+use super::assess::assess;
 use super::census::{Allocation, Census};
+use super::facts::{Facts, Member};
 use super::replicas::Replicas;
 use super::reports::MemberReport;
 
