@@ -87,6 +87,17 @@ impl Oracle {
 
         let mut losses = self.lasting_losses(sim, Claim::SafeToStop, via, of, &before);
         losses.retain(|content, _| at_risk.iter().all(|pin| pin.cid != content.cid));
+
+        // The row of an MFS stands for all its writes, because the latest root may be unknown.
+        if at_risk
+            .iter()
+            .any(|pin| pin.name.starts_with("mfs/") && pin.remaining == 0)
+        {
+            losses.retain(|content, _| {
+                !self.is_mfs_root(content) || sim.ipfs.is_up(sim.daemon_of(of))
+            });
+        }
+
         if let Some(loss) = losses.values().next() {
             let n_listed = at_risk.len();
             let text = format!("n{via} lists {n_listed} other pins for n{of}, but {loss}");
