@@ -51,10 +51,44 @@ pub fn is_retired(view: &dyn KvRead, peer: &PeerId) -> Result<bool, Error> {
     Ok(view.get(Table::Meta, &former_key(peer))?.is_some())
 }
 
+/// Returns the members that the operator has removed.
+pub fn retired(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
+    let prefix = meta::FORMER_MEMBER_PREFIX;
+    let mut peers = Vec::new();
+    view.scan(Table::Meta, prefix, None, &mut |key, _| {
+        let id = key.strip_prefix(prefix).unwrap_or_default();
+        peers.extend(PeerId::from_bytes(id));
+        ControlFlow::Continue(())
+    })?;
+    Ok(peers)
+}
+
+/// Returns how often a member has returned after a removal.
+pub fn n_returns(view: &dyn KvRead, peer: &PeerId) -> Result<u64, Error> {
+    let row = view.get(Table::Meta, &returns_key(peer))?;
+    let bytes = row.and_then(<[u8]>::first_chunk).copied();
+    Ok(bytes.map_or(0, u64::from_be_bytes))
+}
+
+/// Records how often a member has returned after a removal.
+pub fn put_n_returns(
+    transaction: &mut dyn KvWrite,
+    peer: &PeerId,
+    n_returns: u64,
+) -> Result<(), Error> {
+    if n_returns == 0 {
+        return transaction
+            .delete(Table::Meta, &returns_key(peer))
+            .map(drop);
+    }
+    transaction.put(Table::Meta, &returns_key(peer), &n_returns.to_be_bytes())
+}
+
 /// Deletes all member records. The peer may join another cluster next, which must not inherit them.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     for member in all(transaction.as_read())? {
         remove(transaction, &member.peer)?;
+        put_n_returns(transaction, &member.peer, 0)?;
     }
     Ok(())
 }
@@ -65,6 +99,10 @@ fn key(peer: &PeerId) -> Vec<u8> {
 
 fn former_key(peer: &PeerId) -> Vec<u8> {
     [meta::FORMER_MEMBER_PREFIX, &peer.to_bytes()].concat()
+}
+
+fn returns_key(peer: &PeerId) -> Vec<u8> {
+    [meta::MEMBER_RETURNS_PREFIX, &peer.to_bytes()].concat()
 }
 
 fn parse(key: &[u8], row: &[u8]) -> Option<Member> {

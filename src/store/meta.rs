@@ -25,6 +25,10 @@ pub const MEMBER_PREFIX: &[u8] = b"member/";
 /// Value: empty.
 pub const FORMER_MEMBER_PREFIX: &[u8] = b"former member/";
 
+/// [`crate::members`]: key prefix, followed by a peer id. Value: how often the member has returned
+/// after a removal (`u64`). Absent if it never has.
+pub const MEMBER_RETURNS_PREFIX: &[u8] = b"member returns/";
+
 /// [`crate::move_requests`]: key prefix, followed by a CID. Value: the pin's number of allocations
 /// (`u32`), the length of the source peer's id (`u8`), the source id, the target id, and
 /// `replication_factor_max` (`i64`), which older releases omit.

@@ -4,11 +4,12 @@
 use cluster_types::PeerId;
 
 use super::Error;
+use super::members::{self, MemberRecord};
 use super::msgpack::{Reader, Writer};
 use super::statements::{self, Statement};
 
 const KEYS: [&str; 8] = ["p", "k", "v", "a", "t", "u", "m", "s"];
-const EXCHANGE_KEYS: [&str; 3] = ["d", "w", "s"];
+const EXCHANGE_KEYS: [&str; 4] = ["d", "w", "s", "m"];
 
 /// The kind of an operator's instruction about a peer: drain or maintenance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,6 +51,8 @@ pub struct Exchange {
     pub can_write: bool,
     /// All statements that the sender knows. Older peers send none.
     pub statements: Vec<Statement>,
+    /// All present and former members that the sender knows. Older peers send none.
+    pub members: Vec<MemberRecord>,
 }
 
 /// Encodes one drain or maintenance instruction.
@@ -78,6 +81,12 @@ pub fn encode_exchange(exchange: &Exchange) -> Vec<u8> {
         for statement in &exchange.statements {
             statements::write(list, statement);
         }
+
+        let list = record.field("m");
+        list.list(exchange.members.len());
+        for member in &exchange.members {
+            members::write(list, member);
+        }
         record.end();
     })
 }
@@ -89,7 +98,8 @@ pub fn decode_exchange(data: &[u8]) -> Result<Exchange, Error> {
         match EXCHANGE_KEYS[index] {
             "d" => exchange.directives = r.list(read)?.unwrap_or_default(),
             "w" => exchange.can_write = r.bool()?,
-            _ => exchange.statements = r.list(statements::read)?.unwrap_or_default(),
+            "s" => exchange.statements = r.list(statements::read)?.unwrap_or_default(),
+            _ => exchange.members = r.list(members::read)?.unwrap_or_default(),
         }
         Ok(())
     })?;
@@ -182,6 +192,13 @@ mod tests {
                 version: 1,
                 has_mfs: true,
                 clearance: None,
+            }],
+            members: vec![MemberRecord {
+                peer: PeerId::random(),
+                n_returns: 2,
+                is_removed: true,
+                name: "zwei ü".into(),
+                seen_at: 7,
             }],
         };
         let bytes = encode_exchange(&exchange);

@@ -25,6 +25,7 @@ pub mod gc;
 pub mod health;
 pub mod id;
 pub mod key;
+pub mod members;
 pub mod metric;
 pub mod moves;
 pub mod msgpack;

@@ -137,6 +137,7 @@ impl Components {
             db: args.db.clone(),
             consensus: Arc::clone(&args.consensus),
             monitor: args.monitor.clone(),
+            network: args.network.clone(),
             rpc: rpc.clone(),
             sync: Arc::clone(&sync),
             ipfs: args.ipfs.clone(),

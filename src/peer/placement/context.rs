@@ -11,8 +11,8 @@ use cluster_types::go::time::Time;
 use cluster_types::{Cid, IpfsRepoStat, PeerId, Pin, PinType, Replica};
 use futures::future::{BoxFuture, join_all};
 use net::monitor::Monitor;
-use net::rpc;
 use net::rpc::Call;
+use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::Notify;
@@ -22,6 +22,7 @@ use wire::directives::DirectiveKind;
 use wire::replicas::Evidence;
 
 use super::directives::Directives;
+use super::exchange::Introductions;
 use super::membership::Membership;
 use super::moves::Moves;
 use super::probe::{BATCH_TIMEOUT, Probe, STATUS_TIMEOUT};
@@ -54,6 +55,7 @@ pub(super) struct Context {
     pub(super) peer: PeerId,
     pub(super) consensus: Arc<dyn Consensus>,
     pub(super) monitor: Monitor,
+    pub(super) network: SharedNetwork,
     pub(super) rpc: rpc::Client,
     pub(super) sync: Arc<PinsetSync>,
     pub(super) ipfs: kubo::Client,
@@ -62,6 +64,7 @@ pub(super) struct Context {
     pub(super) probe: Probe,
     pub(super) directives: Directives,
     pub(super) statements: Statements,
+    pub(super) introductions: Introductions,
     pub(super) reports: Reports,
     pub(super) moves: Moves,
     /// Members that this peer is removing from the cluster. Each stays in the set only while its

@@ -239,7 +239,7 @@ impl Attempt {
 
     fn explain(&self, cid: &Cid, obstacle: Obstacle) -> ReconcileError {
         let way_out = obstacle.way_out();
-        let text = format!("{cid} waits because {obstacle} ({way_out})");
+        let text = Explanation::sentence(cid, &format!("{obstacle} ({way_out})"));
         ReconcileError::Blocked(match &self.failure {
             Some(failure) => format!("{text}; {failure}"),
             None => text,

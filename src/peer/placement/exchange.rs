@@ -1,13 +1,13 @@
-//! Replicates the directives and the statements. A change is sent to all members that are online,
-//! and the others catch up by anti-entropy.
+//! Replicates the directives, the statements and the list of members. A change is sent to all
+//! members that are online, and the others catch up by anti-entropy.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster_types::PeerId;
-use cluster_types::go::time::Time;
 use futures::future::join_all;
-use net::monitor::PING;
-use net::rpc::Call;
+use net::rpc::{self, Call};
+use parking_lot::Mutex;
 use tracing::error;
 use wire::directives::{self as messages, DirectiveKind, Exchange};
 
@@ -15,6 +15,45 @@ use super::context::Context;
 
 /// Timeout for a member to respond to an exchange.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The members with which this peer has exchanged records since it started and since they came
+/// online, each with the generation of the member list at that time. The lock is never held across
+/// an await.
+#[derive(Default)]
+pub(super) struct Introductions(Mutex<BTreeMap<PeerId, u64>>);
+
+/// Exchanges records with the live Rust members that may know of other members than this peer.
+pub(super) async fn introduce(context: &Context) {
+    if context.config.follower_mode {
+        return;
+    }
+
+    let generation = context.membership.generation();
+    let mut peers = context.membership.live_members();
+    peers.retain(|peer| *peer != context.peer);
+    {
+        let mut introduced = context.introductions.0.lock();
+        introduced.retain(|peer, _| peers.contains(peer));
+        // A Go peer would log the unknown call as an error.
+        peers.retain(|peer| context.network.speaks(peer, wire::tokens::PROTOCOL));
+        peers.retain(|peer| introduced.insert(*peer, generation) != Some(generation));
+    }
+
+    let exchanges = peers.into_iter().map(|peer| async move {
+        if request(context, peer)
+            .await
+            .is_err_and(|cause| !is_refusal(&cause))
+        {
+            context.introductions.0.lock().remove(&peer);
+        }
+    });
+    join_all(exchanges).await;
+}
+
+/// Returns whether a peer lacks the call or does not trust this one, so that a retry is useless.
+const fn is_refusal(cause: &rpc::Error) -> bool {
+    matches!(cause, rpc::Error::Server(_) | rpc::Error::Authorization(_))
+}
 
 /// Merges the records of another member, and returns this peer's records.
 pub(super) async fn serve(context: &Context, theirs: Exchange) -> Result<Exchange, store::Error> {
@@ -74,12 +113,7 @@ pub(super) async fn set_has_mfs(context: &Context, has_mfs: bool) {
 /// Returns whether a cleared peer can accept content without withdrawing its clearance: it has
 /// returned since another peer issued that, or it has been rolled back to an older release.
 fn runs_without_renewing(context: &Context, peer: &PeerId, issuer: &PeerId) -> bool {
-    let ping_every = context.config.monitor_ping_interval.0;
-    let has_just_pinged = context
-        .monitor
-        .latest_of(PING, peer)
-        .is_some_and(|ping| Time::now().unix_nanos().saturating_sub(ping.received_at) < ping_every);
-    if !has_just_pinged {
+    if !context.membership.has_just_pinged(peer) {
         return false;
     }
 
@@ -93,31 +127,31 @@ fn runs_without_renewing(context: &Context, peer: &PeerId, issuer: &PeerId) -> b
 /// Exchanges records with `peers`. Returns those that responded and can move pins.
 async fn with(context: &Context, mut peers: Vec<PeerId>) -> Vec<PeerId> {
     peers.retain(|peer| *peer != context.peer);
-    let exchanges = peers
-        .into_iter()
-        .map(|peer| async move { with_one(context, peer).await.then_some(peer) });
+    let exchanges = peers.into_iter().map(|peer| async move {
+        let can_write = request(context, peer).await.unwrap_or(false);
+        can_write.then_some(peer)
+    });
     join_all(exchanges).await.into_iter().flatten().collect()
 }
 
 /// Sends all records to a member and, if the member is trusted, merges the records in its response.
 /// Returns whether the member can move pins.
-async fn with_one(context: &Context, peer: PeerId) -> bool {
+async fn request(context: &Context, peer: PeerId) -> Result<bool, rpc::Error> {
     let argument = messages::encode_exchange(&own(context));
     let reply = context
         .rpc
         .call(peer, Call::Directives, argument, Some(EXCHANGE_TIMEOUT))
-        .await;
-
-    let theirs = match reply.map(|reply| messages::decode_exchange(&reply)) {
-        Ok(Ok(theirs)) if context.consensus.is_trusted(&peer) => theirs,
-        _ => return false,
-    };
+        .await?;
+    let theirs = messages::decode_exchange(&reply)?;
+    if !context.consensus.is_trusted(&peer) {
+        return Ok(false);
+    }
 
     let can_write = theirs.can_write;
     if let Err(cause) = merge(context, theirs).await {
         error!(target: "cluster", "storing the directives of {peer}: {cause}");
     }
-    can_write
+    Ok(can_write)
 }
 
 fn own(context: &Context) -> Exchange {
@@ -125,10 +159,12 @@ fn own(context: &Context) -> Exchange {
         directives: context.directives.all(),
         can_write: !context.config.follower_mode,
         statements: context.statements.all(),
+        members: context.membership.records(),
     }
 }
 
 async fn merge(context: &Context, theirs: Exchange) -> Result<(), store::Error> {
+    context.membership.merge(theirs.members).await;
     context.statements.merge(theirs.statements).await;
     context.directives.merge(theirs.directives).await
 }

@@ -33,6 +33,8 @@ struct Liveness {
     /// ping has arrived.
     stamp: i64,
     last_seen_at: Option<Uptime>,
+    /// When another member told of this peer, if that was before its first ping.
+    learned_at: Uptime,
     /// When the peer's IPFS daemon was found to have failed; `None` while it works.
     daemon_lost_at: Option<Uptime>,
     /// Whether the peer is a trusted member. Only failures of trusted members count towards
@@ -62,7 +64,9 @@ impl Liveness {
 
     /// Returns the time of the last ping, or `awake_since` if that is later.
     fn silent_since(&self, awake_since: Uptime) -> Uptime {
-        self.last_seen_at.unwrap_or_default().max(awake_since)
+        self.last_seen_at
+            .unwrap_or(self.learned_at)
+            .max(awake_since)
     }
 }
 
@@ -118,6 +122,15 @@ impl FailureDetector {
     /// Registers a peer as a member, even if it has not sent a ping yet.
     pub(super) fn add_member(&mut self, peer: PeerId) {
         self.peers.entry(peer).or_default().is_member = true;
+    }
+
+    /// Registers a member of which another has told. Its silence counts from now.
+    pub(super) fn learn_member(&mut self, peer: PeerId, now: Uptime) {
+        self.peers.entry(peer).or_insert(Liveness {
+            is_member: true,
+            learned_at: now,
+            ..Liveness::default()
+        });
     }
 
     /// Replaces the set of members. Peers that are not members are still tracked.

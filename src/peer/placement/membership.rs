@@ -1,5 +1,6 @@
 //! Tracks which peers are members, which of them are online, and their names.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use store::Kv;
 use store::members::Member;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
+use wire::members::MemberRecord;
 
 use super::failure_detector::{FailureDetector, Uptime};
 use super::registry::MemberRegistry;
@@ -155,7 +157,7 @@ impl Membership {
         }
         self.last_ping(peer)
             .and_then(|ping| ping.peer_name)
-            .or_else(|| self.registry.name_of(peer))
+            .or_else(|| Some(self.registry.get(peer)?.name))
             .unwrap_or_default()
     }
 
@@ -214,6 +216,8 @@ impl Membership {
     pub async fn refresh(&self) {
         let is_member = |peer: &PeerId| *peer == self.peer || self.consensus.is_trusted(peer);
         let explicit = self.explicit_members().await;
+        self.apply_removals().await;
+
         let mut pings = self.monitor.last_received(PING);
         // The monitor keeps the last ping of a removed member, which must not make it a member
         // again.
@@ -242,6 +246,72 @@ impl Membership {
             .filter(|peer| is_member(peer))
             .filter_map(|peer| self.as_last_seen(peer));
         self.registry.save(seen.collect()).await;
+    }
+
+    /// Stops tracking the peers that were removed through another member, and readmits removed
+    /// peers that are running.
+    async fn apply_removals(&self) {
+        let mut peers: BTreeSet<PeerId> = self.detector().peers().copied().collect();
+        peers.extend(
+            self.monitor
+                .last_received(PING)
+                .iter()
+                .map(|(peer, _)| *peer),
+        );
+        peers.retain(|peer| self.registry.is_removed(peer));
+
+        for peer in peers {
+            match self.as_last_seen(&peer) {
+                Some(member) if self.may_return(&peer).await => self.registry.readmit(member).await,
+                _ if peer == self.peer || self.consensus.can_remove() => {}
+                _ => {
+                    self.monitor.forget_peer(&peer);
+                    self.detector().forget(&peer);
+                }
+            }
+        }
+    }
+
+    /// Returns whether a removed peer has shown that it is a member again.
+    async fn may_return(&self, peer: &PeerId) -> bool {
+        match self.explicit_members().await {
+            Some(members) => members.contains(peer),
+            None => self.has_just_pinged(peer),
+        }
+    }
+
+    /// Returns whether a ping of a peer has arrived within the last ping interval.
+    pub(super) fn has_just_pinged(&self, peer: &PeerId) -> bool {
+        let Some(ping) = self.monitor.latest_of(PING, peer) else {
+            return false;
+        };
+
+        let age = Time::now().unix_nanos().saturating_sub(ping.received_at);
+        i128::from(age) < self.ping_every.as_nanos().cast_signed()
+    }
+
+    /// Returns the records of all present and former members.
+    pub(super) fn records(&self) -> Vec<MemberRecord> {
+        self.registry.all()
+    }
+
+    /// Returns a number that changes whenever a member is removed or readmitted.
+    pub(super) fn generation(&self) -> u64 {
+        self.registry.generation()
+    }
+
+    /// Merges the records of another member.
+    pub(super) async fn merge(&self, mut records: Vec<MemberRecord>) {
+        records.retain(|record| record.is_removed || self.consensus.is_trusted(&record.peer));
+        let news = self.registry.merge(records).await;
+
+        // A consensus that lists the members needs only their names.
+        if !self.consensus.can_remove() {
+            let mut detector = self.detector();
+            for record in news.iter().filter(|record| !record.is_removed) {
+                detector.learn_member(record.peer, self.uptime());
+            }
+        }
     }
 
     /// Emits an event for each of `peers` other than this peer.
@@ -303,18 +373,20 @@ impl Membership {
     /// last seen.
     pub fn missing_peers(&self) -> Vec<MissingPeer> {
         let missing = self.detector().missing();
-        let stored = self.registry.all();
         let now = Time::now();
         let uptime = self.uptime();
 
         let row = |(peer, since): (PeerId, Uptime)| {
-            let member = stored.get(&peer);
+            let member = self.registry.get(&peer);
             let silent = i64::try_from(uptime.saturating_sub(since).as_nanos()).unwrap_or(i64::MAX);
             // The stored time is preferred, because the member may have been last seen before this
             // peer started.
-            let seen_at = member.map(|member| member.seen_at).filter(|at| *at > 0);
+            let seen_at = member
+                .as_ref()
+                .map(|member| member.seen_at)
+                .filter(|at| *at > 0);
             let missing_since = seen_at.unwrap_or(now.unix_nanos().saturating_sub(silent));
-            let peername = member.map(|member| member.name.clone()).unwrap_or_default();
+            let peername = member.map(|member| member.name).unwrap_or_default();
 
             MissingPeer {
                 id: peer,

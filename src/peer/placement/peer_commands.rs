@@ -257,7 +257,7 @@ impl PeerCommands {
 
     /// Moves the pins of a member that is about to be removed, for `EVACUATION_TIMEOUT` at most.
     pub async fn evacuate(&self, peer: PeerId) {
-        let _leaving = Leaving::begin(&self.context, peer);
+        let _leaving = Leaving::begin(self, peer);
         match tokio::time::timeout(EVACUATION_TIMEOUT, self.drains.move_all(peer)).await {
             Ok(Ok(())) => {}
             Ok(Err(cause)) => warn!(target: "cluster", "moving the pins of {peer}: {cause}"),
@@ -319,19 +319,25 @@ impl PeerCommands {
 }
 
 /// A guard that marks a member as leaving until the guard is dropped.
-struct Leaving<'a>(&'a Context, PeerId);
+struct Leaving<'a> {
+    commands: &'a PeerCommands,
+    peer: PeerId,
+}
 
 impl<'a> Leaving<'a> {
-    fn begin(context: &'a Context, peer: PeerId) -> Self {
+    fn begin(commands: &'a PeerCommands, peer: PeerId) -> Self {
+        let context = &commands.context;
         context.leaving.lock().insert(peer);
         context.fresh_view();
         context.report_due.notify_one();
-        Self(context, peer)
+        Self { commands, peer }
     }
 }
 
 impl Drop for Leaving<'_> {
     fn drop(&mut self) {
-        self.0.leaving.lock().remove(&self.1);
+        self.commands.context.leaving.lock().remove(&self.peer);
+        // If the removal is refused, the pins that have left the peer may need it again.
+        self.commands.scanner.request_scan();
     }
 }

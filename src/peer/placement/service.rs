@@ -14,7 +14,7 @@ use custody::{Intent, Possession};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use net::monitor::Monitor;
-use net::rpc;
+use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use store::Kv;
@@ -27,9 +27,10 @@ use super::controller::{Controller, Lane};
 use super::coverage::Goal;
 use super::directives::Directives;
 use super::drains::Drains;
+use super::exchange::Introductions;
 use super::handover::{self, HandoverCheck};
 use super::holders::Holders;
-use super::inquiry::Inquiry;
+use super::inquiry::{Explanation, Inquiry};
 use super::membership::{EventSink, Membership};
 use super::move_commands::MoveCommands;
 use super::moves::Moves;
@@ -62,6 +63,8 @@ pub struct PlacementArgs {
     pub consensus: Arc<dyn Consensus>,
     /// The monitor, which has the metrics of all peers.
     pub monitor: Monitor,
+    /// The connections to other peers.
+    pub network: SharedNetwork,
     /// Client for RPC calls to other peers.
     pub rpc: rpc::Client,
     /// Tells whether this peer knows the pinset.
@@ -98,6 +101,7 @@ impl Placement {
             db,
             consensus,
             monitor,
+            network,
             rpc,
             sync,
             ipfs,
@@ -121,6 +125,7 @@ impl Placement {
             directives: Directives::load(db.clone(), peer),
             statements: Statements::load(db.clone(), peer),
             reports: Reports::new(peer, config.monitor_ping_interval.to_std(), monitor.clone()),
+            introductions: Introductions::default(),
             moves: Moves::load(db),
             leaving: Mutex::default(),
             replicates_mfs: AtomicBool::new(false),
@@ -133,6 +138,7 @@ impl Placement {
             peer,
             consensus,
             monitor,
+            network,
             rpc,
             sync,
             ipfs,
@@ -188,6 +194,9 @@ impl Placement {
 
         self.every("directives", ping_every / 2, |placement| async move {
             exchange::repair(&placement.context).await;
+        });
+        self.every("introductions", tick, |placement| async move {
+            exchange::introduce(&placement.context).await;
         });
         self.every("daemon checks", ping_every, |placement| async move {
             placement.context.poll_daemons().await;
@@ -383,7 +392,7 @@ impl Placement {
                 .find(|drain| drain.id == peer);
             let drain = drain.filter(|drain| drain.left != Some(0))?;
             // The drain also knows why no peer can take the pin.
-            if drain.stuck > 0 && drain.reason.starts_with(&pin.cid.to_string()) {
+            if drain.stuck > 0 && Explanation::is_about(&drain.reason, &pin.cid) {
                 return Some(drain.reason);
             }
 

@@ -1,6 +1,6 @@
 //! Puts a refusal of the release rule into words that name a CID, a peer and a way out.
 
-use cluster_types::{PeerId, Replica, TrackerStatus};
+use cluster_types::{Cid, PeerId, Replica, TrackerStatus};
 use custody::{Flaw, Possession, Shortfall};
 use wire::custody::Verification;
 use wire::replicas::{Evidence, Reason};
@@ -17,6 +17,17 @@ pub(in crate::placement) struct Explanation {
 }
 
 impl Explanation {
+    /// Returns the sentence that says why a pin waits.
+    pub(in crate::placement) fn sentence(cid: &Cid, cause: &str) -> String {
+        format!("{cid} waits because {cause}")
+    }
+
+    /// Returns whether the reason of a drain, which may come from another peer, is a
+    /// [`Self::sentence`] about `cid`.
+    pub(in crate::placement) fn is_about(reason: &str, cid: &Cid) -> bool {
+        reason.starts_with(&Self::sentence(cid, ""))
+    }
+
     const fn wait(text: String) -> Self {
         Self {
             text,
@@ -39,7 +50,7 @@ impl Inquiry {
         let shortfall = verdict.shortfall()?;
 
         let Explanation { text, is_stuck } = self.obstacle(shortfall, members);
-        let mut text = format!("{} waits because {text}", self.pin.cid);
+        let mut text = Explanation::sentence(&self.pin.cid, &text);
         if let Some(stake) = self.stake(shortfall, members) {
             text = format!("{text}; {stake}");
         }

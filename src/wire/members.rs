@@ -1,0 +1,62 @@
+//! The records by which Rust peers tell each other of all members, including offline and removed
+//! ones.
+//!
+//! They travel in the messages of `Cluster.Directives`, under a key that older peers skip.
+
+use cluster_types::PeerId;
+
+use super::Error;
+use super::msgpack::{Reader, Writer};
+
+const KEYS: [&str; 5] = ["p", "c", "r", "n", "t"];
+
+/// What is known about the membership of one peer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberRecord {
+    pub peer: PeerId,
+    /// How often the member has returned after a removal.
+    pub n_returns: u64,
+    /// Whether the operator has removed the member since its last return.
+    pub is_removed: bool,
+    /// The name that the member has announced last.
+    pub name: String,
+    /// When the member was last seen, in Unix nanoseconds.
+    pub seen_at: i64,
+}
+
+pub(crate) fn write(out: &mut Writer, member: &MemberRecord) {
+    let mut record = out.record();
+    record.peer("p", Some(&member.peer));
+    record.uint("c", member.n_returns);
+    record.bool("r", member.is_removed);
+    record.text("n", &member.name);
+    record.int("t", member.seen_at);
+    record.end();
+}
+
+pub(crate) fn read(reader: &mut Reader<'_>) -> Result<MemberRecord, Error> {
+    let mut peer = None;
+    let mut n_returns = 0;
+    let mut is_removed = false;
+    let mut name = String::new();
+    let mut seen_at = 0;
+
+    reader.record(&KEYS, |r, index| {
+        match KEYS[index] {
+            "p" => peer = r.peer()?,
+            "c" => n_returns = r.uint()?,
+            "r" => is_removed = r.bool()?,
+            "n" => name = r.text()?,
+            _ => seen_at = r.int()?,
+        }
+        Ok(())
+    })?;
+
+    Ok(MemberRecord {
+        peer: peer.ok_or_else(|| reader.invalid("a member's record lacks its peer".into()))?,
+        n_returns,
+        is_removed,
+        name,
+        seen_at,
+    })
+}
