@@ -15,6 +15,9 @@ async fn offline_names(sim: &Sim, via: usize) -> Vec<String> {
 fn new_member_learns_of_a_dead_one() {
     simulate(0, async {
         let mut sim = Sim::new(3);
+        sim.tell(0, &[1]);
+        sim.tell(1, &[0]);
+        sim.tell(2, &[0]);
         sim.start_all(&[0, 1]).await;
         sleep(mins(1)).await;
         sim.ipfs.put(0, &Content::new(0));
