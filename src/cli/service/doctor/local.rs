@@ -237,7 +237,11 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
 
     let name = format!("the IPFS daemon at {}", config.ipfshttp.node_multiaddress);
     match repository(&config.ipfshttp).await {
-        Ok(stat) => storage(&name, &raise("Kubo's Datastore.StorageMax"), &stat),
+        Ok(stat) => {
+            let mut findings = storage(&name, &raise("Kubo's Datastore.StorageMax"), &stat);
+            findings.push(super::durability::check(&config.ipfshttp).await);
+            findings
+        }
         Err(cause) => vec![Finding::failure(
             "daemon",
             format!("{name} does not respond: {cause}"),

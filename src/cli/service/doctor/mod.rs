@@ -11,6 +11,7 @@ mod daemons;
 mod database;
 mod denylists;
 mod dht;
+mod durability;
 mod go_data;
 mod local;
 mod members;
