@@ -235,6 +235,17 @@ impl Blocks {
         faults
     }
 
+    /// Probes the disk of each directory that may get blocks. Fails only if none of them works.
+    /// Performs blocking I/O.
+    pub(crate) fn probe(&self) -> Result<(), Fault> {
+        let disks = self.disks.iter().filter(|disk| disk.max_bytes > 0);
+        let outcomes: Vec<Result<(), Fault>> = disks.map(Disk::probe).collect();
+        if outcomes.iter().any(Result::is_ok) {
+            return Ok(());
+        }
+        outcomes.into_iter().collect()
+    }
+
     /// Looks up a block without reading it. If the index is incomplete and lacks the block, waits
     /// for the index.
     pub fn lookup(&self, key: &[u8]) -> Result<Lookup, Error> {

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::io::Errno;
+pub(crate) use store::probe::is_shortage;
 
 use crate::Fault;
 
@@ -108,20 +109,6 @@ pub(crate) fn is_full(cause: &io::Error) -> bool {
         cause.kind(),
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded
     )
-}
-
-/// Returns whether an error is about this process or the machine, such as too many open files. It
-/// says nothing about a file or its disk.
-pub(crate) fn is_shortage(cause: &io::Error) -> bool {
-    let errors = [
-        Errno::MFILE,
-        Errno::NFILE,
-        Errno::NOMEM,
-        Errno::NOBUFS,
-        Errno::INTR,
-        Errno::AGAIN,
-    ];
-    is_full(cause) || Errno::from_io_error(cause).is_some_and(|errno| errors.contains(&errno))
 }
 
 /// Returns whether a read failed because the file is missing, has the wrong content or cannot be

@@ -413,6 +413,19 @@ impl Repo {
             .or_else(|| self.blocks().index_fault())
     }
 
+    /// Checks that the catalog's disk and the disk of some block directory store what they are
+    /// given. A full disk passes. Performs blocking I/O.
+    pub fn probe(&self) -> Result<(), Fault> {
+        if let Err(cause) = store::probe::write_and_read(self.dir())
+            && !files::is_shortage(&cause)
+        {
+            let dir = self.dir().display();
+            let text = format!("Writing to the IPFS repository in {dir} failed: {cause}.");
+            return Err(Fault::of_failed_write(&cause, text));
+        }
+        self.blocks().probe()
+    }
+
     /// Returns whether pins may be missing, because the catalog was damaged beyond repair.
     pub fn has_lost_pins(&self) -> bool {
         self.inner.catalog.has_loss()

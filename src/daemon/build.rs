@@ -298,6 +298,8 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) {
 
     let store = node.store();
     cluster.set_store_report(move || super::embedded::store_report(store.status()));
+    let store = node.store();
+    cluster.set_store_probe(move || store.probe());
     let connectivity = node.connectivity();
     cluster.set_network_fault(move || connectivity.status().fault().to_owned());
 }

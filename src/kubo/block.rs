@@ -6,6 +6,7 @@
 //! it writes in batches.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::observe::metrics;
@@ -147,7 +148,7 @@ impl Client {
     }
 
     /// Sends `first` and every batch from `rest` in one request.
-    async fn upload(
+    pub(super) async fn upload(
         &self,
         format: Format,
         first: Vec<Block>,
@@ -164,7 +165,7 @@ impl Client {
         let body = Outgoing::Blocks(Box::new(upload));
 
         let timeout = self.inner.options.ipfs_request_timeout;
-        tokio::select! {
+        let result = tokio::select! {
             biased;
             result = self.put(&path, content_type, body, &sent) => result,
             () = stalled(&sent, timeout) => Err(Error::Reply(format!(
@@ -172,7 +173,11 @@ impl Client {
                 format.command(),
                 timeout.as_secs_f64()
             ))),
+        };
+        if result.is_err() {
+            self.inner.n_failed_uploads.fetch_add(1, Ordering::Relaxed);
         }
+        result
     }
 
     async fn put(

@@ -29,6 +29,7 @@ mod config;
 mod content;
 mod empty_block;
 mod gc_lock;
+mod hashing;
 mod http_proxy;
 mod in_process;
 mod json;
@@ -37,6 +38,7 @@ mod lower;
 mod ls;
 mod no_response;
 mod pin;
+mod probe;
 mod released;
 mod reply;
 mod repo;
@@ -50,7 +52,7 @@ mod verify;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster_config::{ApiAuth, IpfsHttp, read_text};
@@ -69,10 +71,11 @@ use self::local::LookupBreaker;
 pub use self::lower::UNOBSERVED;
 pub use self::ls::PinState;
 pub use self::pin::{PIN_UNCONFIRMED, Progress};
+pub use self::probe::Probed;
 use self::request::{Daemon, Limit};
 use self::temp_pin::TempPins;
 pub use self::temp_pin::{AwaitedPins, DueTempPin, TempPinGuard, temp_pin_rows};
-pub use self::verify::{Verified, means_overload};
+pub use self::verify::{Verified, means_corruption, means_overload};
 
 /// Delay between connection attempts while waiting for the daemon to start.
 const READY_PAUSE: Duration = Duration::from_secs(1);
@@ -281,6 +284,12 @@ struct Inner {
     /// Number of daemon events (such as the start or end of a pin) since fresh metrics were last
     /// requested.
     events: AtomicU64,
+    /// Whether the daemon is the embedded IPFS node, which checks each block that it reads.
+    is_embedded: AtomicBool,
+    /// Whether it has been logged that the daemon refuses to export blocks.
+    has_refused_export: AtomicBool,
+    /// Number of uploads of blocks that the daemon has ended with an error.
+    n_failed_uploads: AtomicU64,
     temp_pins: TempPins,
     burst: burst::Burst,
     fetched: content::FetchedBytes,
@@ -337,6 +346,9 @@ impl Client {
             options,
             daemon,
             events: AtomicU64::new(0),
+            is_embedded: AtomicBool::new(false),
+            has_refused_export: AtomicBool::new(false),
+            n_failed_uploads: AtomicU64::new(0),
             temp_pins: TempPins::default(),
             burst: burst::Burst::default(),
             go_cluster: lower::GoCluster::default(),
@@ -409,6 +421,16 @@ impl Client {
     /// `pin/ls` response.
     pub fn is_cluster(&self) -> bool {
         self.inner.daemon.is_cluster.load(Ordering::Relaxed)
+    }
+
+    /// Records that the daemon is the embedded IPFS node.
+    pub fn set_embedded(&self) {
+        self.inner.is_embedded.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the daemon is the embedded IPFS node.
+    pub fn is_embedded(&self) -> bool {
+        self.inner.is_embedded.load(Ordering::Relaxed)
     }
 
     fn count_event(&self) {

@@ -1,10 +1,13 @@
 //! Checks that the daemon has all blocks of a pin, and makes it fetch missing ones.
 //!
 //! Kubo's `pin/verify` checks all pins in one call that cannot be paced or resumed, and it skips
-//! raw leaves. This module reads one DAG at a time with an offline `dag/stat` instead.
+//! raw leaves. This module reads one DAG at a time with an offline `dag/stat` instead. That finds
+//! missing blocks quickly, and counts the blocks for [`hashing`](super::hashing).
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cluster_types::api::is_no_space;
 use cluster_types::{Cid, Pin, TrackerStatus};
 use ipld::names::IDENTITY;
 use multihash_codetable::{Code, MultihashDigest as _};
@@ -17,7 +20,7 @@ use super::upload::Outgoing;
 use super::{Client, Error, IpfsPinStatus, UNOBSERVED};
 
 /// Timeout for checking one pin. A large DAG on a slow disk takes hours.
-const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+pub(super) const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// The messages of a daemon that is stopping or overloaded. They say nothing about its blocks.
 const TRANSIENT_ERRORS: [&str; 6] = [
@@ -54,9 +57,35 @@ json::object! {
     }
 }
 
+json::object! {
+    /// The response of `dag/stat`. Kubo renamed the field in version 0.21.
+    DagStatReply {
+        n_unique_blocks: u64 = "UniqueBlocks",
+        n_blocks: u64 = "NumBlocks",
+    }
+}
+
+/// Whether a check also compares each block with its CID.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Check {
+    Read,
+    Hash,
+}
+
+/// Returns whether a daemon's error message says that it lacks a block, as opposed to having a bad
+/// one.
+fn means_missing(message: &str) -> bool {
+    message.contains("could not find") || message.contains("not found")
+}
+
 /// Returns whether a daemon's error message says that it is stopping or overloaded.
 pub fn means_overload(message: &str) -> bool {
     TRANSIENT_ERRORS.iter().any(|text| message.contains(text))
+}
+
+/// Returns whether the message of a failed read may be about a block that is stored but bad.
+pub fn means_corruption(message: &str) -> bool {
+    !means_missing(message) && !means_overload(message) && !is_no_space(message)
 }
 
 impl Error {
@@ -104,9 +133,15 @@ fn shows_no_bytes(pin: &Pin, body: &[u8]) -> bool {
     }
 }
 
+/// Returns the number of blocks in a response of `dag/stat`, or zero for one of `block/stat`.
+fn n_blocks_in(body: &[u8]) -> u64 {
+    let stat: DagStatReply<'_> = json::document(body).unwrap_or_default();
+    stat.n_unique_blocks.max(stat.n_blocks)
+}
+
 /// Decides what a failed read says about the blocks of a pin. Returns the failure if it says
 /// nothing.
-fn judge_failed_read(root: &Cid, failure: Error) -> Result<Verified, Error> {
+pub(super) fn judge_failed_read(root: &Cid, failure: Error) -> Result<Verified, Error> {
     let Error::Daemon {
         message, status, ..
     } = &failure
@@ -135,6 +170,18 @@ impl Client {
     /// Makes the daemon read every block of a pin. An error means that the check could not run, not
     /// that the pin is damaged.
     pub async fn verify(&self, pin: &Pin) -> Result<Verified, Error> {
+        self.check(pin, Check::Read).await
+    }
+
+    /// Like [`Client::verify`], but also finds blocks whose bytes have changed.
+    pub async fn verify_hashes(&self, pin: &Pin) -> Result<Verified, Error> {
+        if self.is_embedded() {
+            return self.check(pin, Check::Read).await;
+        }
+        self.check(pin, Check::Hash).await
+    }
+
+    async fn check(&self, pin: &Pin, check: Check) -> Result<Verified, Error> {
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
         let options = if self.merges_pins() {
             "&cluster-verify=true"
@@ -145,7 +192,7 @@ impl Client {
         let state = self.query_pin(&pin.cid, depth, options).await?;
         match state.status {
             IpfsPinStatus::Unpinned => Ok(Verified::NotPinned),
-            _ if self.is_go_cluster() => self.observe(pin).await,
+            _ if self.is_go_cluster() => self.observe(pin, check).await,
             IpfsPinStatus::Below(TrackerStatus::PINNED) => Ok(Verified::Whole),
             IpfsPinStatus::Below(TrackerStatus::UNEXPECTEDLY_UNPINNED) => {
                 Ok(Verified::Damaged(state.message))
@@ -154,18 +201,18 @@ impl Client {
                 "the lower cluster reports {status}; {}",
                 state.message
             ))),
-            status if status.is_pinned(depth) => self.read_offline(pin).await,
+            status if status.is_pinned(depth) => self.read_offline(pin, check).await,
             _ => Ok(Verified::NotPinned),
         }
     }
 
     /// Reads a pin through the proxy of a Go cluster. A failure is no damage, because another
     /// daemon may have the content.
-    async fn observe(&self, pin: &Pin) -> Result<Verified, Error> {
+    async fn observe(&self, pin: &Pin, check: Check) -> Result<Verified, Error> {
         let is_whole = self.trusts_go_cluster()
             || self.has_block(&pin.cid).await?
                 && self.is_pinned_behind_proxy(&pin.cid).await?
-                && self.read_offline(pin).await? == Verified::Whole;
+                && self.read_offline(pin, check).await? == Verified::Whole;
         self.inner.go_cluster.set_observed(&pin.cid, is_whole);
 
         if is_whole {
@@ -175,7 +222,7 @@ impl Client {
         }
     }
 
-    async fn read_offline(&self, pin: &Pin) -> Result<Verified, Error> {
+    async fn read_offline(&self, pin: &Pin, check: Check) -> Result<Verified, Error> {
         let path = match pin.max_depth {
             0 => format!("block/stat?arg={}&offline=true", pin.cid),
             // Kubo pins a shard (one part of a sharded pin) recursively, even if the cluster pin
@@ -194,38 +241,52 @@ impl Client {
                 status: 200,
                 message: NO_BYTES.to_owned(),
             },
-            Ok(_) => return Ok(Verified::Whole),
+            Ok(_) if check == Check::Read => return Ok(Verified::Whole),
+            Ok(body) => return Box::pin(self.hash_blocks(pin, n_blocks_in(&body))).await,
             Err(failure) => failure,
         };
 
         judge_failed_read(&pin.cid, failure)
     }
 
-    /// Makes the daemon fetch the missing blocks of a damaged pin. `pin/add` alone would find the
-    /// existing pin and fetch nothing. There is no deadline as long as the repair makes progress.
+    /// Like [`Client::refetch`], but a pin that is still damaged is an error.
     pub async fn repair(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
+        match self.refetch(pin, progress).await? {
+            Verified::Damaged(message) => Err(Error::Reply(message)),
+            Verified::Whole | Verified::NotPinned => Ok(()),
+        }
+    }
+
+    /// Makes the daemon fetch the missing blocks of a damaged pin, and verifies the result.
+    /// `pin/add` alone would find the existing pin and fetch nothing. There is no deadline as long
+    /// as the repair makes progress.
+    pub async fn refetch(&self, pin: &Pin, progress: &Progress) -> Result<Verified, Error> {
         // A lower cluster repairs its own replicas, and a repeated request makes it try again.
         if self.is_cluster() {
-            return self.pin_counting(pin, progress).await;
+            self.pin_counting(pin, progress).await?;
+            return Ok(Verified::Whole);
         }
 
-        if pin.max_depth == 0 {
-            self.fetch_root(&pin.cid).await?;
+        let fetched = if pin.max_depth == 0 {
+            self.fetch_root(&pin.cid).await
         } else {
-            self.read_dag(&pin.cid, "").await?;
+            self.read_dag(&pin.cid, "").await
+        };
+        match fetched {
+            Ok(()) => progress.has_begun.store(true, Ordering::Relaxed),
+            Err(Error::Daemon { message, .. }) if means_corruption(&message) => {
+                return Ok(Verified::Damaged(message));
+            }
+            Err(failure) => return Err(failure),
         }
 
+        // Pinning again would remove the existing pin first, and the pin would be lost if a block
+        // is still unreadable.
         let status = self.pin_ls_cid(&pin.cid, pin.max_depth).await?;
-        if status.is_pinned(pin.max_depth) {
-            // Pinning again would remove the existing pin first, and the pin would be lost if a
-            // block is still unreadable.
-            return match self.verify(pin).await? {
-                Verified::Damaged(message) => Err(Error::Reply(message)),
-                Verified::Whole | Verified::NotPinned => Ok(()),
-            };
+        if !status.is_pinned(pin.max_depth) {
+            self.pin_add(pin, progress).await?;
         }
-
-        self.pin_add(pin, progress).await
+        self.verify_hashes(pin).await
     }
 
     /// Makes the daemon read every block of a DAG. `options` is appended to the query.

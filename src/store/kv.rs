@@ -186,6 +186,9 @@ pub trait Storage: Kv {
     /// Returns whether there is no space left for new rows. Performs blocking I/O.
     fn is_full(&self) -> Result<bool, Error>;
 
+    /// Checks that the disk stores what it is given. Performs blocking I/O.
+    fn probe(&self) -> std::io::Result<()>;
+
     /// Returns a directory for temporary files on the same disk.
     fn scratch_directory(&self) -> &Path;
 }

@@ -17,6 +17,15 @@ pub struct Member {
     pub seen_at: i64,
 }
 
+/// The numbers that the members remember about a peer. They only grow.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// How often the member has returned after a removal.
+    pub n_returns: u64,
+    /// The last known value of the member's [`meta::TRACKER_PROGRESS`].
+    pub progress: u64,
+}
+
 /// Returns all stored members, skipping malformed rows.
 pub fn all(view: &dyn KvRead) -> Result<Vec<Member>, Error> {
     let mut members = Vec::new();
@@ -63,32 +72,38 @@ pub fn retired(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
     Ok(peers)
 }
 
-/// Returns how often a member has returned after a removal.
-pub fn n_returns(view: &dyn KvRead, peer: &PeerId) -> Result<u64, Error> {
-    let row = view.get(Table::Meta, &returns_key(peer))?;
-    let bytes = row.and_then(<[u8]>::first_chunk).copied();
-    Ok(bytes.map_or(0, u64::from_be_bytes))
+/// Returns the counters of a present or former member.
+pub fn counters(view: &dyn KvRead, peer: &PeerId) -> Result<Counters, Error> {
+    let row = view.get(Table::Meta, &counters_key(peer))?;
+    let (numbers, _) = row.unwrap_or_default().as_chunks();
+    let number = |at: usize| numbers.get(at).copied().map_or(0, u64::from_be_bytes);
+
+    Ok(Counters {
+        n_returns: number(0),
+        progress: number(1),
+    })
 }
 
-/// Records how often a member has returned after a removal.
-pub fn put_n_returns(
+/// Stores the counters of a present or former member.
+pub fn put_counters(
     transaction: &mut dyn KvWrite,
     peer: &PeerId,
-    n_returns: u64,
+    counters: Counters,
 ) -> Result<(), Error> {
-    if n_returns == 0 {
-        return transaction
-            .delete(Table::Meta, &returns_key(peer))
-            .map(drop);
+    let key = counters_key(peer);
+    if counters == Counters::default() {
+        return transaction.delete(Table::Meta, &key).map(drop);
     }
-    transaction.put(Table::Meta, &returns_key(peer), &n_returns.to_be_bytes())
+
+    let row = [counters.n_returns, counters.progress].map(u64::to_be_bytes);
+    transaction.put(Table::Meta, &key, row.as_flattened())
 }
 
 /// Deletes all member records. The peer may join another cluster next, which must not inherit them.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     for member in all(transaction.as_read())? {
         remove(transaction, &member.peer)?;
-        put_n_returns(transaction, &member.peer, 0)?;
+        put_counters(transaction, &member.peer, Counters::default())?;
     }
     Ok(())
 }
@@ -101,8 +116,8 @@ fn former_key(peer: &PeerId) -> Vec<u8> {
     [meta::FORMER_MEMBER_PREFIX, &peer.to_bytes()].concat()
 }
 
-fn returns_key(peer: &PeerId) -> Vec<u8> {
-    [meta::MEMBER_RETURNS_PREFIX, &peer.to_bytes()].concat()
+fn counters_key(peer: &PeerId) -> Vec<u8> {
+    [meta::MEMBER_COUNTERS_PREFIX, &peer.to_bytes()].concat()
 }
 
 fn parse(key: &[u8], row: &[u8]) -> Option<Member> {

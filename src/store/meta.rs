@@ -26,8 +26,8 @@ pub const MEMBER_PREFIX: &[u8] = b"member/";
 pub const FORMER_MEMBER_PREFIX: &[u8] = b"former member/";
 
 /// [`crate::members`]: key prefix, followed by a peer id. Value: how often the member has returned
-/// after a removal (`u64`). Absent if it never has.
-pub const MEMBER_RETURNS_PREFIX: &[u8] = b"member returns/";
+/// after a removal (`u64`), then its last known [`TRACKER_PROGRESS`]. Absent if both are zero.
+pub const MEMBER_COUNTERS_PREFIX: &[u8] = b"member counters/";
 
 /// [`crate::move_requests`]: key prefix, followed by a CID. Value: the pin's number of allocations
 /// (`u32`), the length of the source peer's id (`u8`), the source id, the target id, and
@@ -89,6 +89,12 @@ pub const LOWER_PINS_ADOPTED: &[u8] = b"lower/adopted";
 /// Tracker: where this database's own history begins. Value: the time of its first start in Unix
 /// seconds (`i64`). It is written when the first synchronisation ends.
 pub const TRACKER_HISTORY_START: &[u8] = b"tracker history";
+/// Tracker: a number (`u64`) that grows whenever replicas are confirmed. It is the time of the last
+/// confirmation, unless the clock has gone back.
+pub const TRACKER_PROGRESS: &[u8] = b"tracker progress";
+/// Tracker: key prefix, followed by the pinset key of a pin whose replica was found damaged, and
+/// has not been verified since. Value: empty.
+pub const TRACKER_DAMAGED_PREFIX: &[u8] = b"damaged/";
 /// Tracker: key prefix, followed by the pinset key of a pin that the IPFS daemon has lost and has
 /// not pinned again. Value: empty.
 pub const TRACKER_LOST_PREFIX: &[u8] = b"lost/";

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_types::PeerId;
+use cluster_types::{PeerId, Pin};
 use parking_lot::Mutex;
 use state::Cursor;
 use store::{Kv, Table, kv, meta};
@@ -51,8 +51,6 @@ struct Observed {
     /// The daemon that responded last.
     id: Option<PeerId>,
     is_down: bool,
-    /// Where the next sample starts.
-    cursor: Option<Cursor>,
 }
 
 /// What the tracker has seen of its daemon.
@@ -61,6 +59,9 @@ pub(super) struct DaemonWatch {
     observed: Mutex<Observed>,
     withdrawals: watch::Sender<Withdrawals>,
     check_due: Notify,
+    /// Where the next sample starts, in the search for lost pins and for the storage probe.
+    loss_cursor: Mutex<Option<Cursor>>,
+    pub(super) probe_cursor: Mutex<Option<Cursor>>,
 }
 
 impl DaemonWatch {
@@ -82,6 +83,8 @@ impl DaemonWatch {
             }),
             withdrawals: watch::Sender::default(),
             check_due: Notify::new(),
+            loss_cursor: Mutex::default(),
+            probe_cursor: Mutex::default(),
         }
     }
 
@@ -89,7 +92,7 @@ impl DaemonWatch {
         *self.withdrawals.borrow()
     }
 
-    fn withdraw(&self) {
+    pub(super) fn withdraw(&self) {
         self.withdrawals
             .send_modify(|withdrawals| withdrawals.n_begun += 1);
         self.check_due.notify_one();
@@ -164,9 +167,20 @@ impl Tracker {
 
     /// Asks the daemon for the next few confirmed pins.
     async fn sample_has_losses(&self) -> Result<bool, Error> {
+        let sample = self
+            .next_sample(&self.shared.daemon_watch.loss_cursor)
+            .await?;
+        Ok(!self.lost_among(&sample).await?.is_empty())
+    }
+
+    /// Returns a few confirmed pins after `cursor`, and advances it.
+    pub(super) async fn next_sample(
+        &self,
+        cursor: &Mutex<Option<Cursor>>,
+    ) -> Result<Vec<Pin>, Error> {
         let shared = &self.shared;
         let mut sample = Vec::new();
-        let mut after = shared.daemon_watch.observed.lock().cursor.take();
+        let mut after = cursor.lock().take();
         let mut may_wrap = after.is_some();
         for _ in 0..MAX_PAGES {
             let (page, next) = scrub::page(shared, after, PAGE_PINS).await?;
@@ -184,8 +198,8 @@ impl Tracker {
             }
         }
 
-        shared.daemon_watch.observed.lock().cursor = after;
-        Ok(!self.lost_among(&sample).await?.is_empty())
+        *cursor.lock() = after;
+        Ok(sample)
     }
 }
 

@@ -8,7 +8,6 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_types::Cid;
@@ -58,10 +57,7 @@ impl Tracker {
     /// Follows the IPFS node's list of the pins that lack blocks, starting with its current value.
     /// Call this only once.
     pub fn follow_damaged_pins(&self, mut list: watch::Receiver<Arc<[Cid]>>) {
-        self.shared
-            .checks
-            .hashes_reads
-            .store(true, Ordering::Relaxed);
+        self.shared.ipfs.set_embedded();
 
         let shared = Arc::clone(&self.shared);
         self.shared

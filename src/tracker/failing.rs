@@ -58,6 +58,18 @@ pub struct Failing {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct FailureCursor(u64);
 
+impl FailureCursor {
+    /// Returns the position after the given number of failures.
+    pub const fn after(n_failures: u64) -> Self {
+        Self(n_failures)
+    }
+
+    /// Returns the number of failures before this position.
+    pub const fn n_failures(self) -> u64 {
+        self.0
+    }
+}
+
 impl Failing {
     fn new(operation: &Operation, retry_state: &RetryState) -> Self {
         Self {
@@ -127,6 +139,11 @@ impl Tracker {
     /// Returns the number of failing operations, including those that are being retried.
     pub fn n_failing(&self) -> usize {
         self.shared.lock().ops.n_failing()
+    }
+
+    /// Returns the position after the latest failure.
+    pub fn last_failure(&self) -> FailureCursor {
+        FailureCursor(*self.shared.n_failures.borrow())
     }
 
     /// Returns the failure record of a CID, if its operation is failing.

@@ -28,6 +28,7 @@ impl Tracker {
 
 impl Shared {
     async fn possession(&self, cid: &Cid) -> Result<Possession, kubo::Error> {
+        self.require_storage()?;
         // The daemon does not list uploaded content that only a temporary pin holds.
         if self.ipfs.is_awaited(cid) {
             return Ok(Possession::Pinned);
@@ -57,6 +58,9 @@ impl Shared {
     async fn pinned_copy(&self, cid: &Cid) -> Result<Option<Possession>, kubo::Error> {
         if !self.ipfs.has_pin(cid).await? {
             return Ok(None);
+        }
+        if self.outbox.is_damaged(cid) {
+            return Ok(Some(Possession::Blocks));
         }
         if !self.ipfs.merges_pins() {
             return Ok(Some(Possession::Pinned));

@@ -31,6 +31,8 @@
 //! - `reconcile` and `scrub`: background searches for pins that the daemon has lost, and for
 //!   damaged blocks.
 //! - `damage`: the pins that the embedded IPFS node reports as damaged.
+//! - `healing`: remembers and repairs the damage that a check has found.
+//! - `history` and `storage`: what a restored database and a failed disk cannot vouch for.
 //! - `collection`: restoring the daemon's pins before a garbage collection.
 //!
 //! The design is described in `docs/design/tracker.md`.
@@ -43,6 +45,8 @@ mod damage;
 mod failing;
 mod fingerprints;
 mod handover;
+mod healing;
+mod history;
 mod index;
 mod ledger;
 mod lower;
@@ -62,6 +66,7 @@ mod retry;
 mod scrub;
 mod spill;
 mod status;
+mod storage;
 #[cfg(test)]
 mod tests;
 mod vouch;
@@ -89,16 +94,17 @@ use self::daemon_watch::DaemonWatch;
 pub use self::failing::{Failing, FailureCursor};
 use self::handover::RetainedReplicas;
 pub use self::handover::{Handover, ReplicaCheck};
+use self::history::HistoryStart;
 use self::operation::{Kind, OpId, Operation, Resumed};
 use self::ops::{Change, Lane, Limits, Ops, Outcome};
 use self::outbox::Outbox;
 use self::protect::Lookups;
-use self::replicas::HistoryStart;
 pub use self::replicas::UnconfirmedPins;
 pub use self::retry::Cause;
 use self::retry::{NOT_TRIED_BACKOFF, RetryPolicy};
 use self::scrub::Pace;
 use self::spill::SpillState;
+pub use self::storage::StorageFault;
 
 /// The error message for a full operation queue. Go: `pintracker/stateless/stateless.go`,
 /// ErrFullQueue.
@@ -201,6 +207,12 @@ struct Shared {
     pins_drained: Notify,
     /// Notified to start a background search of the pinset for pins that the daemon has lost.
     reconcile_requested: Notify,
+    /// Notified to start the next scrub early.
+    scrub_requested: Notify,
+    /// Notified when Kubo has returned a corrupt block.
+    corruption_found: Notify,
+    /// No other lock is taken while this one is held.
+    storage_fault: Mutex<Option<StorageFault>>,
     /// Whether a confirmed pin was found missing from the IPFS daemon since the whole pinset was
     /// compared with it.
     has_seen_loss: AtomicBool,
@@ -386,6 +398,9 @@ impl Shared {
             pins_spilled: Notify::new(),
             pins_drained: Notify::new(),
             reconcile_requested: Notify::new(),
+            scrub_requested: Notify::new(),
+            corruption_found: Notify::new(),
+            storage_fault: Mutex::default(),
             has_seen_loss: AtomicBool::new(false),
             loss_signs: LossSigns::new(),
             next_retry_changed: Notify::new(),
@@ -415,6 +430,7 @@ impl Shared {
             Arc::clone(&self.outbox).run(tasks.token()),
         );
         tasks.spawn("tracker verify", scrub::run(shared(), pace, tasks.token()));
+        tasks.spawn_until_stopped("tracker healing", healing::run(shared(), pace));
         tasks.spawn("tracker audit", reconcile::run(shared(), tasks.token()));
         tasks.spawn("tracker remotes", remotes::run(shared(), tasks.token()));
         tasks.spawn("tracker waiting", spill::run(shared(), tasks.token()));
@@ -428,7 +444,7 @@ impl Shared {
 
         // A scan that starts late would queue new pins a second time, so it runs only if there is
         // something to find.
-        if !matches!(self.outbox.len(), Ok(0)) {
+        if !matches!(self.outbox.len(), Ok(0)) || !self.outbox.damaged().is_empty() {
             let resuming = shared();
             let stop = tasks.token();
             tasks.spawn("tracker resume", async move {
@@ -487,6 +503,7 @@ impl Shared {
             }
         }
 
+        self.resume_healing();
         if n_left > 0 {
             info!(
                 target: "pintracker",
@@ -542,13 +559,14 @@ impl Shared {
 
         match row.failure {
             Some(failure) if failure.kind == kind.number() => {
+                let resumed = Resumed::new(row.noted_by, failure);
+                // Earlier releases recorded damage only in the row.
+                if resumed.is_damaged && !damage::was_listed(&resumed) {
+                    self.outbox.set_damaged(cid, true);
+                }
+
                 let mut state = self.lock();
-                state.ops.resume(
-                    kind,
-                    Arc::new(pin),
-                    Resumed::new(row.noted_by, failure),
-                    Time::now(),
-                );
+                state.ops.resume(kind, Arc::new(pin), resumed, Time::now());
                 self.on_failure(state);
             }
             // The only possible error is a full queue, which has already been logged.
@@ -588,7 +606,7 @@ impl Shared {
         state.was_idle = is_idle_pin.then_some(cid);
 
         let Change { aborted, outcome } = state.ops.add(kind, Arc::new(pin), noted_by, Time::now());
-        if state.damaged.contains(&cid) {
+        if state.damaged.contains(&cid) || self.outbox.is_damaged(&cid) {
             state.ops.mark_damaged(&cid);
         }
         if let Some(running) = aborted.and_then(|id| state.running.remove(&id)) {

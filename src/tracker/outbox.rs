@@ -7,9 +7,10 @@
 //!
 //! A pin that the daemon has lost gets a row too, and a mark that outlives the row if the pin is
 //! rewritten. The mark tells its download from a first one. A pin that is older than this database
-//! has the opposite mark if it was allocated to this peer later.
+//! has the opposite mark if it was allocated to this peer later. [`healing`](super::healing)
+//! describes the mark of a damaged replica.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +18,13 @@ use std::time::Duration;
 use cluster_types::Cid;
 use parking_lot::{Mutex, MutexGuard};
 use store::outbox::Row;
-use store::{Error, Kv, KvWrite, Table, kv, meta, orphan_candidates, outbox};
+use store::{Error, Kv, KvRead, KvWrite, Table, kv, meta, orphan_candidates, outbox};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 use wire::key;
+
+use super::history::{self, Progress};
 
 /// How long the results of operations are collected before they are written to the database in one
 /// transaction.
@@ -59,9 +62,20 @@ struct Unwritten {
     lost: HashSet<String>,
     /// The pins that get the mark of a first download.
     first_downloads: HashSet<String>,
+    /// The pins whose damage mark is to be set or removed.
+    damage: HashMap<String, bool>,
 }
 
 impl Unwritten {
+    fn len(&self) -> usize {
+        self.outcomes.len() + self.lost.len() + self.first_downloads.len() + self.damage.len()
+    }
+
+    fn has_confirmations(&self) -> bool {
+        let mut outcomes = self.outcomes.values();
+        outcomes.any(|outcome| matches!(outcome, Outcome::Ack(_)))
+    }
+
     fn apply(&self, t: &mut dyn KvWrite) -> Result<(), Error> {
         for (key, outcome) in &self.outcomes {
             let key = key.as_bytes();
@@ -77,6 +91,15 @@ impl Unwritten {
 
         for key in &self.first_downloads {
             t.put(Table::Meta, &first_download_key(key.as_bytes()), b"")?;
+        }
+
+        for (key, is_damaged) in &self.damage {
+            let mark = [meta::TRACKER_DAMAGED_PREFIX, key.as_bytes()].concat();
+            if *is_damaged {
+                t.put(Table::Meta, &mark, b"")?;
+            } else {
+                t.delete(Table::Meta, &mark)?;
+            }
         }
 
         for key in self.lost.iter().map(String::as_bytes) {
@@ -113,8 +136,29 @@ fn first_download_key(key: &[u8]) -> Vec<u8> {
     [meta::TRACKER_FIRST_DOWNLOAD_PREFIX, key].concat()
 }
 
+/// Returns the pinset keys that have a mark with this prefix.
+fn marked_keys(view: &dyn KvRead, prefix: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+    let mut keys = Vec::new();
+    view.scan(Table::Meta, prefix, None, &mut |mark, _| {
+        keys.extend(mark.strip_prefix(prefix).map(<[u8]>::to_vec));
+        ControlFlow::Continue(())
+    })?;
+    Ok(keys)
+}
+
+/// Deletes all marks of first downloads.
+pub(super) fn forget_first_downloads(t: &mut dyn KvWrite) -> Result<(), Error> {
+    for key in marked_keys(t.as_read(), meta::TRACKER_FIRST_DOWNLOAD_PREFIX)? {
+        t.delete(Table::Meta, &first_download_key(&key))?;
+    }
+    Ok(())
+}
+
 pub(super) struct Outbox {
     kv: Arc<dyn Kv>,
+    /// The pins that have a damage mark. No other lock is taken while this one is held.
+    damaged: Mutex<BTreeSet<Cid>>,
+    pub(super) progress: Progress,
     /// The lock is never held across an await or a database write.
     unwritten: Mutex<Unwritten>,
     /// Keeps the batches in order.
@@ -123,8 +167,17 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
+    /// Performs blocking I/O.
     pub(super) fn new(kv: Arc<dyn Kv>) -> Self {
+        let damaged = kv::read(&*kv, |view| marked_keys(view, meta::TRACKER_DAMAGED_PREFIX));
+        let damaged = damaged.unwrap_or_else(|cause| {
+            error!(target: "pintracker", "reading which replicas are damaged: {cause}");
+            Vec::new()
+        });
+
         Self {
+            damaged: Mutex::new(damaged.iter().filter_map(|key| key::to_cid(key)).collect()),
+            progress: Progress::load(&*kv),
             kv,
             unwritten: Mutex::default(),
             writing: Semaphore::new(1),
@@ -159,6 +212,30 @@ impl Outbox {
             lost_key(key.as_bytes())
         };
         kv::read(&*self.kv, |view| view.has(Table::Meta, &mark))
+    }
+
+    /// Sets or removes the damage mark of a pin.
+    pub(super) fn set_damaged(&self, cid: &Cid, is_damaged: bool) {
+        let mut unwritten = self.lock();
+        let has_changed = if is_damaged {
+            self.damaged.lock().insert(*cid)
+        } else {
+            self.damaged.lock().remove(cid)
+        };
+
+        if has_changed {
+            unwritten.damage.insert(key::of_cid(cid), is_damaged);
+            self.added.notify_one();
+        }
+    }
+
+    pub(super) fn is_damaged(&self, cid: &Cid) -> bool {
+        self.damaged.lock().contains(cid)
+    }
+
+    /// Returns the pins that have a damage mark.
+    pub(super) fn damaged(&self) -> Vec<Cid> {
+        self.damaged.lock().iter().copied().collect()
     }
 
     /// Schedules the mark that this peer has never had a pin, although the pin is older than this
@@ -327,13 +404,19 @@ impl Outbox {
         let _writing = self.writing.acquire().await;
         let kv = Arc::clone(&self.kv);
         let batch = self.lock().clone();
-        let n_changes = batch.outcomes.len() + batch.lost.len() + batch.first_downloads.len();
+        let n_changes = batch.len();
         if n_changes == 0 {
             return Ok(());
         }
 
-        let written =
-            base::task::spawn_blocking(move || kv::write(&*kv, |t| batch.apply(t)).map(|()| batch));
+        let progress = batch.has_confirmations().then(|| self.progress.next());
+        let written = base::task::spawn_blocking(move || {
+            kv::write(&*kv, |t| {
+                batch.apply(t)?;
+                progress.map_or(Ok(()), |progress| history::put_progress(t, progress))
+            })?;
+            Ok::<_, Error>(batch)
+        });
         // The blocking task is cancelled if the runtime is shutting down.
         let written = written
             .await
@@ -345,7 +428,14 @@ impl Outbox {
             );
         })?;
 
+        if let Some(progress) = progress {
+            self.progress.on_stored(progress);
+        }
+
         let mut unwritten = self.lock();
+        unwritten
+            .damage
+            .retain(|key, is_damaged| batch.damage.get(key) != Some(is_damaged));
         unwritten
             .outcomes
             .retain(|key, outcome| batch.outcomes.get(key) != Some(outcome));

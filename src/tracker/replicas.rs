@@ -10,8 +10,6 @@ use std::sync::atomic::Ordering;
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{Cid, PeerId, Pin, Replica, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use store::{Kv, Table, kv, meta};
-use tracing::warn;
 use wire::health::{MAX_UNCONFIRMED, Unconfirmed};
 use wire::replicas::{Evidence, Reason};
 
@@ -29,44 +27,6 @@ const MAX_CONCURRENT_QUERIES: usize = 8;
 const UNFINISHED: TrackerStatus = TrackerStatus::PIN_QUEUED
     .union(TrackerStatus::PINNING)
     .union(TrackerStatus::PIN_ERROR);
-
-/// Where the history of this database begins. The peer cannot tell who had the pins that it
-/// inherited from before then.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct HistoryStart {
-    /// The time of the first start, in Unix seconds.
-    at: i64,
-    /// Whether the first synchronisation has ended.
-    is_synced: bool,
-}
-
-impl HistoryStart {
-    /// Performs blocking I/O.
-    pub(super) fn load(db: &dyn Kv) -> Self {
-        let parse = |row: &[u8]| {
-            Some(Self {
-                at: i64::from_be_bytes(*row.first_chunk()?),
-                is_synced: true,
-            })
-        };
-        let stored = kv::read(db, |view| {
-            Ok::<_, store::Error>(
-                view.get(Table::Meta, meta::TRACKER_HISTORY_START)?
-                    .and_then(parse),
-            )
-        });
-
-        // Without the row, every pin that exists now counts as inherited, which claims the least.
-        stored.ok().flatten().unwrap_or(Self {
-            at: Time::now().unix(),
-            is_synced: false,
-        })
-    }
-
-    fn is_after(self, pin: &Pin) -> bool {
-        pin.timestamp.unix() < self.at
-    }
-}
 
 /// The allocated pins that a peer has not confirmed.
 #[derive(Debug, Default)]
@@ -150,28 +110,6 @@ enum Question {
 }
 
 impl Tracker {
-    /// Records that this peer has received the pinset. Pins that are allocated to it from now on
-    /// are first downloads.
-    pub async fn on_initial_sync(&self) {
-        let HistoryStart {
-            at,
-            is_synced: false,
-        } = *self.shared.history_start.lock()
-        else {
-            return;
-        };
-
-        let written = self
-            .shared
-            .write(move |t| t.put(Table::Meta, meta::TRACKER_HISTORY_START, &at.to_be_bytes()));
-        match written.await {
-            Ok(()) => self.shared.history_start.lock().is_synced = true,
-            Err(cause) => {
-                warn!(target: "pintracker", "recording the first synchronisation: {cause}");
-            }
-        }
-    }
-
     /// Follows [`Tracker::sync_written`] if the write changed the allocations from `before`, where
     /// no peers mean all. A confirmed replica stays confirmed while the daemon is asked about it
     /// again.
@@ -197,6 +135,10 @@ impl Tracker {
     /// Returns the state of this peer's replicas of up to a few dozen CIDs, in order.
     pub async fn replicas(&self, cids: &[Cid]) -> Vec<Evidence> {
         let shared = &self.shared;
+        if let Err(cause) = shared.require_storage() {
+            return vec![Evidence::unknown(cause); cids.len()];
+        }
+
         let failed = |cid, cause| Lookup {
             cid,
             question: Question::None,
@@ -351,6 +293,7 @@ impl Shared {
         // `is_cluster` is checked again after the request, because the response may be the first to
         // show that.
         !self.ipfs.is_cluster()
+            && self.require_storage().is_ok()
             && matches!(self.ipfs.holds_all(cids, -1).await, Ok(true))
             && !self.ipfs.is_cluster()
     }
@@ -366,7 +309,7 @@ impl Shared {
         let is_inherited = self.history_start.lock().is_after(pin);
 
         let is_damaged = progress.is_some_and(|progress| progress.is_damaged);
-        if is_damaged || self.outbox.is_lost(&pin.cid)? {
+        if is_damaged || self.outbox.is_damaged(&pin.cid) || self.outbox.is_lost(&pin.cid)? {
             return Ok(Replica::Lost);
         }
 
@@ -389,6 +332,7 @@ impl Shared {
         let progress = Progress::of(&state, &cid);
         let has_operation = state.ops.get(&cid).is_some();
         drop(state);
+        let is_unusable = is_unusable || self.outbox.is_damaged(&cid);
         let row = self.outbox.open_row(&cid)?;
         let is_idle = !has_operation && row.is_none();
 

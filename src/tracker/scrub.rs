@@ -15,6 +15,7 @@ use store::{Table, kv};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
+use wire::key;
 
 use super::Shared;
 use super::retry::Failure;
@@ -26,8 +27,11 @@ const ROUND_KEY: &[u8] = store::meta::TRACKER_SCRUB_ROUND;
 /// Number of pins that are read from the pinset at a time.
 const N_PER_PAGE: usize = 64;
 
-/// Interval at which the scrub cursor is persisted.
-const SAVE_EVERY: Duration = Duration::from_secs(60);
+/// The most time that a crash may cost the scrub, apart from the pin that is being read.
+const SAVE_EVERY: Duration = Duration::from_secs(5);
+
+/// The budget of a search for corrupt blocks if scrubbing has none.
+const DEFAULT_BUDGET: Duration = Duration::from_hours(1);
 
 /// Delay before a retry if the pinset could not be read or the daemon was unreachable.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
@@ -53,8 +57,13 @@ impl Pace {
 
     /// Returns the delay after a check that lasted `took`, which keeps scrubbing within its daily
     /// budget.
-    fn pause(self, took: Duration) -> Duration {
-        let per_day = DAY.as_secs_f64() / self.budget.as_secs_f64().clamp(1.0, DAY.as_secs_f64());
+    pub(super) fn pause(self, took: Duration) -> Duration {
+        let budget = if self.budget.is_zero() {
+            DEFAULT_BUDGET
+        } else {
+            self.budget
+        };
+        let per_day = DAY.as_secs_f64() / budget.as_secs_f64().clamp(1.0, DAY.as_secs_f64());
         took.mul_f64(per_day - 1.0)
     }
 }
@@ -66,7 +75,7 @@ enum Check {
     Ran,
     /// The pin did not need a check.
     Skipped,
-    /// The daemon could not be reached.
+    /// The daemon could not be reached, or its disk has failed.
     Failed,
 }
 
@@ -135,7 +144,8 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
                 .unix_nanos()
                 .saturating_sub(round.began_at.unix_nanos());
             let since = Duration::from_nanos(u64::try_from(since).unwrap_or(0));
-            tokio::time::sleep(pace.interval.saturating_sub(since)).await;
+            let pause = pace.interval.saturating_sub(since);
+            let _ = tokio::time::timeout(pause, shared.scrub_requested.notified()).await;
             round.began_at = Time::now();
         }
         round = save(shared, finish_round(shared, pace, round).await).await;
@@ -156,27 +166,31 @@ async fn finish_round(shared: &Arc<Shared>, pace: Pace, mut round: Round) -> Rou
         };
 
         for pin in pins {
-            check_at_pace(shared, pace, &pin).await;
+            let pause = pace.pause(check(shared, &pin).await);
+            if saved_at.elapsed() + pause >= SAVE_EVERY {
+                round.after = Some(Cursor::from_bytes(key::of_cid(&pin.cid).into_bytes()));
+                round = save(shared, round).await;
+                saved_at = Instant::now();
+            }
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
         }
 
         round.after = next;
         if round.after.is_none() {
             return round;
         }
-        if saved_at.elapsed() >= SAVE_EVERY {
-            round = save(shared, round).await;
-            saved_at = Instant::now();
-        }
     }
 }
 
-/// Checks one pin, as soon as the daemon can be reached, and then pauses for the daily budget.
-async fn check_at_pace(shared: &Shared, pace: Pace, pin: &Pin) {
+/// Checks one pin as soon as the daemon can be reached, and returns how long that took.
+async fn check(shared: &Shared, pin: &Pin) -> Duration {
     loop {
         let start = Instant::now();
         match shared.scrub(pin).await {
-            Check::Ran => return tokio::time::sleep(pace.pause(start.elapsed())).await,
-            Check::Skipped => return,
+            Check::Ran => return start.elapsed(),
+            Check::Skipped => return Duration::ZERO,
             Check::Failed => tokio::time::sleep(FAILURE_PAUSE).await,
         }
     }
@@ -221,6 +235,10 @@ impl Shared {
             return Check::Skipped;
         }
 
+        if self.require_storage().is_err() {
+            return Check::Failed;
+        }
+
         match self.verify(pin).await {
             // A pin that the daemon has lost entirely is not handled here; background
             // reconciliation pins it again.
@@ -233,29 +251,31 @@ impl Shared {
         Check::Ran
     }
 
-    /// Makes the daemon read every block of a pin, and returns whether it has them all. A damaged
-    /// pin is marked as failed.
+    /// Reads every block of a pin, and returns whether all are present and unchanged. A damaged pin
+    /// is marked as failed.
     pub(super) async fn verify(&self, pin: &Pin) -> Result<bool, kubo::Error> {
-        Ok(match self.ipfs.verify(pin).await? {
+        Ok(match self.ipfs.verify_hashes(pin).await? {
             Verified::Whole => true,
             Verified::NotPinned => false,
             Verified::Damaged(message) => {
-                self.on_damaged(pin.cid, Failure::damaged(message));
+                self.on_damage_found(pin.cid, message);
                 false
             }
         })
     }
 
-    /// Marks an allocated pin as failed and schedules its repair, unless the CID already has an
-    /// operation.
-    pub(super) fn on_damaged(&self, cid: Cid, failure: Failure) {
+    /// Marks an allocated pin as failed and schedules its repair. Returns false for any other pin.
+    pub(super) fn on_damaged(&self, cid: Cid, failure: Failure) -> bool {
         let _guard = self.sync_lock();
         // Missing blocks are expected if the pin was removed or allocated to other peers during the
         // check.
         let pin = match self.pinset.get(&cid) {
             Ok(Some(pin)) if !pin.is_remote(&self.peer) => pin,
-            Ok(_) => return,
-            Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
+            Ok(_) => return false,
+            Err(cause) => {
+                error!(target: "pintracker", %cid, "{cause}");
+                return false;
+            }
         };
         error!(
             target: "pintracker",
@@ -273,7 +293,9 @@ impl Shared {
             self.report(operation);
             self.outbox.update(&cid, operation.to_row());
         }
+        state.ops.mark_damaged(&cid);
         self.on_failure(state);
+        true
     }
 }
 

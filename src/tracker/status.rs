@@ -134,7 +134,12 @@ impl Shared {
 
     async fn query_daemon(&self, me: &LocalPeer, pin: Pin) -> PinInfo {
         let cid = pin.cid;
-        match self.ipfs.pin_state(&cid, pin.max_depth).await {
+        let state = match self.require_storage() {
+            Ok(()) => self.ipfs.pin_state(&cid, pin.max_depth).await,
+            Err(cause) => Err(cause),
+        };
+
+        match state {
             Ok((held, reason)) => match held.to_tracker_status() {
                 TrackerStatus::UNPINNED => self.lost_pin_info(me, pin),
                 status => with_error(me.pin_info(pin, status), reason),
@@ -277,6 +282,13 @@ impl List {
 
     /// Returns the next page of statuses, which may be empty, or `None` at the end.
     async fn next_page(&mut self) -> Option<Page> {
+        if matches!(self.stage, Stage::MergeJoin(_))
+            && self.daemon_failure.is_none()
+            && let Err(cause) = self.shared.require_storage()
+        {
+            return Some(self.on_daemon_failure(cause));
+        }
+
         match &mut self.stage {
             Stage::Operations(after) => {
                 let after = *after;
@@ -299,17 +311,7 @@ impl List {
                     }
                     Some(page)
                 }
-                Next::DaemonFailed(e) => {
-                    error!(target: "pintracker", "could not get pinset from IPFS: {e}");
-                    if self.tolerates_daemon_failure {
-                        self.daemon_failure = Some(e.to_string());
-                        join.abandon_listing();
-                        return Some(Vec::new());
-                    }
-
-                    self.stage = Stage::Done;
-                    Some(vec![Err(Error::Listing(e))])
-                }
+                Next::DaemonFailed(e) => Some(self.on_daemon_failure(e)),
                 Next::PinsetFailed(e) => Some(self.fail(e)),
                 Next::End => {
                     self.shared
@@ -330,6 +332,21 @@ impl List {
             },
             Stage::Done => None,
         }
+    }
+
+    /// Ends the listing, or continues it without the daemon.
+    fn on_daemon_failure(&mut self, cause: kubo::Error) -> Page {
+        error!(target: "pintracker", "could not get pinset from IPFS: {cause}");
+        if self.tolerates_daemon_failure
+            && let Stage::MergeJoin(join) = &mut self.stage
+        {
+            self.daemon_failure = Some(cause.to_string());
+            join.abandon_listing();
+            return Vec::new();
+        }
+
+        self.stage = Stage::Done;
+        vec![Err(Error::Listing(cause))]
     }
 
     /// Lists a page of the operation table, and chooses the next stage.

@@ -7,7 +7,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster_types::{Cid, Pin, Replica};
@@ -35,8 +34,6 @@ const MAX_KEPT: usize = 32_768;
 
 /// The running and the recent checks.
 pub(super) struct Checks {
-    /// Whether the daemon is the embedded IPFS node, which also compares each block with its hash.
-    pub(super) hashes_reads: AtomicBool,
     slots: Arc<Semaphore>,
     /// The lock is never held across an await.
     by_cid: Mutex<HashMap<Cid, Check>>,
@@ -79,7 +76,6 @@ impl Check {
 impl Checks {
     pub(super) fn new() -> Self {
         Self {
-            hashes_reads: AtomicBool::new(false),
             slots: Arc::new(Semaphore::new(MAX_RUNNING)),
             by_cid: Mutex::default(),
         }
@@ -128,7 +124,7 @@ impl Checks {
 impl Tracker {
     /// Returns whether the daemon is the embedded IPFS node.
     pub fn has_embedded_node(&self) -> bool {
-        self.shared.checks.hashes_reads.load(Ordering::Relaxed)
+        self.shared.ipfs.is_embedded()
     }
 
     /// Returns whether [`Tracker::verify_replica`] has found the replica whole.
@@ -136,8 +132,7 @@ impl Tracker {
         self.verify_replica(cid).await == Verification::Whole
     }
 
-    /// Makes the daemon read all blocks of a replica, so that another peer may rely on it. The
-    /// embedded IPFS node finds changed blocks that way, Kubo only missing ones, and a lower
+    /// Reads and checks all blocks of a replica, so that another peer may rely on it. A lower
     /// cluster asks its own daemons.
     pub async fn verify_replica(&self, cid: &Cid) -> Verification {
         match Replica::of(&self.status(cid).await.short) {

@@ -216,7 +216,9 @@ impl Worker {
         let is_listed = self.shared.lock().damaged.contains(cid);
         match job.kind {
             Kind::Pin if is_listed => return Ok(WorkResult::Damaged),
-            Kind::Pin if job.is_damaged => Box::pin(ipfs.repair(&job.pin, progress)).await?,
+            Kind::Pin if job.is_damaged || self.shared.outbox.is_damaged(cid) => {
+                Box::pin(self.shared.heal(&job.pin, progress)).await?;
+            }
             Kind::Pin => {
                 let looked_up = self
                     .shared
@@ -362,6 +364,7 @@ impl Worker {
         let is_listed = job.kind == Kind::Pin && state.damaged.contains(cid);
         let failure = match failure {
             None if is_listed => Some(damage::failure(&shared.ipfs)),
+            None if job.kind == Kind::Pin => shared.unhealed(cid),
             failure => failure,
         };
 

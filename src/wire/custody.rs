@@ -10,6 +10,7 @@ use super::replicas::MAX_ASKED;
 
 const POSSESSION_PREFIX: &str = "custody/possession?arg=";
 const VERIFY_PREFIX: &str = "custody/verify?arg=";
+const FAILURES_PREFIX: &str = "custody/failures?after=";
 const NEXT_ARGUMENT: &str = "&arg=";
 
 /// Maximum number of characters of a message that are sent.
@@ -31,6 +32,9 @@ pub enum Query {
     Possession(Vec<Cid>),
     /// Whether the peer can read all blocks of its replica.
     Verify(Cid),
+    /// Which pins has the peer given up on, after this many of its failures? The response is
+    /// [`Failures`].
+    Failures(u64),
 }
 
 impl Query {
@@ -42,6 +46,7 @@ impl Query {
                 format!("{POSSESSION_PREFIX}{}", cids.join(NEXT_ARGUMENT))
             }
             Self::Verify(cid) => format!("{VERIFY_PREFIX}{cid}"),
+            Self::Failures(after) => format!("{FAILURES_PREFIX}{after}"),
         }
     }
 
@@ -51,11 +56,25 @@ impl Query {
             return parse_cid(cid).ok().map(Self::Verify);
         }
 
+        if let Some(after) = command.strip_prefix(FAILURES_PREFIX) {
+            return after.parse().ok().map(Self::Failures);
+        }
+
         let arguments = command.strip_prefix(POSSESSION_PREFIX)?;
         let cids = arguments.split(NEXT_ARGUMENT).take(MAX_ASKED + 1);
         let cids: Vec<Cid> = cids.map(|cid| parse_cid(cid).ok()).collect::<Option<_>>()?;
         (cids.len() <= MAX_ASKED).then_some(Self::Possession(cids))
     }
+}
+
+/// A page of the pins that a peer keeps failing to get, and that another peer could hold.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Failures {
+    /// The CIDs as text.
+    pub cids: Vec<String>,
+    /// The number of the last failure that the page covers.
+    pub last: u64,
 }
 
 /// The response to [`Query::Possession`].
@@ -128,7 +147,11 @@ mod tests {
     #[test]
     fn queries_survive_a_round_trip_and_admit_no_other_command() {
         let cid = node_cid(b"a");
-        for query in [Query::Verify(cid), Query::Possession(vec![cid; MAX_ASKED])] {
+        for query in [
+            Query::Verify(cid),
+            Query::Failures(7),
+            Query::Possession(vec![cid; MAX_ASKED]),
+        ] {
             assert_eq!(Query::parse(&query.to_command()), Some(query));
         }
 

@@ -199,6 +199,7 @@ mod tests {
                 is_removed: true,
                 name: "zwei ü".into(),
                 seen_at: 7,
+                progress: 9,
             }],
         };
         let bytes = encode_exchange(&exchange);

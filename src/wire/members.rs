@@ -8,7 +8,7 @@ use cluster_types::PeerId;
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-const KEYS: [&str; 5] = ["p", "c", "r", "n", "t"];
+const KEYS: [&str; 6] = ["p", "c", "r", "n", "t", "g"];
 
 /// What is known about the membership of one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +22,9 @@ pub struct MemberRecord {
     pub name: String,
     /// When the member was last seen, in Unix nanoseconds.
     pub seen_at: i64,
+    /// The highest known value of a number that grows whenever the member confirms replicas. By it,
+    /// the member notices that its database has come back from a snapshot.
+    pub progress: u64,
 }
 
 pub(crate) fn write(out: &mut Writer, member: &MemberRecord) {
@@ -31,6 +34,7 @@ pub(crate) fn write(out: &mut Writer, member: &MemberRecord) {
     record.bool("r", member.is_removed);
     record.text("n", &member.name);
     record.int("t", member.seen_at);
+    record.uint("g", member.progress);
     record.end();
 }
 
@@ -40,6 +44,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<MemberRecord, Error> {
     let mut is_removed = false;
     let mut name = String::new();
     let mut seen_at = 0;
+    let mut progress = 0;
 
     reader.record(&KEYS, |r, index| {
         match KEYS[index] {
@@ -47,7 +52,8 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<MemberRecord, Error> {
             "c" => n_returns = r.uint()?,
             "r" => is_removed = r.bool()?,
             "n" => name = r.text()?,
-            _ => seen_at = r.int()?,
+            "t" => seen_at = r.int()?,
+            _ => progress = r.uint()?,
         }
         Ok(())
     })?;
@@ -58,5 +64,6 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<MemberRecord, Error> {
         is_removed,
         name,
         seen_at,
+        progress,
     })
 }

@@ -2,18 +2,16 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
+use store::probe::write_and_read;
 
 use super::index::LEGACY_PACK;
 use crate::{Fault, files};
 
 /// The subdirectory that holds the pack files.
 const PACKS: &str = "packs";
-/// The file that is written to find out whether a disk accepts writes again.
-const PROBE: &str = "probe";
 /// The start of the name of an empty file that says which node a directory belongs to.
 const OWNER_PREFIX: &str = "owner-";
 
@@ -192,35 +190,42 @@ impl Disk {
         offline.as_ref().or(write.as_ref()).cloned()
     }
 
-    /// Takes the directory out of use until [`Self::probe`] succeeds.
+    /// Takes the directory out of use until [`Self::retry_writes`] succeeds.
     pub(super) fn record_failed_write(&self, cause: &io::Error) {
-        let dir = self.dir.display();
-        let text = format!("Writing to the block directory {dir} failed: {cause}. Check its disk.");
-        let fault = Fault::of_failed_write(cause, text);
-        set_fault(&mut self.faults.lock().write, Some(fault));
+        set_fault(&mut self.faults.lock().write, Some(self.write_fault(cause)));
     }
 
-    /// Puts the directory back into use after a failed write, if a file can be written and synced
-    /// in it.
-    pub(super) fn probe(&self) {
-        if self.faults.lock().write.is_none() {
-            return;
-        }
+    fn write_fault(&self, cause: &io::Error) -> Fault {
+        let dir = self.dir.display();
+        let text = format!("Writing to the block directory {dir} failed: {cause}. Check its disk.");
+        Fault::of_failed_write(cause, text)
+    }
 
-        let path = self.dir.join(PACKS).join(PROBE);
-        let written = files::create(&path).and_then(|file| {
-            file.write_all_at(&[0xff; 4096], 0)?;
-            files::sync(&file)
-        });
-        let removed = fs::remove_file(&path);
-
-        if written.is_ok() && removed.is_ok() {
+    /// Puts the directory back into use after a failed write, if it passes a probe.
+    pub(super) fn retry_writes(&self) {
+        if self.faults.lock().write.is_some() && write_and_read(&self.dir.join(PACKS)).is_ok() {
             self.faults.lock().write = None;
             tracing::info!(
                 target: "node",
                 "the block directory {} accepts writes again",
                 self.dir.display()
             );
+        }
+    }
+
+    /// Checks that the disk stores what it is given, and takes the directory out of use if not. A
+    /// full disk passes.
+    pub(super) fn probe(&self) -> Result<(), Fault> {
+        if let Some(offline) = self.faults.lock().offline.clone() {
+            return Err(offline);
+        }
+
+        match write_and_read(&self.dir.join(PACKS)) {
+            Err(cause) if !files::is_shortage(&cause) => {
+                self.record_failed_write(&cause);
+                Err(self.write_fault(&cause))
+            }
+            _ => Ok(()),
         }
     }
 

@@ -163,7 +163,7 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
 /// Puts the directories and packs back into use whose faults have ended.
 fn probe_faults(store: &Blocks) {
     for disk in &store.disks {
-        disk.probe();
+        disk.retry_writes();
     }
 
     let faulty: Vec<(u64, Pack)> = store

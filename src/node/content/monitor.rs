@@ -120,6 +120,15 @@ impl StoreMonitor {
         }
     }
 
+    /// Checks that the node's disks can store blocks. The error consists of complete sentences.
+    /// Performs blocking I/O.
+    pub fn probe(&self) -> Result<(), String> {
+        match self.repo.upgrade() {
+            Some(repo) => repo.probe().map_err(|fault| fault.text),
+            None => Ok(()),
+        }
+    }
+
     /// Subscribes to the roots of the node's pins that lack blocks. The node fetches the missing
     /// blocks itself, and then publishes a shorter list.
     pub fn damaged_pins(&self) -> watch::Receiver<Arc<[Cid]>> {

@@ -58,6 +58,7 @@ mod pins;
 mod readiness;
 mod reports;
 mod rpc_handler;
+mod storage_probe;
 mod transfers;
 mod uploads;
 mod wiring;
@@ -320,6 +321,12 @@ impl Cluster {
         report: impl Fn() -> wire::health::StoreReport + Send + Sync + 'static,
     ) {
         self.inner.health.set_store(Box::new(report));
+    }
+
+    /// Sets the function that checks whether the embedded IPFS node's disks can store blocks. It
+    /// may block. Only the first call has an effect.
+    pub fn set_store_probe(&self, probe: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
+        let _ = self.inner.storage_probe.node.set(Arc::new(probe));
     }
 
     /// Sets the function that tells the health summary why the embedded IPFS node is cut off from

@@ -37,6 +37,7 @@ const NO_LEADER: &str = "the peer knows no Raft leader with a quorum";
 const NO_DAEMON: &str = "the IPFS daemon does not respond";
 const DATABASE_FULL: &str = "the database is full";
 const NO_DATABASE: &str = "the database does not respond";
+const DISK_FAILED: &str = "a disk of the peer or of its IPFS daemon has failed";
 const STOPPING: &str = "the peer is shutting down";
 
 /// The result of a check. The error is the reason why the peer is not ready.
@@ -108,6 +109,10 @@ impl Readiness {
     /// [`CHECK_TIMEOUT`].
     pub(super) async fn probe(self: &Arc<Self>) -> Verdict {
         self.check_startup()?;
+        if self.tracker.storage_fault().is_some() {
+            return Err(DISK_FAILED);
+        }
+
         let mut verdict = self.current_check();
         let finished = verdict.wait_for(Option::is_some).await;
         finished

@@ -134,6 +134,10 @@ impl Handler for RpcHandler {
             }
             Call::RepoStat => {
                 no_argument(&argument)?;
+                // Older peers take this error for an offline daemon, and repair.
+                if let Some(fault) = self.tracker.storage_fault() {
+                    return Err(method(fault.text));
+                }
                 let stat = self.ipfs.repo_stat().await.map_err(method)?;
                 Ok(wire::gc::encode_stat(&stat))
             }

@@ -50,6 +50,7 @@ use super::reports::audit::Auditor;
 use super::reports::diagnostics::Diagnostics;
 use super::reports::status::StatusQueries;
 use super::rpc_handler::RpcHandler;
+use super::storage_probe::StorageProbe;
 use super::transfers::Transfers;
 use super::uploads::add::Uploads;
 use super::uploads::blocks::BlockSender;
@@ -97,6 +98,7 @@ pub(super) struct Components {
     pub(super) joiner: Arc<Joiner>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) readiness: Arc<Readiness>,
+    pub(super) storage_probe: Arc<StorageProbe>,
     pub(super) health: Arc<Health>,
     pub(super) alerts: Arc<Alerts>,
     pub(super) backups: Arc<Backups>,
@@ -244,6 +246,7 @@ impl Components {
         );
 
         let readiness = Readiness::new(&handles, Arc::clone(&args.db), &joiner, &lifecycle);
+        let storage_probe = StorageProbe::start(&handles, Arc::clone(&args.db), &publisher);
         let archives = Archives::new(&handles, Arc::clone(&args.db));
         let health = Health::new(&handles, args.db, &members, &readiness, &mfs, &shard_keeper);
         let alerts = Alerts::new(&handles, &members);
@@ -346,6 +349,7 @@ impl Components {
             joiner,
             lifecycle,
             readiness,
+            storage_probe,
             health,
             alerts,
             backups,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cluster_config as config;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, IpfsRepoStat, PeerId, Pin, PinType, Replica};
+use cluster_types::{Cid, IpfsRepoStat, PeerId, Pin, Replica};
 use futures::future::{BoxFuture, join_all};
 use net::monitor::Monitor;
 use net::rpc::Call;
@@ -157,7 +157,9 @@ impl Context {
         for (peer, repair_at) in due {
             let is_leaving = leaving.contains_key(&peer);
             let free_space = self.monitor.latest_of(FREE_SPACE, &peer);
-            let lacks_space = free_space.is_some_and(|metric| metric.is_discarded_at(Time::now()));
+            let lacks_space = free_space
+                .as_ref()
+                .is_some_and(|metric| metric.is_discarded_at(Time::now()));
 
             let ping = self.membership.last_ping(&peer).unwrap_or_default();
             let is_trusted = self.is_trusted(&peer);
@@ -173,6 +175,9 @@ impl Context {
                 is_trusted,
                 is_eligible: self.is_eligible(&peer),
                 is_full: lacks_space && repair_at.is_none() && !is_leaving,
+                // Go peers report a negative number for a daemon without a limit.
+                free_bytes: free_space
+                    .map(|metric| u64::try_from(metric.weight).unwrap_or(u64::MAX)),
                 zone: self.zone_of(&peer),
                 daemon_id: ping.daemon_id(),
             };
@@ -392,10 +397,7 @@ impl Context {
 
     /// Returns the size of a pin's content in bytes, as stated by its root block.
     pub(super) async fn size_of(&self, pin: &Pin) -> Result<u64, SizeError> {
-        if pin.pin_type == PinType::Shard {
-            return Ok(pin.options.shard_size);
-        }
-        super::sizes::size_of(self, pin, STAT_TIMEOUT).await
+        super::sizes::size_of(self, pin, Some(STAT_TIMEOUT)).await
     }
 
     /// Probes the IPFS daemons of the peers whose metrics have expired. This distinguishes a failed
@@ -406,7 +408,7 @@ impl Context {
             let detector = self.membership.detector();
             detector
                 .peers()
-                .filter(|peer| detector.is_alive(peer))
+                .filter(|peer| detector.is_alive(peer) && !detector.has_failed_disk(peer))
                 .copied()
                 .collect()
         };

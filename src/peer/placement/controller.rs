@@ -20,11 +20,11 @@ use tracing::{debug, info, warn};
 use wire::replicas::{Evidence, Reason};
 
 use super::context::Context;
+use super::copies::{Copies, NewReplicas};
 use super::failed_targets::{AVOIDED_FOR, FailedTargets, LAST_RESORT_AFTER};
 use super::inquiry::Explanation;
 use super::permits::{Judged, Observed, Permits, ReallocationError, reallocation};
 use super::plan::{Health, Obstacle, Replication, Situation, Step, without};
-use super::rate_limit::RateLimit;
 use super::verification::POLL_BACKOFF;
 use super::view::{ClusterView, PeerView};
 use super::waits::{Entry as WaitEntry, Waits};
@@ -121,7 +121,7 @@ pub(super) struct Controller {
     context: Arc<Context>,
     tasks: Tasks,
     writer: Writer,
-    rate_limit: RateLimit,
+    copies: Arc<Copies>,
     failed_targets: FailedTargets,
     probes: Semaphore,
     permits: Permits,
@@ -146,8 +146,11 @@ struct Attempt {
     n_adds: u32,
     /// Since when the release rule has refused for a reason that needs the operator.
     stuck_since: Option<Instant>,
-    /// Whether the rate limiter has already allowed the next write that adds peers to the pin.
-    is_admitted: bool,
+    size: Size,
+    /// The replicas that the next write is to add.
+    planned: Option<NewReplicas>,
+    /// The replicas that the last write has added, until their peers have the content.
+    copying: Option<NewReplicas>,
     /// Whether a peer had the content when the replicas were last checked.
     has_source: bool,
     /// Why the most recently failed peer did not get the content.
@@ -156,6 +159,22 @@ struct Attempt {
     /// saved because another member may remove the failing peer from the allocations before the
     /// local peer gives up on it.
     last_error: String,
+}
+
+/// The size of a pin, which is looked up when it first needs a new replica.
+#[derive(Clone, Copy)]
+enum Size {
+    NotAsked,
+    Asked(Option<u64>),
+}
+
+impl Size {
+    const fn n_bytes(self) -> Option<u64> {
+        match self {
+            Self::NotAsked => None,
+            Self::Asked(n_bytes) => n_bytes,
+        }
+    }
 }
 
 /// What the allocated peers have reported about their replicas of one pin.
@@ -185,7 +204,9 @@ impl Attempt {
             added: Vec::new(),
             n_adds: 0,
             stuck_since: None,
-            is_admitted: false,
+            size: Size::NotAsked,
+            planned: None,
+            copying: None,
             has_source: false,
             failure: None,
             last_error: String::new(),
@@ -237,6 +258,25 @@ impl Attempt {
         }
     }
 
+    /// Tells the accounts how the last copy is doing.
+    fn follow_copy(&mut self, pin: &Pin, evidence: &[(PeerId, Evidence)]) {
+        let Some(mut copy) = self.copying.take() else {
+            return;
+        };
+        let mut unfinished = evidence
+            .iter()
+            .filter(|(peer, evidence)| copy.targets().contains(peer) && !evidence.replica.counts())
+            .peekable();
+
+        if unfinished.peek().is_none() {
+            return copy.finish(pin);
+        }
+        if unfinished.all(|(_, evidence)| evidence.is_stalled) {
+            copy.on_stalled();
+        }
+        self.copying = Some(copy);
+    }
+
     fn explain(&self, cid: &Cid, obstacle: Obstacle) -> ReconcileError {
         let way_out = obstacle.way_out();
         let text = Explanation::sentence(cid, &format!("{obstacle} ({way_out})"));
@@ -261,7 +301,7 @@ impl Controller {
     pub(super) fn start(context: Arc<Context>, tasks: Tasks) -> Arc<Self> {
         Arc::new(Self {
             writer: Writer::start(Arc::clone(&context.consensus), &tasks),
-            rate_limit: RateLimit::new(&context.config.repair),
+            copies: Copies::new(Arc::clone(&context), tasks.clone()),
             failed_targets: FailedTargets::default(),
             probes: Semaphore::new(MAX_PROBES),
             permits: Permits::new(),
@@ -432,13 +472,13 @@ impl Controller {
                 }
             };
 
-            if matches!(step, Step::Add(_)) && !attempt.is_admitted {
-                attempt.is_admitted = true;
-                if Box::pin(self.wait_for_rate_limit(&read.pin)).await > MIN_PAUSE {
+            if let Some(planned) = &mut attempt.planned {
+                if Box::pin(planned.admit()).await > MIN_PAUSE {
                     // The cluster may have changed while the rate limit delayed this step, so the
                     // step is planned again.
                     continue;
                 }
+                Box::pin(planned.begin(&read.pin)).await;
             }
 
             let before = read.pin.allocations.clone().unwrap_or_default();
@@ -506,9 +546,20 @@ impl Controller {
             view: &self.context.view(),
         };
 
+        attempt.follow_copy(pin, &evidence);
+
+        let charge = attempt.planned.take().and_then(NewReplicas::into_charge);
         let (step, need) = self
-            .propose(&observed, move_request, repairs, attempt)
+            .propose_with_size(&observed, move_request, repairs, attempt)
             .await;
+        let targets = match &step {
+            Step::Add(peers) => without(peers, pin.allocations.as_deref().unwrap_or_default()),
+            _ => Vec::new(),
+        };
+        let mut planned = self.copies.plan(targets, attempt.size.n_bytes());
+        planned.inherit(charge);
+        attempt.planned = matches!(step, Step::Add(_)).then_some(planned);
+
         let judged = self
             .permits
             .judge(&self.context, &observed, step, need)
@@ -545,6 +596,23 @@ impl Controller {
         }
     }
 
+    /// Like [`Self::propose`], but chooses new peers only once the size of the pin is known.
+    async fn propose_with_size(
+        &self,
+        observed: &Observed<'_>,
+        move_request: Option<&Move>,
+        repairs: bool,
+        attempt: &mut Attempt,
+    ) -> (Step, Need) {
+        let proposal = self.propose(observed, move_request, repairs, attempt).await;
+        if !matches!((&proposal.0, attempt.size), (Step::Add(_), Size::NotAsked)) {
+            return proposal;
+        }
+
+        attempt.size = Size::Asked(self.copies.size_of(observed.pin).await);
+        self.propose(observed, move_request, repairs, attempt).await
+    }
+
     /// Plans the next step. Also returns the replicas that must stay if that is a release.
     async fn propose(
         &self,
@@ -571,6 +639,7 @@ impl Controller {
         let situation = Situation {
             is_retained,
             lost: &replicas.lost,
+            demand: &self.copies.demand(attempt.size.n_bytes()),
             pin,
             view,
             health: &|peer| replicas.health_of(peer),
@@ -684,23 +753,6 @@ impl Controller {
         }
     }
 
-    /// Waits until the rate limit admits a new replica of `pin`, and returns the time spent
-    /// waiting.
-    async fn wait_for_rate_limit(&self, pin: &Pin) -> Duration {
-        let started = Instant::now();
-        let n_bytes = if self.rate_limit.limits_bytes() {
-            let _probe = self.probes.acquire().await;
-            // A pin of unknown size counts against the limit on pins per second, but not against
-            // the limit on bytes.
-            self.context.size_of(pin).await.unwrap_or_default()
-        } else {
-            0
-        };
-
-        self.rate_limit.admit(n_bytes).await;
-        started.elapsed()
-    }
-
     fn on_written(
         &self,
         cid: &Cid,
@@ -738,6 +790,8 @@ impl Controller {
         *attempt = Attempt {
             added,
             n_adds,
+            size: attempt.size,
+            copying: attempt.planned.take(),
             failure,
             last_error,
             ..Attempt::new()

@@ -10,11 +10,16 @@ use net::rpc::{self, Call};
 use parking_lot::Mutex;
 use tracing::error;
 use wire::directives::{self as messages, DirectiveKind, Exchange};
+use wire::members::MemberRecord;
 
 use super::context::Context;
 
 /// Timeout for a member to respond to an exchange.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Number of members that are told of this peer's progress. After a restore it asks all, so one
+/// that remembers is enough.
+const N_PROGRESS_WITNESSES: usize = 2;
 
 /// The members with which this peer has exchanged records since it started and since they came
 /// online, each with the generation of the member list at that time. The lock is never held across
@@ -24,18 +29,11 @@ pub(super) struct Introductions(Mutex<BTreeMap<PeerId, u64>>);
 
 /// Exchanges records with the live Rust members that may know of other members than this peer.
 pub(super) async fn introduce(context: &Context) {
-    if context.config.follower_mode {
-        return;
-    }
-
     let generation = context.membership.generation();
-    let mut peers = context.membership.live_members();
-    peers.retain(|peer| *peer != context.peer);
+    let mut peers = rust_members(context);
     {
         let mut introduced = context.introductions.0.lock();
         introduced.retain(|peer, _| peers.contains(peer));
-        // A Go peer would log the unknown call as an error.
-        peers.retain(|peer| context.network.speaks(peer, wire::tokens::PROTOCOL));
         peers.retain(|peer| introduced.insert(*peer, generation) != Some(generation));
     }
 
@@ -50,6 +48,48 @@ pub(super) async fn introduce(context: &Context) {
     join_all(exchanges).await;
 }
 
+/// Tells a few members whenever this peer has confirmed replicas, and looks for that at the given
+/// interval. Never returns.
+pub(super) async fn announce_progress(context: &Context, every: Duration) {
+    let mut announced = context.tracker.progress();
+    loop {
+        tokio::time::sleep(every).await;
+        let progress = context.tracker.progress();
+        if progress == announced {
+            continue;
+        }
+
+        // Each member has other witnesses, which are the next ones in the order of the ids.
+        let mut peers = rust_members(context);
+        peers.sort_by_key(|peer| (*peer < context.peer, *peer));
+        let mut n_told = 0;
+        for peer in peers {
+            match request(context, peer).await {
+                Ok(_) => n_told += 1,
+                Err(cause) if !is_refusal(&cause) => continue,
+                Err(_) => {}
+            }
+
+            announced = progress;
+            if n_told == N_PROGRESS_WITNESSES {
+                break;
+            }
+        }
+    }
+}
+
+/// Returns the other live members that are connected and accept an exchange without a command. A Go
+/// peer would log the unknown call as an error, and no member accepts it from a follower.
+fn rust_members(context: &Context) -> Vec<PeerId> {
+    if context.config.follower_mode {
+        return Vec::new();
+    }
+
+    let mut peers = context.membership.live_members();
+    peers.retain(|peer| context.network.speaks(peer, wire::tokens::PROTOCOL));
+    peers
+}
+
 /// Returns whether a peer lacks the call or does not trust this one, so that a retry is useless.
 const fn is_refusal(cause: &rpc::Error) -> bool {
     matches!(cause, rpc::Error::Server(_) | rpc::Error::Authorization(_))
@@ -57,8 +97,13 @@ const fn is_refusal(cause: &rpc::Error) -> bool {
 
 /// Merges the records of another member, and returns this peer's records.
 pub(super) async fn serve(context: &Context, theirs: Exchange) -> Result<Exchange, store::Error> {
+    // The caller must see what this peer remembered of its progress before the call.
+    let members = own_members(context);
     merge(context, theirs).await?;
-    Ok(own(context))
+    Ok(Exchange {
+        members,
+        ..own(context)
+    })
 }
 
 /// Exchanges records with every peer that is sending pings. Returns the peers that can move pins.
@@ -159,11 +204,30 @@ fn own(context: &Context) -> Exchange {
         directives: context.directives.all(),
         can_write: !context.config.follower_mode,
         statements: context.statements.all(),
-        members: context.membership.records(),
+        members: own_members(context),
     }
 }
 
+fn own_members(context: &Context) -> Vec<MemberRecord> {
+    let mut records = context.membership.records();
+    for own in records
+        .iter_mut()
+        .filter(|record| record.peer == context.peer)
+    {
+        own.progress = context.tracker.progress();
+    }
+    records
+}
+
 async fn merge(context: &Context, theirs: Exchange) -> Result<(), store::Error> {
+    let own = theirs
+        .members
+        .iter()
+        .find(|record| record.peer == context.peer);
+    if let Some(own) = own {
+        context.tracker.on_remembered_progress(own.progress).await;
+    }
+
     context.membership.merge(theirs.members).await;
     context.statements.merge(theirs.statements).await;
     context.directives.merge(theirs.directives).await

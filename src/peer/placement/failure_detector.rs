@@ -37,6 +37,8 @@ struct Liveness {
     learned_at: Uptime,
     /// When the peer's IPFS daemon was found to have failed; `None` while it works.
     daemon_lost_at: Option<Uptime>,
+    /// When the peer's disks last worked, while it says that one has failed.
+    disk_lost_at: Option<Uptime>,
     /// Whether the peer is a trusted member. Only failures of trusted members count towards
     /// suspecting a network partition.
     is_member: bool,
@@ -234,16 +236,46 @@ impl FailureDetector {
         has_changed
     }
 
+    /// Records for how long a peer says that one of its disks has failed. Returns whether it has
+    /// failed or recovered just now.
+    pub(super) fn note_disk(
+        &mut self,
+        peer: &PeerId,
+        failed_for: Option<Duration>,
+        now: Uptime,
+    ) -> bool {
+        let Some(liveness) = self.peers.get_mut(peer) else {
+            return false;
+        };
+
+        let has_changed = failed_for.is_some() != liveness.disk_lost_at.is_some();
+        if has_changed {
+            liveness.disk_lost_at = failed_for.map(|span| now.saturating_sub(span));
+            self.note_change(peer, now);
+        }
+        has_changed
+    }
+
+    /// Returns whether a peer has said that one of its disks has failed.
+    pub(super) fn has_failed_disk(&self, peer: &PeerId) -> bool {
+        self.peers
+            .get(peer)
+            .is_some_and(|liveness| liveness.disk_lost_at.is_some())
+    }
+
     /// Returns since when a peer or its IPFS daemon has been offline, or `None` if both work.
     pub(super) fn missing_since(&self, peer: &PeerId) -> Option<Uptime> {
         let Some(liveness) = self.peers.get(peer) else {
             return self.unknown_missing_since();
         };
 
-        if liveness.is_missing {
-            return Some(liveness.silent_since(self.awake_since));
-        }
-        liveness.daemon_lost_at.map(|at| at.max(self.awake_since))
+        let lost_at = if liveness.is_missing {
+            Some(liveness.silent_since(self.awake_since))
+        } else {
+            liveness.daemon_lost_at
+        };
+        let earliest = lost_at.into_iter().chain(liveness.disk_lost_at).min();
+        earliest.map(|at| at.max(self.awake_since))
     }
 
     /// Returns the time from which a peer that has never sent a ping counts as offline. Returns

@@ -36,6 +36,7 @@ pub(super) struct Ping {
     peer_name: Option<String>,
     ipfs_id: String,
     lower_cluster: String,
+    storage_failed_ms: Option<u64>,
 }
 
 impl Ping {
@@ -135,9 +136,24 @@ impl Membership {
             .map(|since| self.uptime().saturating_sub(since))
     }
 
-    /// Returns the trusted members that are sending pings, including this peer.
+    /// Returns whether a peer has said that one of its disks has failed.
+    pub fn has_failed_disk(&self, peer: &PeerId) -> bool {
+        self.detector().has_failed_disk(peer)
+    }
+
+    /// Returns whether work can be left to a peer: it sends pings, and can store.
+    pub(super) fn can_work(&self, peer: &PeerId) -> bool {
+        let detector = self.detector();
+        detector.is_alive(peer) && !detector.has_failed_disk(peer)
+    }
+
+    /// Returns the trusted members that are sending pings, including this peer. Other members are
+    /// left out while a disk of theirs has failed.
     pub fn live_members(&self) -> Vec<PeerId> {
-        self.detector().live_members()
+        let detector = self.detector();
+        let mut members = detector.live_members();
+        members.retain(|peer| *peer == self.peer || !detector.has_failed_disk(peer));
+        members
     }
 
     /// Returns the trusted members, including those that are offline.
@@ -238,6 +254,7 @@ impl Membership {
             detector.tick(now, pings)
         };
 
+        self.note_disks();
         self.announce(EventKind::PeerUp, &changes.came_online);
         self.announce(EventKind::PeerDown, &changes.went_offline);
 
@@ -246,6 +263,24 @@ impl Membership {
             .filter(|peer| is_member(peer))
             .filter_map(|peer| self.as_last_seen(peer));
         self.registry.save(seen.collect()).await;
+    }
+
+    /// Records what the latest pings say about the disks of their senders.
+    fn note_disks(&self) {
+        let peers: Vec<PeerId> = self.detector().peers().copied().collect();
+        for peer in peers {
+            let failed_ms = self
+                .last_ping(&peer)
+                .and_then(|ping| ping.storage_failed_ms);
+            let failed_for = failed_ms.map(Duration::from_millis);
+            let has_changed = self.detector().note_disk(&peer, failed_for, self.uptime());
+
+            if has_changed && failed_for.is_some() {
+                warn!(target: "cluster", "a disk of {peer} has failed, so it counts as offline");
+            } else if has_changed {
+                info!(target: "cluster", "the disks of {peer} work again");
+            }
+        }
     }
 
     /// Stops tracking the peers that were removed through another member, and readmits removed

@@ -16,6 +16,7 @@ use super::controller::{Controller, Lane};
 use super::failed;
 use super::plan::{Health, Replication, Situation, Step};
 use super::rebalance::Rebalance;
+use super::space::Demand;
 
 /// Maximum number of unfinished moves that each member lists in a progress response.
 const MAX_LISTED_MOVES: usize = 100;
@@ -120,6 +121,7 @@ impl MoveCommands {
             failed_targets: &[],
             is_retained: false,
             lost: &[],
+            demand: &Demand::default(),
             repairs: false,
         };
 

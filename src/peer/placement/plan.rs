@@ -14,6 +14,7 @@ use custody::Need;
 use store::move_requests::Move;
 
 use super::failure_detector::Uptime;
+use super::space::Demand;
 use super::view::{ClusterView, PeerView};
 
 /// The state of a pin's replica on an allocated peer.
@@ -181,6 +182,8 @@ pub(super) struct Situation<'a> {
     pub(super) lost: &'a [PeerId],
     /// Whether a peer that the pin is not allocated to still keeps a replica.
     pub(super) is_retained: bool,
+    /// What a new replica needs, and what the targets are about to get.
+    pub(super) demand: &'a Demand,
     /// Whether automatic repair is enabled.
     pub(super) repairs: bool,
 }
@@ -373,6 +376,7 @@ impl Situation<'_> {
             }
         }
 
+        let candidates = self.demand.order(&self.pin.cid, candidates, view);
         let twins = view.later_twins(&[staying, &candidates].concat());
         let candidates = without(&candidates, &twins);
         let trusted = filtered(&candidates, |peer| view.is_trusted(peer));

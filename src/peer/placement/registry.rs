@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster_types::PeerId;
 use parking_lot::Mutex;
-use store::members::Member;
+use store::members::{Counters, Member};
 use store::{Kv, KvRead, KvWrite, kv, members};
 use tokio::sync::Semaphore;
 use tracing::error;
@@ -63,30 +63,54 @@ impl MemberRegistry {
                 continue;
             }
 
-            let n_returns = known.map_or(0, |known| known.n_returns);
+            let counters = known.map(counters_in).unwrap_or_default();
             changed.push(member.peer);
-            records.insert(member.peer, present(member, n_returns));
+            records.insert(member.peer, present(member, counters));
         }
         self.write(changed).await;
     }
 
     /// Records that a removed member is running again.
     pub(super) async fn readmit(&self, member: Member) {
-        let n_returns = self.n_returns_of(&member.peer).saturating_add(1);
-        self.merge(vec![present(member, n_returns)]).await;
+        let mut counters = self.counters_of(&member.peer);
+        counters.n_returns = counters.n_returns.saturating_add(1);
+        self.merge(vec![present(member, counters)]).await;
     }
 
     pub(super) async fn forget(&self, peer: PeerId) {
-        let record = removed(peer, self.n_returns_of(&peer));
+        let record = removed(peer, self.counters_of(&peer));
         self.merge(vec![record]).await;
     }
 
-    /// Stores the records that are later than the known ones, and returns them.
-    pub(super) async fn merge(&self, mut theirs: Vec<MemberRecord>) -> Vec<MemberRecord> {
-        theirs.retain(|record| self.keep_later(record));
-        self.write(theirs.iter().map(|record| record.peer).collect())
-            .await;
-        theirs
+    /// Stores what is news in `theirs`. Returns the records of the peers that have joined, returned
+    /// or been removed.
+    pub(super) async fn merge(&self, theirs: Vec<MemberRecord>) -> Vec<MemberRecord> {
+        let mut changed = Vec::new();
+        let mut news = Vec::new();
+        for record in theirs {
+            let has_advanced = self.keep_progress(&record);
+            let is_later = self.keep_later(&record);
+            if has_advanced || is_later {
+                changed.push(record.peer);
+            }
+            if is_later {
+                news.push(record);
+            }
+        }
+
+        self.write(changed).await;
+        news
+    }
+
+    /// Returns whether `record` has raised the progress of a known peer.
+    fn keep_progress(&self, record: &MemberRecord) -> bool {
+        match self.records.lock().get_mut(&record.peer) {
+            Some(known) if known.progress < record.progress => {
+                known.progress = record.progress;
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Returns whether `record` has replaced the known one. A name and a time are taken from
@@ -94,16 +118,17 @@ impl MemberRegistry {
     fn keep_later(&self, record: &MemberRecord) -> bool {
         let order = |record: &MemberRecord| (record.n_returns, record.is_removed);
         let mut records = self.records.lock();
-        let is_later = match records.get(&record.peer) {
-            Some(known) => order(known) < order(record),
-            None => records.len() < MAX_MEMBERS,
+        let progress = match records.get(&record.peer) {
+            Some(known) if order(known) < order(record) => known.progress,
+            None if records.len() < MAX_MEMBERS => record.progress,
+            _ => return false,
         };
 
-        if !is_later {
-            return false;
-        }
-
-        records.insert(record.peer, record.clone());
+        let later = MemberRecord {
+            progress,
+            ..record.clone()
+        };
+        records.insert(record.peer, later);
         if record.is_removed || record.n_returns > 0 {
             self.generation.fetch_add(1, Ordering::Relaxed);
         }
@@ -131,8 +156,8 @@ impl MemberRegistry {
         }
     }
 
-    fn n_returns_of(&self, peer: &PeerId) -> u64 {
-        self.get(peer).map_or(0, |record| record.n_returns)
+    fn counters_of(&self, peer: &PeerId) -> Counters {
+        self.get(peer).as_ref().map(counters_in).unwrap_or_default()
     }
 
     pub(super) fn get(&self, peer: &PeerId) -> Option<MemberRecord> {
@@ -149,20 +174,29 @@ impl MemberRegistry {
     }
 }
 
-fn present(member: Member, n_returns: u64) -> MemberRecord {
+const fn counters_in(record: &MemberRecord) -> Counters {
+    Counters {
+        n_returns: record.n_returns,
+        progress: record.progress,
+    }
+}
+
+fn present(member: Member, counters: Counters) -> MemberRecord {
     MemberRecord {
         peer: member.peer,
-        n_returns,
+        n_returns: counters.n_returns,
+        progress: counters.progress,
         is_removed: false,
         name: member.name,
         seen_at: member.seen_at,
     }
 }
 
-const fn removed(peer: PeerId, n_returns: u64) -> MemberRecord {
+const fn removed(peer: PeerId, counters: Counters) -> MemberRecord {
     MemberRecord {
         peer,
-        n_returns,
+        n_returns: counters.n_returns,
+        progress: counters.progress,
         is_removed: true,
         name: String::new(),
         seen_at: 0,
@@ -172,17 +206,17 @@ const fn removed(peer: PeerId, n_returns: u64) -> MemberRecord {
 fn read_records(view: &dyn KvRead) -> Result<Vec<MemberRecord>, store::Error> {
     let mut records = Vec::new();
     for member in members::all(view)? {
-        let n_returns = members::n_returns(view, &member.peer)?;
-        records.push(present(member, n_returns));
+        let counters = members::counters(view, &member.peer)?;
+        records.push(present(member, counters));
     }
     for peer in members::retired(view)? {
-        records.push(removed(peer, members::n_returns(view, &peer)?));
+        records.push(removed(peer, members::counters(view, &peer)?));
     }
     Ok(records)
 }
 
 fn put_record(transaction: &mut dyn KvWrite, record: &MemberRecord) -> Result<(), store::Error> {
-    members::put_n_returns(transaction, &record.peer, record.n_returns)?;
+    members::put_counters(transaction, &record.peer, counters_in(record))?;
     if record.is_removed {
         return members::retire(transaction, &record.peer);
     }

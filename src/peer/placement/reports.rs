@@ -50,6 +50,9 @@ pub(super) struct Report {
     /// it over.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) repairing: bool,
+    /// The number of the sender's latest failure that needs a repair. Older builds omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) last_failure: Option<u64>,
 }
 
 /// The state of one member's share of a drain.
@@ -186,6 +189,15 @@ impl Reports {
         received
             .iter()
             .filter_map(|(sender, report)| Some((*sender, share(report)?)))
+            .collect()
+    }
+
+    /// Returns the other members that announce failures, each with the number of its latest.
+    pub(super) fn last_failures(&self) -> Vec<(PeerId, u64)> {
+        let received = self.received.lock();
+        received
+            .iter()
+            .filter_map(|(peer, report)| Some((*peer, report.last_failure?)))
             .collect()
     }
 

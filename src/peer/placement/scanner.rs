@@ -12,19 +12,17 @@ use std::time::Duration;
 
 use base::observe::metrics;
 use cluster_types::backoff::Policy;
-use cluster_types::go::time::Time;
 use cluster_types::{Cid, PeerId, Pin};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
-use tracker::FailureCursor;
-use wire::replicas::Reason;
 
 use super::closest::rank;
 use super::context::Context;
-use super::controller::{Controller, Lane, MAX_ATTEMPTS, NO_SOURCE_DELAY};
+use super::controller::{Controller, Lane, NO_SOURCE_DELAY};
+use super::failed_replicas::FailedReplicas;
 use super::failure_detector::{MassFailure, Uptime};
 use super::moves::PAGE;
 use super::plan::Replication;
@@ -46,8 +44,9 @@ const MAX_PAGE_PAUSE: Duration = Duration::from_millis(200);
 /// peers or to offline peers. A later scan of the pinset finds any others.
 const MAX_WATCHED: usize = 10_000;
 
-/// Number of this peer's failed pins that are examined in each ping interval.
-const FAILURES_PER_PING: usize = 32;
+/// A failed replica is left to this many members in turn, and then to its own peer. More would all
+/// look at each pin that nobody can repair.
+const N_FAILURE_TURNS: u32 = 2;
 
 /// Pause before retrying after a database error.
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
@@ -81,7 +80,7 @@ struct Crew {
     busy: Vec<PeerId>,
 }
 
-/// Feeds the placement controller with pins: from scans of the pinset, from this peer's failed pin
+/// Feeds the placement controller with pins: from scans of the pinset, from the members' failed pin
 /// operations, and from stored move requests.
 pub(super) struct Scanner {
     context: Arc<Context>,
@@ -89,6 +88,7 @@ pub(super) struct Scanner {
     /// Pins that were recently allocated to too many peers or to offline peers, each with the time
     /// of that write. The lock is never held across an await.
     watched: Mutex<BTreeMap<Cid, Uptime>>,
+    pub(super) failed_replicas: FailedReplicas,
     is_scan_wanted: AtomicBool,
     /// Whether a scan has found pins and has not submitted all of them yet.
     has_backlog: AtomicBool,
@@ -100,6 +100,7 @@ impl Scanner {
             context,
             controller,
             watched: Mutex::default(),
+            failed_replicas: FailedReplicas::default(),
             is_scan_wanted: AtomicBool::new(true),
             has_backlog: AtomicBool::new(false),
         }
@@ -364,11 +365,7 @@ impl Scanner {
             .filter(|_| self.context.is_repair_enabled())?;
         // A pin is skipped if no peer could take a new replica. A member that joins or returns
         // triggers another scan.
-        let has_target = view
-            .peers
-            .iter()
-            .any(|(peer, other)| other.is_target() && !peers.contains(peer));
-        (has_target || peers.len() > max).then_some(due_at)
+        may_change(replication, view).then_some(due_at)
     }
 
     /// Returns how long this peer leaves a pin to the peers that rank before it. A Raft leader
@@ -390,15 +387,11 @@ impl Scanner {
     }
 
     /// Once per ping interval, checks the pins that were recently allocated to too many peers or to
-    /// offline peers, and the pins that this peer has failed to fetch. Never returns.
+    /// offline peers. Never returns.
     pub(super) async fn run_checks(&self) {
-        let mut mark = FailureCursor::default();
         loop {
             sleep(self.context.config.monitor_ping_interval.to_std()).await;
             self.check_watched().await;
-            if self.context.is_repair_enabled() && self.context.view().mass_failure.is_none() {
-                mark = self.check_failures(mark).await;
-            }
         }
     }
 
@@ -430,44 +423,54 @@ impl Scanner {
         }
     }
 
-    /// Finds pins that this peer has been failing to fetch for at least the repair grace period, or
-    /// that its lower cluster has lost, and submits them for reallocation. Returns the cursor for
-    /// the next call.
-    async fn check_failures(&self, mut mark: FailureCursor) -> FailureCursor {
+    /// Submits this peer's share of the pins that members keep failing to get. Never returns.
+    pub(super) async fn run_failures(&self, tick: Duration) {
         let context = &self.context;
-        let grace = i64::try_from(context.membership.detector().base_grace().as_nanos())
-            .unwrap_or(i64::MAX);
+        loop {
+            sleep(tick).await;
+            self.failed_replicas.collect(context).await;
 
-        for (failing, reason) in context
-            .tracker
-            .failing_with_reasons(mark, FAILURES_PER_PING)
-        {
-            mark = failing.mark;
-
-            let failed_for = Time::now()
-                .unix_nanos()
-                .saturating_sub(failing.since.unix_nanos());
-            let keeps_failing = failing.n_failures >= MAX_ATTEMPTS && failed_for >= grace;
-            let is_hopeless = reason == Reason::LostBelow || keeps_failing;
-            if !failing.could_move || !is_hopeless {
-                continue;
-            }
-
-            let Ok(Some(pin)) = context.consensus.pinset().get(&failing.cid) else {
-                continue;
+            let crew = self.crew();
+            let repairs = context.is_repair_enabled();
+            let is_due = |cid: &Cid, holder: &PeerId, known_for: Duration| {
+                !repairs || self.is_failure_due(cid, holder, known_for, &crew)
             };
-            // If this peer was added as a replacement, leave the pin to the member that added it,
-            // which knows which peers have already failed.
-            let is_established =
-                Replication::of(&pin).is_some_and(|Replication { max, peers, .. }| {
-                    peers.iter().take(max).any(|peer| *peer == context.peer)
-                });
-            if is_established {
-                self.submit(failing.cid).await;
+
+            for (cid, holder) in self.failed_replicas.take(crew.view.now, is_due) {
+                let is_own = holder == context.peer;
+                let has_turn = is_own || rank(&cid, &context.peer, &crew.live) < N_FAILURE_TURNS;
+                if repairs && has_turn && self.can_replace(&cid, &holder, &crew.view) {
+                    self.submit(cid).await;
+                }
             }
         }
+    }
 
-        mark
+    /// Returns whether the members that rank before this one have had their time for a failed
+    /// replica.
+    fn is_failure_due(&self, cid: &Cid, holder: &PeerId, known_for: Duration, crew: &Crew) -> bool {
+        let own = &self.context.peer;
+        let n_before = rank(cid, own, &crew.live);
+        if n_before >= N_FAILURE_TURNS && holder != own {
+            return true;
+        }
+
+        let delay = self.context.membership.turn() * n_before.min(N_FAILURE_TURNS);
+        crew.view.mass_failure.is_none() && known_for >= delay && rank(cid, own, &crew.busy) == 0
+    }
+
+    /// Returns whether another peer could take the place of `holder`. If that was added as a
+    /// replacement, the pin is left to the member that added it, which knows which peers have
+    /// already failed.
+    fn can_replace(&self, cid: &Cid, holder: &PeerId, view: &ClusterView) -> bool {
+        let Ok(Some(pin)) = self.context.consensus.pinset().get(cid) else {
+            return false;
+        };
+
+        Replication::of(&pin).is_some_and(|replication| {
+            let mut established = replication.peers.iter().take(replication.max);
+            established.any(|peer| peer == holder) && may_change(&replication, view)
+        })
     }
 
     /// Passes the stored move requests to the controller, at startup and whenever some are added.
@@ -495,6 +498,13 @@ impl Scanner {
             }
         }
     }
+}
+
+/// Returns whether a pin has a surplus replica, or some peer could take a new one.
+fn may_change(replication: &Replication<'_>, view: &ClusterView) -> bool {
+    let Replication { max, peers, .. } = *replication;
+    let mut others = view.peers.iter().filter(|(peer, _)| !peers.contains(peer));
+    peers.len() > max || others.any(|(_, other)| other.is_target())
 }
 
 fn log_guard(failure: Option<&MassFailure>) {

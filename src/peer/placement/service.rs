@@ -49,6 +49,10 @@ use crate::pinset_sync::PinsetSync;
 const TICKS_PER_PING: u32 = 4;
 const MAX_TICK: Duration = Duration::from_secs(5);
 
+/// Shortest pause between two announcements of this peer's progress, each of which makes other
+/// members write to their disks.
+const MIN_PROGRESS_PAUSE: Duration = Duration::from_millis(500);
+
 /// Dependencies of [`Placement`].
 pub struct PlacementArgs {
     /// The `cluster` section of the configuration.
@@ -210,7 +214,9 @@ impl Placement {
                 tokio::join!(
                     scanner.run_scans(tick),
                     scanner.run_checks(),
+                    scanner.run_failures(tick),
                     scanner.run_moves(),
+                    exchange::announce_progress(&placement.context, tick.max(MIN_PROGRESS_PAUSE)),
                     placement.follow_directives(),
                     placement.run_reports(tick)
                 );
@@ -269,6 +275,7 @@ impl Placement {
                 .map(ToString::to_string),
             shares: self.drains.shares(),
             repairing: self.scanner.is_repairing(),
+            last_failure: self.scanner.failed_replicas.announcement(context),
         };
 
         let has_directives = context
@@ -276,8 +283,8 @@ impl Placement {
             .all()
             .iter()
             .any(|directive| directive.is_active);
-        let has_news =
-            has_directives || report.moves > 0 || report.retained > 0 || report.repairing;
+        let has_work = report.moves > 0 || report.repairing || report.last_failure.is_some();
+        let has_news = has_directives || has_work || report.retained > 0;
         context.reports.publish(has_news.then_some(report));
     }
 
@@ -315,6 +322,11 @@ impl Placement {
     /// Returns whether new pins may be allocated to a peer.
     pub fn may_hold(&self, peer: &PeerId) -> bool {
         self.context.is_eligible(peer) && !self.peers.is_drained(peer)
+    }
+
+    /// Returns a page of the pins that this peer keeps failing to get, for another member.
+    pub(crate) fn own_failures(&self, after: u64) -> wire::custody::Failures {
+        super::failed_replicas::own(&self.context, after)
     }
 
     /// Returns whether a member still keeps replicas of pins that are allocated to other peers.

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cluster_types::{Cid, PeerId, Pin};
+use cluster_types::{Cid, PeerId, Pin, PinType};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use net::rpc::{self, Call};
 use serde::de::DeserializeOwned;
@@ -17,8 +17,11 @@ use super::context::Context;
 /// Timeout for one holder to report a size.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Maximum length of a daemon's response, which normally has about 200 bytes.
-const MAX_RESPONSE_BYTES: usize = 4096;
+/// Timeout for a peer to read a whole replica.
+const READ_TIMEOUT: Duration = Duration::from_mins(5);
+
+/// Maximum length of a response. The longest is a page of failures, with a few hundred CIDs.
+const MAX_RESPONSE_BYTES: usize = 128 << 10;
 
 /// Why the size of a pin is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -74,13 +77,16 @@ impl From<rpc::Error> for Failure {
     }
 }
 
-/// Returns the size of a pin's content in bytes. `download_timeout` limits the download of the root
-/// block.
+/// Returns the size of a pin's content in bytes. The root block is downloaded only if there is a
+/// `download_timeout`.
 pub(super) async fn size_of(
     context: &Context,
     pin: &Pin,
-    download_timeout: Duration,
+    download_timeout: Option<Duration>,
 ) -> Result<u64, SizeError> {
+    if pin.pin_type == PinType::Shard {
+        return Ok(pin.options.shard_size);
+    }
     if ![ipld::RAW, ipld::DAG_PB].contains(&pin.cid.codec()) {
         return Err(SizeError::NotUnixFs(pin.cid));
     }
@@ -108,14 +114,33 @@ pub(super) async fn size_of(
             Err(_) => last_error = SizeError::HolderTimeout(holder),
         }
     }
-    if !needs_download {
+    let Some(download_timeout) = download_timeout.filter(|_| needs_download) else {
         return Err(last_error);
-    }
+    };
 
     match timeout(download_timeout, context.ipfs.size_of(&pin.cid)).await {
         Ok(size) => size.map_err(SizeError::Download),
         Err(_) => Err(SizeError::DownloadTimeout(download_timeout)),
     }
+}
+
+/// Has a peer's daemon read its copy of a pin, and returns the size of all its blocks. Returns
+/// `None` if some are missing, or the peer cannot be asked.
+pub(super) async fn stored_bytes(context: &Context, peer: PeerId, pin: &Pin) -> Option<u64> {
+    let name = if pin.max_depth == 0 {
+        "block/stat?"
+    } else {
+        "dag/stat?progress=false&"
+    };
+    let command = format!("{name}arg={}&offline=true", pin.cid);
+
+    let stat: serde_json::Value = if peer == context.peer {
+        context.ipfs.call(&command).await.ok()?
+    } else {
+        let response = timeout(READ_TIMEOUT, query_json(context, peer, &command));
+        response.await.ok()?.ok()?
+    };
+    stat.get("TotalSize").or(stat.get("Size"))?.as_u64()
 }
 
 async fn ask(context: &Context, holder: PeerId, pin: &Pin) -> Result<u64, Failure> {

@@ -28,6 +28,8 @@ pub(super) struct PeerView {
     pub(super) is_eligible: bool,
     /// Whether the peer's IPFS daemon works but has no free space.
     pub(super) is_full: bool,
+    /// The free space that the peer has announced last, if it has that metric.
+    pub(super) free_bytes: Option<u64>,
     pub(super) zone: Zone,
     /// The ID of the IPFS daemon that the peer has announced last.
     pub(super) daemon_id: Option<PeerId>,

@@ -34,6 +34,10 @@ impl crate::Storage for Db {
         Self::is_full(self)
     }
 
+    fn probe(&self) -> std::io::Result<()> {
+        crate::probe::write_and_read(self.folder())
+    }
+
     fn scratch_directory(&self) -> &std::path::Path {
         self.folder()
     }

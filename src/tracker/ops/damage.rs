@@ -17,9 +17,16 @@ impl Ops {
     /// Records that the daemon's pin no longer lacks blocks, and ends the backoff of its operation.
     /// The retry is an ordinary pin request, which does not read the DAG.
     pub(in super::super) fn clear_damage(&mut self, cid: &Cid, now: Time) {
+        if let Some(id) = self.pin_id(cid) {
+            self.change(id, |operation| operation.is_damaged = false);
+        }
+        self.end_backoff(cid, now);
+    }
+
+    /// Makes the retry of a failed pin due.
+    pub(in super::super) fn end_backoff(&mut self, cid: &Cid, now: Time) {
         let Some(id) = self.pin_id(cid) else { return };
         self.change(id, |operation| {
-            operation.is_damaged = false;
             if let (Phase::Failed, Some(retry_state)) =
                 (operation.phase, &mut operation.retry_state)
             {

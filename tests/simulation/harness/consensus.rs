@@ -109,6 +109,10 @@ impl Replica {
             .acquire()
             .await
             .map_err(|_| Error::Message("shutting down".into()))?;
+        if self.disk.has_failed() {
+            return Err(Error::Message(super::disk::IO_ERROR.into()));
+        }
+
         let mut done = Committed::default();
         let effects = {
             let mut state = self.state.lock();

@@ -7,11 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use state::Pinset;
 use store::{Error, Kv, KvRead, KvWrite, Mem, Outcome, Reads, Storage, Table, kv};
 
+/// The error of a failed disk.
+pub(super) const IO_ERROR: &str = "input/output error";
+
 /// An in-memory database. Clones refer to the same one.
 #[derive(Clone, Default)]
 pub(crate) struct Disk {
     tables: Arc<Mem>,
     is_full: Arc<AtomicBool>,
+    has_failed: Arc<AtomicBool>,
 }
 
 impl Disk {
@@ -19,7 +23,7 @@ impl Disk {
     pub(crate) fn image(&self) -> Self {
         Self {
             tables: Arc::new(Mem::clone(&self.tables)),
-            is_full: Arc::default(),
+            ..Self::default()
         }
     }
 
@@ -28,13 +32,22 @@ impl Disk {
         self.is_full.store(true, Ordering::Relaxed);
     }
 
+    /// Makes every write fail, or work again. Reads still succeed, as from the page cache.
+    pub(crate) fn set_failed(&self, has_failed: bool) {
+        self.has_failed.store(has_failed, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn pinset(&self) -> Pinset {
         Pinset::new(Arc::new(crdt::SetReads(self.clone())))
     }
 
     /// Frees the memory of a database that is no longer needed.
     pub(super) fn erase(&self) {
-        kv::write(self, |t| {
+        kv::write(&*self.tables, |t| {
             Table::ALL.into_iter().try_for_each(|table| t.clear(table))
         })
         .unwrap();
@@ -52,6 +65,9 @@ impl Kv for Disk {
         &self,
         job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome,
     ) -> Result<(), Error> {
+        if self.has_failed() {
+            return Err(Error::Database(IO_ERROR.into()));
+        }
         self.tables.with_transaction(job)
     }
 }
@@ -59,6 +75,13 @@ impl Kv for Disk {
 impl Storage for Disk {
     fn is_full(&self) -> Result<bool, Error> {
         Ok(self.is_full.load(Ordering::Relaxed))
+    }
+
+    fn probe(&self) -> std::io::Result<()> {
+        if self.has_failed() {
+            return Err(std::io::Error::other(IO_ERROR));
+        }
+        Ok(())
     }
 
     fn scratch_directory(&self) -> &Path {

@@ -27,7 +27,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
 use self::consensus::Roster;
-pub(crate) use self::daemon::{Blocks, Content, Ipfs, NO_SPACE, Repo, Shape};
+pub(crate) use self::daemon::{Blocks, Content, DiskFault, Ipfs, NO_SPACE, Repo, Shape};
 pub(crate) use self::disk::Disk;
 use self::machine::{Machine, Process};
 use self::network::Switch;
@@ -303,6 +303,13 @@ impl Sim {
     /// Returns whether two peers are running and have a connection.
     pub(crate) fn are_connected(&self, a: usize, b: usize) -> bool {
         self.switch.are_connected(&self.ids[a], &self.ids[b])
+    }
+
+    /// Returns whether a machine's peer runs, and none of its disks has failed.
+    pub(crate) fn works(&self, at: usize) -> bool {
+        self.is_running(at)
+            && !self.disk(at).has_failed()
+            && self.ipfs.disk_fault(self.daemon_of(at)).is_none()
     }
 
     pub(crate) fn is_running(&self, at: usize) -> bool {

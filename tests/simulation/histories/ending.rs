@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::oracle::Violation;
 use super::swarm::{Peers, Step};
 use super::{History, note};
-use crate::harness::{Content, Shape, mins, secs};
+use crate::harness::{Content, DiskFault, Shape, mins, secs};
 
 /// How long drains and repairs may take apart from copies and reads. It covers the longest backoff
 /// of a failed pin, and the grace period of a peer that has been flapping.
@@ -26,7 +26,7 @@ const MAX_SINGLE_OBSTACLES: usize = 20;
 impl History {
     pub(super) async fn end(&mut self) {
         note("the faults end");
-        self.heal();
+        self.heal().await;
         for at in 0..self.swarm.n_machines {
             self.sim.ipfs.set_block_time(at, secs(1) / 50);
         }
@@ -63,6 +63,18 @@ impl History {
         }
 
         let dead = self.any_member();
+        let daemon = self.sim.daemon_of(dead);
+        let is_shared = self.oracle.daemons_only_of(&self.sim, &[dead]).is_empty();
+        if self.swarm.has(Step::FailDisk) && !self.sim.is_go(dead) && !is_shared {
+            note(format!("the disk of n{dead} fails for good"));
+            self.sim.disk(dead).set_failed(true);
+            self.sim.ipfs.fail_disk(daemon, DiskFault::Errors);
+            self.oracle.on_disk_failed(&self.sim, dead);
+            self.oracle
+                .replace_repo(&self.sim, daemon, || self.sim.ipfs.lose_blocks(daemon));
+            return;
+        }
+
         self.kill_peer(dead).await;
         for daemon in self.oracle.daemons_only_of(&self.sim, &[dead]) {
             self.sim.ipfs.stop(daemon);
@@ -90,7 +102,7 @@ impl History {
     fn remaining_daemons(&self, drained: &[usize]) -> BTreeSet<usize> {
         let members = self.oracle.members().iter();
         members
-            .filter(|at| self.sim.is_running(**at) && !drained.contains(at))
+            .filter(|at| self.sim.works(**at) && !drained.contains(at))
             .map(|at| self.sim.daemon_of(*at))
             .collect()
     }
@@ -157,13 +169,21 @@ impl History {
                 } else if drain.reason.contains("health assume-synced") {
                     self.assume_synced(drain).await;
                 } else if let Some(dead) = self.awaited_dead_peer(drain) {
-                    self.remove_peer(via, dead).await;
+                    self.give_up(via, dead).await;
                 } else if self.waits_for_dead_mfs(*of, drain, began) {
-                    self.remove_peer(via, *of).await;
+                    self.give_up(via, *of).await;
                 }
             }
             self.pause(began).await;
         }
+    }
+
+    /// Removes a peer that does not work. One with a failed disk must be stopped first.
+    async fn give_up(&mut self, via: usize, of: usize) {
+        if self.sim.is_running(of) {
+            self.kill_peer(of).await;
+        }
+        self.remove_peer(via, of).await;
     }
 
     /// Ends drains until the other daemons suffice for every pin's minimum. Returns the peers that
@@ -184,7 +204,7 @@ impl History {
     /// Returns the content for which the drain of `of` may wait for ever.
     async fn obstacles(&self, via: usize, of: usize, drained: &[usize]) -> Vec<Content> {
         // Nobody can find out what a dead peer or a Go peer has outside its allocations.
-        let is_opaque = !self.sim.is_running(of) || self.sim.is_go(of);
+        let is_opaque = !self.sim.works(of) || self.sim.is_go(of);
         let sources = self.remaining_daemons(if is_opaque { drained } else { &[] });
 
         let mut obstacles = Vec::new();
@@ -202,7 +222,7 @@ impl History {
 
     /// Returns whether a pin stays allocated to a dead peer, because repair is off.
     fn is_stranded(&self, via: usize, content: &Content, drained: &[usize]) -> bool {
-        let is_dead = |at: &usize| !self.sim.is_running(*at) && !drained.contains(at);
+        let is_dead = |at: &usize| !self.sim.works(*at) && !drained.contains(at);
         !self.swarm.repairs && self.sim.allocations(via, content).iter().any(is_dead)
     }
 
@@ -234,9 +254,9 @@ impl History {
     async fn assume_synced(&self, drain: &Drain) {
         let is_coordinator = |at: &usize| self.sim.ids[*at] == drain.moved_by;
         let coordinator = (0..self.swarm.n_machines).find(is_coordinator);
-        let has_lost_peer = (0..self.swarm.n_machines).any(|at| !self.sim.is_running(at));
+        let has_lost_peer = (0..self.swarm.n_machines).any(|at| !self.sim.works(at));
 
-        if let Some(at) = coordinator.filter(|at| has_lost_peer && self.sim.is_running(*at)) {
+        if let Some(at) = coordinator.filter(|at| has_lost_peer && self.sim.works(*at)) {
             note(format!(
                 "the operator declares the pinset of n{at} complete"
             ));
@@ -249,7 +269,7 @@ impl History {
     fn awaited_dead_peer(&self, drain: &Drain) -> Option<usize> {
         (0..self.swarm.n_machines).find(|at| {
             let advice = format!("like {} (make that peer available", self.sim.ids[*at]);
-            !self.sim.is_running(*at) && drain.reason.contains(&advice)
+            !self.sim.works(*at) && drain.reason.contains(&advice)
         })
     }
 
@@ -257,7 +277,7 @@ impl History {
     /// can know. It must give some reason.
     fn waits_for_dead_mfs(&self, of: usize, drain: &Drain, began: Instant) -> bool {
         self.swarm.has(Step::WriteMfs)
-            && !self.sim.is_running(of)
+            && !self.sim.works(of)
             && !drain.reason.is_empty()
             && began.elapsed() > self.oracle.detection_time() * 4
     }

@@ -4,14 +4,15 @@ use cluster_compat::api::ClusterApi as _;
 use futures::StreamExt as _;
 use tokio::time::sleep;
 
+use super::oracle::Damage;
 use super::{History, note};
-use crate::harness::{Blocks, secs};
+use crate::harness::{Blocks, DiskFault, Ipfs, secs};
 
 impl History {
     pub(super) async fn crash(&mut self, at: usize) {
         note(format!("n{at} loses power"));
+        self.oracle.on_peer_killed(&self.sim, at);
         self.sim.crash(at).await;
-        self.oracle.on_outage();
     }
 
     pub(super) fn stop_daemon(&mut self, at: usize) {
@@ -22,13 +23,55 @@ impl History {
 
     pub(super) async fn kill_peer(&mut self, at: usize) {
         note(format!("the peer n{at} is killed"));
+        self.oracle.on_peer_killed(&self.sim, at);
         self.sim.kill_peer(at).await;
-        self.oracle.on_outage();
     }
 
-    pub(super) fn start(&mut self, at: usize) {
-        if self.sim.is_running(at) && self.sim.ipfs.is_up(self.sim.daemon_of(at)) {
+    /// Makes the disk of a Rust peer's database fail, or that of its daemon, or both. The processes
+    /// keep running.
+    pub(super) fn fail_disk(&mut self, at: usize) {
+        if self.sim.is_go(at) || !self.sim.works(at) {
             return;
+        }
+
+        let what = ["database", "repository", "both"][self.chance.below(3)];
+        let fault = [DiskFault::Errors, DiskFault::Hangs][self.chance.below(2)];
+        note(format!("a disk of n{at} fails: {what}, {fault:?}"));
+        if what != "repository" {
+            self.sim.disk(at).set_failed(true);
+        }
+        if what != "database" {
+            self.sim.ipfs.fail_disk(self.sim.daemon_of(at), fault);
+        }
+        self.oracle.on_disk_failed(&self.sim, at);
+    }
+
+    /// Restarts a machine after a power cut that has emptied its latest blocks.
+    pub(super) async fn cut_power(&mut self, at: usize) {
+        let daemon = self.sim.daemon_of(at);
+        self.crash(at).await;
+
+        for (content, blocks) in self.sim.ipfs.unsynced(daemon) {
+            if self.oracle.is_needed(&content) && !self.oracle.is_mfs_root(&content) {
+                note(format!(
+                    "{blocks:?} of {} are empty on n{daemon}",
+                    content.cid
+                ));
+                self.oracle
+                    .corrupt(&self.sim, daemon, &content, blocks, Ipfs::change_blocks);
+                self.damaged = Some(content);
+            }
+        }
+        self.start(at).await;
+    }
+
+    /// Starts a machine, and repairs its disks. A peer is restarted for that of its database.
+    pub(super) async fn start(&mut self, at: usize) {
+        if self.sim.works(at) && self.sim.ipfs.is_up(self.sim.daemon_of(at)) {
+            return;
+        }
+        if self.sim.disk(at).has_failed() {
+            self.kill_peer(at).await;
         }
 
         note(format!("n{at} starts"));
@@ -47,13 +90,13 @@ impl History {
     }
 
     /// Heals the network, and starts all members.
-    pub(super) fn heal(&mut self) {
+    pub(super) async fn heal(&mut self) {
         note("the network is whole");
         self.sim.partition(&[]);
         self.oracle.set_partitioned(false);
 
         for at in self.oracle.members().to_vec() {
-            self.start(at);
+            self.start(at).await;
         }
     }
 
@@ -89,11 +132,18 @@ impl History {
 
         let n_blocks = self.sim.ipfs.shape(&content).n_blocks;
         let block = Blocks::only(self.chance.below(n_blocks as usize) as u32);
+        let (what, fault): (_, Damage) = if self.chance.one_in(2) {
+            ("vanishes", Ipfs::corrupt_blocks)
+        } else {
+            ("changes", Ipfs::change_blocks)
+        };
+
         note(format!(
-            "block {block:?} of {} rots on n{daemon}",
+            "block {block:?} of {} {what} on n{daemon}",
             content.cid
         ));
-        self.oracle.corrupt(&self.sim, daemon, &content, block);
+        self.oracle
+            .corrupt(&self.sim, daemon, &content, block, fault);
         self.damaged = Some(content);
     }
 
@@ -110,6 +160,7 @@ impl History {
 
         let what = ["database", "repository", "both"][self.chance.below(3)];
         note(format!("n{at} is restored from an image: {what}"));
+        self.oracle.on_peer_killed(&self.sim, at);
         self.sim.crash(at).await;
         if what != "repository" {
             self.sim.replace_disk(at, disk).await;
@@ -120,7 +171,7 @@ impl History {
             self.oracle
                 .replace_repo(&self.sim, daemon, || self.sim.ipfs.restore(daemon, repo));
         }
-        self.start(at);
+        self.start(at).await;
     }
 
     pub(super) async fn clean_state(&mut self) {
@@ -130,7 +181,7 @@ impl History {
         ));
         self.sim.clean_state(at).await;
         self.oracle.on_database_lost(&self.sim);
-        self.start(at);
+        self.start(at).await;
 
         sleep(secs(self.chance.below(3) as u64)).await;
         self.sim.peer(at).remove_orphans(None, true).count().await;

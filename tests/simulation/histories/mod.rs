@@ -77,17 +77,17 @@ impl History {
         self.any_machine(&members).unwrap()
     }
 
-    /// Returns a machine whose Rust peer runs, and starts one if necessary.
+    /// Returns a machine whose Rust peer works, and starts one if necessary.
     async fn any_rust_peer(&mut self) -> usize {
         let mut peers = self.oracle.members().to_vec();
         peers.retain(|at| !self.sim.is_go(*at));
-        if !peers.iter().any(|at| self.sim.is_running(*at)) {
+        if !peers.iter().any(|at| self.sim.works(*at)) {
             let at = self.any_of(&peers).unwrap();
-            self.start(at);
+            self.start(at).await;
             sleep(secs(20)).await;
         }
 
-        peers.retain(|at| self.sim.is_running(*at));
+        peers.retain(|at| self.sim.works(*at));
         self.any_machine(&peers).unwrap()
     }
 
@@ -105,7 +105,7 @@ impl History {
             self.take_image(at);
         }
         self.observe().await;
-        self.heal();
+        self.heal().await;
     }
 
     async fn step(&mut self) {
@@ -130,7 +130,7 @@ impl History {
             Step::KillPeer => self.kill_peer(at).await,
             Step::Restart => {
                 self.crash(at).await;
-                self.start(at);
+                self.start(at).await;
             }
             Step::Partition => self.partition(at),
             Step::SlowDaemon => self.slow_daemon(at),
@@ -142,7 +142,9 @@ impl History {
             Step::CleanState => self.clean_state().await,
             Step::ForgetPins => self.forget_pins(at),
             Step::Corrupt => self.corrupt(),
-            Step::Heal => self.heal(),
+            Step::FailDisk => self.fail_disk(at),
+            Step::PowerCut => self.cut_power(at).await,
+            Step::Heal => self.heal().await,
         }
     }
 

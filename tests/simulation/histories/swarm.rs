@@ -41,11 +41,13 @@ pub(super) enum Step {
     CleanState,
     ForgetPins,
     Corrupt,
+    FailDisk,
+    PowerCut,
     Heal,
 }
 
 /// The kinds that a seed may switch on, each with the percentage of seeds that do.
-const STEPS: [(Step, usize); 22] = [
+const STEPS: [(Step, usize); 24] = [
     (Step::Pin, 35),
     (Step::Upload, 40),
     (Step::PinBehindPeer, 25),
@@ -68,6 +70,8 @@ const STEPS: [(Step, usize); 22] = [
     (Step::CleanState, 15),
     (Step::ForgetPins, 25),
     (Step::Corrupt, 40),
+    (Step::FailDisk, 25),
+    (Step::PowerCut, 25),
 ];
 
 /// How long the large DAGs of a history take to copy.
@@ -213,6 +217,7 @@ impl Swarm {
             Step::StopDaemon,
             Step::KillPeer,
             Step::Partition,
+            Step::FailDisk,
         ];
         if outages.iter().any(|step| self.has(*step)) {
             self.steps.push(Step::Heal);

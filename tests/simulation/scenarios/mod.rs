@@ -8,6 +8,7 @@ mod evidence;
 mod file_info;
 mod first_sync;
 mod handover;
+mod hardware;
 mod members;
 mod moves;
 mod names;

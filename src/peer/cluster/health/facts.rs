@@ -44,6 +44,8 @@ pub(super) struct Member {
     pub(super) is_online: bool,
     /// Whether the failure detector has found the member's IPFS daemon to be down.
     pub(super) has_failed_daemon_check: bool,
+    /// Whether the member has announced that one of its disks has failed.
+    pub(super) has_failed_disk: bool,
     pub(super) is_in_maintenance: bool,
     pub(super) drain: Option<Drain>,
     /// Identifies the storage behind the member: its IPFS daemon, or its lower cluster.
@@ -72,7 +74,7 @@ impl Member {
 
     /// Returns whether the member's replicas can be read, as far as is known.
     pub(super) fn works(&self) -> bool {
-        self.is_online && self.is_daemon_up() != Some(false)
+        self.is_online && !self.has_failed_disk && self.is_daemon_up() != Some(false)
     }
 
     pub(super) fn is_drained(&self) -> bool {

@@ -199,6 +199,7 @@ impl Health {
                 is_trusted: id == self.peer || self.consensus.is_trusted(&id),
                 is_online: id == self.peer || !membership.is_missing(&id),
                 has_failed_daemon_check: !membership.is_online(&id) && !membership.is_missing(&id),
+                has_failed_disk: membership.has_failed_disk(&id),
                 is_in_maintenance: conditions.is_in_maintenance(&id),
                 drain: drains.iter().find(|drain| drain.id == id).cloned(),
                 daemon: view.daemon_of(&id),

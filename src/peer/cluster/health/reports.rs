@@ -158,6 +158,12 @@ impl Reports {
             build: cluster_types::build().to_owned(),
             ..Report::default()
         };
+        if let Some(fault) = self.tracker.storage_fault() {
+            report.daemon_error = fault.text;
+            report.unconfirmed = Some(Vec::new());
+            return report;
+        }
+
         let db = Arc::clone(&self.db);
         let is_full = base::task::spawn_blocking(move || db.is_full());
 

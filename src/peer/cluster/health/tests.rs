@@ -52,6 +52,7 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
         is_trusted: true,
         is_online: true,
         has_failed_daemon_check: false,
+        has_failed_disk: false,
         is_in_maintenance: false,
         drain: None,
         daemon: None,

@@ -272,6 +272,7 @@ impl Daemons {
             Query::Verify(cid) => {
                 serde_json::to_string(&Box::pin(self.tracker.verify_replica(&cid)).await)
             }
+            Query::Failures(after) => serde_json::to_string(&self.placement.own_failures(after)),
         };
         json.map_err(internal_error)
     }

@@ -10,7 +10,7 @@ use cluster_types::{Metric, Multiaddr, PeerId};
 use libp2p::multiaddr::Protocol;
 use net::monitor::Monitor;
 use serde::Serialize;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tracker::Tracker;
 
 use super::PING;
@@ -51,6 +51,7 @@ pub(crate) struct MetricPublisher {
     /// Number of times that this peer has published metrics. Uploads watch it to wait for the first
     /// metrics.
     n_publications: watch::Sender<u64>,
+    announcement_due: Notify,
 }
 
 impl MetricPublisher {
@@ -66,6 +67,7 @@ impl MetricPublisher {
             tasks: handles.tasks.clone(),
             informers: informers.into_iter().map(Arc::new).collect(),
             n_publications: watch::channel(0).0,
+            announcement_due: Notify::new(),
         })
     }
 
@@ -103,6 +105,10 @@ impl MetricPublisher {
                 .lower_cluster()
                 .as_ref()
                 .map(PeerId::to_string),
+            storage_failed_ms: self
+                .tracker
+                .storage_fault()
+                .map(|fault| u64::try_from(fault.since.elapsed().as_millis()).unwrap_or(u64::MAX)),
         };
         let value = String::from_utf8(cluster_types::go::json::to_vec(&value)).unwrap_or_default();
         let ttl = self
@@ -132,6 +138,22 @@ impl MetricPublisher {
         }
         self.spawn_informer_trigger();
         self.spawn_greetings();
+        self.spawn_announcements();
+    }
+
+    /// Has the ping and all metrics published ahead of schedule.
+    pub(crate) fn announce_now(&self) {
+        self.announcement_due.notify_one();
+    }
+
+    fn spawn_announcements(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        self.tasks.spawn_until_stopped("announcements", async move {
+            loop {
+                this.announcement_due.notified().await;
+                tokio::join!(this.ping(), this.publish_informers());
+            }
+        });
     }
 
     /// Starts the task that publishes all metrics early for a peer that has just connected or
@@ -196,10 +218,10 @@ impl MetricPublisher {
             .min();
 
         let is_drained = self.placement.peers().is_drained(&self.peer);
+        let has_failed = self.tracker.storage_fault().is_some();
         for metric in metrics {
-            if is_drained {
-                // A drained peer withdraws its metrics, so that no allocator, including Go's, gives
-                // it new pins.
+            if is_drained || has_failed {
+                // Without its metrics, a peer gets new pins from no allocator, including Go's.
                 self.monitor.withdraw(&metric.name, self.peer);
             } else {
                 self.monitor.publish(Metric {
@@ -260,6 +282,9 @@ struct PingValue<'a> {
     /// Identifies the cluster whose proxy is the daemon. Go peers ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
     lower_cluster: Option<String>,
+    /// How long ago the peer's disks were last known to work, while one of them has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    storage_failed_ms: Option<u64>,
 }
 
 /// Whether an address of the IPFS daemon is announced to other peers. DNS names and global unicast

@@ -127,8 +127,7 @@ impl Drains {
     /// else the one that received the drain command, else the Rust peer with the lowest id.
     fn mover(&self, directive: &Directive) -> PeerId {
         let context = &self.context;
-        let is_alive =
-            |peer: &PeerId| *peer == context.peer || context.membership.detector().is_alive(peer);
+        let is_alive = |peer: &PeerId| *peer == context.peer || context.membership.can_work(peer);
         let own = (!context.config.follower_mode).then_some(context.peer);
         let others = context
             .reports
@@ -200,7 +199,7 @@ impl Drains {
             .into_iter()
             .map(|(sender, _)| sender);
         senders
-            .filter(|sender| self.context.membership.detector().is_alive(sender))
+            .filter(|sender| self.context.membership.can_work(sender))
             .collect()
     }
 

@@ -97,6 +97,7 @@ impl World {
             repairs: self.repairs,
             is_retained: false,
             lost: &[],
+            demand: &Demand::default(),
         };
 
         let step = situation.plan();
@@ -291,6 +292,7 @@ fn move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
         repairs: true,
         is_retained: false,
         lost: &[],
+        demand: &Demand::default(),
     };
     assert_eq!(
         situation.plan_move(&Move {

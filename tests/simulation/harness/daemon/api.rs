@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::hash::Hash as _;
+use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_compat::go::time::Time;
@@ -11,10 +12,16 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use kubo::{InProcessBody, InProcessDaemon};
 use serde_json::json;
 
-use super::walk::Walk;
-use super::{Blocks, Ipfs, Repo, World};
+use super::walk::{Walk, car_of};
+use super::{Blocks, DiskFault, Ipfs, Repo, World};
+use crate::harness::disk::IO_ERROR;
 
-const BLOCK_BYTES: u64 = 500;
+pub(super) const BLOCK_BYTES: u64 = 500;
+
+/// The commands that still work without a disk, because they are served from memory.
+const IN_MEMORY: [&str; 4] = ["id", "swarm/peers", "repo/stat", "pin/ls"];
+
+const HANG_POLL_EVERY: Duration = Duration::from_secs(5);
 
 pub(super) const NOT_FOUND: &str = "block was not found locally (offline)";
 
@@ -32,6 +39,7 @@ pub(in crate::harness) fn error(message: &str) -> Response {
 }
 
 /// The RPC API of one daemon.
+#[derive(Clone)]
 pub(super) struct Api {
     pub(super) ipfs: Ipfs,
     pub(super) at: usize,
@@ -93,19 +101,38 @@ impl InProcessDaemon for Api {
             return future::err(refused).boxed();
         }
 
+        let needs_disk = !IN_MEMORY.contains(&command.name);
+        match daemon.disk_fault.filter(|_| needs_disk) {
+            Some(DiskFault::Errors) => return future::ready(error(IO_ERROR)).boxed(),
+            Some(DiskFault::Hangs) => return self.clone().hang().boxed(),
+            None => {}
+        }
+
         if command.name == "dag/stat" && !daemon.is_lying {
             return Walk::new(self, &world, command.dag).stat().boxed();
+        }
+        if command.name == "dag/export" && !daemon.is_lying {
+            return Walk::new(self, &world, command.dag).export().boxed();
         }
         future::ready(self.respond(&mut world, &command)).boxed()
     }
 }
 
 impl Api {
+    /// Waits until the disk works again or the daemon stops. Either breaks the connection.
+    async fn hang(self) -> Response {
+        let run = self.ipfs.with(self.at, |daemon| daemon.run.clone());
+        while !run.is_cancelled() && self.ipfs.disk_fault(self.at).is_some() {
+            tokio::time::sleep(HANG_POLL_EVERY).await;
+        }
+        Err(std::io::Error::other("unexpected EOF"))
+    }
+
     /// Runs a command whose response begins at once.
     fn respond(&self, world: &mut World, command: &Command<'_>) -> Response {
         let dag = command.dag;
         let daemon = &mut world.daemons[self.at];
-        let has_root = daemon.repo.stored(dag).contains(Blocks::ROOT);
+        let has_root = daemon.repo.present(dag).contains(Blocks::ROOT);
 
         match command.name {
             "id" => body(
@@ -118,6 +145,24 @@ impl Api {
                 daemon.collect_garbage();
                 body(200, String::new())
             }
+            "repo/verify" => {
+                let mut dags: Vec<_> = daemon.repo.corrupt.drain().collect();
+                dags.retain(|(_, blocks)| !blocks.is_empty());
+                dags.sort_by(|(a, _), (b, _)| a.cmp(b));
+                let line = |(dag, _)| json!({ "Msg": format!("block {dag} was corrupt, removed") });
+                body(
+                    200,
+                    dags.into_iter()
+                        .map(line)
+                        .map(|line| line.to_string())
+                        .collect(),
+                )
+            }
+            // The block of a storage probe is not kept, because the request's body is not passed.
+            "block/put" => daemon
+                .refusal
+                .map_or_else(|| body(200, String::new()), error),
+            "dag/export" => car_of(Blocks::NONE, Blocks::NONE),
             "pin/ls" => list_pins(&daemon.repo, &command.args, command.has("type=recursive")),
             "pin/verify" => list_pins(&daemon.repo, &[], true),
             "pin/rm" => match daemon.repo.pins.remove(dag) {
@@ -177,9 +222,10 @@ impl Api {
     /// Returns whether the daemon has the root block of a command's DAG, or may fetch it.
     fn finds_root(&self, world: &World, command: &Command<'_>) -> bool {
         let blocks = if command.is_offline() {
-            world.daemons[self.at].repo.stored(command.dag)
+            world.daemons[self.at].repo.present(command.dag)
         } else {
             world.obtainable(self.at, command.dag)
+                | world.daemons[self.at].repo.present(command.dag)
         };
         blocks.contains(Blocks::ROOT)
     }

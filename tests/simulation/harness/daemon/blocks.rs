@@ -83,6 +83,13 @@ impl Blocks {
         (other - self).is_empty()
     }
 
+    /// Returns one set for each of the blocks.
+    pub(crate) fn each(self) -> impl Iterator<Item = Self> {
+        (0..u32::BITS)
+            .map(Self::only)
+            .filter(move |block| self.contains(*block))
+    }
+
     pub(super) fn len(self) -> u32 {
         self.0.count_ones()
     }

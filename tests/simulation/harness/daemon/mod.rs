@@ -4,9 +4,10 @@
 
 mod api;
 mod blocks;
+mod hardware;
 mod walk;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use self::api::Api;
 pub(super) use self::api::{Response, body, error};
 pub(crate) use self::blocks::{Blocks, Content, Shape};
+pub(crate) use self::hardware::DiskFault;
 use super::peer_id;
 
 /// The argument of [`Ipfs::set_refusal`] for a daemon whose disk is full.
@@ -32,6 +34,8 @@ pub(crate) struct Repo {
     id: PeerId,
     /// The readable blocks of each DAG, by the text of its CID.
     blocks: HashMap<Arc<str>, Blocks>,
+    /// The blocks that are stored with wrong bytes. Only hashing tells them from good ones.
+    corrupt: HashMap<Arc<str>, Blocks>,
     /// The pins, and whether each is recursive.
     pins: BTreeMap<Arc<str>, bool>,
     /// The root of MFS, unless it is empty.
@@ -43,6 +47,15 @@ impl Repo {
         self.blocks.get(dag).copied().unwrap_or_default()
     }
 
+    fn corrupt(&self, dag: &str) -> Blocks {
+        self.corrupt.get(dag).copied().unwrap_or_default()
+    }
+
+    /// Returns the blocks that the daemon believes that it has.
+    fn present(&self, dag: &str) -> Blocks {
+        self.stored(dag) | self.corrupt(dag)
+    }
+
     /// Returns the stored blocks that a pin or MFS protects from garbage collection.
     fn protected(&self, dag: &str) -> Blocks {
         let stored = self.stored(dag);
@@ -52,11 +65,6 @@ impl Repo {
             Some(false) => stored & Blocks::ROOT,
             None => Blocks::NONE,
         }
-    }
-
-    fn store(&mut self, dag: &Arc<str>, blocks: Blocks) {
-        let stored = self.stored(dag);
-        self.blocks.insert(Arc::clone(dag), stored | blocks);
     }
 }
 
@@ -71,7 +79,7 @@ pub(crate) struct Usage {
     pub(crate) pinned_at: Option<Instant>,
     /// When the daemon last downloaded a block.
     pub(crate) fetched_at: Option<Instant>,
-    /// When `dag/stat` last met a missing block.
+    /// When a check last met a missing or corrupt block.
     pub(crate) failed_read_at: Option<Instant>,
     pub(crate) unpinned_at: Option<Instant>,
 }
@@ -87,6 +95,9 @@ struct Daemon {
     block_time: Duration,
     storage_max: u64,
     refusal: Option<&'static str>,
+    disk_fault: Option<DiskFault>,
+    /// The recent writes, which may not have reached the disk.
+    writes: VecDeque<(Instant, Arc<str>, Blocks)>,
     /// Whether the daemon claims to have whatever it is asked to pin.
     is_lying: bool,
 }
@@ -96,7 +107,25 @@ impl Daemon {
         self.usage.entry(dag.into()).or_default()
     }
 
+    /// Returns whether the daemon runs and can read its blocks.
+    fn works(&self) -> bool {
+        !self.run.is_cancelled() && self.disk_fault.is_none()
+    }
+
+    /// Writes blocks. Like Kubo, it skips those that it believes that it has.
+    fn store(&mut self, dag: &Arc<str>, blocks: Blocks) {
+        let new = blocks - self.repo.present(dag);
+        let stored = self.repo.stored(dag) | new;
+        self.repo.blocks.insert(Arc::clone(dag), stored);
+        self.note_write(dag, new);
+    }
+
     fn collect_garbage(&mut self) {
+        let repo = &mut self.repo;
+        let is_spared =
+            |dag: &Arc<str>| repo.pins.contains_key(dag) || self.downloads.contains(dag);
+        repo.corrupt.retain(|dag, _| is_spared(dag));
+
         let spared = |dag: &Arc<str>| {
             if self.downloads.contains(dag) {
                 self.repo.stored(dag)
@@ -142,7 +171,7 @@ impl World {
             .daemons
             .iter()
             .enumerate()
-            .filter(|(other, daemon)| is_near(other) && !daemon.run.is_cancelled());
+            .filter(|(other, daemon)| is_near(other) && daemon.works());
         Blocks::union(sources.map(|(_, daemon)| daemon.repo.stored(dag)))
     }
 }
@@ -157,6 +186,7 @@ impl Ipfs {
             repo: Repo {
                 id: peer_id(1, n),
                 blocks: HashMap::new(),
+                corrupt: HashMap::new(),
                 pins: BTreeMap::new(),
                 mfs: None,
             },
@@ -166,6 +196,8 @@ impl Ipfs {
             block_time: Duration::from_millis(20),
             storage_max: 1 << 30,
             refusal: None,
+            disk_fault: None,
+            writes: VecDeque::new(),
             is_lying: false,
         };
         let daemons = (0..n_daemons).map(daemon).collect();
@@ -194,8 +226,10 @@ impl Ipfs {
         self.0.lock().apart = side.iter().copied().collect();
     }
 
+    /// Starts a daemon, and ends any fault of its disk.
     pub(crate) fn start(&self, at: usize) {
         self.with(at, |daemon| {
+            daemon.disk_fault = None;
             if daemon.run.is_cancelled() {
                 daemon.run = CancellationToken::new();
             }
@@ -206,8 +240,9 @@ impl Ipfs {
         self.with(at, |daemon| daemon.run.clone()).cancel();
     }
 
+    /// Returns whether a daemon runs and can read its blocks.
     pub(crate) fn is_up(&self, at: usize) -> bool {
-        self.with(at, |daemon| !daemon.run.is_cancelled())
+        self.with(at, |daemon| daemon.works())
     }
 
     pub(crate) fn image(&self, at: usize) -> Repo {
@@ -218,7 +253,10 @@ impl Ipfs {
     pub(crate) fn restore(&self, at: usize, repo: Repo) {
         let was_up = self.is_up(at);
         self.stop(at);
-        self.with(at, |daemon| daemon.repo = repo);
+        self.with(at, |daemon| {
+            daemon.repo = repo;
+            daemon.writes.clear();
+        });
         if was_up {
             self.start(at);
         }
@@ -240,6 +278,7 @@ impl Ipfs {
             Repo {
                 id,
                 blocks: HashMap::new(),
+                corrupt: HashMap::new(),
                 pins: BTreeMap::new(),
                 mfs: None,
             },
@@ -278,10 +317,10 @@ impl Ipfs {
         self.0.lock().shape(&content.text)
     }
 
-    /// Stores all blocks of a DAG without pinning it.
+    /// Stores all blocks of a DAG without pinning it. Corrupt ones stay corrupt.
     pub(crate) fn put(&self, at: usize, content: &Content) {
         let blocks = self.shape(content).blocks();
-        self.with(at, |daemon| daemon.repo.store(&content.text, blocks));
+        self.with(at, |daemon| daemon.store(&content.text, blocks));
     }
 
     /// Makes a daemon report every pin as stored, without fetching anything.

@@ -1,5 +1,5 @@
-//! The commands that visit every block of a DAG, and so take time: `pin/add`, `refs` and
-//! `dag/stat`.
+//! The commands that visit every block of a DAG, and so take time: `pin/add`, `refs`, `dag/stat`
+//! and `dag/export`. Only the last shows corrupt blocks.
 
 use std::io;
 use std::sync::Arc;
@@ -12,11 +12,14 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::api::{Api, NOT_FOUND, Response, body, error};
+use super::api::{Api, BLOCK_BYTES, NOT_FOUND, Response, body, error};
 use super::{Blocks, Ipfs, Shape, Usage, World};
 
 /// Interval at which a download looks for a daemon that has a missing block.
 const SEARCH_EVERY: Duration = Duration::from_secs(3);
+
+/// How much faster `dag/stat` is than a read that also hashes.
+const STAT_SPEEDUP: u32 = 10;
 
 /// One daemon's traversal of one DAG.
 pub(super) struct Walk {
@@ -49,17 +52,43 @@ impl Walk {
     /// Runs `dag/stat`, which fetches nothing and fails at the first missing block.
     pub(super) async fn stat(mut self) -> Response {
         self.record(|usage| usage.n_reads += 1);
+        self.shape.read_time /= STAT_SPEEDUP;
+        if !self.read_all().await? {
+            return error(NOT_FOUND);
+        }
 
+        let n_blocks = self.shape.n_blocks;
+        let size = u64::from(n_blocks) * BLOCK_BYTES;
+        let stat = json!({ "UniqueBlocks": n_blocks, "TotalSize": size });
+        body(200, stat.to_string())
+    }
+
+    /// Runs `dag/export`. Together with `dag/stat`, it takes the DAG's time for a read.
+    pub(super) async fn export(mut self) -> Response {
+        self.shape.read_time -= self.shape.read_time / STAT_SPEEDUP;
+        if !self.read_all().await? {
+            return error(NOT_FOUND);
+        }
+
+        let corrupt = self.corrupt();
+        if corrupt.is_empty() {
+            self.record(|usage| usage.found_whole_at = Some(Instant::now()));
+        } else {
+            self.record(|usage| usage.failed_read_at = Some(Instant::now()));
+        }
+        car_of(self.shape.blocks(), corrupt)
+    }
+
+    /// Reads the blocks in order, and returns whether all were present.
+    async fn read_all(&mut self) -> io::Result<bool> {
         while let Some(block) = self.unvisited().first() {
             if !self.stored().contains(block) {
                 self.record(|usage| usage.failed_read_at = Some(Instant::now()));
-                return error(NOT_FOUND);
+                return Ok(false);
             }
             self.read(block).await?;
         }
-
-        self.record(|usage| usage.found_whole_at = Some(Instant::now()));
-        body(200, "{}".into())
+        Ok(true)
     }
 
     /// Runs `refs`, which streams one line for each block. It ends with an error if a block cannot
@@ -84,7 +113,7 @@ impl Walk {
             }
 
             let is_last = walk.unvisited().is_empty();
-            if is_last {
+            if is_last && walk.corrupt().is_empty() {
                 walk.record(|usage| usage.found_whole_at = Some(Instant::now()));
             }
             Some((Ok(line(&json!({ "Err": "" }))), (!is_last).then_some(walk)))
@@ -121,7 +150,7 @@ impl Walk {
         if is_recursive {
             self.record(|usage| usage.pinned_at = Some(Instant::now()));
         }
-        if is_recursive && self.has_fetched {
+        if is_recursive && self.has_fetched && self.corrupt().is_empty() {
             self.record(|usage| usage.found_whole_at = Some(Instant::now()));
         }
     }
@@ -145,7 +174,7 @@ impl Walk {
         let available = if is_offline {
             self.stored()
         } else {
-            self.obtainable()
+            self.stored() | self.obtainable()
         };
         let wanted = if self.visited.is_empty() {
             Blocks::ROOT
@@ -171,7 +200,7 @@ impl Walk {
 
         if self.obtainable().contains(block) {
             self.ipfs
-                .with(self.at, |daemon| daemon.repo.store(&self.dag, block));
+                .with(self.at, |daemon| daemon.store(&self.dag, block));
             self.has_fetched = true;
             self.record(|usage| usage.fetched_at = Some(Instant::now()));
             self.visited = self.visited | block;
@@ -179,13 +208,13 @@ impl Walk {
         Ok(())
     }
 
-    /// Lets time pass. Fails if the daemon stops.
+    /// Lets time pass. Fails if the daemon stops or its disk fails.
     async fn wait(&self, time: Duration) -> io::Result<()> {
         if !time.is_zero() {
             self.run.run_until_cancelled(sleep(time)).await;
         }
 
-        if self.run.is_cancelled() {
+        if self.run.is_cancelled() || self.ipfs.disk_fault(self.at).is_some() {
             return Err(io::Error::other("unexpected EOF"));
         }
         Ok(())
@@ -195,9 +224,15 @@ impl Walk {
         self.shape.blocks() - self.visited
     }
 
+    /// Returns the blocks that the daemon finds on its disk, good or not.
     fn stored(&self) -> Blocks {
         self.ipfs
-            .with(self.at, |daemon| daemon.repo.stored(&self.dag))
+            .with(self.at, |daemon| daemon.repo.present(&self.dag))
+    }
+
+    fn corrupt(&self) -> Blocks {
+        self.ipfs
+            .with(self.at, |daemon| daemon.repo.corrupt(&self.dag))
     }
 
     fn obtainable(&self) -> Blocks {
@@ -221,6 +256,20 @@ impl Drop for Walk {
             found.map(|at| daemon.downloads.swap_remove(at))
         });
     }
+}
+
+/// Returns a CAR file with one made-up block for each of `blocks`. The `corrupt` ones are empty.
+pub(super) fn car_of(blocks: Blocks, corrupt: Blocks) -> Response {
+    let mut car = Vec::new();
+    ipld::car::put_section(&mut car, &ipld::car::header(&[]), &[]);
+
+    let data = b"block";
+    let cid = wire::crdt_pb::node_cid(data).to_bytes();
+    for n in 0..blocks.len() {
+        let is_corrupt = corrupt.contains(Blocks::only(n));
+        ipld::car::put_section(&mut car, &cid, if is_corrupt { b"" } else { data });
+    }
+    Ok((200, stream::iter([Ok(car.into())]).boxed()))
 }
 
 fn line(value: &Value) -> Bytes {

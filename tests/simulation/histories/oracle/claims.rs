@@ -41,7 +41,7 @@ impl Oracle {
                 // A running daemon is safe to stop only if running daemons replace it.
                 let must_run = claim == Claim::SafeToStop && sim.ipfs.is_up(daemon);
                 let others = remaining.iter().copied();
-                let others = others.filter(|at| !must_run || sim.ipfs.is_up(*at));
+                let others = others.filter(|at| !must_run || self.seems_up(sim, *at));
                 let lost = sim.ipfs.stored(daemon, content) - protected_on(sim, others, content);
                 if lost.is_empty() {
                     continue;
@@ -149,6 +149,9 @@ impl Oracle {
     pub(in crate::histories) async fn check_health(&mut self, sim: &Sim, via: usize) {
         let has_settled = self.has_settled();
         let summary = sim.health(via).await;
+        if has_settled {
+            self.check_denials(via, &summary);
+        }
         if summary.state != HealthState::Healthy || !has_settled {
             return;
         }

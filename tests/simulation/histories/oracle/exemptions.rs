@@ -20,13 +20,20 @@ impl Oracle {
     }
 
     /// Returns whether a machine can report, and has had time to do so.
-    fn is_heard(&self, sim: &Sim, at: usize) -> bool {
-        sim.is_running(at)
+    pub(super) fn is_heard(&self, sim: &Sim, at: usize) -> bool {
+        sim.works(at)
             && sim.ipfs.is_up(sim.daemon_of(at))
             && !self.is_partitioned
             && self
                 .returned_at
                 .is_none_or(|at| at.elapsed() >= self.detection_time())
+    }
+
+    /// Returns whether a daemon works, or its disk has failed too recently for anybody to know.
+    pub(super) fn seems_up(&self, sim: &Sim, daemon: usize) -> bool {
+        let failed_at = self.disk_failed_at.get(&daemon);
+        let is_recent = failed_at.is_some_and(|at| at.elapsed() < self.detection_time());
+        sim.ipfs.is_up(daemon) || sim.ipfs.disk_fault(daemon).is_some() && is_recent
     }
 
     pub(super) fn note_contacts(&mut self, sim: &Sim) {
@@ -184,10 +191,11 @@ impl Oracle {
     /// health summary read no blocks.
     pub(super) fn unnoticed_rot(&self, sim: &Sim, content: &Content, need: &Need) -> Blocks {
         hidden_rot(sim, content, need, |rot| {
-            // A later fault may have erased the finding, and another user of the daemon lacks it.
+            // Another user of the daemon lacks the finding.
             let failed_at = sim.ipfs.usage(rot.daemon, content).failed_read_at;
             let is_noticed = failed_at.is_some_and(|failed_at| {
-                failed_at > rot.at.max(self.disturbed_at)
+                failed_at > rot.at
+                    && self.memory.keeps_finding(failed_at)
                     && failed_at.elapsed() >= self.detection_time()
             });
             !is_noticed || self.is_shared(sim, rot.daemon)

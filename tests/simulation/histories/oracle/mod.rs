@@ -1,18 +1,21 @@
 //! Judges a history by the acknowledged requests and by the blocks in the simulated daemons.
 //!
 //! This module records what is needed, and checks that the cluster's own actions lose none of it.
-//! `claims` checks what peers say, and `exemptions` lists what no implementation could know.
+//! `claims` checks what peers say, and `memory` what they must not forget. `exemptions` lists what
+//! no implementation could know.
 //! Allocations never show that content is safe.
 
 mod claims;
 mod exemptions;
+mod memory;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::harness::{Blocks, Content, Sim, secs};
+use self::memory::Memory;
+use crate::harness::{Blocks, Content, Ipfs, Sim, secs};
 
 /// How long after a fault a peer may still say `healthy` or "drained": two ping intervals until a
 /// peer is offline, and one more until a report has expired.
@@ -20,6 +23,9 @@ const DETECTION_TIME: Duration = secs(50);
 /// How long a pin without any replica may pass for a first download: `pin_timeout`, and a report's
 /// age.
 const FIRST_DOWNLOAD_TIME: Duration = secs(150);
+
+/// A way to damage some blocks of a DAG on one daemon.
+pub(super) type Damage = fn(&Ipfs, usize, &Content, Blocks);
 
 /// A kind of violated property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +37,8 @@ pub(super) enum Violation {
     FalseSafeToStop,
     FalseDrained,
     FalseHealthy,
+    /// The cluster says of content that it has lost that it was never stored.
+    DeniedLoss,
     /// The cluster is healthy although a pin has its minimum only if a daemon counts twice.
     DaemonCountedTwice,
     SilentRemoval,
@@ -91,6 +99,9 @@ pub(super) struct Oracle {
     heard_at: Vec<Instant>,
     /// When each machine was first drained.
     drained_at: BTreeMap<usize, Instant>,
+    /// When the disk of each daemon last failed.
+    disk_failed_at: BTreeMap<usize, Instant>,
+    memory: Memory,
     /// The first violation of each kind, in the order in which they were found.
     violations: Vec<(Violation, String)>,
 }
@@ -107,6 +118,8 @@ impl Oracle {
             returned_at: None,
             heard_at: vec![now; n_machines],
             drained_at: BTreeMap::new(),
+            disk_failed_at: BTreeMap::new(),
+            memory: Memory::default(),
             violations: Vec::new(),
         }
     }
@@ -238,11 +251,23 @@ impl Oracle {
     }
 
     pub(super) fn on_outage(&mut self) {
-        self.disturbed_at = Instant::now();
+        self.disturbed_at = self.disturbed_at.max(Instant::now());
+    }
+
+    /// Records a failed disk. One that hangs takes a ping interval longer to notice than silence.
+    pub(super) fn on_disk_failed(&mut self, sim: &Sim, at: usize) {
+        let noticed_from = Instant::now() + secs(15) * self.timer_factor;
+        self.disturbed_at = noticed_from;
+        self.disk_failed_at.insert(sim.daemon_of(at), noticed_from);
+    }
+
+    pub(super) fn on_peer_killed(&mut self, sim: &Sim, at: usize) {
+        self.on_outage();
+        self.memory.on_peer_killed(sim, at);
     }
 
     pub(super) fn on_return(&mut self) {
-        self.disturbed_at = Instant::now();
+        self.on_outage();
         self.returned_at = Some(Instant::now());
     }
 
@@ -262,6 +287,7 @@ impl Oracle {
     /// Gives up the pins that are in no member's database any more.
     pub(super) fn on_database_lost(&mut self, sim: &Sim) {
         self.on_outage();
+        self.memory.on_database_lost();
 
         let members = self.members.iter();
         let pinsets: Vec<_> = members.map(|at| sim.disk(*at).pinset()).collect();
@@ -305,14 +331,22 @@ impl Oracle {
         self.give_up_destroyed(sim);
     }
 
-    /// Makes a block unreadable on one daemon.
-    pub(super) fn corrupt(&mut self, sim: &Sim, daemon: usize, content: &Content, block: Blocks) {
+    /// Makes some blocks unreadable on one daemon.
+    pub(super) fn corrupt(
+        &mut self,
+        sim: &Sim,
+        daemon: usize,
+        content: &Content,
+        blocks: Blocks,
+        damage: Damage,
+    ) {
         self.check_safety(sim);
-        sim.ipfs.corrupt_blocks(daemon, content, block);
+        damage(&sim.ipfs, daemon, content, blocks);
 
         let at = Instant::now();
         let need = self.needs.get_mut(content).unwrap();
-        need.rots.push(Rot { daemon, block, at });
+        let rots = blocks.each().map(|block| Rot { daemon, block, at });
+        need.rots.extend(rots);
         need.touched_at = at;
         need.kept = need.kept & surviving(sim, content, need);
     }
@@ -345,6 +379,7 @@ impl Oracle {
     pub(super) fn check_safety(&mut self, sim: &Sim) {
         sim.check_tasks();
         self.note_contacts(sim);
+        self.note_stored(sim);
         self.excuse_unknown_to_collector(sim);
 
         let mut losses = Vec::new();

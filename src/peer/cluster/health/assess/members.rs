@@ -66,9 +66,17 @@ fn outage_problem(name: &str, member: &Member, pins: Option<u64>) -> Option<Heal
     if member.is_online {
         let error = member
             .report()
+            .filter(|report| !report.daemon_error.is_empty())
             .map(|report| format!(" ({})", report.daemon_error))
             .unwrap_or_default();
-        let message = format!("The IPFS daemon of {name} does not respond{error}.");
+        let message = if member.has_failed_disk {
+            format!(
+                "Peer {name} cannot store content, so it counts as offline{error}. Repair the \
+                 disk, or use \"peers replace\"."
+            )
+        } else {
+            format!("The IPFS daemon of {name} does not respond{error}.")
+        };
         return Some(HealthProblem {
             pins,
             ..problem(ProblemKind::DaemonDown, severity, message, "peers ls")

@@ -28,6 +28,8 @@ fn cause_of_peer(facts: &Facts, peer: &PeerId, holder: &Holder) -> String {
     let name = member.label();
     if !member.is_online {
         format!("{name} is offline")
+    } else if member.has_failed_disk {
+        format!("a disk of {name} has failed")
     } else if !member.works() {
         format!("the IPFS daemon of {name} is offline")
     } else if holder.replica == Replica::Lost {

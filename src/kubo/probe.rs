@@ -1,0 +1,70 @@
+//! Probes the storage behind the daemon's API.
+//!
+//! Kubo skips the write of a block that it has, and removes one only after a walk over all pins. So
+//! each write probe leaves a small block for the next garbage collection.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use cluster_types::{Block, Cid};
+use multihash_codetable::{Code, MultihashDigest as _};
+use tokio::sync::mpsc;
+
+use super::upload::Format;
+use super::{Client, Error, means_corruption};
+
+/// What a probe has shown about the daemon's storage.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Probed {
+    /// The daemon has reported no fault of its storage. It may be full.
+    Passed,
+    /// The storage has failed with this message.
+    Failed(String),
+    /// The daemon is not running.
+    Unreachable,
+}
+
+impl From<Error> for Probed {
+    fn from(failure: Error) -> Self {
+        match failure {
+            Error::Daemon {
+                message,
+                status: 200 | 500,
+                ..
+            } if means_corruption(&message) => Self::Failed(message),
+            Error::Unreachable { .. } | Error::Limit(_) => Self::Unreachable,
+            _ => Self::Passed,
+        }
+    }
+}
+
+impl Client {
+    /// Makes the daemon read one block from its storage.
+    pub async fn probe_read(&self, cid: &Cid) -> Probed {
+        let path = format!("block/stat?arg={cid}&offline=true");
+        let read = self.inner.daemon.call(&path, self.request_limit()).await;
+        read.map_or_else(Probed::from, |_| Probed::Passed)
+    }
+
+    /// Makes the daemon store a new block and read it back.
+    pub async fn probe_write(&self) -> Probed {
+        let data = Bytes::from(format!("storage probe {}\n", base::task::jitter()));
+        let cid = Cid::new_v1(ipld::RAW, Code::Sha2_256.digest(&data));
+        let block = Block {
+            cid,
+            data,
+            is_spare: false,
+        };
+
+        let no_more = mpsc::channel(1).1;
+        match self.upload(Format::Parts, vec![block], no_more).await {
+            Ok(()) => self.probe_read(&cid).await,
+            Err(failure) => failure.into(),
+        }
+    }
+
+    /// Returns how many uploads of blocks have failed since this client was created.
+    pub fn n_failed_uploads(&self) -> u64 {
+        self.inner.n_failed_uploads.load(Ordering::Relaxed)
+    }
+}

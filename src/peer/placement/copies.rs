@@ -1,0 +1,186 @@
+//! Accounts for the copies that the controller starts: the space that they take on their targets,
+//! and their bytes under the rate limit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_types::{PeerId, Pin};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use super::context::Context;
+use super::rate_limit::{Charge, RateLimit};
+use super::sizes;
+use super::space::{Demand, Reservations};
+
+/// Maximum number of sizes that are looked up concurrently, and of copies that are measured.
+const MAX_LOOKUPS: usize = 32;
+const MAX_MEASUREMENTS: usize = 4;
+
+/// A copy that cannot be measured is charged for its stated size, as far as 10 Gbit/s could have
+/// carried that.
+const MAX_BYTES_PER_SECOND: f64 = 1.25e9;
+
+/// The accounts of all copies.
+pub(super) struct Copies {
+    context: Arc<Context>,
+    tasks: Tasks,
+    rate_limit: Arc<RateLimit>,
+    reservations: Reservations,
+    lookups: Semaphore,
+    measurements: Semaphore,
+}
+
+/// The new replicas that one write adds to a pin. Dropping it cancels what has not finished.
+pub(super) struct NewReplicas {
+    copies: Arc<Copies>,
+    /// The size that the pin's root block states.
+    n_bytes: Option<u64>,
+    targets: Vec<PeerId>,
+    /// The targets that lacked the content before the write.
+    fetchers: Vec<PeerId>,
+    charge: Option<Charge>,
+    began: Instant,
+}
+
+impl Copies {
+    pub(super) fn new(context: Arc<Context>, tasks: Tasks) -> Arc<Self> {
+        Arc::new(Self {
+            rate_limit: RateLimit::new(&context.config.repair),
+            reservations: Reservations::new(context.membership.turn()),
+            lookups: Semaphore::new(MAX_LOOKUPS),
+            measurements: Semaphore::new(MAX_MEASUREMENTS),
+            context,
+            tasks,
+        })
+    }
+
+    /// Returns the size that a pin's root block states. Only for the rate limit is that block
+    /// downloaded.
+    pub(super) async fn size_of(&self, pin: &Pin) -> Option<u64> {
+        let _lookup = self.lookups.acquire().await;
+        if self.rate_limit.limits_bytes() {
+            return self.context.size_of(pin).await.ok();
+        }
+        sizes::size_of(&self.context, pin, None).await.ok()
+    }
+
+    /// Describes a new replica to the planner.
+    pub(super) fn demand(&self, n_bytes: Option<u64>) -> Demand {
+        let n_members = self.context.membership.live_members().len();
+        self.reservations.demand(n_bytes.unwrap_or(0), n_members)
+    }
+
+    /// Reserves the space for new replicas on `targets`.
+    pub(super) fn plan(
+        self: &Arc<Self>,
+        targets: Vec<PeerId>,
+        n_bytes: Option<u64>,
+    ) -> NewReplicas {
+        for target in &targets {
+            self.reservations.reserve(*target, n_bytes.unwrap_or(0));
+        }
+
+        NewReplicas {
+            copies: Arc::clone(self),
+            n_bytes,
+            fetchers: targets.clone(),
+            targets,
+            charge: None,
+            began: Instant::now(),
+        }
+    }
+
+    /// Returns the bytes of a pin that a peer's daemon has, if it has all of them.
+    async fn measure(&self, pin: &Pin, peer: PeerId) -> Option<u64> {
+        let _measurement = self.measurements.acquire().await;
+        sizes::stored_bytes(&self.context, peer, pin).await
+    }
+}
+
+impl NewReplicas {
+    pub(super) fn targets(&self) -> &[PeerId] {
+        &self.targets
+    }
+
+    /// Takes over the admission of an earlier plan for the same pin.
+    pub(super) fn inherit(&mut self, charge: Option<Charge>) {
+        self.charge = charge;
+    }
+
+    /// Cancels a plan that is made again, and returns its admission.
+    pub(super) fn into_charge(mut self) -> Option<Charge> {
+        self.charge.take()
+    }
+
+    /// Waits until the rate limit admits the copy, and returns the time spent waiting.
+    pub(super) async fn admit(&mut self) -> Duration {
+        let started = Instant::now();
+        if self.charge.is_none() {
+            let n_targets = self.targets.len() as u64;
+            let n_bytes = self.n_bytes.map(|n| n.saturating_mul(n_targets));
+            self.charge = Some(self.copies.rate_limit.admit(n_bytes).await);
+        }
+        started.elapsed()
+    }
+
+    /// Must directly precede the write. A target that has the content already will fetch nothing.
+    pub(super) async fn begin(&mut self, pin: &Pin) {
+        if self.copies.rate_limit.limits_bytes() {
+            self.fetchers.clear();
+            for target in &self.targets {
+                if self.copies.measure(pin, *target).await.is_none() {
+                    self.fetchers.push(*target);
+                }
+            }
+        }
+        self.began = Instant::now();
+    }
+
+    /// Lets other pins go first, because this one fetches nothing at present.
+    pub(super) fn on_stalled(&mut self) {
+        if let Some(charge) = &mut self.charge {
+            charge.correct(0);
+        }
+    }
+
+    /// Records that all targets have the content, and corrects the charge in the background.
+    pub(super) fn finish(mut self, pin: &Pin) {
+        let copies = Arc::clone(&self.copies);
+        for target in self.targets.drain(..) {
+            copies
+                .reservations
+                .finish(target, self.n_bytes.unwrap_or(0));
+        }
+
+        let charge = self.charge.take();
+        let Some(mut charge) = charge.filter(|_| copies.rate_limit.limits_bytes()) else {
+            return;
+        };
+        let plausible = (self.began.elapsed().as_secs_f64() * MAX_BYTES_PER_SECOND) as u64;
+        let estimate = self.n_bytes.unwrap_or(0).min(plausible);
+        let fetchers = std::mem::take(&mut self.fetchers);
+        let pin = pin.clone();
+
+        self.copies
+            .tasks
+            .spawn_until_stopped("measuring a copy", async move {
+                let n_bytes = match fetchers.first() {
+                    Some(target) => copies.measure(&pin, *target).await.unwrap_or(estimate),
+                    None => 0,
+                };
+                charge.correct(n_bytes.saturating_mul(fetchers.len() as u64));
+            });
+    }
+}
+
+impl Drop for NewReplicas {
+    fn drop(&mut self) {
+        self.on_stalled();
+        for target in &self.targets {
+            let n_bytes = self.n_bytes.unwrap_or(0);
+            self.copies.reservations.cancel(target, n_bytes);
+        }
+    }
+}

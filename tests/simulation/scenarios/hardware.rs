@@ -1,0 +1,208 @@
+//! Machines that fail without dying: dead disks, changed blocks and old snapshots.
+
+use std::time::Duration;
+
+use cluster_compat::api::ClusterApi as _;
+use cluster_compat::config::Config;
+use cluster_compat::go::time;
+use cluster_compat::types::{HealthState, PinEdit};
+use tokio::time::{Instant, sleep};
+
+use crate::harness::{
+    Blocks, Content, DiskFault, NO_SPACE, Shape, Sim, mins, on, replicas, secs, simulate,
+};
+
+/// The default ping interval.
+const PING: Duration = secs(15);
+
+fn scrub_often(_: usize, config: &mut Config) {
+    config.verify.value.interval = time::Duration::from_mins(1);
+}
+
+/// Stores new content on some peers, through the first of them.
+async fn stored_on(sim: &Sim, n: usize, peers: &[usize]) -> Content {
+    let content = Content::new(n);
+    sim.ipfs.put(peers[0], &content);
+    sim.pin(peers[0], &content, on(peers)).await.unwrap();
+
+    let is_stored = async || sim.ipfs.holders(&content).len() == peers.len();
+    sim.until("the pin is stored", mins(1), is_stored).await;
+    content
+}
+
+/// Returns how long it takes to replace the replicas of n2 after `fault`.
+fn repair_time(fault: impl AsyncFnOnce(&mut Sim)) -> Duration {
+    simulate(0, async {
+        let mut sim = Sim::started(3).await;
+        let mut contents = Vec::new();
+        for n in 0..12 {
+            contents.push(stored_on(&sim, n, &[0, 2]).await);
+        }
+        sleep(mins(3)).await;
+
+        let began = Instant::now();
+        fault(&mut sim).await;
+        let has_copy = |content: &Content| sim.ipfs.holders(content).contains(&1);
+        let is_repaired = async || contents.iter().all(has_copy);
+        sim.until("the pins are repaired", mins(10), is_repaired)
+            .await;
+        began.elapsed()
+    })
+}
+
+#[test]
+fn peer_with_a_failed_disk_is_replaced_as_soon_as_a_dead_one() {
+    let after_crash = repair_time(async |sim| sim.crash(2).await);
+    let after_faults = [
+        repair_time(async |sim| sim.disk(2).set_failed(true)),
+        repair_time(async |sim| sim.ipfs.fail_disk(2, DiskFault::Errors)),
+        repair_time(async |sim| sim.ipfs.fail_disk(2, DiskFault::Hangs)),
+    ];
+
+    for took in after_faults {
+        assert!(
+            took <= after_crash + PING,
+            "{after_faults:?}, {after_crash:?}"
+        );
+    }
+}
+
+#[test]
+fn peer_counts_as_offline_while_its_disk_has_failed_but_not_while_it_is_full() {
+    simulate(0, async {
+        let mut sim = Sim::started_without_repair(3).await;
+        let content = stored_on(&sim, 0, &[0, 2]).await;
+        sim.ipfs.set_refusal(2, NO_SPACE);
+        sleep(mins(70)).await;
+        assert_eq!(sim.health(0).await.state, HealthState::Healthy);
+
+        sim.ipfs.fail_disk(2, DiskFault::Errors);
+        sleep(secs(25)).await;
+        let summary = sim.health(0).await;
+        let mut messages = summary.problems.iter().map(|problem| &problem.message);
+        assert!(messages.any(|text| text.contains("disk of the IPFS daemon has failed")));
+        assert!(sim.peer(2).check_ready().await.is_err());
+        assert_eq!(sim.at_risk(1, 0).await.unwrap()[0].remaining, 0);
+
+        let other = Content::new(1);
+        sim.pin(0, &other, replicas(1, 3)).await.unwrap();
+        assert!(!sim.allocations(0, &other).contains(&2));
+
+        sim.peer(0).unpin(other.cid).await.unwrap();
+        sim.start(2);
+        sleep(mins(1)).await;
+        assert_eq!(sim.health(0).await.state, HealthState::Healthy);
+        assert_eq!(sim.ipfs.holders(&content), [0, 2]);
+    });
+}
+
+#[test]
+fn changed_block_is_replaced_from_another_member() {
+    simulate(0, async {
+        let sim = Sim::started_with(2, scrub_often).await;
+        let content = stored_on(&sim, 0, &[0, 1]).await;
+        sim.ipfs.change_blocks(1, &content, Blocks::only(1));
+
+        let is_healed = async || sim.ipfs.holders(&content) == [0, 1];
+        sim.until("the replica is whole", mins(3), is_healed).await;
+        sleep(secs(30)).await;
+        assert_eq!(sim.health(0).await.state, HealthState::Healthy);
+    });
+}
+
+#[test]
+fn damage_outlives_a_rename_and_a_restart_until_the_content_is_added_again() {
+    simulate(0, async {
+        let mut sim = Sim::started_with(1, scrub_often).await;
+        let content = stored_on(&sim, 0, &[0]).await;
+        sim.ipfs.change_blocks(0, &content, Blocks::only(1));
+        sleep(mins(2)).await;
+
+        let rename = PinEdit {
+            name: Some("renamed".into()),
+            ..PinEdit::default()
+        };
+        sim.peer(0).edit(content.cid, rename).await.unwrap();
+        sim.kill_peer(0).await;
+        sim.config(0).verify.value.interval = time::Duration(0);
+        sim.start_all(&[0]).await;
+        assert_eq!(sim.health(0).await.state, HealthState::DataUnavailable);
+
+        sim.ipfs.put(0, &content);
+        sim.pin(0, &content, on(&[0])).await.unwrap();
+        sleep(secs(30)).await;
+        assert_eq!(sim.ipfs.holders(&content), [0]);
+        assert_eq!(sim.health(0).await.state, HealthState::Healthy);
+    });
+}
+
+#[test]
+fn peer_from_a_snapshot_admits_its_loss() {
+    simulate(0, async {
+        let mut sim = Sim::started(3).await;
+        stored_on(&sim, 0, &[2]).await;
+        sleep(secs(10)).await;
+        let database = sim.disk(2).image();
+        let repository = sim.ipfs.image(2);
+
+        stored_on(&sim, 1, &[2]).await;
+        sleep(secs(10)).await;
+        sim.crash(2).await;
+        sim.replace_disk(2, database).await;
+        sim.ipfs.restore(2, repository);
+        sim.start(2);
+
+        sleep(mins(5)).await;
+        assert_eq!(sim.health(0).await.state, HealthState::DataUnavailable);
+    });
+}
+
+#[test]
+fn members_share_the_repair_of_pins_that_a_working_peer_has_lost() {
+    simulate(0, async {
+        let mut sim = Sim::new(3);
+        // The peer that has lost the pins takes no part in their repair.
+        sim.config(2).cluster.disable_repinning = true;
+        sim.start_all(&[0, 1, 2]).await;
+        let mut contents = Vec::new();
+        for n in 0..200 {
+            contents.push(stored_on(&sim, n, &[0, 2]).await);
+        }
+
+        sim.ipfs.set_refusal(2, NO_SPACE);
+        sim.ipfs.wipe(2, false);
+        let n_copied = || {
+            let has_copy = |content: &&Content| sim.ipfs.holders(content).contains(&1);
+            contents.iter().filter(has_copy).count()
+        };
+        sim.until("the repair begins", mins(15), async || n_copied() > 0)
+            .await;
+        sim.until("the repair ends", mins(3), async || n_copied() == 200)
+            .await;
+    });
+}
+
+#[test]
+fn scrub_continues_after_a_restart() {
+    simulate(0, async {
+        let mut sim = Sim::started_with(1, scrub_often).await;
+        let shape = Shape {
+            read_time: secs(10),
+            ..Shape::default()
+        };
+        let mut contents = Vec::new();
+        for n in 0..6 {
+            sim.ipfs.define(&Content::new(n), shape);
+            contents.push(stored_on(&sim, n, &[0]).await);
+        }
+
+        for _ in 0..6 {
+            sleep(mins(2)).await;
+            sim.kill_peer(0).await;
+            sim.start(0);
+        }
+        for content in &contents {
+            assert!(sim.ipfs.usage(0, content).n_reads > 0, "{}", content.cid);
+        }
+    });
+}
