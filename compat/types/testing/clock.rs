@@ -11,6 +11,7 @@ const START_SECS: i64 = 1_767_225_600;
 
 thread_local! {
     static STARTED_AT: Cell<Option<Instant>> = const { Cell::new(None) };
+    static SKEW: Cell<fn() -> i64> = const { Cell::new(|| 0) };
 }
 
 /// While this guard exists, [`Time::now`] advances with Tokio's clock on this thread.
@@ -22,11 +23,17 @@ impl SimulatedClock {
         STARTED_AT.set(Some(Instant::now()));
         Self(())
     }
+
+    /// Sets a function that returns by how many seconds the clock of the caller's machine is ahead.
+    pub fn set_skew(&self, skew: fn() -> i64) {
+        SKEW.set(skew);
+    }
 }
 
 impl Drop for SimulatedClock {
     fn drop(&mut self) {
         STARTED_AT.set(None);
+        SKEW.set(|| 0);
     }
 }
 
@@ -34,7 +41,7 @@ impl Drop for SimulatedClock {
 pub(crate) fn now() -> Option<Time> {
     let elapsed = STARTED_AT.get()?.elapsed();
     Some(Time::from_unix(
-        START_SECS + elapsed.as_secs().cast_signed(),
+        START_SECS + elapsed.as_secs().cast_signed() + SKEW.get()(),
         elapsed.subsec_nanos(),
     ))
 }

@@ -23,6 +23,8 @@ thread_local! {
     /// Whether this thread is polling a task whose wake-ups must be deferred and delivered in
     /// seeded order.
     static IS_POLLING: Cell<bool> = const { Cell::new(false) };
+    /// The simulated machine on which the current task runs.
+    static MACHINE: Cell<Option<usize>> = const { Cell::new(None) };
     /// The tasks that the current poll has woken.
     static WOKEN: RefCell<Vec<Arc<HeldWaker>>> = const { RefCell::new(Vec::new()) };
 }
@@ -48,6 +50,16 @@ pub(super) fn is_seeded() -> bool {
     ORDER.with_borrow(Option::is_some)
 }
 
+/// Moves the current task to a simulated machine, or to none. The tasks that it spawns inherit that.
+pub fn set_machine(machine: Option<usize>) {
+    MACHINE.set(machine);
+}
+
+/// Returns the simulated machine on which the current task runs.
+pub fn machine() -> Option<usize> {
+    MACHINE.get()
+}
+
 /// Draws a number below 1 from the seeded generator, if a simulation runs on this thread.
 pub(super) fn seeded_fraction() -> Option<f64> {
     ORDER.with_borrow_mut(|order| order.as_mut().map(|rng| rng.random()))
@@ -68,6 +80,7 @@ pub fn apply(future: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
 pub struct Ordered<F> {
     future: Pin<Box<F>>,
     number: u64,
+    machine: Option<usize>,
     /// A wrapper around the task's waker, created at the first poll in a simulation. Caching it is
     /// safe because a Tokio task's waker never changes.
     waker: Option<Waker>,
@@ -79,6 +92,7 @@ impl<F> Ordered<F> {
         Self {
             future: Box::pin(future),
             number: NEXT.fetch_add(1, Ordering::Relaxed),
+            machine: MACHINE.get(),
             waker: None,
         }
     }
@@ -91,6 +105,7 @@ impl<F: Future> Future for Ordered<F> {
         let Self {
             future,
             number,
+            machine,
             waker,
         } = &mut *self;
         if waker.is_none() && ORDER.with_borrow(Option::is_none) {
@@ -107,7 +122,10 @@ impl<F: Future> Future for Ordered<F> {
 
         IS_POLLING.set(true);
         let _release = Release;
-        future.as_mut().poll(&mut Context::from_waker(waker))
+        MACHINE.set(*machine);
+        let poll = future.as_mut().poll(&mut Context::from_waker(waker));
+        *machine = MACHINE.take();
+        poll
     }
 }
 

@@ -1,6 +1,7 @@
 //! The simulated world: machines with a disk, an IPFS daemon and a cluster peer, on a network that
 //! can be partitioned.
 
+pub(crate) mod clocks;
 mod consensus;
 mod daemon;
 mod disk;
@@ -15,10 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use base::task::wake_order::{Ordered, SeededWakeOrder};
+use base::task::wake_order::{Ordered, SeededWakeOrder, set_machine};
 use cluster_compat::config::{self, Config};
-use cluster_compat::go::time::Time;
-use cluster_compat::testing::clock::SimulatedClock;
 use cluster_compat::types::{Multiaddr, PeerId};
 use futures::FutureExt as _;
 use peer::cluster::Cluster;
@@ -47,7 +46,8 @@ pub(crate) const fn mins(n: u64) -> Duration {
 /// Runs a simulation on this thread. The same seed gives the same order of events. `SIM_LOG` is a
 /// filter for the peers' log, such as `info`.
 pub(crate) fn simulate<T>(seed: u64, scenario: impl Future<Output = T>) -> T {
-    let clock: fn(&mut Writer<'_>) -> std::fmt::Result = |out| write!(out, "{}", Time::now());
+    let clock: fn(&mut Writer<'_>) -> std::fmt::Result =
+        |out| write!(out, "{}", clocks::true_time());
     let log = std::env::var("SIM_LOG").map(|filter| {
         let log = tracing_subscriber::fmt()
             .with_env_filter(EnvFilter::new(filter))
@@ -61,7 +61,7 @@ pub(crate) fn simulate<T>(seed: u64, scenario: impl Future<Output = T>) -> T {
         .unwrap();
     let _order = SeededWakeOrder::new(seed);
     let result = runtime.block_on(async {
-        let _clock = SimulatedClock::start();
+        let _clock = clocks::start();
         Ordered::new(scenario).await
     });
     drop(log);
@@ -223,6 +223,7 @@ impl Sim {
     pub(crate) fn start(&mut self, at: usize) {
         self.ipfs.start(self.daemon_of(at));
         if self.machines[at].process.is_none() {
+            set_machine(Some(at));
             let process = Process::start(
                 self.ids[at],
                 &self.machines[at],
@@ -316,8 +317,9 @@ impl Sim {
         self.machines[at].process.is_some()
     }
 
-    /// Returns the API of a running peer.
+    /// Returns the API of a running peer. The test continues with the clock of its machine.
     pub(crate) fn peer(&self, at: usize) -> &Cluster {
+        set_machine(Some(at));
         self.machines[at]
             .process
             .as_ref()

@@ -6,7 +6,7 @@ use cluster_compat::types::{PinEdit, PinOptions};
 
 use super::oracle::Origin;
 use super::{History, note};
-use crate::harness::{Content, Removal, Shape, mins, on, replicas};
+use crate::harness::{Content, Removal, Shape, Sharded, mins, on, replicas};
 
 impl History {
     fn new_content(&mut self) -> Content {
@@ -92,6 +92,68 @@ impl History {
         self.pin_new(via, options, true).await;
     }
 
+    /// Pins a sharded file whose shards the contacted daemon has.
+    pub(super) async fn pin_sharded(&mut self) {
+        let via = self.any_rust_peer().await;
+        let daemon = self.sim.daemon_of(via);
+        if !self.sim.ipfs.is_up(daemon) {
+            return;
+        }
+
+        let root = self.new_content();
+        let file = self.sim.shard(&root, true);
+        let single_block = Shape {
+            n_blocks: 1,
+            ..Shape::default()
+        };
+        self.sim.ipfs.define(&file.index, single_block);
+        let _ = self.sim.peer(via).id().await;
+        for shard in &file.shards {
+            self.sim.ipfs.define(shard, self.sim.ipfs.shape(&root));
+            self.sim.ipfs.put(daemon, shard);
+        }
+
+        let options = self.any_options();
+        let pinned = file.pin(&self.sim, via, self.sim.peer(via), &options).await;
+        let shards = file.shards.iter().map(|shard| shard.cid.to_string());
+        note(format!(
+            "{} is pinned through n{via} as the shards {:?}: {pinned:?}",
+            root.cid,
+            shards.collect::<Vec<_>>()
+        ));
+
+        for shard in file.shards.iter().filter(|_| pinned.is_ok()) {
+            let min = options.replication_factor_min;
+            self.oracle
+                .on_acknowledged(&self.sim, shard, Origin::Given, min);
+        }
+        self.sharded.push(file);
+    }
+
+    /// Returns the sharded file of which some content is a part.
+    fn file_with(&self, part: &Content) -> Option<Sharded> {
+        let mut files = self.sharded.iter();
+        let has_part = |file: &&Sharded| file.shards.contains(part) || file.index == *part;
+        files.find(has_part).cloned()
+    }
+
+    /// Unpins content, or the whole sharded file of which it is a part.
+    pub(super) async fn unpin_content(&mut self, via: usize, content: &Content) {
+        let (root, parts) = match self.file_with(content) {
+            Some(file) => (file.root, file.shards),
+            None => (content.clone(), vec![content.clone()]),
+        };
+        for part in &parts {
+            self.oracle.on_unpinned(part);
+        }
+
+        let unpinned = self.sim.peer(via).unpin(root.cid).await.map(drop);
+        note(format!(
+            "{} is unpinned through n{via}: {unpinned:?}",
+            root.cid
+        ));
+    }
+
     /// Pins content directly in a daemon, after the cluster has acknowledged its pin.
     pub(super) async fn pin_behind_peer(&mut self) {
         let via = self.any_rust_peer().await;
@@ -154,9 +216,7 @@ impl History {
             return;
         };
 
-        note(format!("{} is unpinned through n{via}", content.cid));
-        self.oracle.on_unpinned(&content);
-        let _ = self.sim.peer(via).unpin(content.cid).await;
+        self.unpin_content(via, &content).await;
     }
 
     /// Edits the replication factors of some pins, or pins them again with other options. A third
@@ -176,13 +236,19 @@ impl History {
             let max = options.replication_factor_max;
             self.oracle.on_changed(&content, Some(min));
 
-            let changed = if self.chance.one_in(2) {
+            let file = self.file_with(&content);
+            for shard in file.iter().flat_map(|file| &file.shards) {
+                self.oracle.on_changed(shard, Some(min));
+            }
+
+            let changed = if file.is_some() || self.chance.one_in(2) {
+                let cid = file.map_or(content.cid, |file| file.root.cid);
                 let edit = PinEdit {
                     replication_factor_min: Some(min),
                     replication_factor_max: Some(max),
                     ..PinEdit::default()
                 };
-                self.sim.peer(via).edit(content.cid, edit).await
+                self.sim.peer(via).edit(cid, edit).await
             } else {
                 self.sim.pin(via, &content, options).await
             };

@@ -27,6 +27,7 @@ impl History {
     pub(super) async fn end(&mut self) {
         note("the faults end");
         self.heal().await;
+        self.correct_clocks();
         for at in 0..self.swarm.n_machines {
             self.sim.ipfs.set_block_time(at, secs(1) / 50);
         }
@@ -236,10 +237,7 @@ impl History {
         }
 
         if must_unpin || !self.oracle.is_mfs_root(content) && self.chance.one_in(2) {
-            note(format!("the operator unpins {}", content.cid));
-            self.oracle.on_unpinned(content);
-            let _ = self.sim.peer(via).unpin(content.cid).await;
-            return;
+            return self.unpin_content(via, content).await;
         }
 
         note(format!("the operator supplies {}", content.cid));

@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use super::oracle::Damage;
 use super::{History, note};
-use crate::harness::{Blocks, DiskFault, Ipfs, secs};
+use crate::harness::{Blocks, DiskFault, Ipfs, clocks, secs};
 
 impl History {
     pub(super) async fn crash(&mut self, at: usize) {
@@ -97,6 +97,26 @@ impl History {
 
         for at in self.oracle.members().to_vec() {
             self.start(at).await;
+        }
+    }
+
+    /// Makes the clock of a Rust peer jump by hours. It stays wrong until the faults end.
+    pub(super) fn set_clock(&mut self, at: usize) {
+        if self.sim.is_go(at) {
+            return;
+        }
+
+        let hours = [-30, -2, 2, 30][self.chance.below(4)];
+        note(format!("the clock of n{at} is ahead by {hours} h"));
+        clocks::set_skew(at, hours * 3600);
+        self.oracle.on_return();
+    }
+
+    /// Makes all clocks right again.
+    pub(super) fn correct_clocks(&mut self) {
+        for at in (0..self.swarm.n_machines).filter(|at| clocks::skew_of(*at) != 0) {
+            clocks::set_skew(at, 0);
+            self.oracle.on_return();
         }
     }
 

@@ -16,13 +16,12 @@ mod swarm;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use cluster_compat::go::time::Time;
 use cluster_compat::testing::chance::Chance;
 use tokio::time::sleep;
 
 use self::oracle::Oracle;
 use self::swarm::{Collector, Peers, Step, Swarm};
-use crate::harness::{Content, Disk, Repo, Sim, secs, simulate};
+use crate::harness::{Content, Disk, Repo, Sharded, Sim, clocks, secs, simulate};
 
 /// Number of histories in a default run.
 const HISTORIES: u64 = 12;
@@ -38,6 +37,8 @@ struct History {
     n_contents: usize,
     /// The DAGs that were pinned only to fill queues.
     slow_downloads: Vec<Content>,
+    /// The sharded files, whose shards are needed like other DAGs.
+    sharded: Vec<Sharded>,
     /// The DAG that was damaged last. Half of the commands concern it.
     damaged: Option<Content>,
     /// The last image of each machine's disks.
@@ -55,6 +56,7 @@ impl History {
             chance,
             n_contents: 0,
             slow_downloads: Vec::new(),
+            sharded: Vec::new(),
             damaged: None,
             images: BTreeMap::new(),
         }
@@ -116,6 +118,7 @@ impl History {
                 self.pin(n_pins).await;
             }
             Step::Upload => self.upload().await,
+            Step::PinSharded => self.pin_sharded().await,
             Step::PinBehindPeer => self.pin_behind_peer().await,
             Step::WriteMfs => self.write_mfs().await,
             Step::FillQueue => self.fill_queue().await,
@@ -144,6 +147,7 @@ impl History {
             Step::Corrupt => self.corrupt(),
             Step::FailDisk => self.fail_disk(at),
             Step::PowerCut => self.cut_power(at).await,
+            Step::SetClock => self.set_clock(at),
             Step::Heal => self.heal().await,
         }
     }
@@ -191,7 +195,7 @@ impl History {
 /// Prints a step or a violation, if a single seed is replayed.
 fn note(text: impl Display) {
     if std::env::var_os("CLUSTER_SEED").is_some() {
-        println!("{} {text}", Time::now());
+        println!("{} {text}", clocks::true_time());
     }
 }
 

@@ -21,6 +21,7 @@ const MANY_PINS_SEED: u64 = 499;
 pub(super) enum Step {
     Pin,
     Upload,
+    PinSharded,
     PinBehindPeer,
     WriteMfs,
     FillQueue,
@@ -43,13 +44,15 @@ pub(super) enum Step {
     Corrupt,
     FailDisk,
     PowerCut,
+    SetClock,
     Heal,
 }
 
 /// The kinds that a seed may switch on, each with the percentage of seeds that do.
-const STEPS: [(Step, usize); 24] = [
+const STEPS: [(Step, usize); 26] = [
     (Step::Pin, 35),
     (Step::Upload, 40),
+    (Step::PinSharded, 20),
     (Step::PinBehindPeer, 25),
     (Step::WriteMfs, 20),
     (Step::FillQueue, 25),
@@ -72,6 +75,7 @@ const STEPS: [(Step, usize); 24] = [
     (Step::Corrupt, 40),
     (Step::FailDisk, 25),
     (Step::PowerCut, 25),
+    (Step::SetClock, 15),
 ];
 
 /// How long the large DAGs of a history take to copy.

@@ -188,6 +188,10 @@ impl Api {
                     Ok((200, walk.pin(command.has("recursive=true"))))
                 }
             },
+            "block/get" if daemon.repo.corrupt(dag).contains(Blocks::ROOT) => {
+                daemon.usage_mut(dag).failed_read_at = Some(tokio::time::Instant::now());
+                body(200, String::new())
+            }
             "block/get" => match world.root_blocks.get(dag) {
                 Some(block) if self.finds_root(world, command) => {
                     Ok((200, stream::iter([Ok(block.clone())]).boxed()))
