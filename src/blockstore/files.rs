@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::io::Errno;
 pub(crate) use store::probe::is_shortage;
 
 use crate::Fault;
@@ -70,6 +69,13 @@ pub(crate) fn sync(file: &File) -> io::Result<()> {
     #[cfg(test)]
     super::tests::faults::injected(super::tests::faults::Call::Sync)?;
     file.sync_data()
+}
+
+/// Checks that the disk under a directory stores what it is given.
+pub(crate) fn probe(dir: &Path) -> io::Result<()> {
+    #[cfg(test)]
+    super::tests::faults::injected(super::tests::faults::Call::Sync)?;
+    store::probe::write_and_read(dir)
 }
 
 /// Makes the name of a file durable.

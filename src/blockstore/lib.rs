@@ -416,7 +416,7 @@ impl Repo {
     /// Checks that the catalog's disk and the disk of some block directory store what they are
     /// given. A full disk passes. Performs blocking I/O.
     pub fn probe(&self) -> Result<(), Fault> {
-        if let Err(cause) = store::probe::write_and_read(self.dir())
+        if let Err(cause) = files::probe(self.dir())
             && !files::is_shortage(&cause)
         {
             let dir = self.dir().display();

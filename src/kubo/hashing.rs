@@ -17,11 +17,17 @@ use super::json::{self, Documents, Text};
 use super::reply::Reply;
 use super::request::Limit;
 use super::upload::Outgoing;
-use super::verify::{VERIFY_TIMEOUT, judge_failed_read};
-use super::{Client, Error, Verified, means_overload};
+use super::verify::{VERIFY_TIMEOUT, judge_failed_read, means_missing};
+use super::{Client, Error, Verified};
 
 /// Longest silence of `repo/verify`, which reports each block.
 const REPO_VERIFY_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The cause that `repo/verify` gives for a block whose bytes have changed.
+const HASH_MISMATCH: &str = "block in storage has different hash than requested";
+
+/// The end of the error with which `repo/verify` sums up the corrupt blocks that it has left.
+const CORRUPTION_SUMMARY: &str = "blocks corrupt";
 
 /// Blocks up to this size are hashed on the task's own thread.
 const MAX_INLINE_BYTES: usize = 16 << 10;
@@ -31,6 +37,13 @@ json::object! {
     RepoVerifyLine {
         message: Text<'a> = "Msg",
     }
+}
+
+/// What a run of `repo/verify` does with a corrupt block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Look,
+    Remove,
 }
 
 /// What the CAR file of an export has shown.
@@ -104,35 +117,62 @@ impl Client {
         failure.map_or(export, Err)
     }
 
-    /// Makes the daemon hash its whole repository and remove the blocks that fail. Returns their
+    /// Makes the daemon hash its whole repository and remove the blocks that differ. Returns their
     /// number. Kubo can do that since version 0.39.
+    ///
+    /// Kubo would also remove a block that it merely cannot read at present. So a first pass only
+    /// looks, and any such block is an error.
     pub async fn remove_corrupt_blocks(&self) -> Result<u64, Error> {
+        if self.verify_repository(Pass::Look).await? == 0 {
+            return Ok(0);
+        }
+        self.verify_repository(Pass::Remove).await
+    }
+
+    /// Runs `repo/verify`, and returns the number of blocks that it has found or removed. Ends it
+    /// at the first block that fails for another reason than its hash.
+    async fn verify_repository(&self, pass: Pass) -> Result<u64, Error> {
+        let path = match pass {
+            Pass::Look => "repo/verify",
+            Pass::Remove => "repo/verify?drop=true",
+        };
         let idle_limit = || Limit::after(REPO_VERIFY_IDLE_TIMEOUT);
-        let mut reply = self
-            .inner
-            .daemon
-            .post("repo/verify?drop=true", None, Outgoing::Empty, idle_limit())
+        let daemon = &self.inner.daemon;
+        let mut reply = daemon
+            .post(path, None, Outgoing::Empty, idle_limit())
             .await?;
 
         let mut documents = Documents::default();
-        let mut n_removed = 0;
-        while let Some(chunk) = reply.chunk().await? {
+        let mut n_blocks = 0;
+        loop {
+            let chunk = match reply.chunk().await {
+                Ok(Some(chunk)) => chunk,
+                Ok(None) => return Ok(n_blocks),
+                Err(Error::Daemon { message, .. })
+                    if pass == Pass::Look && message.ends_with(CORRUPTION_SUMMARY) =>
+                {
+                    return Ok(n_blocks);
+                }
+                Err(cause) => return Err(cause),
+            };
+
             for message in messages_in(&mut documents, &chunk)? {
-                // Kubo removes a block after any error, so it must not continue without resources.
-                if means_overload(&message) {
+                let Some(cid) = reported_block(&message) else {
+                    continue;
+                };
+                if !message.contains(HASH_MISMATCH) {
                     return Err(reply.failure(message));
                 }
 
-                if let Some(cid) = removed_block(&message) {
+                if pass == Pass::Remove {
                     warn!(target: "ipfshttp", "{message}");
                     // Until a read has failed, Kubo's cache makes it skip writes of the block.
                     self.probe_read(&cid).await;
-                    n_removed += 1;
                 }
+                n_blocks += u64::from(pass == Pass::Look || message.ends_with(", removed"));
             }
             reply.limit = idle_limit();
         }
-        Ok(n_removed)
     }
 }
 
@@ -193,8 +233,10 @@ fn messages_in(documents: &mut Documents, chunk: &[u8]) -> Result<Vec<String>, E
     Ok(messages)
 }
 
-/// Returns the CID in a message such as `block CID was corrupt (cause), removed`.
-fn removed_block(message: &str) -> Option<Cid> {
-    let rest = message.strip_prefix("block ")?.strip_suffix(", removed")?;
-    parse_cid(rest.split(' ').next()?).ok()
+/// Returns the CID in a message such as `block CID was corrupt (cause)`. A block that a garbage
+/// collection has just removed is of no interest.
+fn reported_block(message: &str) -> Option<Cid> {
+    let rest = message.strip_prefix("block ")?;
+    let cid = parse_cid(rest.split(' ').next()?).ok()?;
+    (!means_missing(message)).then_some(cid)
 }

@@ -11,6 +11,7 @@ use multihash_codetable::{Code, MultihashDigest as _};
 use tokio::sync::mpsc;
 
 use super::upload::Format;
+use super::verify::{has_bytes, means_missing, shows_empty_block};
 use super::{Client, Error, means_corruption};
 
 /// What a probe has shown about the daemon's storage.
@@ -20,6 +21,8 @@ pub enum Probed {
     Passed,
     /// The storage has failed with this message.
     Failed(String),
+    /// The daemon lacks the block, or has an empty file in its place.
+    Missing,
     /// The daemon is not running.
     Unreachable,
 }
@@ -32,6 +35,7 @@ impl From<Error> for Probed {
                 status: 200 | 500,
                 ..
             } if means_corruption(&message) => Self::Failed(message),
+            Error::Daemon { message, .. } if means_missing(&message) => Self::Missing,
             Error::Unreachable { .. } | Error::Limit(_) => Self::Unreachable,
             _ => Self::Passed,
         }
@@ -43,7 +47,11 @@ impl Client {
     pub async fn probe_read(&self, cid: &Cid) -> Probed {
         let path = format!("block/stat?arg={cid}&offline=true");
         let read = self.inner.daemon.call(&path, self.request_limit()).await;
-        read.map_or_else(Probed::from, |_| Probed::Passed)
+        match read {
+            Ok(stat) if shows_empty_block(&stat) && has_bytes(cid) == Some(true) => Probed::Missing,
+            Ok(_) => Probed::Passed,
+            Err(failure) => failure.into(),
+        }
     }
 
     /// Makes the daemon store a new block and read it back.

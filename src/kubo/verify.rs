@@ -74,7 +74,7 @@ enum Check {
 
 /// Returns whether a daemon's error message says that it lacks a block, as opposed to having a bad
 /// one.
-fn means_missing(message: &str) -> bool {
+pub(super) fn means_missing(message: &str) -> bool {
     message.contains("could not find") || message.contains("not found")
 }
 
@@ -113,7 +113,7 @@ impl Error {
 
 /// Returns whether the CID's block is non-empty, by comparing its hash with the hash of no data.
 /// Returns `None` for an unsupported hash function.
-fn has_bytes(cid: &Cid) -> Option<bool> {
+pub(super) fn has_bytes(cid: &Cid) -> Option<bool> {
     let hash = cid.hash();
     if hash.code() == IDENTITY {
         return Some(!hash.digest().is_empty());
@@ -123,10 +123,15 @@ fn has_bytes(cid: &Cid) -> Option<bool> {
     Some(!empty_hash.digest().starts_with(hash.digest()))
 }
 
+/// Returns whether a response of `block/stat` has the size zero.
+pub(super) fn shows_empty_block(body: &[u8]) -> bool {
+    body.trim_ascii_end().ends_with(br#""Size":0}"#)
+}
+
 /// Returns whether a successful response to the check of a pin means that no bytes were read.
 fn shows_no_bytes(pin: &Pin, body: &[u8]) -> bool {
     match pin.max_depth {
-        0 => body.trim_ascii_end().ends_with(br#""Size":0}"#),
+        0 => shows_empty_block(body),
         // Kubo reports `NO_BYTES` only in the trailer of an empty response, and a reverse proxy may
         // drop that.
         _ => body.is_empty(),

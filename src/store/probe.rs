@@ -29,6 +29,13 @@ pub fn write_and_read(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Reads the start of a file from the disk. Performs blocking I/O.
+pub fn read(path: &Path) -> io::Result<()> {
+    let file = File::open(path)?;
+    evict(&file);
+    file.read_at(&mut [0; PROBE_BYTES], 0).map(drop)
+}
+
 /// Returns whether an error is about a lack of space, of memory or of descriptors. It is no sign of
 /// a failing disk.
 pub fn is_shortage(cause: &io::Error) -> bool {
@@ -47,11 +54,11 @@ pub fn is_shortage(cause: &io::Error) -> bool {
     is_full || Errno::from_io_error(cause).is_some_and(|errno| errors.contains(&errno))
 }
 
-/// Removes a synced file from the page cache. If that is refused, the sync has still reached the
-/// disk.
+/// Asks for the start of a file to be removed from the page cache, which the system may refuse.
 #[cfg(target_os = "linux")]
 fn evict(file: &File) {
-    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    let n_bytes = std::num::NonZeroU64::new(PROBE_BYTES as u64);
+    let _ = rustix::fs::fadvise(file, 0, n_bytes, rustix::fs::Advice::DontNeed);
 }
 
 #[cfg(not(target_os = "linux"))]

@@ -10,19 +10,23 @@ use cluster_types::backoff::Policy;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Pin};
 use futures::FutureExt as _;
-use kubo::{Progress, Verified};
+use kubo::{Probed, Progress, Verified};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::Shared;
 use super::retry::Failure;
-use super::scrub::Pace;
+use super::scrub::{self, Pace};
+use super::{Error, Shared};
 
 /// The additional pause after each search for corrupt blocks that has removed none.
 const FRUITLESS_BACKOFF: Policy = Policy::new(Duration::from_mins(1), Duration::from_hours(24));
 
 /// Interval at which a search that waits for a failed disk looks whether it works again.
 const STORAGE_POLL_EVERY: Duration = Duration::from_secs(15);
+
+/// Number of pins that are read from the pinset at a time, and the pause after a pass over all.
+const ROOTS_PER_PAGE: usize = 256;
+const ROOTS_PAUSE: Duration = Duration::from_mins(5);
 
 /// The status of a marked pin whose last error has been forgotten.
 const FOUND_EARLIER: &str = "an earlier check has found damage that is not repaired yet";
@@ -85,6 +89,41 @@ impl Shared {
     }
 }
 
+/// Looks for the root of every confirmed pin whenever many blocks may be gone, as after a restore
+/// of the disk that has them. That is much faster than the scrub, which follows. Never returns.
+pub(super) async fn check_roots(shared: Arc<Shared>) {
+    loop {
+        shared.roots_suspected.notified().await;
+        match find_missing_roots(&shared).await {
+            Ok(0) => continue,
+            Ok(_) => shared.scrub_requested.notify_one(),
+            Err(cause) => warn!(target: "pintracker", "looking for missing blocks: {cause}"),
+        }
+        sleep(ROOTS_PAUSE).await;
+    }
+}
+
+/// Verifies each confirmed pin whose root the daemon lacks, and returns their number.
+async fn find_missing_roots(shared: &Shared) -> Result<u64, Error> {
+    let mut n_missing = 0;
+    let mut after = None;
+    loop {
+        let (pins, next) = scrub::page(shared, after, ROOTS_PER_PAGE).await?;
+        for pin in pins.iter().filter(|pin| shared.is_confirmed(pin)) {
+            shared.require_storage()?;
+            if shared.ipfs.probe_read(&pin.cid).await == Probed::Missing {
+                shared.verify(pin).await?;
+                n_missing += 1;
+            }
+        }
+
+        after = next;
+        if after.is_none() {
+            return Ok(n_missing);
+        }
+    }
+}
+
 /// Has Kubo remove its corrupt blocks whenever some were found. Kubo reads its whole repository for
 /// that, so the searches keep to the scrub's budget. Never returns.
 pub(super) async fn run(shared: Arc<Shared>, pace: Pace) {
@@ -126,7 +165,7 @@ async fn remove_corrupt_blocks(shared: &Shared) -> bool {
         Err(cause) => {
             warn!(
                 target: "pintracker",
-                "cannot remove corrupt blocks, which needs repo/verify of Kubo 0.39 or later: {cause}"
+                "cannot remove corrupt blocks: {cause}"
             );
             false
         }

@@ -2,7 +2,7 @@
 //!
 //! A peer calls a download its first only if it would remember an earlier one. A new database
 //! remembers nothing. One from a snapshot cannot notice its gap by itself, so the members remember
-//! each peer's *progress*, a number that grows with its confirmations.
+//! each peer's *progress*, a number that grows with its confirmations and its findings of damage.
 
 use cluster_types::Pin;
 use cluster_types::go::time::Time;
@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use store::{Kv, KvWrite, Table, kv, meta};
 use tracing::warn;
 
-use super::{Tracker, outbox};
+use super::operation::{Kind, Operation};
+use super::{Shared, Tracker, outbox};
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
@@ -113,6 +114,16 @@ pub(super) fn put_progress(t: &mut dyn KvWrite, progress: u64) -> Result<(), sto
     t.put(Table::Meta, meta::TRACKER_PROGRESS, &progress.to_be_bytes())
 }
 
+impl Shared {
+    /// Marks the pin of an unfinished operation if it is from before this database's history.
+    pub(super) fn keep_if_inherited(&self, operation: &Operation) {
+        let is_unconfirmed_pin = operation.kind == Kind::Pin && operation.confirmed_in.is_none();
+        if is_unconfirmed_pin && self.history_start.lock().is_after(&operation.pin) {
+            self.outbox.mark_inherited(&operation.pin.cid);
+        }
+    }
+}
+
 impl Tracker {
     /// Records that this peer has received the pinset. Pins that are allocated to it from now on
     /// are first downloads.
@@ -153,6 +164,9 @@ impl Tracker {
             "this peer has confirmed replicas that its database does not remember, as after a \
              restore: the pins that it lacks count as lost"
         );
+
+        // It may also have forgotten that a replica is damaged.
+        shared.scrub_requested.notify_one();
 
         // The clock may have come back from the snapshot too.
         let remembered_at = (remembered / NANOS_PER_SECOND).cast_signed();

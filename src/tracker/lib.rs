@@ -209,6 +209,8 @@ struct Shared {
     reconcile_requested: Notify,
     /// Notified to start the next scrub early.
     scrub_requested: Notify,
+    /// Notified when the daemon may have lost the blocks of many pins that it still lists.
+    roots_suspected: Notify,
     /// Notified when Kubo has returned a corrupt block.
     corruption_found: Notify,
     /// No other lock is taken while this one is held.
@@ -399,6 +401,7 @@ impl Shared {
             pins_drained: Notify::new(),
             reconcile_requested: Notify::new(),
             scrub_requested: Notify::new(),
+            roots_suspected: Notify::new(),
             corruption_found: Notify::new(),
             storage_fault: Mutex::default(),
             has_seen_loss: AtomicBool::new(false),
@@ -431,6 +434,7 @@ impl Shared {
         );
         tasks.spawn("tracker verify", scrub::run(shared(), pace, tasks.token()));
         tasks.spawn_until_stopped("tracker healing", healing::run(shared(), pace));
+        tasks.spawn_until_stopped("tracker roots", healing::check_roots(shared()));
         tasks.spawn("tracker audit", reconcile::run(shared(), tasks.token()));
         tasks.spawn("tracker remotes", remotes::run(shared(), tasks.token()));
         tasks.spawn("tracker waiting", spill::run(shared(), tasks.token()));
@@ -597,6 +601,11 @@ impl Shared {
             && let Some(replaced) = state.ops.get(&cid)
         {
             self.aborted_pins.on_replaced(replaced);
+        }
+        if kind == Kind::Pin
+            && let Some(rewritten) = state.ops.get(&cid)
+        {
+            self.keep_if_inherited(rewritten);
         }
         if kind == Kind::Unpin {
             state.lookups.invalidate(&cid);

@@ -62,18 +62,22 @@ struct Unwritten {
     lost: HashSet<String>,
     /// The pins that get the mark of a first download.
     first_downloads: HashSet<String>,
+    /// The pins that get the mark of a pin from before this database's history.
+    inherited: HashSet<String>,
     /// The pins whose damage mark is to be set or removed.
     damage: HashMap<String, bool>,
 }
 
 impl Unwritten {
     fn len(&self) -> usize {
-        self.outcomes.len() + self.lost.len() + self.first_downloads.len() + self.damage.len()
+        let n_marks = self.lost.len() + self.first_downloads.len() + self.inherited.len();
+        self.outcomes.len() + n_marks + self.damage.len()
     }
 
-    fn has_confirmations(&self) -> bool {
+    /// Returns whether replicas were confirmed or found damaged.
+    fn is_progress(&self) -> bool {
         let mut outcomes = self.outcomes.values();
-        outcomes.any(|outcome| matches!(outcome, Outcome::Ack(_)))
+        !self.damage.is_empty() || outcomes.any(|outcome| matches!(outcome, Outcome::Ack(_)))
     }
 
     fn apply(&self, t: &mut dyn KvWrite) -> Result<(), Error> {
@@ -91,6 +95,10 @@ impl Unwritten {
 
         for key in &self.first_downloads {
             t.put(Table::Meta, &first_download_key(key.as_bytes()), b"")?;
+        }
+
+        for key in &self.inherited {
+            t.put(Table::Meta, &inherited_key(key.as_bytes()), b"")?;
         }
 
         for (key, is_damaged) in &self.damage {
@@ -125,11 +133,16 @@ impl Unwritten {
 fn ack(t: &mut dyn KvWrite, key: &[u8], noted_by: Option<u64>) -> Result<(), Error> {
     t.delete(Table::Meta, &lost_key(key))?;
     t.delete(Table::Meta, &first_download_key(key))?;
+    t.delete(Table::Meta, &inherited_key(key))?;
     noted_by.map_or(Ok(()), |noted_by| outbox::ack(t, key, noted_by))
 }
 
 fn lost_key(key: &[u8]) -> Vec<u8> {
     [meta::TRACKER_LOST_PREFIX, key].concat()
+}
+
+fn inherited_key(key: &[u8]) -> Vec<u8> {
+    [meta::TRACKER_INHERITED_PREFIX, key].concat()
 }
 
 fn first_download_key(key: &[u8]) -> Vec<u8> {
@@ -254,6 +267,23 @@ impl Outbox {
             })?)
     }
 
+    /// Schedules the mark that a pin is older than this database's history. A new request for the
+    /// pin renews its timestamp, but must not make it a first download.
+    pub(super) fn mark_inherited(&self, cid: &Cid) {
+        self.lock().inherited.insert(key::of_cid(cid));
+        self.added.notify_one();
+    }
+
+    pub(super) fn is_inherited(&self, cid: &Cid) -> Result<bool, Error> {
+        let key = key::of_cid(cid);
+        if self.lock().inherited.contains(&key) {
+            return Ok(true);
+        }
+
+        let mark = inherited_key(key.as_bytes());
+        kv::read(&*self.kv, |view| view.has(Table::Meta, &mark))
+    }
+
     /// Reads the outbox row of a CID. This is a point lookup that takes microseconds.
     pub(super) fn get(&self, cid: &Cid) -> Result<Option<Row>, Error> {
         kv::read(&*self.kv, |view| {
@@ -361,6 +391,7 @@ impl Outbox {
         if !matches!(outcome, Outcome::Update(_)) {
             unwritten.lost.remove(&key);
             unwritten.first_downloads.remove(&key);
+            unwritten.inherited.remove(&key);
         }
 
         // A lost pin that was restored at once must not displace the acknowledgement of its first
@@ -409,7 +440,7 @@ impl Outbox {
             return Ok(());
         }
 
-        let progress = batch.has_confirmations().then(|| self.progress.next());
+        let progress = batch.is_progress().then(|| self.progress.next());
         let written = base::task::spawn_blocking(move || {
             kv::write(&*kv, |t| {
                 batch.apply(t)?;
@@ -439,6 +470,9 @@ impl Outbox {
         unwritten
             .outcomes
             .retain(|key, outcome| batch.outcomes.get(key) != Some(outcome));
+        unwritten
+            .inherited
+            .retain(|key| !batch.inherited.contains(key));
         unwritten.lost.retain(|key| !batch.lost.contains(key));
         unwritten
             .first_downloads

@@ -307,6 +307,7 @@ impl Shared {
         progress: Option<&Progress>,
     ) -> Result<Replica, state::Error> {
         let is_inherited = self.history_start.lock().is_after(pin);
+        let is_inherited = is_inherited || self.outbox.is_inherited(&pin.cid)?;
 
         let is_damaged = progress.is_some_and(|progress| progress.is_damaged);
         if is_damaged || self.outbox.is_damaged(&pin.cid) || self.outbox.is_lost(&pin.cid)? {

@@ -1,7 +1,7 @@
 //! Keeps this peer from confirming any replica while one of its disks has failed. The daemon may
 //! still list its pins then, from memory.
 
-use cluster_types::Cid;
+use kubo::Probed;
 use tokio::time::Instant;
 
 use super::{Shared, Tracker};
@@ -31,12 +31,22 @@ impl Tracker {
         self.shared.storage_fault.lock().clone()
     }
 
-    /// Returns a pin that the daemon has confirmed. Successive calls go round the pinset.
-    pub async fn any_confirmed(&self) -> Option<Cid> {
-        let sample = self
-            .next_sample(&self.shared.daemon_watch.probe_cursor)
-            .await;
-        Some(sample.ok()?.last()?.cid)
+    /// Makes the daemon read the root of a confirmed pin. Successive calls go round the pinset. A
+    /// missing root starts a search for others.
+    pub async fn probe_read(&self) -> Probed {
+        let shared = &self.shared;
+        let sample = self.next_sample(&shared.daemon_watch.probe_cursor).await;
+        let sample = sample.unwrap_or_default();
+        let chosen = (base::task::jitter() * sample.len() as f64) as usize;
+        let Some(pin) = sample.get(chosen) else {
+            return Probed::Passed;
+        };
+
+        let probed = shared.ipfs.probe_read(&pin.cid).await;
+        if probed == Probed::Missing {
+            shared.roots_suspected.notify_one();
+        }
+        probed
     }
 }
 

@@ -429,6 +429,7 @@ impl Worker {
 
         shared.report(operation);
         shared.outbox.update(cid, operation.to_row());
+        shared.keep_if_inherited(operation);
 
         let has_tried = matches!(cause, Some(Cause::Stalled | Cause::Refused));
         if operation.confirmed_in.is_some() && has_tried {

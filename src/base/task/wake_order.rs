@@ -50,7 +50,8 @@ pub(super) fn is_seeded() -> bool {
     ORDER.with_borrow(Option::is_some)
 }
 
-/// Moves the current task to a simulated machine, or to none. The tasks that it spawns inherit that.
+/// Moves the current task to a simulated machine, or to none. The tasks that it spawns inherit
+/// that.
 pub fn set_machine(machine: Option<usize>) {
     MACHINE.set(machine);
 }

@@ -5,13 +5,14 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
-use store::probe::write_and_read;
 
 use super::index::LEGACY_PACK;
 use crate::{Fault, files};
 
 /// The subdirectory that holds the pack files.
 const PACKS: &str = "packs";
+/// A disk is dead if none of this many packs can be read.
+const MAX_PROBED_PACKS: usize = 4;
 /// The start of the name of an empty file that says which node a directory belongs to.
 const OWNER_PREFIX: &str = "owner-";
 
@@ -119,7 +120,11 @@ impl Disk {
         let dir = self.dir.display();
         let packs_dir = self.dir.join(PACKS);
         let mut bad_pack = None;
-        let (packs, offline) = match self.read_packs(&packs_dir, &mut bad_pack) {
+        let listed = self
+            .read_packs(&packs_dir, &mut bad_pack)
+            .and_then(|packs| self.check_reads(&packs).map(|()| packs));
+
+        let (packs, offline) = match listed {
             // The check follows the listing, so it also covers a disk that was mounted just before
             // it.
             Ok(packs) => match self.check_owner() {
@@ -148,6 +153,23 @@ impl Disk {
         set_fault(&mut faults.offline, offline);
         set_fault(&mut faults.pack, bad_pack);
         Ok(packs)
+    }
+
+    /// Fails if a disk that refuses writes cannot be read either. Its directory can still be listed
+    /// then, from memory. A disk that is only read-only keeps serving its blocks.
+    fn check_reads(&self, packs: &[(u64, u64)]) -> io::Result<()> {
+        if self.faults.lock().write.is_none() {
+            return Ok(());
+        }
+
+        let mut outcome = Ok(());
+        for (id, _) in packs.iter().take(MAX_PROBED_PACKS) {
+            outcome = store::probe::read(&self.pack_path(*id));
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        outcome
     }
 
     /// Lists the IDs and lengths of the packs. It leaves out those that cannot be read, and
@@ -203,7 +225,7 @@ impl Disk {
 
     /// Puts the directory back into use after a failed write, if it passes a probe.
     pub(super) fn retry_writes(&self) {
-        if self.faults.lock().write.is_some() && write_and_read(&self.dir.join(PACKS)).is_ok() {
+        if self.faults.lock().write.is_some() && files::probe(&self.dir.join(PACKS)).is_ok() {
             self.faults.lock().write = None;
             tracing::info!(
                 target: "node",
@@ -220,7 +242,7 @@ impl Disk {
             return Err(offline);
         }
 
-        match write_and_read(&self.dir.join(PACKS)) {
+        match files::probe(&self.dir.join(PACKS)) {
             Err(cause) if !files::is_shortage(&cause) => {
                 self.record_failed_write(&cause);
                 Err(self.write_fault(&cause))

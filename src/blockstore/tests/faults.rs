@@ -166,16 +166,29 @@ fn write_fault_lasts_until_a_write_succeeds() {
     let packs = dir.path().join("blocks/packs");
     fs::remove_dir(&packs).unwrap();
     assert!(repo.put(&[noise(1, 10)]).is_err());
-    // The directory can be listed again, but a directory in the place of the probe's file refuses
-    // the write.
-    fs::create_dir_all(packs.join("probe")).unwrap();
-    maintain_once(&repo);
+    // The directory can be listed again, but still refuses writes.
+    fs::create_dir(&packs).unwrap();
+    while_failing(Call::Sync, Errno::IO, || maintain_once(&repo));
     assert!(repo.blocks().faults()[0].text.starts_with("Writing to") && repo.blocks().space() == 0);
     assert_eq!(repo.blocks().faults()[0].kind, FaultKind::WriteFailed);
-    fs::remove_dir(packs.join("probe")).unwrap();
     maintain_once(&repo);
     assert_eq!(repo.blocks().faults(), []);
     repo.put(&[noise(1, 10)]).unwrap();
+}
+
+#[test]
+fn probe_fails_for_a_dead_or_missing_disk_but_not_for_a_full_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let repo = open_paused(&args(dir.path(), 1 << 30));
+    assert_eq!(repo.probe(), Ok(()));
+    assert_eq!(
+        while_failing(Call::Sync, Errno::NOSPC, || repo.probe()),
+        Ok(())
+    );
+    assert!(while_failing(Call::Sync, Errno::IO, || repo.probe()).is_err());
+
+    fs::remove_dir_all(dir.path().join("blocks/packs")).unwrap();
+    assert!(repo.probe().unwrap_err().text.contains("block directory"));
 }
 
 #[test]

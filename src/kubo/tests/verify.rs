@@ -92,3 +92,24 @@ async fn emptied_block_is_noticed_without_the_trailer() {
         Verified::Whole
     );
 }
+
+/// Returns a line of `repo/verify` about the block [`ALPHA`].
+fn corruption(cause: &str) -> String {
+    format!("{{\"Msg\":\"block {ALPHA} was corrupt ({cause})\",\"Progress\":0}}\n")
+}
+
+#[tokio::test]
+async fn nothing_is_removed_while_some_block_is_merely_unreadable() {
+    let (kubo, client) = fake().await;
+    let changed = corruption("block in storage has different hash than requested");
+    let unreadable = corruption("open blocks/AB/CIQ.data: permission denied");
+    kubo.set_rules(vec![Rule::reply(
+        "repo/verify",
+        "200 OK",
+        &(changed + &unreadable),
+    )]);
+
+    let failure = client.remove_corrupt_blocks().await.unwrap_err();
+    assert!(failure.to_string().contains("permission denied"));
+    assert_eq!(kubo.n_requests("drop=true"), 0);
+}

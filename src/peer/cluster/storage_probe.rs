@@ -30,7 +30,7 @@ const PINGS_UNTIL_HANG: u32 = 2;
 /// Each write probe leaves a block in Kubo. So one is made this often without a suspicion, and at
 /// most this often because pins or uploads fail.
 const UNSUSPECTED_WRITE_EVERY: Duration = Duration::from_hours(1);
-const SUSPECTED_WRITE_EVERY: Duration = Duration::from_mins(5);
+const SUSPECTED_WRITE_EVERY: Duration = Duration::from_mins(1);
 
 /// Number of consecutive failed reads that each cause a write probe. The page cache of a dead disk
 /// may accept the first writes.
@@ -107,7 +107,7 @@ impl StorageProbe {
 
             match probed {
                 Probed::Failed(text) => self.record(target, Some(text), worked_at).await,
-                Probed::Passed => {
+                Probed::Passed | Probed::Missing => {
                     worked_at = Instant::now();
                     self.record(target, None, worked_at).await;
                 }
@@ -159,10 +159,7 @@ impl StorageProbe {
             return self.ipfs.probe_write().await;
         }
 
-        let read = match self.tracker.any_confirmed().await {
-            Some(cid) => self.ipfs.probe_read(&cid).await,
-            None => Probed::Passed,
-        };
+        let read = self.tracker.probe_read().await;
         if read == Probed::Unreachable {
             return read;
         }
@@ -231,7 +228,7 @@ impl Suspicion {
     fn is_write_due(&mut self, read: &Probed, failures: (FailureCursor, u64)) -> bool {
         self.n_failed_reads = match read {
             Probed::Failed(_) => self.n_failed_reads.saturating_add(1),
-            Probed::Passed | Probed::Unreachable => 0,
+            Probed::Passed | Probed::Missing | Probed::Unreachable => 0,
         };
 
         let is_suspect = self.n_failed_reads > 0 || failures != self.failures;
@@ -267,7 +264,7 @@ mod tests {
                 *n_writes += u32::from(suspicion.is_write_due(&Probed::Passed, failures));
             }
         }
-        assert_eq!(n_writes, [1, 12]);
+        assert_eq!(n_writes, [1, 60]);
 
         let failed = Probed::Failed("input/output error".into());
         assert!(suspicion.is_write_due(&failed, suspicion.failures));

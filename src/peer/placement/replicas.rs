@@ -7,6 +7,7 @@ use cluster_types::{
 };
 use custody::{Flaw, Intent, Need};
 use futures::future::join_all;
+use wire::custody::Verification;
 use wire::replicas::Evidence;
 
 use super::context::{Context, OFFLINE};
@@ -74,6 +75,23 @@ pub(super) async fn count(context: &Context, pins: &[Pin], purpose: Purpose) -> 
         .iter()
         .map(|inquiry| to_count(context, inquiry, purpose))
         .collect()
+}
+
+/// Has each confirmed replica of an unsharded pin verified, and waits about two seconds for that.
+/// Returns whether there were any, and all have turned out to be damaged.
+pub(super) async fn are_all_damaged(context: &Context, pin: &Pin) -> bool {
+    let peers = question(context, pin, Intent::Observe).staying;
+    let evidence = context.replicas_of(&pin.cid, &peers).await;
+
+    let confirmed = peers
+        .into_iter()
+        .zip(evidence)
+        .filter(|(_, evidence)| evidence.replica == Replica::Confirmed);
+    let verifications = confirmed.map(|(peer, _)| context.verify(peer, &pin.cid));
+    let outcomes = join_all(verifications.collect::<Vec<_>>()).await;
+
+    let is_damaged = |outcome: &Verification| *outcome == Verification::NotStored;
+    !outcomes.is_empty() && outcomes.iter().all(is_damaged)
 }
 
 /// Counts the replicas of an unsharded pin from the statuses of all members.

@@ -358,6 +358,12 @@ impl Placement {
         ))
     }
 
+    /// Has the replicas of a pin verified, which starts the repair of any that is damaged. Returns
+    /// whether all have turned out to be damaged within about two seconds.
+    pub(crate) fn are_all_damaged<'a>(&'a self, pin: &'a Pin) -> BoxFuture<'a, bool> {
+        Box::pin(super::replicas::are_all_damaged(&self.context, pin))
+    }
+
     /// Must precede each request that may leave content on this peer. The members learn first that
     /// its clearance no longer holds.
     pub(crate) async fn accept_content(&self) -> Acceptance {

@@ -27,7 +27,7 @@ fn chunks(blocks: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
+async fn lost_and_corrupt_blocks_are_fetched_again() {
     let Some(program) = kubo::program_on_request() else {
         return;
     };
@@ -73,23 +73,21 @@ async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
         .unwrap();
     assert!(back == content);
 
-    // Truncate a block file, as a power failure can. Kubo does not refetch a block that exists but
-    // is corrupt.
+    // Kubo itself notices neither an emptied block nor a changed bit, and never replaces a block.
     let intact = std::fs::read(&all[0]).unwrap();
-    let broken = PathBuf::from(format!("{}.broken", all[0].display()));
-    std::fs::write(&broken, &intact[..intact.len() / 2]).unwrap();
-    std::fs::rename(&broken, &all[0]).unwrap();
-    let is_reported = async || {
-        !peer.logged("unexpected EOF").is_empty() && status().await.contains("\"pin_error\"")
-    };
-    let found = eventually("the damage is reported", is_reported).await;
-    found.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
-    std::fs::remove_file(&all[0]).unwrap();
-    eventually("the pin is healthy again", async || {
-        status().await.contains("\"pinned\"")
-    })
-    .await
-    .unwrap();
-    assert!(std::fs::read(&all[0]).unwrap() == intact);
+    let mut changed = intact.clone();
+    changed[1000] ^= 1;
+    for damaged in [&changed, &Vec::new(), &intact[..intact.len() / 2].to_vec()] {
+        let broken = all[0].with_extension("broken");
+        std::fs::write(&broken, damaged).unwrap();
+        std::fs::rename(&broken, &all[0]).unwrap();
+
+        let is_healed = async || {
+            std::fs::read(&all[0]).is_ok_and(|stored| stored == intact)
+                && status().await.contains("\"pinned\"")
+        };
+        let found = eventually("the block is replaced", is_healed).await;
+        found.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
+    }
     assert!(peer.stop().await.success());
 }

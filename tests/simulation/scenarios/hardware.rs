@@ -145,15 +145,33 @@ fn peer_from_a_snapshot_admits_its_loss() {
         let database = sim.disk(2).image();
         let repository = sim.ipfs.image(2);
 
-        stored_on(&sim, 1, &[2]).await;
+        let lost = stored_on(&sim, 1, &[2]).await;
         sleep(secs(10)).await;
         sim.crash(2).await;
         sim.replace_disk(2, database).await;
         sim.ipfs.restore(2, repository);
         sim.start(2);
 
+        sleep(secs(30)).await;
+        sim.pin(0, &lost, on(&[2])).await.unwrap();
         sleep(mins(5)).await;
         assert_eq!(sim.health(0).await.state, HealthState::DataUnavailable);
+    });
+}
+
+#[test]
+fn blocks_that_vanish_under_their_pins_are_missed_within_a_minute() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        for n in 0..20 {
+            stored_on(&sim, n, &[1]).await;
+        }
+
+        sim.ipfs.lose_blocks(1);
+        sleep(mins(1)).await;
+        let summary = sim.health(0).await;
+        assert_eq!(summary.state, HealthState::DataUnavailable);
+        assert_eq!(summary.problems[0].pins, Some(20));
     });
 }
 

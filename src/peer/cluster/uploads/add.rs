@@ -38,6 +38,7 @@ use crate::cluster::with_memory;
 use crate::cluster::writes::protection::Protection;
 use crate::cluster::writes::{Change, Options, PinWriter, Request, Source, check_size};
 use crate::memory::Memory;
+use crate::placement::Placement;
 
 /// Imports uploads and pins their roots.
 pub(crate) struct Uploads {
@@ -46,6 +47,7 @@ pub(crate) struct Uploads {
     network: SharedNetwork,
     ipfs: kubo::Client,
     tracker: Tracker,
+    placement: Placement,
     memory: Memory,
     tasks: Tasks,
     allocator: Arc<PinAllocator>,
@@ -70,6 +72,7 @@ impl Uploads {
             network: handles.network.clone(),
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
             memory: handles.memory.clone(),
             tasks: handles.tasks.clone(),
             allocator: Arc::clone(allocator),
@@ -384,6 +387,23 @@ impl UploadHost {
         Ok(self.uploads.writer.apply(self.request(cid, change)).await?)
     }
 
+    /// Has the replicas checked if the content is pinned already, because Kubo has then ignored the
+    /// uploaded blocks. Fails if the upload would be acknowledged without any good copy.
+    async fn check_stored_copies(&self, cid: &Cid) -> Result<(), Error> {
+        let Ok(Some(pin)) = self.uploads.consensus.pinset().get(cid) else {
+            return Ok(());
+        };
+        if pin.pin_type == PinType::Meta || !self.uploads.placement.are_all_damaged(&pin).await {
+            return Ok(());
+        }
+
+        Err(api::Error::internal(format!(
+            "the stored copies of {cid} are damaged, and the IPFS daemon has kept their blocks \
+             instead of the uploaded ones; it is removing them now, so add the content once more"
+        ))
+        .into())
+    }
+
     /// Writes a meta pin. Then ends the claims of this upload on its parts.
     async fn pin_meta(&self, meta: Pin) -> Result<Pin, Error> {
         let writer = &self.uploads.writer;
@@ -559,6 +579,7 @@ impl Host for UploadHost {
             }
         }
 
+        self.check_stored_copies(&cid).await?;
         let was_removed = matches!(
             (pinset.contains(&cid), pinset.is_known(&cid)),
             (Ok(false), Ok(true))

@@ -24,9 +24,14 @@ struct World {
 }
 
 impl World {
-    /// Creates one peer for each letter, which names its zone. Earlier peers have more free space.
+    /// Creates one peer for each letter, which names its zone. Earlier peers have far more free
+    /// space.
     fn new(zones: &str) -> Self {
-        let peers: Vec<PeerId> = zones.chars().map(|_| PeerId::random()).collect();
+        let id = |n: usize| {
+            let hash = multihash::Multihash::wrap(0x12, &[n as u8; 32]).unwrap();
+            PeerId::from_multihash(hash).unwrap()
+        };
+        let peers: Vec<PeerId> = (0..zones.len()).map(id).collect();
         let mut view = ClusterView {
             now: Duration::from_secs(100),
             ..ClusterView::default()
@@ -38,6 +43,7 @@ impl World {
                 is_eligible: true,
                 zone: vec![zone.into()],
                 daemon_id: Some(*peer),
+                free_bytes: Some(u64::MAX >> (8 * space.len()).min(56)),
                 ..PeerView::default()
             };
             view.peers.insert(*peer, peer_view);

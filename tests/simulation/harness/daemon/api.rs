@@ -145,19 +145,7 @@ impl Api {
                 daemon.collect_garbage();
                 body(200, String::new())
             }
-            "repo/verify" => {
-                let mut dags: Vec<_> = daemon.repo.corrupt.drain().collect();
-                dags.retain(|(_, blocks)| !blocks.is_empty());
-                dags.sort_by(|(a, _), (b, _)| a.cmp(b));
-                let line = |(dag, _)| json!({ "Msg": format!("block {dag} was corrupt, removed") });
-                body(
-                    200,
-                    dags.into_iter()
-                        .map(line)
-                        .map(|line| line.to_string())
-                        .collect(),
-                )
-            }
+            "repo/verify" => verify_repository(&mut daemon.repo, command.has("drop=true")),
             // The block of a storage probe is not kept, because the request's body is not passed.
             "block/put" => daemon
                 .refusal
@@ -248,6 +236,21 @@ impl World {
     fn size_of(&self, dag: &str) -> u64 {
         u64::from(self.shape(dag).n_blocks) * BLOCK_BYTES
     }
+}
+
+/// Names each DAG that has corrupt blocks, and removes those blocks if `drops` is set.
+fn verify_repository(repo: &mut Repo, drops: bool) -> Response {
+    repo.corrupt.retain(|_, blocks| !blocks.is_empty());
+    let mut dags: Vec<_> = repo.corrupt.keys().cloned().collect();
+    dags.sort();
+    if drops {
+        repo.corrupt.clear();
+    }
+
+    let cause = "block in storage has different hash than requested";
+    let outcome = if drops { ", removed" } else { "" };
+    let line = |dag| json!({ "Msg": format!("block {dag} was corrupt ({cause}){outcome}") });
+    body(200, dags.iter().map(|dag| line(dag).to_string()).collect())
 }
 
 fn list_peers(world: &World) -> Response {
