@@ -288,6 +288,8 @@ struct Inner {
     is_embedded: AtomicBool,
     /// Whether it has been logged that the daemon refuses to export blocks.
     has_refused_export: AtomicBool,
+    /// Whether the last write probe has met a full disk.
+    is_disk_full: AtomicBool,
     /// Number of uploads of blocks that the daemon has ended with an error.
     n_failed_uploads: AtomicU64,
     temp_pins: TempPins,
@@ -348,6 +350,7 @@ impl Client {
             events: AtomicU64::new(0),
             is_embedded: AtomicBool::new(false),
             has_refused_export: AtomicBool::new(false),
+            is_disk_full: AtomicBool::new(false),
             n_failed_uploads: AtomicU64::new(0),
             temp_pins: TempPins::default(),
             burst: burst::Burst::default(),

@@ -6,6 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use cluster_types::api::is_no_space;
 use cluster_types::{Block, Cid};
 use multihash_codetable::{Code, MultihashDigest as _};
 use tokio::sync::mpsc;
@@ -30,6 +31,7 @@ pub enum Probed {
 impl From<Error> for Probed {
     fn from(failure: Error) -> Self {
         match failure {
+            late if late.is_late() => Self::Failed(late.to_string()),
             Error::Daemon {
                 message,
                 status: 200 | 500,
@@ -65,10 +67,22 @@ impl Client {
         };
 
         let no_more = mpsc::channel(1).1;
-        match self.upload(Format::Parts, vec![block], no_more).await {
+        let upload = self.upload(Format::Parts, vec![block], no_more);
+        let stored = self.request_limit().enforce(upload).await;
+        let stored = stored.unwrap_or_else(|late| Err(late.into()));
+
+        let is_full = matches!(&stored, Err(cause) if is_no_space(&cause.to_string()));
+        self.inner.is_disk_full.store(is_full, Ordering::Relaxed);
+        match stored {
             Ok(()) => self.probe_read(&cid).await,
             Err(failure) => failure.into(),
         }
+    }
+
+    /// Returns whether the last write probe has met a full disk. Kubo's own figures do not show
+    /// that.
+    pub fn is_disk_full(&self) -> bool {
+        self.inner.is_disk_full.load(Ordering::Relaxed)
     }
 
     /// Returns how many uploads of blocks have failed since this client was created.

@@ -95,7 +95,8 @@ json::object! {
 }
 
 impl Client {
-    /// Returns the current and the maximum size of the daemon's repository.
+    /// Returns the current and the maximum size of the daemon's repository. On a full disk, they
+    /// are the same.
     pub async fn repo_stat(&self) -> Result<IpfsRepoStat, Error> {
         let body = self
             .inner
@@ -108,9 +109,14 @@ impl Client {
             Error::Reply(text)
         })?;
 
+        let storage_max = if self.is_disk_full() {
+            reply.storage_max.min(reply.repo_size)
+        } else {
+            reply.storage_max
+        };
         Ok(IpfsRepoStat {
             repo_size: reply.repo_size,
-            storage_max: reply.storage_max,
+            storage_max,
         })
     }
 

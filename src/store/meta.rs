@@ -102,8 +102,8 @@ pub const TRACKER_LOST_PREFIX: &[u8] = b"lost/";
 /// allocated to this peer after its first synchronisation, and has not been pinned yet. Value:
 /// empty.
 pub const TRACKER_FIRST_DOWNLOAD_PREFIX: &[u8] = b"first/";
-/// Tracker: key prefix, followed by the pinset key of a pin that is older than this database's
-/// history, whatever its timestamp says now, and has not been pinned yet. Value: empty.
+/// Tracker: key prefix, followed by the pinset key of a pin that this peer may have had before
+/// its latest version, which is not confirmed yet. Value: empty.
 pub const TRACKER_INHERITED_PREFIX: &[u8] = b"inherited/";
 /// Kubo client: key prefix, followed by the CID of a temporary pin, which protects uploaded blocks
 /// from garbage collection. Value: the concatenated CIDs of the pins that must exist before it is

@@ -92,6 +92,7 @@ impl Tracker {
             return Ok(());
         }
 
+        shared.require_storage()?;
         shared.ipfs.restore_temp_pins().await?;
 
         let signs = &shared.loss_signs;

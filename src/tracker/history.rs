@@ -4,16 +4,32 @@
 //! remembers nothing. One from a snapshot cannot notice its gap by itself, so the members remember
 //! each peer's *progress*, a number that grows with its confirmations and its findings of damage.
 
+use std::collections::VecDeque;
+use std::time::Duration;
+
 use cluster_types::Pin;
 use cluster_types::go::time::Time;
 use parking_lot::Mutex;
 use store::{Kv, KvWrite, Table, kv, meta};
-use tracing::warn;
+use tokio::time::Instant;
+use tracing::{error, warn};
 
 use super::operation::{Kind, Operation};
 use super::{Shared, Tracker, outbox};
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
+
+/// Number of this run's latest values that can be told from those of a clone.
+const MAX_OWN_VALUES: usize = 1024;
+
+/// A clone is assumed after this many values from elsewhere. A restored peer whose clock is behind
+/// may hear of one from each of its two witnesses.
+const MIN_RIVAL_VALUES: u32 = 3;
+const CLONE_FORGOTTEN_AFTER: Duration = Duration::from_hours(1);
+
+/// Why a peer with a clone confirms no replica in its report.
+pub(super) const HAS_CLONE: &str =
+    "another machine runs with its identity; stop that clone, and restart this peer";
 
 /// Where the history of this database begins. The peer cannot tell who had the pins that it
 /// inherited from before then.
@@ -57,10 +73,30 @@ impl HistoryStart {
 pub(super) struct Progress(Mutex<KnownProgress>);
 
 struct KnownProgress {
-    /// The highest value from before this run.
+    /// The highest value that this run has not made.
     inherited: u64,
-    /// The first and the last value that this run has stored.
-    own: Option<(u64, u64)>,
+    /// The first value that this run has stored, and the latest ones in ascending order.
+    first_own: Option<u64>,
+    own: VecDeque<u64>,
+    /// When this run began, in Unix nanoseconds.
+    started_at: u64,
+    /// How many values were made elsewhere since then, and when the last became known.
+    n_rival: u32,
+    rival_seen_at: Option<Instant>,
+}
+
+impl KnownProgress {
+    fn is_own(&self, progress: u64) -> bool {
+        let is_dropped = self
+            .first_own
+            .zip(self.own.front())
+            .is_some_and(|(first, oldest)| (first..*oldest).contains(&progress));
+        is_dropped || self.own.binary_search(&progress).is_ok()
+    }
+}
+
+fn now_nanos() -> u64 {
+    u64::try_from(Time::now().unix_nanos()).unwrap_or(0)
 }
 
 impl Progress {
@@ -73,40 +109,54 @@ impl Progress {
 
         Self(Mutex::new(KnownProgress {
             inherited: stored.ok().flatten().map_or(0, u64::from_be_bytes),
-            own: None,
+            first_own: None,
+            own: VecDeque::new(),
+            started_at: now_nanos(),
+            n_rival: 0,
+            rival_seen_at: None,
         }))
     }
 
     fn current(&self) -> u64 {
         let known = self.0.lock();
-        known.inherited.max(known.own.map_or(0, |(_, last)| last))
+        known.inherited.max(known.own.back().copied().unwrap_or(0))
     }
 
     /// Returns the value to store with the next confirmations. It follows the clock, so that two
     /// runs from one snapshot use different values.
     pub(super) fn next(&self) -> u64 {
-        let now = u64::try_from(Time::now().unix_nanos()).unwrap_or(0);
-        now.max(self.current().saturating_add(1))
+        now_nanos().max(self.current().saturating_add(1))
     }
 
     pub(super) fn on_stored(&self, progress: u64) {
         let mut known = self.0.lock();
-        let first = known.own.map_or(progress, |(first, _)| first);
-        known.own = Some((first, progress));
+        known.first_own.get_or_insert(progress);
+        if known.own.len() == MAX_OWN_VALUES {
+            known.own.pop_front();
+        }
+        known.own.push_back(progress);
     }
 
-    /// Accepts a value that a member remembers. Returns whether this database has forgotten it.
+    /// Accepts a value that a member remembers. Returns whether this database does not know it.
     fn learn(&self, progress: u64) -> bool {
         let mut known = self.0.lock();
-        let is_own = known
-            .own
-            .is_some_and(|(first, last)| (first..=last).contains(&progress));
-        if is_own || progress <= known.inherited {
+        if progress <= known.inherited || known.is_own(progress) {
             return false;
         }
 
         known.inherited = progress;
+        if progress > known.started_at {
+            known.n_rival = known.n_rival.saturating_add(1);
+            known.rival_seen_at = Some(Instant::now());
+        }
         true
+    }
+
+    /// Returns whether another process keeps confirming replicas under this peer's identity.
+    pub(super) fn has_clone(&self) -> bool {
+        let known = self.0.lock();
+        let is_recent = |at: Instant| at.elapsed() < CLONE_FORGOTTEN_AFTER;
+        known.n_rival >= MIN_RIVAL_VALUES && known.rival_seen_at.is_some_and(is_recent)
     }
 }
 
@@ -159,6 +209,10 @@ impl Tracker {
         if !shared.outbox.progress.learn(remembered) {
             return;
         }
+        if shared.outbox.progress.has_clone() {
+            return error!(target: "pintracker", "this peer is not unique: {HAS_CLONE}");
+        }
+
         warn!(
             target: "pintracker",
             "this peer has confirmed replicas that its database does not remember, as after a \
@@ -203,12 +257,26 @@ mod tests {
         progress.on_stored(30);
         progress.on_stored(40);
 
-        for known in [0, 10, 30, 35, 40] {
+        for known in [0, 10, 30, 40] {
             assert!(!progress.learn(known), "{known}");
         }
         for forgotten in [20, 50] {
             assert!(progress.learn(forgotten) && !progress.learn(forgotten));
         }
         assert_eq!(progress.current(), 50);
+        assert!(!progress.has_clone());
+    }
+
+    #[test]
+    fn values_between_this_runs_own_show_a_clone() {
+        let progress = Progress::load(&store::Mem::new());
+        let start = progress.next() + 1;
+        for n in 0..3 {
+            assert!(!progress.has_clone());
+            progress.on_stored(start + 10 * n);
+            progress.on_stored(start + 10 * n + 2);
+            assert!(progress.learn(start + 10 * n + 1));
+        }
+        assert!(progress.has_clone());
     }
 }

@@ -359,6 +359,24 @@ impl Ops {
         (lanes, self.next_retry())
     }
 
+    /// Moves the times of all retries after the clock has been set back by `nanos`.
+    pub(super) fn on_clock_set_back(&mut self, nanos: i64) {
+        let failing = self.failing(0, usize::MAX);
+        let ids: Vec<OpId> = failing
+            .filter_map(|(operation, _)| self.id(&operation.pin.cid))
+            .collect();
+        let earlier = |time: Time| time.add(Duration(-nanos));
+
+        for id in ids {
+            self.change(id, |operation| {
+                if let Some(retry_state) = &mut operation.retry_state {
+                    retry_state.since = earlier(retry_state.since);
+                    retry_state.next_at = retry_state.next_at.map(earlier);
+                }
+            });
+        }
+    }
+
     /// Returns whether a pin is recent and has had few attempts.
     fn is_priority(&self, kind: Kind, pin: &Pin, n_attempts: u64, now: Time) -> bool {
         kind == Kind::Pin

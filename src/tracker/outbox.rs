@@ -62,7 +62,7 @@ struct Unwritten {
     lost: HashSet<String>,
     /// The pins that get the mark of a first download.
     first_downloads: HashSet<String>,
-    /// The pins that get the mark of a pin from before this database's history.
+    /// The pins that get the mark that this peer may have had an earlier version.
     inherited: HashSet<String>,
     /// The pins whose damage mark is to be set or removed.
     damage: HashMap<String, bool>,
@@ -267,8 +267,8 @@ impl Outbox {
             })?)
     }
 
-    /// Schedules the mark that a pin is older than this database's history. A new request for the
-    /// pin renews its timestamp, but must not make it a first download.
+    /// Schedules the mark that this peer may have had a pin before its latest version. A new
+    /// request renews the timestamp and the row, but must not make the pin a first download.
     pub(super) fn mark_inherited(&self, cid: &Cid) {
         self.lock().inherited.insert(key::of_cid(cid));
         self.added.notify_one();

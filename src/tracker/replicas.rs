@@ -129,6 +129,10 @@ impl Tracker {
         let mut state = self.shared.lock();
         if state.was_idle.take() == Some(*cid) && was_allocated {
             state.ops.keep_confirmation(cid, n_withdrawals);
+            // If the peer stops before the operation ends, its row looks like that of a new pin.
+            if state.ops.get(cid).is_some() {
+                self.shared.outbox.mark_inherited(cid);
+            }
         }
     }
 
@@ -205,7 +209,9 @@ impl Tracker {
         };
 
         let n_withdrawals = self.shared.daemon_watch.withdrawals().n_begun;
-        let gap = if before.is_active() || n_withdrawals != before.n_begun {
+        let gap = if self.shared.outbox.progress.has_clone() {
+            super::history::HAS_CLONE.to_owned()
+        } else if before.is_active() || n_withdrawals != before.n_begun {
             "its IPFS daemon is being checked for lost pins".to_owned()
         } else if !is_complete || pins.len() > MAX_UNCONFIRMED {
             format!("it has more than {MAX_UNCONFIRMED} unfinished pins")

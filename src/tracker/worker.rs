@@ -63,6 +63,7 @@ pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
 impl Shared {
     /// Requeues failed operations when their backoff expires. Never returns.
     async fn retry_when_due(&self) {
+        let mut looked_at = Time::now();
         loop {
             // While the IPFS daemon is unreachable, probe it with `id` requests instead of retrying
             // every failed operation.
@@ -75,6 +76,12 @@ impl Shared {
             self.is_daemon_unreachable.store(false, Ordering::Relaxed);
 
             let now = Time::now();
+            let set_back_by = looked_at.unix_nanos().saturating_sub(now.unix_nanos());
+            if set_back_by > 0 {
+                self.lock().ops.on_clock_set_back(set_back_by);
+            }
+            looked_at = now;
+
             let (lanes, next_at) = self.lock().ops.retry_due(N_RETRIES_PER_PAGE, now);
             for lane in lanes {
                 self.waiters(lane).notify_one();

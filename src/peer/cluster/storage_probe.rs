@@ -40,7 +40,7 @@ const MAX_SUSPECT_READS: u32 = 4;
 pub(super) type NodeProbe = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// A disk, or a set of disks, without which the peer cannot store.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Target {
     Database = 0,
     Daemon = 1,
@@ -85,8 +85,7 @@ impl StorageProbe {
         probe
     }
 
-    /// Probes one target. A probe that hangs is awaited, so that no further thread gets stuck.
-    /// Never returns.
+    /// Probes one target. Never returns.
     async fn watch(self: Arc<Self>, target: Target) {
         let deadline = (self.ping_every * PINGS_UNTIL_HANG).max(MIN_DEADLINE);
         let mut worked_at = Instant::now();
@@ -95,21 +94,23 @@ impl StorageProbe {
             sleep(self.ping_every.max(MIN_INTERVAL)).await;
 
             let mut probe = pin!(self.probe(target));
-            let probed = match timeout(deadline, &mut probe).await {
-                Ok(probed) => probed,
-                Err(_elapsed) => {
-                    let disk = self.describe(target);
-                    let text = format!("{disk} has not responded for {deadline:?}");
-                    self.record(target, Some(text), worked_at).await;
-                    probe.await
+            let Ok(probed) = timeout(deadline, &mut probe).await else {
+                let disk = self.describe(target);
+                let text = format!("{disk} has not responded for {deadline:?}");
+                self.record(target, Some(text), worked_at);
+
+                // Blocking I/O cannot be cancelled, and each further probe would take a thread.
+                if target == Target::Database || self.node.get().is_some() {
+                    probe.await;
                 }
+                continue;
             };
 
             match probed {
-                Probed::Failed(text) => self.record(target, Some(text), worked_at).await,
+                Probed::Failed(text) => self.record(target, Some(text), worked_at),
                 Probed::Passed | Probed::Missing => {
                     worked_at = Instant::now();
-                    self.record(target, None, worked_at).await;
+                    self.record(target, None, worked_at);
                 }
                 // The members notice a stopped daemon by themselves.
                 Probed::Unreachable => {}
@@ -155,7 +156,7 @@ impl StorageProbe {
         if self.ipfs.is_cluster() || self.ipfs.is_embedded() {
             return Probed::Passed;
         }
-        if self.faults.lock()[Target::Daemon as usize].is_some() {
+        if self.faults.lock()[Target::Daemon as usize].is_some() || self.ipfs.is_disk_full() {
             return self.ipfs.probe_write().await;
         }
 
@@ -183,7 +184,7 @@ impl StorageProbe {
     }
 
     /// Records the state of one target. The members are told at once if the peer's state changes.
-    async fn record(&self, target: Target, text: Option<String>, since: Instant) {
+    fn record(&self, target: Target, text: Option<String>, since: Instant) {
         let fault = {
             let mut faults = self.faults.lock();
             faults[target as usize] = text.map(|text| StorageFault { text, since });

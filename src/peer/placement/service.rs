@@ -321,7 +321,10 @@ impl Placement {
 
     /// Returns whether new pins may be allocated to a peer.
     pub fn may_hold(&self, peer: &PeerId) -> bool {
-        self.context.is_eligible(peer) && !self.peers.is_drained(peer)
+        // The metrics of a dead peer stay valid for as long as its clock was ahead.
+        let membership = self.membership();
+        let is_dead = membership.is_missing(peer) && !membership.has_just_pinged(peer);
+        !is_dead && self.context.is_eligible(peer) && !self.peers.is_drained(peer)
     }
 
     /// Returns a page of the pins that this peer keeps failing to get, for another member.

@@ -242,6 +242,8 @@ impl History {
 
         note(format!("the operator supplies {}", content.cid));
         for daemon in self.remaining_daemons(drained) {
+            // An upload that meets corrupt blocks fails, and is repeated after their removal.
+            self.sim.ipfs.remove_corrupt(daemon, content);
             self.sim.ipfs.put(daemon, content);
         }
         self.oracle.on_supplied(content);

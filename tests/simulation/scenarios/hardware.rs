@@ -5,11 +5,11 @@ use std::time::Duration;
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::config::Config;
 use cluster_compat::go::time;
-use cluster_compat::types::{HealthState, PinEdit};
+use cluster_compat::types::{HealthState, PinEdit, ProblemKind};
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{
-    Blocks, Content, DiskFault, NO_SPACE, Shape, Sim, mins, on, replicas, secs, simulate,
+    Blocks, Content, DiskFault, NO_SPACE, Shape, Sim, clocks, mins, on, replicas, secs, simulate,
 };
 
 /// The default ping interval.
@@ -74,6 +74,11 @@ fn peer_counts_as_offline_while_its_disk_has_failed_but_not_while_it_is_full() {
         let content = stored_on(&sim, 0, &[0, 2]).await;
         sim.ipfs.set_refusal(2, NO_SPACE);
         sleep(mins(70)).await;
+        assert_eq!(sim.problems(0).await, [ProblemKind::DiskFull]);
+        assert_eq!(sim.at_risk(1, 0).await.unwrap()[0].remaining, 1);
+
+        sim.ipfs.set_refusal(2, None);
+        sleep(secs(30)).await;
         assert_eq!(sim.health(0).await.state, HealthState::Healthy);
 
         sim.ipfs.fail_disk(2, DiskFault::Errors);
@@ -197,6 +202,21 @@ fn members_share_the_repair_of_pins_that_a_working_peer_has_lost() {
             .await;
         sim.until("the repair ends", mins(3), async || n_copied() == 200)
             .await;
+    });
+}
+
+#[test]
+fn dead_peer_gets_no_pins_although_its_clock_was_ahead() {
+    simulate(0, async {
+        let mut sim = Sim::started(3).await;
+        clocks::set_skew(2, 3 * 3600);
+        sleep(mins(1)).await;
+        sim.crash(2).await;
+        sim.until_missing(&[0], 2).await;
+
+        let content = Content::new(0);
+        sim.pin(0, &content, replicas(1, 3)).await.unwrap();
+        assert!(!sim.allocations(0, &content).contains(&2));
     });
 }
 

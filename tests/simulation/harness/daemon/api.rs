@@ -177,7 +177,10 @@ impl Api {
                 }
             },
             "block/get" if daemon.repo.corrupt(dag).contains(Blocks::ROOT) => {
-                daemon.usage_mut(dag).failed_read_at = Some(tokio::time::Instant::now());
+                // Only for a direct pin is this the check of a replica.
+                if daemon.repo.pins.get(dag) == Some(&false) {
+                    daemon.usage_mut(dag).failed_read_at = Some(tokio::time::Instant::now());
+                }
                 body(200, String::new())
             }
             "block/get" => match world.root_blocks.get(dag) {

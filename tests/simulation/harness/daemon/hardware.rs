@@ -59,6 +59,11 @@ impl Ipfs {
         });
     }
 
+    /// Removes the corrupt blocks of a DAG, so that it can be stored again.
+    pub(crate) fn remove_corrupt(&self, at: usize, content: &Content) {
+        self.with(at, |daemon| daemon.repo.corrupt.remove(&content.text));
+    }
+
     /// Returns the blocks that a power cut would empty now.
     pub(crate) fn unsynced(&self, at: usize) -> BTreeMap<Content, Blocks> {
         let mut unsynced = BTreeMap::<Content, Blocks>::new();

@@ -150,7 +150,7 @@ impl Oracle {
         let has_settled = self.has_settled();
         let summary = sim.health(via).await;
         if has_settled {
-            self.check_denials(via, &summary);
+            self.check_denials(sim, via, &summary);
         }
         if summary.state != HealthState::Healthy || !has_settled {
             return;

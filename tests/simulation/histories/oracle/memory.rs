@@ -11,7 +11,7 @@ use super::{Oracle, Violation};
 use crate::harness::{Content, Sim, secs};
 
 /// How long a peer may take to write a finding to its database.
-const WRITE_DELAY: Duration = secs(2);
+const WRITE_DELAY: Duration = secs(1);
 
 /// What the cluster has had the chance to remember.
 #[derive(Default)]
@@ -22,6 +22,7 @@ pub(super) struct Memory {
     /// When a database last lost what was in it, or could not be written.
     erased_at: Option<Instant>,
     killed_at: Vec<Instant>,
+    rewritten_at: Vec<(Content, Instant)>,
 }
 
 impl Memory {
@@ -37,10 +38,26 @@ impl Memory {
         }
     }
 
+    /// Records that a pin was written again. Its peers need a moment to note that they had it.
+    pub(super) fn on_rewritten(&mut self, content: &Content) {
+        self.rewritten_at.push((content.clone(), Instant::now()));
+    }
+
+    fn must_know_of(&self, content: &Content) -> bool {
+        let mut rewrites = self.rewritten_at.iter();
+        self.stored.contains(content)
+            && !rewrites.any(|(rewritten, at)| rewritten == content && self.was_killed_after(*at))
+    }
+
+    /// Returns whether a peer was killed before it could write down what it had learned `at`.
+    fn was_killed_after(&self, at: Instant) -> bool {
+        let mut kills = self.killed_at.iter();
+        kills.any(|killed_at| (at..at + WRITE_DELAY).contains(killed_at))
+    }
+
     /// Returns whether a finding of damage at `found_at` must still be known.
     pub(super) fn keeps_finding(&self, found_at: Instant) -> bool {
-        let is_unwritten = |at: &Instant| (found_at..found_at + WRITE_DELAY).contains(at);
-        self.erased_at.is_none_or(|at| at < found_at) && !self.killed_at.iter().any(is_unwritten)
+        self.erased_at.is_none_or(|at| at < found_at) && !self.was_killed_after(found_at)
     }
 }
 
@@ -64,7 +81,7 @@ impl Oracle {
                 };
 
                 pinned_at.is_some_and(|at| at.elapsed() >= self.detection_time() / 2)
-                    && sim.ipfs.is_recursive(daemon, content).is_some()
+                    && sim.ipfs.holders(content).contains(&daemon)
                     && is_allocated()
             };
 
@@ -75,16 +92,19 @@ impl Oracle {
     }
 
     /// Truth: the loss of one database does not make stored content pass for content that has never
-    /// arrived.
-    pub(super) fn check_denials(&mut self, via: usize, summary: &HealthSummary) {
-        if self.memory.n_lost_databases > 1 || self.is_partitioned {
+    /// arrived. A removed member takes its knowledge with it.
+    pub(super) fn check_denials(&mut self, sim: &Sim, via: usize, summary: &HealthSummary) {
+        let has_all_members = self.members.len() == sim.ids.len();
+        if self.memory.n_lost_databases > 1 || self.is_partitioned || !has_all_members {
             return;
         }
 
         let denials = summary.problems.iter();
         let denials = denials.filter(|problem| problem.message.contains("never been stored"));
         for cid in denials.flat_map(|problem| &problem.examples) {
-            if self.memory.stored.contains(&Content::of(*cid)) {
+            let content = Content::of(*cid);
+            let is_lost = sim.ipfs.copies(&content).is_empty();
+            if is_lost && self.memory.must_know_of(&content) {
                 let text = format!("n{via} says that {cid} has never been stored");
                 self.report(Violation::DeniedLoss, text);
             }

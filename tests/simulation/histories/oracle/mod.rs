@@ -228,6 +228,7 @@ impl Oracle {
         };
 
         need.touched_at = Instant::now();
+        self.memory.on_rewritten(content);
         if let Some(min) = min {
             need.has_changed_factors = true;
             need.min = need.min.min(usize::try_from(min).unwrap_or(1));
