@@ -258,23 +258,9 @@ impl Attempt {
         }
     }
 
-    /// Tells the accounts how the last copy is doing.
-    fn follow_copy(&mut self, pin: &Pin, evidence: &[(PeerId, Evidence)]) {
-        let Some(mut copy) = self.copying.take() else {
-            return;
-        };
-        let mut unfinished = evidence
-            .iter()
-            .filter(|(peer, evidence)| copy.targets().contains(peer) && !evidence.replica.counts())
-            .peekable();
-
-        if unfinished.peek().is_none() {
-            return copy.finish(pin);
-        }
-        if unfinished.all(|(_, evidence)| evidence.is_stalled) {
-            copy.on_stalled();
-        }
-        self.copying = Some(copy);
+    /// Returns whether the pin must be followed although its allocations need no change.
+    fn has_metered_copy(&self) -> bool {
+        self.copying.as_ref().is_some_and(NewReplicas::is_metered)
     }
 
     fn explain(&self, cid: &Cid, obstacle: Obstacle) -> ReconcileError {
@@ -455,7 +441,8 @@ impl Controller {
                 (Some(read), Step::Add(peers) | Step::Release(peers) | Step::Abandon(peers)) => {
                     (read, peers)
                 }
-                (_, Step::Done) => return Ok(()),
+                (None, Step::Done) => return Ok(()),
+                (_, Step::Done) if !attempt.has_metered_copy() => return Ok(()),
                 (_, Step::Blocked(obstacle)) if !is_move => {
                     return Err(match refusal {
                         Some(refusal) => ReconcileError::Blocked(refusal.text),
@@ -546,7 +533,8 @@ impl Controller {
             view: &self.context.view(),
         };
 
-        attempt.follow_copy(pin, &evidence);
+        let copying = attempt.copying.take();
+        attempt.copying = copying.and_then(|copy| copy.follow(pin, &evidence));
 
         let charge = attempt.planned.take().and_then(NewReplicas::into_charge);
         let (step, need) = self

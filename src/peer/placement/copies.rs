@@ -8,6 +8,7 @@ use base::task::Tasks;
 use cluster_types::{PeerId, Pin};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use wire::replicas::Evidence;
 
 use super::context::Context;
 use super::rate_limit::{Charge, RateLimit};
@@ -32,7 +33,7 @@ pub(super) struct Copies {
     measurements: Semaphore,
 }
 
-/// The new replicas that one write adds to a pin. Dropping it cancels what has not finished.
+/// The new replicas that one write adds to a pin. Dropping it refunds an unfinished copy.
 pub(super) struct NewReplicas {
     copies: Arc<Copies>,
     /// The size that the pin's root block states.
@@ -41,7 +42,9 @@ pub(super) struct NewReplicas {
     /// The targets that lacked the content before the write.
     fetchers: Vec<PeerId>,
     charge: Option<Charge>,
-    began: Instant,
+    /// When the write was made. `None` while it is only planned.
+    began: Option<Instant>,
+    is_stalled: bool,
 }
 
 impl Copies {
@@ -88,7 +91,8 @@ impl Copies {
             fetchers: targets.clone(),
             targets,
             charge: None,
-            began: Instant::now(),
+            began: None,
+            is_stalled: false,
         }
     }
 
@@ -100,10 +104,6 @@ impl Copies {
 }
 
 impl NewReplicas {
-    pub(super) fn targets(&self) -> &[PeerId] {
-        &self.targets
-    }
-
     /// Takes over the admission of an earlier plan for the same pin.
     pub(super) fn inherit(&mut self, charge: Option<Charge>) {
         self.charge = charge;
@@ -135,30 +135,55 @@ impl NewReplicas {
                 }
             }
         }
-        self.began = Instant::now();
+        self.began = Some(Instant::now());
     }
 
-    /// Lets other pins go first, because this one fetches nothing at present.
-    pub(super) fn on_stalled(&mut self) {
+    /// Updates the accounts from what the allocated peers report. Returns the copy unless it has
+    /// ended.
+    pub(super) fn follow(mut self, pin: &Pin, evidence: &[(PeerId, Evidence)]) -> Option<Self> {
+        let reports: Vec<&Evidence> = evidence
+            .iter()
+            .filter(|(peer, _)| self.targets.contains(peer))
+            .map(|(_, evidence)| evidence)
+            .collect();
+        if reports.is_empty() {
+            return None;
+        }
+        if reports.iter().all(|report| report.replica.counts()) {
+            self.finish(pin);
+            return None;
+        }
+
+        // A pin that fetches nothing at present lets the others go first.
+        let is_fetching = |report: &&Evidence| report.replica.is_lacking() && !report.is_stalled;
+        self.is_stalled = !reports.iter().any(is_fetching);
+        if self.is_stalled {
+            self.refund();
+        }
+        Some(self)
+    }
+
+    /// Returns whether the rate limit needs to learn how this copy ends.
+    pub(super) fn is_metered(&self) -> bool {
+        self.copies.rate_limit.limits_bytes() && !self.is_stalled
+    }
+
+    fn refund(&mut self) {
         if let Some(charge) = &mut self.charge {
             charge.correct(0);
         }
     }
 
-    /// Records that all targets have the content, and corrects the charge in the background.
-    pub(super) fn finish(mut self, pin: &Pin) {
+    /// Corrects the charge for a finished copy in the background.
+    fn finish(mut self, pin: &Pin) {
         let copies = Arc::clone(&self.copies);
-        for target in self.targets.drain(..) {
-            copies
-                .reservations
-                .finish(target, self.n_bytes.unwrap_or(0));
-        }
-
         let charge = self.charge.take();
         let Some(mut charge) = charge.filter(|_| copies.rate_limit.limits_bytes()) else {
             return;
         };
-        let plausible = (self.began.elapsed().as_secs_f64() * MAX_BYTES_PER_SECOND) as u64;
+
+        let took = self.began.map(|at| at.elapsed()).unwrap_or_default();
+        let plausible = (took.as_secs_f64() * MAX_BYTES_PER_SECOND) as u64;
         let estimate = self.n_bytes.unwrap_or(0).min(plausible);
         let fetchers = std::mem::take(&mut self.fetchers);
         let pin = pin.clone();
@@ -177,10 +202,16 @@ impl NewReplicas {
 
 impl Drop for NewReplicas {
     fn drop(&mut self) {
-        self.on_stalled();
+        self.refund();
+
+        let reservations = &self.copies.reservations;
+        let n_bytes = self.n_bytes.unwrap_or(0);
         for target in &self.targets {
-            let n_bytes = self.n_bytes.unwrap_or(0);
-            self.copies.reservations.cancel(target, n_bytes);
+            if self.began.is_some() {
+                reservations.finish(*target, n_bytes);
+            } else {
+                reservations.cancel(target, n_bytes);
+            }
         }
     }
 }

@@ -83,15 +83,28 @@ pub(super) async fn are_all_damaged(context: &Context, pin: &Pin) -> bool {
     let peers = question(context, pin, Intent::Observe).staying;
     let evidence = context.replicas_of(&pin.cid, &peers).await;
 
-    let confirmed = peers
+    let confirmed: Vec<PeerId> = peers
         .into_iter()
         .zip(evidence)
-        .filter(|(_, evidence)| evidence.replica == Replica::Confirmed);
-    let verifications = confirmed.map(|(peer, _)| context.verify(peer, &pin.cid));
-    let outcomes = join_all(verifications.collect::<Vec<_>>()).await;
+        .filter(|(_, evidence)| evidence.replica == Replica::Confirmed)
+        .map(|(peer, _)| peer)
+        .collect();
 
-    let is_damaged = |outcome: &Verification| *outcome == Verification::NotStored;
-    !outcomes.is_empty() && outcomes.iter().all(is_damaged)
+    let verifications = confirmed.iter().map(|peer| context.verify(*peer, &pin.cid));
+    let outcomes = join_all(verifications.collect::<Vec<_>>()).await;
+    if outcomes.is_empty()
+        || outcomes
+            .iter()
+            .any(|outcome| *outcome != Verification::NotStored)
+    {
+        return false;
+    }
+
+    // A peer also refuses a verification while it handles a concurrent write of the pin.
+    let evidence = context.replicas_of(&pin.cid, &confirmed).await;
+    evidence
+        .iter()
+        .all(|evidence| evidence.replica == Replica::Lost)
 }
 
 /// Counts the replicas of an unsharded pin from the statuses of all members.

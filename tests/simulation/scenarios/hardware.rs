@@ -206,6 +206,29 @@ fn members_share_the_repair_of_pins_that_a_working_peer_has_lost() {
 }
 
 #[test]
+fn refill_keeps_to_the_byte_limit() {
+    simulate(0, async {
+        let mut sim = Sim::new(2);
+        for at in 0..2 {
+            // Each pin has 1,000 bytes, and so takes the time of 500 s.
+            sim.config(at).cluster.repair.max_bytes_per_second = 2;
+        }
+        sim.tell(0, &[]);
+        sim.start_all(&[0]).await;
+        let contents: Vec<Content> = (0..20).map(Content::new).collect();
+        for content in &contents {
+            sim.ipfs.put(0, content);
+            sim.pin(0, content, replicas(1, 2)).await.unwrap();
+        }
+
+        sim.start(1);
+        sleep(mins(23)).await;
+        let has_copy = |content: &&Content| sim.ipfs.holders(content).contains(&1);
+        assert_eq!(contents.iter().filter(has_copy).count(), 6);
+    });
+}
+
+#[test]
 fn dead_peer_gets_no_pins_although_its_clock_was_ahead() {
     simulate(0, async {
         let mut sim = Sim::started(3).await;
