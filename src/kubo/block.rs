@@ -148,8 +148,25 @@ impl Client {
     }
 
     /// Sends `first` and every batch from `rest` in one request.
-    pub(super) async fn upload(
+    async fn upload(
         &self,
+        format: Format,
+        first: Vec<Block>,
+        rest: mpsc::Receiver<Vec<Block>>,
+    ) -> Result<(), Error> {
+        let timeout = self.inner.options.ipfs_request_timeout;
+        let result = self.upload_within(timeout, format, first, rest).await;
+        if result.is_err() {
+            self.inner.n_failed_uploads.fetch_add(1, Ordering::Relaxed);
+        }
+        result
+    }
+
+    /// Like [`Self::upload`]. The daemon may take nothing for `timeout`, or for ever if that is
+    /// zero.
+    pub(super) async fn upload_within(
+        &self,
+        timeout: Duration,
         format: Format,
         first: Vec<Block>,
         rest: mpsc::Receiver<Vec<Block>>,
@@ -164,8 +181,7 @@ impl Client {
         let sent = Arc::clone(&upload.sent);
         let body = Outgoing::Blocks(Box::new(upload));
 
-        let timeout = self.inner.options.ipfs_request_timeout;
-        let result = tokio::select! {
+        tokio::select! {
             biased;
             result = self.put(&path, content_type, body, &sent) => result,
             () = stalled(&sent, timeout) => Err(Error::Reply(format!(
@@ -173,11 +189,7 @@ impl Client {
                 format.command(),
                 timeout.as_secs_f64()
             ))),
-        };
-        if result.is_err() {
-            self.inner.n_failed_uploads.fetch_add(1, Ordering::Relaxed);
         }
-        result
     }
 
     async fn put(

@@ -4,6 +4,7 @@
 //! each write probe leaves a small block for the next garbage collection.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_types::api::is_no_space;
@@ -56,7 +57,7 @@ impl Client {
         }
     }
 
-    /// Makes the daemon store a new block and read it back.
+    /// Makes the daemon store a new block and read it back. The caller must set a deadline.
     pub async fn probe_write(&self) -> Probed {
         let data = Bytes::from(format!("storage probe {}\n", base::task::jitter()));
         let cid = Cid::new_v1(ipld::RAW, Code::Sha2_256.digest(&data));
@@ -67,9 +68,9 @@ impl Client {
         };
 
         let no_more = mpsc::channel(1).1;
-        let upload = self.upload(Format::Parts, vec![block], no_more);
-        let stored = self.request_limit().enforce(upload).await;
-        let stored = stored.unwrap_or_else(|late| Err(late.into()));
+        let stored = self
+            .upload_within(Duration::ZERO, Format::Parts, vec![block], no_more)
+            .await;
 
         let is_full = matches!(&stored, Err(cause) if is_no_space(&cause.to_string()));
         self.inner.is_disk_full.store(is_full, Ordering::Relaxed);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_types::{PeerId, Pin};
+use cluster_types::{PeerId, Pin, Replica};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use wire::replicas::Evidence;
@@ -155,7 +155,11 @@ impl NewReplicas {
         }
 
         // A pin that fetches nothing at present lets the others go first.
-        let is_fetching = |report: &&Evidence| report.replica.is_lacking() && !report.is_stalled;
+        let is_fetching = |report: &&Evidence| {
+            // The write may not have reached the target yet.
+            report.replica == Replica::Unallocated
+                || report.replica.is_lacking() && !report.is_stalled
+        };
         self.is_stalled = !reports.iter().any(is_fetching);
         if self.is_stalled {
             self.refund();

@@ -83,7 +83,13 @@ impl Walk {
     async fn read_all(&mut self) -> io::Result<bool> {
         while let Some(block) = self.unvisited().first() {
             if !self.stored().contains(block) {
-                self.record(|usage| usage.failed_read_at = Some(Instant::now()));
+                // Blocks are expected to be missing while a pin is being fetched.
+                if self
+                    .ipfs
+                    .with(self.at, |daemon| daemon.repo.pins.contains_key(&self.dag))
+                {
+                    self.record(|usage| usage.failed_read_at = Some(Instant::now()));
+                }
                 return Ok(false);
             }
             self.read(block).await?;
