@@ -1,4 +1,4 @@
-//! The `id`, `swarm/peers` and `swarm/connect` commands.
+//! The `id` and `swarm` commands.
 
 use cluster_types::go::query::escape;
 use cluster_types::{IpfsId, Multiaddr, PeerId, parse_multiaddr, parse_peer_id};
@@ -72,6 +72,15 @@ impl Client {
     /// Asks the daemon to connect to a peer.
     pub async fn swarm_connect(&self, address: &Multiaddr) -> Result<(), Error> {
         self.connect(address, self.request_limit()).await
+    }
+
+    /// Makes the daemon close its connections to a peer, and dial it again.
+    pub async fn swarm_reconnect(&self, peer: &PeerId) -> Result<(), Error> {
+        for command in ["disconnect", "connect"] {
+            let path = format!("swarm/{command}?arg=%2Fp2p%2F{peer}");
+            self.inner.daemon.call(&path, self.request_limit()).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn connect(&self, address: &Multiaddr, limit: Limit) -> Result<(), Error> {

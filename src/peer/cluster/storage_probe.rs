@@ -17,6 +17,7 @@ use tracing::{error, info};
 use tracker::{FailureCursor, StorageFault, Tracker};
 
 use super::handles::Handles;
+use super::ipfs::daemon_connector::DaemonConnector;
 use super::membership::publisher::MetricPublisher;
 
 /// Shortest interval between two probes, however short the ping interval is.
@@ -35,6 +36,11 @@ const SUSPECTED_WRITE_EVERY: Duration = Duration::from_mins(1);
 /// Number of consecutive failed reads that each cause a write probe. The page cache of a dead disk
 /// may accept the first writes.
 const MAX_SUSPECT_READS: u32 = 4;
+
+/// Intervals at which a Kubo with a failed disk renews its connections to the members' daemons. The
+/// longer one applies while it can still read, so that its transfers have time to finish.
+const RECONNECT_UNREADABLE_EVERY: Duration = Duration::from_secs(2);
+const RECONNECT_EVERY: Duration = Duration::from_secs(10);
 
 /// Probes the disks of the embedded IPFS node, with blocking I/O. The error names a disk.
 pub(super) type NodeProbe = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
@@ -66,6 +72,7 @@ impl StorageProbe {
         handles: &Handles,
         db: Arc<dyn Storage>,
         publisher: &Arc<MetricPublisher>,
+        connector: &Arc<DaemonConnector>,
     ) -> Arc<Self> {
         let probe = Arc::new(Self {
             ping_every: handles.config.monitor_ping_interval.to_std(),
@@ -82,7 +89,39 @@ impl StorageProbe {
             let watch = Arc::clone(&probe).watch(target);
             handles.tasks.spawn_until_stopped("storage probe", watch);
         }
+
+        let unblock = Arc::clone(&probe).unblock_downloads(Arc::clone(connector));
+        handles
+            .tasks
+            .spawn_until_stopped("unblock downloads", unblock);
         probe
+    }
+
+    /// Keeps a Kubo with a failed disk from delaying the repair of its pins. Never returns.
+    ///
+    /// Such a Kubo still offers blocks that it cannot read. Another Kubo waits for them, and asks
+    /// a healthy daemon only once the connection has closed. The connection is opened again,
+    /// because the disk may still yield blocks that nobody else has.
+    async fn unblock_downloads(self: Arc<Self>, connector: Arc<DaemonConnector>) {
+        let mut pause = RECONNECT_EVERY;
+
+        loop {
+            sleep(pause).await;
+            pause = RECONNECT_EVERY;
+            if !self.has_daemon_fault() || self.node.get().is_some() {
+                continue;
+            }
+
+            connector.reconnect_daemons().await;
+            let read = timeout(RECONNECT_UNREADABLE_EVERY, self.tracker.probe_read()).await;
+            if matches!(read, Ok(Probed::Failed(_)) | Err(_)) {
+                pause = RECONNECT_UNREADABLE_EVERY;
+            }
+        }
+    }
+
+    fn has_daemon_fault(&self) -> bool {
+        self.faults.lock()[Target::Daemon as usize].is_some()
     }
 
     /// Probes one target. Never returns.
@@ -156,7 +195,7 @@ impl StorageProbe {
         if self.ipfs.is_cluster() || self.ipfs.is_embedded() {
             return Probed::Passed;
         }
-        if self.faults.lock()[Target::Daemon as usize].is_some() || self.ipfs.is_disk_full() {
+        if self.has_daemon_fault() || self.ipfs.is_disk_full() {
             return self.ipfs.probe_write().await;
         }
 

@@ -246,7 +246,12 @@ impl Components {
         );
 
         let readiness = Readiness::new(&handles, Arc::clone(&args.db), &joiner, &lifecycle);
-        let storage_probe = StorageProbe::start(&handles, Arc::clone(&args.db), &publisher);
+        let storage_probe = StorageProbe::start(
+            &handles,
+            Arc::clone(&args.db),
+            &publisher,
+            &daemon_connector,
+        );
         let archives = Archives::new(&handles, Arc::clone(&args.db));
         let health = Health::new(&handles, args.db, &members, &readiness, &mfs, &shard_keeper);
         let alerts = Alerts::new(&handles, &members);

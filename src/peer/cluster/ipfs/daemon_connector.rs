@@ -1,6 +1,6 @@
 //! Keeps this peer's IPFS daemon connected to the daemons of the other members.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,6 +153,27 @@ impl DaemonConnector {
         if !addresses.is_empty() {
             self.record_failure(peer);
         }
+    }
+
+    /// Renews the local daemon's connections to the members' daemons.
+    pub(crate) async fn reconnect_daemons(&self) {
+        let members = self.consensus.peers().await.unwrap_or_default();
+        let daemon_of = |peer: &PeerId| self.members.last_ping(peer).ipfs_id;
+        let member_daemons: HashSet<PeerId> = members.iter().filter_map(daemon_of).collect();
+
+        let mut daemons = self.ipfs.swarm_peers().await.unwrap_or_default();
+        daemons.retain(|daemon| member_daemons.contains(daemon));
+        // Kubo lists a peer once for each connection.
+        daemons.sort_unstable();
+        daemons.dedup();
+
+        stream::iter(daemons)
+            .for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, |daemon| async move {
+                if let Err(cause) = self.ipfs.swarm_reconnect(&daemon).await {
+                    debug!(target: "ipfshttp", "reconnecting to the daemon {daemon}: {cause}");
+                }
+            })
+            .await;
     }
 
     /// Removes the members whose daemons are connected to the local one, or are the same daemon.

@@ -19,7 +19,14 @@ use crate::harness::disk::IO_ERROR;
 pub(super) const BLOCK_BYTES: u64 = 500;
 
 /// The commands that still work without a disk, because they are served from memory.
-const IN_MEMORY: [&str; 4] = ["id", "swarm/peers", "repo/stat", "pin/ls"];
+const IN_MEMORY: [&str; 6] = [
+    "id",
+    "swarm/peers",
+    "swarm/connect",
+    "swarm/disconnect",
+    "repo/stat",
+    "pin/ls",
+];
 
 const HANG_POLL_EVERY: Duration = Duration::from_secs(5);
 
@@ -140,6 +147,11 @@ impl Api {
                 format!(r#"{{"ID":"{}","Addresses":[]}}"#, daemon.repo.id),
             ),
             "swarm/peers" => list_peers(world),
+            "swarm/connect" => body(200, "{}".into()),
+            "swarm/disconnect" => {
+                daemon.disconnected_at = Some(tokio::time::Instant::now());
+                body(200, "{}".into())
+            }
             "repo/stat" => self.repo_stat(world),
             "repo/gc" => {
                 daemon.collect_garbage();

@@ -100,6 +100,9 @@ struct Daemon {
     writes: VecDeque<(Instant, Arc<str>, Blocks)>,
     /// Whether the daemon claims to have whatever it is asked to pin.
     is_lying: bool,
+    /// Whether other daemons' downloads wait for this one until it closes its connections.
+    is_stalling: bool,
+    disconnected_at: Option<Instant>,
 }
 
 impl Daemon {
@@ -159,6 +162,14 @@ impl World {
         self.shapes.get(dag).copied().unwrap_or_default()
     }
 
+    /// Returns whether a download that `began` then still waits for a stalling daemon.
+    fn is_stalled(&self, began: Instant) -> bool {
+        let stalls = |daemon: &Daemon| {
+            daemon.is_stalling && daemon.disconnected_at.is_none_or(|at| at < began)
+        };
+        self.daemons.iter().any(stalls)
+    }
+
     /// Returns the blocks of a DAG that are on the running daemons that `at` can reach.
     fn obtainable(&self, at: usize, dag: &str) -> Blocks {
         let shape = self.shape(dag);
@@ -199,6 +210,8 @@ impl Ipfs {
             disk_fault: None,
             writes: VecDeque::new(),
             is_lying: false,
+            is_stalling: false,
+            disconnected_at: None,
         };
         let daemons = (0..n_daemons).map(daemon).collect();
         Self(Arc::new(Mutex::new(World {
@@ -326,6 +339,11 @@ impl Ipfs {
     /// Makes a daemon report every pin as stored, without fetching anything.
     pub(crate) fn set_lying(&self, at: usize) {
         self.with(at, |daemon| daemon.is_lying = true);
+    }
+
+    /// Makes a daemon offer blocks that it never sends, as Kubo does from its cache on a dead disk.
+    pub(crate) fn set_stalling(&self, at: usize) {
+        self.with(at, |daemon| daemon.is_stalling = true);
     }
 
     /// Damages the last block of a daemon's replica. The daemon still lists the pin, and notices

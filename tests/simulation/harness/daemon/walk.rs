@@ -29,6 +29,7 @@ pub(super) struct Walk {
     shape: Shape,
     /// Cancelled when the daemon stops.
     run: CancellationToken,
+    began: Instant,
     visited: Blocks,
     has_fetched: bool,
     /// Whether the daemon lists this walk among its downloads.
@@ -43,6 +44,7 @@ impl Walk {
             dag: dag.into(),
             shape: world.shape(dag),
             run: world.daemons[api.at].run.clone(),
+            began: Instant::now(),
             visited: Blocks::NONE,
             has_fetched: false,
             is_download: false,
@@ -134,6 +136,9 @@ impl Walk {
 
         let lines = stream::unfold(Some(self), move |walk| async move {
             let mut walk = walk?;
+            while walk.ipfs.0.lock().is_stalled(walk.began) {
+                sleep(Duration::from_secs(1)).await;
+            }
             if let Err(cause) = walk.obtain_next().await {
                 return Some((Err(cause), None));
             }
