@@ -593,6 +593,7 @@ impl Shared {
         );
 
         let cid = pin.cid;
+        let n_withdrawals = self.daemon_watch.withdrawals().n_begun;
         let mut state = self.lock();
         if kind != Kind::Remote {
             state.retained.remove(&cid);
@@ -613,10 +614,17 @@ impl Shared {
         let is_idle_pin =
             kind == Kind::Pin && state.ops.get(&cid).is_none() && !state.spill.has_spilled;
         state.was_idle = is_idle_pin.then_some(cid);
+        let is_stored =
+            kind == Kind::Pin && state.lookups.has_just_pinned(&pin) && !self.ipfs.is_cluster();
 
         let Change { aborted, outcome } = state.ops.add(kind, Arc::new(pin), noted_by, Time::now());
         if state.damaged.contains(&cid) || self.outbox.is_damaged(&cid) {
             state.ops.mark_damaged(&cid);
+        } else if is_stored && matches!(outcome, Outcome::Queued(_)) {
+            // If the content is lost while the pin waits for a worker, it must not pass for content
+            // that has never arrived.
+            state.ops.keep_confirmation(&cid, n_withdrawals);
+            self.outbox.mark_inherited(&cid);
         }
         if let Some(running) = aborted.and_then(|id| state.running.remove(&id)) {
             running.abort.cancel();

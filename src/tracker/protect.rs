@@ -43,6 +43,15 @@ struct Lookup {
     at: Instant,
 }
 
+impl Lookup {
+    /// Returns how much of a pin's content the daemon had, if that result is still valid.
+    fn valid_for(&self, pin: &Pin) -> Option<LocalContent> {
+        let is_valid =
+            self.at.elapsed() < LOOKUP_LIFETIME && self.is_direct == (pin.max_depth == 0);
+        self.content.filter(|_| is_valid)
+    }
+}
+
 impl Lookups {
     fn begin(&mut self, cid: Cid, is_direct: bool) {
         if self.0.len() >= MAX_LOOKUPS {
@@ -92,10 +101,13 @@ impl Lookups {
             return None;
         }
 
-        let lookup = self.0.remove(&pin.cid)?;
-        let is_valid =
-            lookup.at.elapsed() < LOOKUP_LIFETIME && lookup.is_direct == (pin.max_depth == 0);
-        lookup.content.filter(|_| is_valid)
+        self.0.remove(&pin.cid)?.valid_for(pin)
+    }
+
+    /// Returns whether the daemon has just pinned all of a pin's content.
+    pub(super) fn has_just_pinned(&self, pin: &Pin) -> bool {
+        let lookup = self.0.get(&pin.cid);
+        lookup.and_then(|lookup| lookup.valid_for(pin)) == Some(LocalContent::Pinned)
     }
 }
 

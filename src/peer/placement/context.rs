@@ -343,9 +343,14 @@ impl Context {
 
     /// Returns how many replicas a member still keeps although their pins are allocated to other
     /// peers.
+    ///
+    /// A member with a failed disk cannot release anything, so its figure would never fall. As for
+    /// a dead member, the release rule alone decides which pins need it.
     pub(super) fn n_retained_by(&self, peer: &PeerId) -> u64 {
         if *peer == self.peer {
             self.tracker.n_retained()
+        } else if self.membership.has_failed_disk(peer) {
+            0
         } else {
             self.reports.n_retained(peer)
         }

@@ -107,6 +107,7 @@ impl History {
             ..Shape::default()
         };
         self.sim.ipfs.define(&file.index, single_block);
+        self.sim.ipfs.put(daemon, &file.index);
         let _ = self.sim.peer(via).id().await;
         for shard in &file.shards {
             self.sim.ipfs.define(shard, self.sim.ipfs.shape(&root));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster_compat::api::ClusterApi as _;
-use cluster_compat::types::{Cid, Drain, Pin};
+use cluster_compat::types::{Cid, Drain, Pin, PinType};
 use futures::TryStreamExt as _;
 use tokio::time::{Instant, sleep};
 
@@ -143,6 +143,7 @@ impl History {
                 return;
             }
 
+            let current = self.pinset(via).await;
             for (of, drain) in &drains {
                 let obstacles = self.obstacles(via, *of, &drained).await;
                 let names = |cid: &Cid| drain.reason.contains(&cid.to_string());
@@ -171,7 +172,9 @@ impl History {
                     self.assume_synced(drain).await;
                 } else if let Some(dead) = self.awaited_dead_peer(drain) {
                     self.give_up(via, dead).await;
-                } else if self.waits_for_dead_mfs(*of, drain, began) {
+                } else if self.waits_for_dead_mfs(*of, drain, began)
+                    || self.waits_for_dead_index(*of, drain, &current)
+                {
                     self.give_up(via, *of).await;
                 }
             }
@@ -280,6 +283,21 @@ impl History {
             && !self.sim.works(of)
             && !drain.reason.is_empty()
             && began.elapsed() > self.oracle.detection_time() * 4
+    }
+
+    /// Returns whether a drain names the index of an unpinned sharded file, which only a dead peer
+    /// may have, and advises removing that peer. Without the index, nobody knows the shards.
+    fn waits_for_dead_index(&self, of: usize, drain: &Drain, pins: &[Pin]) -> bool {
+        let has_root = |index: &Pin| pins.iter().any(|pin| index.reference == Some(pin.cid));
+        let is_named_leftover = |pin: &Pin| {
+            pin.pin_type == PinType::ClusterDag
+                && !has_root(pin)
+                && drain.reason.contains(&pin.cid.to_string())
+        };
+
+        !self.sim.works(of)
+            && drain.reason.contains("give it up with")
+            && pins.iter().any(is_named_leftover)
     }
 
     fn report_drain(

@@ -57,6 +57,10 @@ fn peer_with_a_failed_disk_is_replaced_as_soon_as_a_dead_one() {
         repair_time(async |sim| sim.disk(2).set_failed(true)),
         repair_time(async |sim| sim.ipfs.fail_disk(2, DiskFault::Errors)),
         repair_time(async |sim| sim.ipfs.fail_disk(2, DiskFault::Hangs)),
+        repair_time(async |sim| {
+            sim.ipfs.fail_disk(2, DiskFault::Errors);
+            sim.ipfs.set_stalling(2);
+        }),
     ];
 
     for took in after_faults {
@@ -98,6 +102,28 @@ fn peer_counts_as_offline_while_its_disk_has_failed_but_not_while_it_is_full() {
         sleep(mins(1)).await;
         assert_eq!(sim.health(0).await.state, HealthState::Healthy);
         assert_eq!(sim.ipfs.holders(&content), [0, 2]);
+    });
+}
+
+#[test]
+fn replica_that_is_retained_on_a_failed_disk_holds_the_drain_only_while_it_is_pinned() {
+    simulate(0, async {
+        let sim = Sim::started_without_repair(3).await;
+        let content = Content::new(0);
+        sim.ipfs.set_refusal(0, NO_SPACE);
+        sim.ipfs.put(2, &content);
+        sim.pin(2, &content, on(&[0])).await.unwrap();
+        sleep(secs(20)).await;
+
+        sim.disk(2).set_failed(true);
+        sim.drain(0, 2).await.unwrap();
+        sleep(mins(10)).await;
+        assert!(!sim.is_drained(0, 2).await);
+
+        sim.peer(0).unpin(content.cid).await.unwrap();
+        let is_drained = async || sim.is_drained(0, 2).await;
+        sim.until("the drain is finished", mins(10), is_drained)
+            .await;
     });
 }
 
@@ -161,6 +187,33 @@ fn peer_from_a_snapshot_admits_its_loss() {
         sim.pin(0, &lost, on(&[2])).await.unwrap();
         sleep(mins(5)).await;
         assert_eq!(sim.health(0).await.state, HealthState::DataUnavailable);
+    });
+}
+
+#[test]
+fn upload_that_is_lost_while_it_waits_for_a_worker_is_admitted_as_lost() {
+    simulate(0, async {
+        let one_worker = |_, config: &mut Config| config.stateless.value.concurrent_pins = 1;
+        let mut sim = Sim::started_with(2, one_worker).await;
+        let slow = Content::new(0);
+        let shape = Shape {
+            n_blocks: 12,
+            copy_time: mins(10),
+            is_public: true,
+            ..Shape::default()
+        };
+        sim.ipfs.define(&slow, shape);
+        sim.pin(0, &slow, on(&[0])).await.unwrap();
+
+        let upload = stored_on(&sim, 1, &[0]).await;
+        sleep(secs(5)).await;
+        assert_eq!(sim.ipfs.holders(&upload), [0]);
+        sim.crash(0).await;
+        sim.ipfs.wipe(0, false);
+        sim.start(0);
+
+        sleep(mins(30)).await;
+        assert_eq!(sim.health(1).await.state, HealthState::DataUnavailable);
     });
 }
 
