@@ -75,7 +75,7 @@ pub use self::probe::Probed;
 use self::request::{Daemon, Limit};
 use self::temp_pin::TempPins;
 pub use self::temp_pin::{AwaitedPins, DueTempPin, TempPinGuard, temp_pin_rows};
-pub use self::verify::{Verified, means_corruption, means_overload};
+pub use self::verify::{Verified, means_absence, means_corruption, means_overload};
 
 /// Delay between connection attempts while waiting for the daemon to start.
 const READY_PAUSE: Duration = Duration::from_secs(1);

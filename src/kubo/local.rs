@@ -11,6 +11,7 @@ use tracing::{debug, info, warn};
 
 use super::pin::{Progress, StallTimer};
 use super::request::Limit;
+use super::verify::means_absence;
 use super::{Client, Error};
 
 /// Timeout of a block lookup, and how long the daemon may take to begin pinning local blocks.
@@ -197,7 +198,8 @@ impl Client {
         !self.inner.daemon.throttle.is_delaying()
     }
 
-    /// Returns whether the daemon has a block, without fetching it.
+    /// Returns whether the daemon has a block, without fetching it. Fails if the daemon cannot read
+    /// its storage, because the block may be there.
     pub async fn has_block(&self, cid: &Cid) -> Result<bool, Error> {
         let path = format!("block/stat?arg={cid}&offline=true");
         let stat = self
@@ -208,7 +210,11 @@ impl Client {
 
         match stat {
             Ok(_) => Ok(true),
-            Err(cause @ Error::Daemon { status: 500, .. }) if !cause.is_overload() => Ok(false),
+            Err(Error::Daemon {
+                status: 500,
+                message,
+                ..
+            }) if means_absence(&message) => Ok(false),
             Err(cause) => Err(cause),
         }
     }

@@ -22,6 +22,15 @@ use super::{Client, Error, IpfsPinStatus, UNOBSERVED};
 /// Timeout for checking one pin. A large DAG on a slow disk takes hours.
 pub(super) const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
+/// Parts of the messages with which a daemon refuses a CID because of a denylist or of its hash.
+const REFUSED_CID_ERRORS: [&str; 5] = [
+    "blocked and cannot be provided",
+    "blocked by the gateway's denylist",
+    "insecure hash",
+    "digest too",
+    "hashes must be",
+];
+
 /// The messages of a daemon that is stopping or overloaded. They say nothing about its blocks.
 const TRANSIENT_ERRORS: [&str; 6] = [
     "context canceled",
@@ -76,6 +85,13 @@ enum Check {
 /// one.
 pub(super) fn means_missing(message: &str) -> bool {
     message.contains("could not find") || message.contains("not found")
+}
+
+/// Returns whether the message of a failed lookup shows that the daemon can serve no such block: it
+/// lacks the block, or refuses its CID. After any other failure, the block may be there.
+pub fn means_absence(message: &str) -> bool {
+    let is_refused = REFUSED_CID_ERRORS.iter().any(|text| message.contains(text));
+    (means_missing(message) || is_refused) && !means_overload(message)
 }
 
 /// Returns whether a daemon's error message says that it is stopping or overloaded.

@@ -113,3 +113,24 @@ async fn nothing_is_removed_while_some_block_is_merely_unreadable() {
     assert!(failure.to_string().contains("permission denied"));
     assert_eq!(kubo.n_requests("drop=true"), 0);
 }
+
+#[tokio::test]
+async fn unreadable_block_is_not_taken_for_a_missing_one() {
+    let (kubo, client) = fake().await;
+    for (message, expected) in [
+        ("block was not found locally (offline)", Some(false)),
+        ("QmX is blocked and cannot be provided", Some(false)),
+        ("open blocks/AB/CIQ.data: input/output error", None),
+        ("open blocks/AB/CIQ.data: permission denied", None),
+    ] {
+        let body = format!("{{\"Message\":\"{message}\",\"Code\":0,\"Type\":\"error\"}}");
+        kubo.set_rules(vec![Rule::reply(
+            "block/stat",
+            "500 Internal Server Error",
+            &body,
+        )]);
+
+        let has_block = client.has_block(&pin(ALPHA, -1).cid).await;
+        assert_eq!(has_block.ok(), expected, "{message}");
+    }
+}

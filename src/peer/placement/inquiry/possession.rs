@@ -73,9 +73,10 @@ async fn infer(context: &Context, peer: PeerId, cids: &[Cid]) -> Vec<Possession>
         if can_probe && possession == Possession::Blocks && evidence.replica != Replica::Lost {
             let command = format!("block/stat?arg={cid}&offline=true");
             match query_json::<serde_json::Value>(context, peer, &command).await {
-                Ok(_) => {}
-                Err(Failure::Daemon(message)) if kubo::means_overload(&message) => {}
-                Err(Failure::Daemon(_)) => possession = Possession::Nothing,
+                Err(Failure::Daemon(message)) if kubo::means_absence(&message) => {
+                    possession = Possession::Nothing;
+                }
+                Ok(_) | Err(Failure::Daemon(_)) => {}
                 Err(_) => can_probe = false,
             }
         }
