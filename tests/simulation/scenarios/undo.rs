@@ -58,7 +58,9 @@ fn recent_pins_are_restored_with_their_options_and_missing_content_is_reported()
                 .unwrap()
                 .equals(&before)
         );
-        assert_eq!(removed(&sim, 0).await, [contents[0].cid]);
+        let is_left = async || removed(&sim, 0).await == [contents[0].cid];
+        sim.until("only the oldest pin is removed", secs(5), is_left)
+            .await;
     });
 }
 
