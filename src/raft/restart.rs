@@ -138,6 +138,8 @@ impl EngineDeps {
 
     /// Tries to restart the engine until it succeeds. `logged` is the failure that was logged last.
     async fn restart(&self, mut logged: String) -> Engine {
+        let mut logged_before = String::new();
+
         loop {
             tokio::time::sleep(RESTART_BACKOFF).await;
             let cause = match self.try_restart().await {
@@ -145,10 +147,10 @@ impl EngineDeps {
                 Err(cause) => cause.to_string(),
             };
 
-            // An unchanged error is not logged again on every attempt.
-            if !logged.ends_with(&cause) {
+            // An error is not logged again on every attempt. A full disk alternates between two.
+            if !logged.ends_with(&cause) && !logged_before.ends_with(&cause) {
                 error!(target: "raft", "this peer still takes no part: {cause}");
-                logged = cause;
+                logged_before = std::mem::replace(&mut logged, cause);
             }
         }
     }
