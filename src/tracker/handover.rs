@@ -42,6 +42,9 @@ pub trait ReplicaCheck: Send + Sync + 'static {
 
     /// Returns whether a garbage collection may delete the local, unpinned blocks of a pin.
     async fn may_collect(&self, pin: &Pin) -> bool;
+
+    /// Tells the allocated peers of a pin that the local copy is lost, before this peer forgets it.
+    async fn report_loss(&self, pin: &Pin);
 }
 
 /// What becomes of the local copy of a pin that is allocated to other peers.

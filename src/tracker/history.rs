@@ -7,14 +7,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use cluster_types::Pin;
 use cluster_types::go::time::Time;
+use cluster_types::{Cid, Pin};
 use parking_lot::Mutex;
 use store::{Kv, KvWrite, Table, kv, meta};
 use tokio::time::Instant;
 use tracing::{error, warn};
 
 use super::operation::{Kind, Operation};
+use super::outbox::Mark;
 use super::{Shared, Tracker, outbox};
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
@@ -169,12 +170,33 @@ impl Shared {
     pub(super) fn keep_if_inherited(&self, operation: &Operation) {
         let is_unconfirmed_pin = operation.kind == Kind::Pin && operation.confirmed_in.is_none();
         if is_unconfirmed_pin && self.history_start.lock().is_after(&operation.pin) {
-            self.outbox.mark_inherited(&operation.pin.cid);
+            self.outbox.mark(&operation.pin.cid, Mark::Inherited);
         }
+    }
+
+    /// Returns whether this peer remembers that a pin which is allocated to others has been stored,
+    /// or may have been. A mark that cannot be read counts as set.
+    pub(super) fn remembers_replica(&self, cid: &Cid) -> bool {
+        let is_retained = self.lock().retained.get(cid).is_some();
+        let has_mark = |mark| self.outbox.has_mark(cid, mark).unwrap_or(true);
+
+        is_retained
+            || self.outbox.is_lost(cid).unwrap_or(true)
+            || has_mark(Mark::LostElsewhere)
+            || has_mark(Mark::Inherited) && !has_mark(Mark::FirstDownload)
     }
 }
 
 impl Tracker {
+    /// Records that a peer which is no longer allocated has lost its replica of a pin. This peer's
+    /// download is then not the first.
+    pub fn on_lost_elsewhere(&self, cid: &Cid) {
+        let shared = &self.shared;
+        if matches!(shared.pinset.get(cid), Ok(Some(pin)) if !shared.is_confirmed(&pin)) {
+            shared.outbox.mark(cid, Mark::LostElsewhere);
+        }
+    }
+
     /// Records that this peer has received the pinset. Pins that are allocated to it from now on
     /// are first downloads.
     pub async fn on_initial_sync(&self) {

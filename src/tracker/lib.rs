@@ -97,7 +97,7 @@ pub use self::handover::{Handover, ReplicaCheck};
 use self::history::HistoryStart;
 use self::operation::{Kind, OpId, Operation, Resumed};
 use self::ops::{Change, Lane, Limits, Ops, Outcome};
-use self::outbox::Outbox;
+use self::outbox::{Mark, Outbox};
 use self::protect::Lookups;
 pub use self::replicas::UnconfirmedPins;
 pub use self::retry::Cause;
@@ -624,7 +624,7 @@ impl Shared {
             // If the content is lost while the pin waits for a worker, it must not pass for content
             // that has never arrived.
             state.ops.keep_confirmation(&cid, n_withdrawals);
-            self.outbox.mark_inherited(&cid);
+            self.outbox.mark(&cid, Mark::Inherited);
         }
         if let Some(running) = aborted.and_then(|id| state.running.remove(&id)) {
             running.abort.cancel();

@@ -6,9 +6,8 @@
 //! are idempotent.
 //!
 //! A pin that the daemon has lost gets a row too, and a mark that outlives the row if the pin is
-//! rewritten. The mark tells its download from a first one. A pin that is older than this database
-//! has the opposite mark if it was allocated to this peer later. [`healing`](super::healing)
-//! describes the mark of a damaged replica.
+//! rewritten. The mark tells its download from a first one. [`Mark`] lists the other marks about a
+//! pin's past, and [`healing`](super::healing) describes the mark of a damaged replica.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -53,6 +52,31 @@ enum Outcome {
     Unpinned(Option<u64>),
 }
 
+/// What this peer knows about the past of a pin. A mark ends when the work on its pin does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Mark {
+    /// This peer has never had the pin, although the pin is older than this database.
+    FirstDownload,
+    /// This peer may have had the pin before its latest version. A new request renews the
+    /// timestamp and the row, but must not make the pin a first download.
+    Inherited,
+    /// A peer that is no longer allocated has had the pin, and has lost it.
+    LostElsewhere,
+}
+
+impl Mark {
+    const ALL: [Self; 3] = [Self::FirstDownload, Self::Inherited, Self::LostElsewhere];
+
+    fn key(self, key: &[u8]) -> Vec<u8> {
+        let prefix = match self {
+            Self::FirstDownload => meta::TRACKER_FIRST_DOWNLOAD_PREFIX,
+            Self::Inherited => meta::TRACKER_INHERITED_PREFIX,
+            Self::LostElsewhere => meta::TRACKER_LOST_ELSEWHERE_PREFIX,
+        };
+        [prefix, key].concat()
+    }
+}
+
 /// The changes that have not been written to the database, by pinset key.
 #[derive(Default, Clone)]
 struct Unwritten {
@@ -60,18 +84,15 @@ struct Unwritten {
     outcomes: HashMap<String, Outcome>,
     /// The pins that the daemon has lost since their last success.
     lost: HashSet<String>,
-    /// The pins that get the mark of a first download.
-    first_downloads: HashSet<String>,
-    /// The pins that get the mark that this peer may have had an earlier version.
-    inherited: HashSet<String>,
+    /// The further marks that pins get.
+    marks: HashMap<String, Vec<Mark>>,
     /// The pins whose damage mark is to be set or removed.
     damage: HashMap<String, bool>,
 }
 
 impl Unwritten {
     fn len(&self) -> usize {
-        let n_marks = self.lost.len() + self.first_downloads.len() + self.inherited.len();
-        self.outcomes.len() + n_marks + self.damage.len()
+        self.outcomes.len() + self.lost.len() + self.marks.len() + self.damage.len()
     }
 
     /// Returns whether replicas were confirmed or found damaged.
@@ -93,12 +114,10 @@ impl Unwritten {
             }
         }
 
-        for key in &self.first_downloads {
-            t.put(Table::Meta, &first_download_key(key.as_bytes()), b"")?;
-        }
-
-        for key in &self.inherited {
-            t.put(Table::Meta, &inherited_key(key.as_bytes()), b"")?;
+        for (key, marks) in &self.marks {
+            for mark in marks {
+                t.put(Table::Meta, &mark.key(key.as_bytes()), b"")?;
+            }
         }
 
         for (key, is_damaged) in &self.damage {
@@ -132,21 +151,14 @@ impl Unwritten {
 /// Deletes the marks of a pin, and its outbox row if that has the given version.
 fn ack(t: &mut dyn KvWrite, key: &[u8], noted_by: Option<u64>) -> Result<(), Error> {
     t.delete(Table::Meta, &lost_key(key))?;
-    t.delete(Table::Meta, &first_download_key(key))?;
-    t.delete(Table::Meta, &inherited_key(key))?;
+    for mark in Mark::ALL {
+        t.delete(Table::Meta, &mark.key(key))?;
+    }
     noted_by.map_or(Ok(()), |noted_by| outbox::ack(t, key, noted_by))
 }
 
 fn lost_key(key: &[u8]) -> Vec<u8> {
     [meta::TRACKER_LOST_PREFIX, key].concat()
-}
-
-fn inherited_key(key: &[u8]) -> Vec<u8> {
-    [meta::TRACKER_INHERITED_PREFIX, key].concat()
-}
-
-fn first_download_key(key: &[u8]) -> Vec<u8> {
-    [meta::TRACKER_FIRST_DOWNLOAD_PREFIX, key].concat()
 }
 
 /// Returns the pinset keys that have a mark with this prefix.
@@ -162,7 +174,7 @@ fn marked_keys(view: &dyn KvRead, prefix: &[u8]) -> Result<Vec<Vec<u8>>, Error> 
 /// Deletes all marks of first downloads.
 pub(super) fn forget_first_downloads(t: &mut dyn KvWrite) -> Result<(), Error> {
     for key in marked_keys(t.as_read(), meta::TRACKER_FIRST_DOWNLOAD_PREFIX)? {
-        t.delete(Table::Meta, &first_download_key(&key))?;
+        t.delete(Table::Meta, &Mark::FirstDownload.key(&key))?;
     }
     Ok(())
 }
@@ -251,36 +263,24 @@ impl Outbox {
         self.damaged.lock().iter().copied().collect()
     }
 
-    /// Schedules the mark that this peer has never had a pin, although the pin is older than this
-    /// database.
-    pub(super) fn mark_first_download(&self, cid: &Cid) {
-        self.lock().first_downloads.insert(key::of_cid(cid));
+    /// Schedules a mark.
+    pub(super) fn mark(&self, cid: &Cid, mark: Mark) {
+        let mut unwritten = self.lock();
+        let marks = unwritten.marks.entry(key::of_cid(cid)).or_default();
+        if !marks.contains(&mark) {
+            marks.push(mark);
+        }
         self.added.notify_one();
     }
 
-    pub(super) fn is_first_download(&self, cid: &Cid) -> Result<bool, Error> {
+    pub(super) fn has_mark(&self, cid: &Cid, mark: Mark) -> Result<bool, Error> {
         let key = key::of_cid(cid);
-        let is_scheduled = self.lock().first_downloads.contains(&key);
-        Ok(is_scheduled
-            || kv::read(&*self.kv, |view| {
-                view.has(Table::Meta, &first_download_key(key.as_bytes()))
-            })?)
-    }
-
-    /// Schedules the mark that this peer may have had a pin before its latest version. A new
-    /// request renews the timestamp and the row, but must not make the pin a first download.
-    pub(super) fn mark_inherited(&self, cid: &Cid) {
-        self.lock().inherited.insert(key::of_cid(cid));
-        self.added.notify_one();
-    }
-
-    pub(super) fn is_inherited(&self, cid: &Cid) -> Result<bool, Error> {
-        let key = key::of_cid(cid);
-        if self.lock().inherited.contains(&key) {
+        let is_among = |marks: &Vec<Mark>| marks.contains(&mark);
+        if self.lock().marks.get(&key).is_some_and(is_among) {
             return Ok(true);
         }
 
-        let mark = inherited_key(key.as_bytes());
+        let mark = mark.key(key.as_bytes());
         kv::read(&*self.kv, |view| view.has(Table::Meta, &mark))
     }
 
@@ -390,8 +390,7 @@ impl Outbox {
         let mut unwritten = self.lock();
         if !matches!(outcome, Outcome::Update(_)) {
             unwritten.lost.remove(&key);
-            unwritten.first_downloads.remove(&key);
-            unwritten.inherited.remove(&key);
+            unwritten.marks.remove(&key);
         }
 
         // A lost pin that was restored at once must not displace the acknowledgement of its first
@@ -471,14 +470,11 @@ impl Outbox {
             .outcomes
             .retain(|key, outcome| batch.outcomes.get(key) != Some(outcome));
         unwritten
-            .inherited
-            .retain(|key| !batch.inherited.contains(key));
+            .marks
+            .retain(|key, marks| batch.marks.get(key) != Some(marks));
         unwritten.lost.retain(|key| !batch.lost.contains(key));
-        unwritten
-            .first_downloads
-            .retain(|key| !batch.first_downloads.contains(key));
 
-        unwritten.first_downloads.shrink_to_fit();
+        unwritten.marks.shrink_to_fit();
         unwritten.outcomes.shrink_to_fit();
         unwritten.lost.shrink_to_fit();
         Ok(())

@@ -153,6 +153,7 @@ impl Shared {
                 let has_capacity = state.ops.n_remotes() < self.n_remotes_max();
                 let may_be_held = held.get(&cid).is_some() || state.ops.may_have_finished(&cid);
                 drop(state);
+                let may_be_held = may_be_held || self.remembers_replica(&cid);
 
                 if !is_known && !may_be_held {
                     acked.push((key.clone(), row.noted_by));

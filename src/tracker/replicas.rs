@@ -14,6 +14,7 @@ use wire::health::{MAX_UNCONFIRMED, Unconfirmed};
 use wire::replicas::{Evidence, Reason};
 
 use super::operation::{Kind, Operation, Phase};
+use super::outbox::Mark;
 use super::retry::Cause;
 use super::{Error, Shared, State, Tracker, UNEXPECTEDLY_UNPINNED};
 
@@ -123,7 +124,7 @@ impl Tracker {
             && history.is_after(&pin)
             && !pin.is_remote(&self.shared.peer)
         {
-            self.shared.outbox.mark_first_download(cid);
+            self.shared.outbox.mark(cid, Mark::FirstDownload);
         }
 
         let mut state = self.shared.lock();
@@ -131,7 +132,7 @@ impl Tracker {
             state.ops.keep_confirmation(cid, n_withdrawals);
             // If the peer stops before the operation ends, its row looks like that of a new pin.
             if state.ops.get(cid).is_some() {
-                self.shared.outbox.mark_inherited(cid);
+                self.shared.outbox.mark(cid, Mark::Inherited);
             }
         }
     }
@@ -313,7 +314,7 @@ impl Shared {
         progress: Option<&Progress>,
     ) -> Result<Replica, state::Error> {
         let is_inherited = self.history_start.lock().is_after(pin);
-        let is_inherited = is_inherited || self.outbox.is_inherited(&pin.cid)?;
+        let is_inherited = is_inherited || self.outbox.has_mark(&pin.cid, Mark::Inherited)?;
 
         let is_damaged = progress.is_some_and(|progress| progress.is_damaged);
         if is_damaged || self.outbox.is_damaged(&pin.cid) || self.outbox.is_lost(&pin.cid)? {
@@ -324,7 +325,8 @@ impl Shared {
         let was_confirmed = progress.is_some_and(|progress| progress.confirmed_in.is_some());
         let may_have_had = was_confirmed
             || noted_by == 0
-            || is_inherited && !self.outbox.is_first_download(&pin.cid)?;
+            || self.outbox.has_mark(&pin.cid, Mark::LostElsewhere)?
+            || is_inherited && !self.outbox.has_mark(&pin.cid, Mark::FirstDownload)?;
         Ok(if may_have_had {
             Replica::Missing
         } else {

@@ -245,11 +245,16 @@ impl Worker {
     }
 
     /// Decides whether the local replica of a pin that is allocated to other peers can be removed.
-    /// Those peers are contacted only if the daemon has the pin.
+    /// Those peers are contacted only if the daemon has the pin, or has lost it.
     async fn check_handover(&self, pin: &Pin) -> Result<WorkResult, kubo::Error> {
         let shared = &self.shared;
         shared.protect_late(pin).await?;
         if !shared.ipfs.has_pin(&pin.cid).await? {
+            if shared.remembers_replica(&pin.cid)
+                && let Some(check) = shared.replica_check.get()
+            {
+                check.report_loss(pin).await;
+            }
             shared.ipfs.on_unpinned(&pin.cid);
             return Ok(WorkResult::Done);
         }

@@ -11,6 +11,7 @@ use super::replicas::MAX_ASKED;
 const POSSESSION_PREFIX: &str = "custody/possession?arg=";
 const VERIFY_PREFIX: &str = "custody/verify?arg=";
 const FAILURES_PREFIX: &str = "custody/failures?after=";
+const LOST_PREFIX: &str = "custody/lost?arg=";
 const NEXT_ARGUMENT: &str = "&arg=";
 
 /// Maximum number of characters of a message that are sent.
@@ -35,6 +36,9 @@ pub enum Query {
     /// Which pins has the peer given up on, after this many of its failures? The response is
     /// [`Failures`].
     Failures(u64),
+    /// Says that the sender, which is no longer allocated, has lost its copy. The response is
+    /// `null`.
+    Lost(Cid),
 }
 
 impl Query {
@@ -47,6 +51,7 @@ impl Query {
             }
             Self::Verify(cid) => format!("{VERIFY_PREFIX}{cid}"),
             Self::Failures(after) => format!("{FAILURES_PREFIX}{after}"),
+            Self::Lost(cid) => format!("{LOST_PREFIX}{cid}"),
         }
     }
 
@@ -54,6 +59,10 @@ impl Query {
     pub fn parse(command: &str) -> Option<Self> {
         if let Some(cid) = command.strip_prefix(VERIFY_PREFIX) {
             return parse_cid(cid).ok().map(Self::Verify);
+        }
+
+        if let Some(cid) = command.strip_prefix(LOST_PREFIX) {
+            return parse_cid(cid).ok().map(Self::Lost);
         }
 
         if let Some(after) = command.strip_prefix(FAILURES_PREFIX) {
@@ -148,6 +157,7 @@ mod tests {
     fn queries_survive_a_round_trip_and_admit_no_other_command() {
         let cid = node_cid(b"a");
         for query in [
+            Query::Lost(cid),
             Query::Verify(cid),
             Query::Failures(7),
             Query::Possession(vec![cid; MAX_ASKED]),

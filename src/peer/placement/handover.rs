@@ -6,12 +6,17 @@ use std::sync::Weak;
 use async_trait::async_trait;
 use cluster_types::{PeerId, Pin, Retention};
 use custody::{Intent, Need, Permit, Possession, Shortfall, Verdict};
+use futures::future::join_all;
+use tokio::time::timeout;
 use tracing::debug;
 use tracker::{Handover, ReplicaCheck};
+use wire::custody::Query;
 
 use super::context::Context;
 use super::coverage::{self, Goal};
 use super::inquiry::{Inquiry, Question};
+use super::probe::BATCH_TIMEOUT;
+use super::sizes::query_json;
 
 /// The tracker's way to the release rule.
 pub(super) struct HandoverCheck(pub(super) Weak<Context>);
@@ -40,6 +45,21 @@ impl ReplicaCheck for HandoverCheck {
         inquiries
             .iter()
             .all(|inquiry| inquiry.verdict().is_allowed())
+    }
+
+    async fn report_loss(&self, pin: &Pin) {
+        let Some(context) = self.0.upgrade() else {
+            return;
+        };
+
+        // One peer that knows is enough, and Go peers and older ones refuse the message.
+        let command = Query::Lost(pin.cid).to_command();
+        let peers = pin.allocations.iter().flatten();
+        let online = peers.filter(|peer| context.membership.is_online(peer));
+        let calls = online.map(|peer| query_json::<()>(&context, *peer, &command));
+        if timeout(BATCH_TIMEOUT, join_all(calls)).await.is_err() {
+            debug!(target: "cluster", cid = %pin.cid, "a peer has not heard of the lost replica");
+        }
     }
 }
 

@@ -178,6 +178,8 @@ struct FakePeers {
 
 #[async_trait::async_trait]
 impl ReplicaCheck for FakePeers {
+    async fn report_loss(&self, _: &Pin) {}
+
     async fn judge(&self, pin: &Pin) -> Handover {
         self.n_calls.fetch_add(1, Ordering::Relaxed);
         let lacking = self.lacking.lock();

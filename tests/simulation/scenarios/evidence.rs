@@ -103,6 +103,23 @@ fn rebuilt_machine_does_not_take_its_old_pins_for_new_ones() {
 }
 
 #[test]
+fn loss_is_remembered_when_the_pin_is_allocated_to_another_peer() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        sim.store(1, 0..1, on(&[1])).await;
+        sim.ipfs.wipe(1, true);
+        sim.until_health(0, HealthState::DataUnavailable, mins(3))
+            .await;
+
+        sim.pin(0, &Content::new(0), on(&[0])).await.unwrap();
+        sleep(mins(5)).await;
+
+        let summary = sim.health(0).await;
+        assert_eq!(summary.state, HealthState::DataUnavailable, "{summary:#?}");
+    });
+}
+
+#[test]
 fn pin_that_nobody_ever_had_is_reported_as_such() {
     simulate(0, async {
         let sim = Sim::started(2).await;

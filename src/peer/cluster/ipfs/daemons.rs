@@ -273,6 +273,10 @@ impl Daemons {
                 serde_json::to_string(&Box::pin(self.tracker.verify_replica(&cid)).await)
             }
             Query::Failures(after) => serde_json::to_string(&self.placement.own_failures(after)),
+            Query::Lost(cid) => {
+                self.tracker.on_lost_elsewhere(&cid);
+                serde_json::to_string(&())
+            }
         };
         json.map_err(internal_error)
     }
