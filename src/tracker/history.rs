@@ -39,7 +39,9 @@ pub(super) struct HistoryStart {
     /// The time of the first start, in Unix seconds.
     at: i64,
     /// Whether the first synchronisation has ended.
-    pub(super) is_synced: bool,
+    is_synced: bool,
+    /// Whether this run has found that the database is from a snapshot.
+    has_gap: bool,
 }
 
 impl HistoryStart {
@@ -49,6 +51,7 @@ impl HistoryStart {
             Some(Self {
                 at: i64::from_be_bytes(*row.first_chunk()?),
                 is_synced: true,
+                has_gap: false,
             })
         };
         let stored = kv::read(db, |view| {
@@ -62,7 +65,14 @@ impl HistoryStart {
         stored.ok().flatten().unwrap_or(Self {
             at: Time::now().unix(),
             is_synced: false,
+            has_gap: false,
         })
+    }
+
+    /// Returns whether a new allocation is known to be this peer's first. After a gap, the pinset
+    /// replays allocations that the peer has had before.
+    pub(super) fn knows_all_allocations(self) -> bool {
+        self.is_synced && !self.has_gap
     }
 
     pub(super) fn is_after(self, pin: &Pin) -> bool {
@@ -203,6 +213,7 @@ impl Tracker {
         let HistoryStart {
             at,
             is_synced: false,
+            ..
         } = *self.shared.history_start.lock()
         else {
             return;
@@ -250,8 +261,10 @@ impl Tracker {
         let is_synced = {
             let mut start = shared.history_start.lock();
             start.at = at;
+            start.has_gap = true;
             start.is_synced
         };
+        shared.outbox.discard_first_downloads();
 
         let progress = self.progress();
         let written = shared.write(move |t| {

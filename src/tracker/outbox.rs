@@ -273,6 +273,13 @@ impl Outbox {
         self.added.notify_one();
     }
 
+    /// Drops the marks of first downloads that have not been written yet.
+    pub(super) fn discard_first_downloads(&self) {
+        for marks in self.lock().marks.values_mut() {
+            marks.retain(|mark| *mark != Mark::FirstDownload);
+        }
+    }
+
     pub(super) fn has_mark(&self, cid: &Cid, mark: Mark) -> Result<bool, Error> {
         let key = key::of_cid(cid);
         let is_among = |marks: &Vec<Mark>| marks.contains(&mark);

@@ -20,6 +20,8 @@ const BASE_TIME: Duration = mins(45);
 const EXPLANATION_TIME: Duration = mins(8);
 /// How many times in a row each DAG may be copied and read within the time limit.
 const PASSES: u32 = 4;
+/// How long a Go peer waits for content that does not arrive.
+const GO_PIN_TIMEOUT: Duration = mins(2);
 /// Maximum number of pins that the operator deals with one at a time, as a drain names them.
 const MAX_SINGLE_OBSTACLES: usize = 20;
 
@@ -114,7 +116,18 @@ impl History {
             .iter()
             .map(|pin| self.sim.ipfs.shape(&Content::of(pin.cid)));
         let work: Duration = shapes.map(|shape| shape.copy_time + shape.read_time).sum();
-        base + (work + self.oracle.detection_time()) * PASSES
+        base + (work + self.oracle.detection_time() + self.go_delay(pins)) * PASSES
+    }
+
+    /// Returns how long a Go peer spends on pins that nobody has. It waits out the timeout of each,
+    /// while the other pins stay in its queue.
+    fn go_delay(&self, pins: &[Pin]) -> Duration {
+        if !matches!(self.swarm.peers, Peers::FirstIsGo | Peers::LastIsGo) {
+            return Duration::ZERO;
+        }
+
+        let is_lost = |pin: &&Pin| self.sim.ipfs.holders(&Content::of(pin.cid)).is_empty();
+        pins.iter().filter(is_lost).map(|_| GO_PIN_TIMEOUT).sum()
     }
 
     /// Waits for a while that grows with the time since `began`, and then checks safety.

@@ -93,9 +93,8 @@ impl Oracle {
             .iter()
             .any(|pin| pin.name.starts_with("mfs/") && pin.remaining == 0)
         {
-            losses.retain(|content, _| {
-                !self.is_mfs_root(content) || sim.ipfs.is_up(sim.daemon_of(of))
-            });
+            let can_tell_root = sim.ipfs.is_up(sim.daemon_of(of)) && !sim.disk(of).has_failed();
+            losses.retain(|content, _| !self.is_mfs_root(content) || can_tell_root);
         }
 
         if let Some(loss) = losses.values().next() {

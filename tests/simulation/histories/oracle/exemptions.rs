@@ -168,8 +168,10 @@ impl Oracle {
                 is_new || was_verified_since(sim, at, content, *drained_at)
             })
         });
+        let usage = sim.ipfs.usage(daemon, content);
+        let was_released = is_garbage || usage.unpinned_at > usage.pinned_at;
         hidden_rot(sim, content, need, |rot| {
-            rot.daemon != daemon && (is_verified || is_garbage || sim.is_go(rot.daemon))
+            rot.daemon != daemon && (is_verified || was_released || sim.is_go(rot.daemon))
         })
     }
 
