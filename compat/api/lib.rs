@@ -16,6 +16,7 @@ pub mod admission;
 mod allocations;
 mod archive;
 pub mod auth;
+mod direct;
 mod file_info;
 mod names;
 pub mod rpc;
@@ -50,6 +51,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 
 pub use self::allocations::resolve_allocations;
 pub use self::archive::ArchiveApi;
+pub use self::direct::keeping_recursive;
 pub use self::file_info::{FileInfoApi, PublicHosts};
 pub use self::names::{NameApi, Publication};
 pub use self::session::Session;

@@ -74,6 +74,13 @@ section! {
 }
 
 impl Proxy {
+    /// Returns whether the daemon's address is still the default, although the IPFS connector uses
+    /// `connector`.
+    pub fn lacks_address_of(&self, connector: &Multiaddr) -> bool {
+        let default = Self::default().node_multiaddress;
+        self.node_multiaddress == default && *connector != default
+    }
+
     /// Returns whether `mode` is `kubo`.
     pub fn is_kubo_mode(&self) -> bool {
         self.mode == "kubo"

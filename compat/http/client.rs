@@ -7,11 +7,13 @@ use std::sync::atomic::Ordering;
 use http::Uri;
 use http::uri::{Authority, Scheme};
 use http_body_util::{BodyExt, Empty};
+use tokio::io::AsyncWriteExt as _;
 use tokio_util::task::TaskTracker;
 
 use super::attentive::Attentive;
 pub use super::client_error::Error;
 use super::dial::{self, Endpoint};
+use super::long_query::MoreArgs;
 use super::paced::Paced;
 use super::pool::{self, Pool, SendError};
 pub use super::pool::{AnyBody, ClientBody, Link, Outgoing, Reply};
@@ -50,9 +52,28 @@ impl Client {
     /// body cancels the request.
     pub async fn send(
         &self,
-        request: http::Request<ClientBody>,
+        mut request: http::Request<ClientBody>,
     ) -> Result<http::Response<Reply>, Error> {
-        self.send_as_is(to_origin(request)).await
+        match request.extensions_mut().remove::<MoreArgs>() {
+            Some(more) => Box::pin(self.send_long(to_origin(request), more)).await,
+            None => self.send_as_is(to_origin(request)).await,
+        }
+    }
+
+    /// Sends a request whose target hyper cannot write. The request line is written first, followed
+    /// by the name of a header, whose value becomes the line that hyper writes.
+    async fn send_long(
+        &self,
+        mut request: http::Request<AnyBody>,
+        MoreArgs(more): MoreArgs,
+    ) -> Result<http::Response<Reply>, Error> {
+        let start = std::mem::take(request.uri_mut());
+        let start = format!("{} {start}", request.method());
+        let line = [start.as_bytes(), &more, b" HTTP/1.1\r\nX-Padding: "].concat();
+
+        let mut stream = dial::connect(&self.0.endpoint).await?;
+        stream.write_all(&line).await.map_err(|_| Error::Ended)?;
+        Link::over(stream).await?.send(request).await
     }
 
     /// Sends a protocol upgrade request on a dedicated connection, which is driven by a task

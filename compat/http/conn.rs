@@ -229,6 +229,9 @@ async fn handle_request(
     if let Some(raw) = &exchange.raw_target {
         request.extensions_mut().insert(RawTarget(raw.clone()));
     }
+    if let Some(more) = &exchange.more_args {
+        request.extensions_mut().insert(more.clone());
+    }
 
     let unread = UnreadBody::default();
     if request.body().is_end_stream() {

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::admission::ClientState;
+use super::long_query::MoreArgs;
 
 use super::cutoff::Cutoff;
 
@@ -63,9 +64,9 @@ pub(super) struct Shared {
     pub(super) in_flight: AtomicUsize,
     /// The [`Rewrite`] to apply to the next response headers, or 0 for none.
     pub(super) rewrite: AtomicU8,
-    /// The unescaped request targets of the requests that are queued for the hyper service, in
-    /// order. The lock is never held across an await.
-    pub(super) targets: Mutex<VecDeque<Option<Bytes>>>,
+    /// What hyper does not get of the targets of the requests that are queued for its service, in
+    /// order: the unescaped form, and the further arguments.
+    pub(super) targets: Mutex<VecDeque<(Option<Bytes>, Option<MoreArgs>)>>,
     /// Waker of the task that waits for input.
     pub(super) reader: AtomicWaker,
     /// The time since which writes to the socket have been blocked, if they are. Never locked
@@ -101,10 +102,11 @@ impl Shared {
     /// Starts the [`Exchange`] for the next request that the service receives.
     pub(super) fn exchange(self: &Arc<Self>) -> Exchange {
         *self.cutoff.lock() = None;
-        let raw_target = self.targets.lock().pop_front().flatten();
+        let (raw_target, more_args) = self.targets.lock().pop_front().unwrap_or_default();
         Exchange {
             shared: Arc::clone(self),
             raw_target,
+            more_args,
         }
     }
 }
@@ -115,6 +117,8 @@ pub(super) struct Exchange {
     /// The request target as the client sent it. Set only if it had to be percent-encoded for
     /// hyper.
     pub raw_target: Option<Bytes>,
+    /// The arguments that did not fit into the URI.
+    pub more_args: Option<MoreArgs>,
 }
 
 impl Exchange {

@@ -7,6 +7,8 @@
 
 use bytes::{Bytes, BytesMut};
 
+use super::long_query::{self, MoreArgs};
+
 /// The header that is inserted first into every HTTP/1.1 request, so that hyper sends trailers.
 const TE_LINE: &[u8] = b"TE: trailers\r\n";
 
@@ -35,6 +37,8 @@ pub(super) struct Head {
     /// The request target as the client sent it. Set only if it had to be percent-encoded for
     /// hyper.
     pub raw_target: Option<Bytes>,
+    /// The arguments that did not fit into the target for hyper.
+    pub more_args: Option<MoreArgs>,
 }
 
 /// The error response to an invalid request head. The body defaults to the status text.
@@ -142,10 +146,13 @@ pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
     summary.check(minor)?;
 
     let escaped = escape_target(target);
+    let whole = escaped.as_deref().unwrap_or(target);
+    let (start, more_args) = long_query::split(whole).unzip();
+
     let mut bytes = BytesMut::with_capacity(head.len() + TE_LINE.len() + 64);
     bytes.extend_from_slice(method);
     bytes.extend_from_slice(b" ");
-    bytes.extend_from_slice(escaped.as_deref().unwrap_or(target));
+    bytes.extend_from_slice(start.as_deref().unwrap_or(whole));
     bytes.extend_from_slice(b" ");
     bytes.extend_from_slice(version);
     bytes.extend_from_slice(b"\r\n");
@@ -164,6 +171,7 @@ pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
         framing: summary.framing(),
         upgrade: method == b"CONNECT" || summary.has_upgrade,
         raw_target: escaped.as_ref().map(|_| Bytes::copy_from_slice(target)),
+        more_args,
     })
 }
 

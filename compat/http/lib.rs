@@ -24,6 +24,7 @@ pub mod dial;
 pub mod inflate;
 pub mod listen;
 pub mod log;
+pub mod long_query;
 pub mod multipart;
 pub mod mux;
 pub mod range;

@@ -309,7 +309,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         self.write_timer = first_set(&[self.options.write_timeout])
             .map(|limit| Box::pin(tokio::time::sleep(limit)));
 
-        self.shared.targets.lock().push_back(head.raw_target);
+        let target = (head.raw_target, head.more_args);
+        self.shared.targets.lock().push_back(target);
         self.shared.in_flight.fetch_add(1, Ordering::AcqRel);
         if head.upgrade {
             self.shared

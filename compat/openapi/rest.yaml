@@ -1478,7 +1478,7 @@ components:
             additionalProperties: false
             required: [option, party, message]
             properties:
-              option: { type: string, enum: [expire_at, replication_factor] }
+              option: { type: string, enum: [expire_at, replication_factor, mode] }
               party: { type: string }
               message: { type: string }
         replication_factor_min: { type: integer }
@@ -1889,6 +1889,8 @@ components:
         runs: { type: array, items: { type: string }, description: The latest runs that the cluster has made or restored }
         archived_at: { type: string, format: date-time, nullable: true, description: When the last good run was saved }
         state_created_at: { type: string, format: date-time, nullable: true }
+        cluster_created_at: { type: string, format: date-time, nullable: true, description: The earliest such time of the members that respond }
+        members: { type: array, items: { type: string }, description: The IDs of the trusted members }
         never_stored: { type: array, items: { type: string }, description: The pins whose content has never arrived }
         settings:
           type: object
@@ -1952,6 +1954,7 @@ components:
       properties:
         cid: { $ref: "#/components/schemas/Cid" }
         confirmed: { type: integer, description: Number of replicas that count }
+        unobserved: { type: integer, description: "Number of further peers whose lower Go cluster lists the pin, without evidence of its content. Omitted if 0" }
         minimum: { type: integer, description: "The minimum replication factor. For a pin on every peer it is 2, or 1 in a cluster of one" }
         wanted: { type: integer, description: "Number of allocated peers. For a pin on every peer, the members that respond" }
         lost: { type: boolean, description: "No replica can be reached, and the pin is not simply new" }

@@ -4,7 +4,7 @@
 use cluster_api::{self as api, resolve_allocations};
 use cluster_http::respond;
 use cluster_types::go::path::ContentPath;
-use cluster_types::{Cid, NOT_UTF8, Pin, PinEdit, PinOptions, parse_cid};
+use cluster_types::{Cid, NOT_UTF8, Pin, PinEdit, PinMode, PinOptions, parse_cid};
 use http::StatusCode;
 
 use super::error::{Failure, document};
@@ -18,12 +18,7 @@ struct Written {
     overruled: Vec<cluster_types::Overruled>,
 }
 
-fn written(
-    pin: Pin,
-    expire_at: cluster_types::go::time::Time,
-    factors: (i64, i64),
-) -> respond::Response {
-    let overruled = pin.overruled(expire_at, factors);
+fn written(pin: Pin, overruled: Vec<cluster_types::Overruled>) -> respond::Response {
     if overruled.is_empty() {
         respond::json(StatusCode::OK, &pin)
     } else {
@@ -39,8 +34,16 @@ pub(super) async fn pin(call: Call) -> Answer {
 
     let expire_at = options.expire_at;
     let factors = options.factors();
-    let pin = call.api.pin(Pin::with_options(cid, options)).await?;
-    Ok(written(pin, expire_at, factors))
+    // An update takes its mode from the old pin.
+    let mode = options
+        .pin_update
+        .map_or(options.mode, |_| PinMode::Recursive);
+    let write = |options| call.api.pin(Pin::with_options(cid, options));
+    let pin = api::keeping_recursive(&*call.api, cid, options, write).await?;
+
+    let mut overruled = pin.overruled(expire_at, factors);
+    overruled.extend(pin.overruled_mode(mode));
+    Ok(written(pin, overruled))
 }
 
 /// Handles `PATCH /pins/{hash}`: changes selected options of an existing pin.
@@ -51,7 +54,8 @@ pub(super) async fn edit(call: Call) -> Answer {
 
     let (expire_at, factors) = edit.requested();
     let pin = call.api.edit(cid, edit).await?;
-    Ok(written(pin, expire_at, factors))
+    let overruled = pin.overruled(expire_at, factors);
+    Ok(written(pin, overruled))
 }
 
 /// Handles `DELETE /pins/{hash}`: removes the CID from the pinset.
@@ -70,7 +74,8 @@ pub(super) async fn pin_path(call: Call) -> Answer {
     let expire_at = options.expire_at;
     let factors = options.factors();
     let pin = call.api.pin_path(&path, options).await?;
-    Ok(written(pin, expire_at, factors))
+    let overruled = pin.overruled(expire_at, factors);
+    Ok(written(pin, overruled))
 }
 
 /// Handles `DELETE /pins/{keyType}/{path}`: unpins the CID that an IPFS path resolves to.

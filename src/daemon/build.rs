@@ -432,6 +432,7 @@ fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> prox
     rules.secret = ipfs.authorization();
     let ipfs = ipfs.clone();
     rules.is_cluster = Some(Arc::new(move || ipfs.is_cluster()));
+    rules.connector_multiaddress = Some(config.ipfshttp.node_multiaddress.clone());
     rules.is_private = config.cluster.follower_mode;
     if is_embedded {
         rules.api_token.clone_from(&config.embedded.api_token);

@@ -39,8 +39,8 @@ const COMMANDS: [(Scope, &str); 4] = [
          config/replace config/show key/gen key/import key/list key/ls key/rename key/rm \
          log/level log/ls log/tail pin/remote/add pin/remote/ls pin/remote/rm \
          pin/remote/service/add pin/remote/service/ls pin/remote/service/rm ping provide/clear \
-         refs/local repo/gc repo/verify routing/put routing/reprovide shutdown swarm/connect \
-         swarm/disconnect swarm/peering/add swarm/peering/ls swarm/peering/rm",
+         refs/local repo/gc repo/ls repo/verify routing/put routing/reprovide shutdown \
+         swarm/connect swarm/disconnect swarm/peering/add swarm/peering/ls swarm/peering/rm",
     ),
 ];
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use cluster_http::conn::{Request, RequestBody};
-use cluster_http::multipart::Multipart;
+use cluster_http::long_query;
+use cluster_http::multipart::{Multipart, is_multipart};
 use cluster_types::byte_text;
 use cluster_types::go::query::{Query, parse_switch};
 use cluster_types::go::quote::quote;
@@ -17,8 +18,8 @@ use tokio::time::Instant;
 use super::signature::{ArgKind, GLOBAL, Kind, Opt, Signature, Treatment};
 use crate::{self as api, EntryKind, Upload as _};
 
-/// Maximum total size of the arguments read from a request body.
-const MAX_BODY_ARG: usize = 1 << 20;
+/// Maximum total size of the arguments in a request body, which is about 250,000 CIDs.
+pub const MAX_BODY_ARG_BYTES: usize = 16 << 20;
 
 /// The only option whose value is a path, and therefore has the form of [`byte_text`].
 const PATH_OPTION: &str = "to-files";
@@ -46,9 +47,9 @@ impl Call {
         arg: Option<&str>,
         request: Request,
     ) -> Result<Self, String> {
-        let raw_query = request.uri().query().unwrap_or_default();
-        let mut query = Query::parse(raw_query);
-        let paths = Query::parse_paths(raw_query);
+        let raw_query = long_query::of(&request);
+        let mut query = Query::parse(&raw_query);
+        let paths = Query::parse_paths(&raw_query);
         query.remove(PATH_OPTION);
         for path in paths.get_all(PATH_OPTION) {
             query.add(PATH_OPTION, path);
@@ -163,35 +164,37 @@ impl Call {
         Ok(Bytes::new())
     }
 
-    /// Takes the positional arguments. If the URL has none, they are read from the body, one per
-    /// line.
+    /// Takes the positional arguments: those of the URL, and then those of the body.
     pub async fn take_args(&mut self) -> Result<Vec<String>, Failure> {
         let mut args = std::mem::take(&mut self.args);
-        let has_content_type = self.headers.contains_key(CONTENT_TYPE);
-        if !args.is_empty() || !has_content_type {
-            return Ok(args);
-        }
-
         let body = std::mem::replace(&mut self.body, RequestBody::from(Bytes::new()));
-        let Ok((mut files, _)) = Multipart::new(&self.headers, body) else {
-            return Ok(args);
-        };
-        if files.next_entry().await.map_err(failed)?.is_none() {
-            return Ok(args);
-        }
-
-        let error_message = || format!("more than {MAX_BODY_ARG} bytes of arguments in the body");
-        let text = content(&mut files, MAX_BODY_ARG, error_message).await?;
-
-        let text = byte_text::from_bytes(&text);
-        args.extend(
-            text.lines()
-                .map(str::trim)
-                .filter(|line| !line.is_empty())
-                .map(str::to_owned),
-        );
+        args.extend(body_args(&self.headers, body).await?);
         Ok(args)
     }
+}
+
+/// Returns the lines of the first file in a multipart body, without blank ones. Kubo's command line
+/// sends the first line of its standard input in the URL, and the others this way.
+pub async fn body_args(headers: &HeaderMap, body: RequestBody) -> Result<Vec<String>, Failure> {
+    if !is_multipart(headers) {
+        return Ok(Vec::new());
+    }
+
+    let (mut files, _) = Multipart::new(headers, body).map_err(Failure::new)?;
+    let Some(entry) = files.next_entry().await.map_err(failed)? else {
+        return Ok(Vec::new());
+    };
+    if entry.kind != EntryKind::File {
+        let path = String::from_utf8_lossy(&entry.path);
+        return Err(Failure::new(format!("{path} is no file")));
+    }
+
+    let error_message = || format!("more than {MAX_BODY_ARG_BYTES} bytes of arguments");
+    let text = content(&mut files, MAX_BODY_ARG_BYTES, error_message).await?;
+
+    let text = byte_text::from_bytes(&text);
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    Ok(lines.map(str::to_owned).collect())
 }
 
 /// Checks that each required argument is among the `n_args` of the URL, or can be in the body.

@@ -1,25 +1,23 @@
-//! Arguments of `pin/add` and `pin/rm`. They come from the query and then from the lines of an
-//! uploaded file, which is how Kubo's CLI sends its standard input.
+//! The arguments of the commands that the proxy does not parse as a whole. They come from the query
+//! and then from the body.
 
-use cluster_api::{EntryKind, Upload};
-use cluster_http::conn::Request;
-use cluster_http::multipart::{Multipart, is_multipart};
+use cluster_api::rpc::call::{MAX_BODY_ARG_BYTES, body_args};
+use cluster_http::conn::{Request, RequestBody};
+use cluster_http::long_query;
+use cluster_http::multipart::is_multipart;
 use cluster_http::respond::Response;
+use cluster_types::byte_text::query_escape;
 use cluster_types::go::query::Query;
+use http_body_util::{BodyExt as _, Limited};
 
 use super::{error, path};
-
-/// Maximum size of an uploaded argument file, enough for about 250,000 CIDs.
-const MAX_FILE_BYTES: usize = 16 << 20;
 
 /// Parses all arguments as content paths, or returns an error response. No arguments count as one
 /// empty argument.
 pub(super) async fn paths(query: &Query, request: Request) -> Result<Vec<String>, Response> {
     let mut args: Vec<String> = query.get_all("arg").map(str::to_string).collect();
-    let lines = lines(request)
-        .await
-        .map_err(|message| error::internal(&format!("error reading request: {message}")))?;
-    args.extend(lines);
+    let (head, body) = request.into_parts();
+    args.extend(body_args(&head.headers, body).await.map_err(unreadable)?);
     if args.is_empty() {
         args.push(String::new());
     }
@@ -28,35 +26,26 @@ pub(super) async fn paths(query: &Query, request: Request) -> Result<Vec<String>
     paths.map_err(|message| error::internal(&format!("Error parsing IPFS Path: {message}")))
 }
 
-/// Returns the lines of the first file in a multipart body. Other kinds of body yield no lines.
-async fn lines(request: Request) -> Result<Vec<String>, String> {
+/// Returns a query that has all arguments of a request, and the request, which can still be
+/// forwarded.
+pub(super) async fn whole_query(request: Request) -> Result<(String, Request), Response> {
+    let mut query = long_query::of(&request).into_owned();
+    if !is_multipart(request.headers()) {
+        return Ok((query, request));
+    }
+
     let (head, body) = request.into_parts();
-    if !is_multipart(&head.headers) {
-        return Ok(Vec::new());
-    }
+    let body = Limited::new(body, MAX_BODY_ARG_BYTES).collect().await;
+    let body = body.map_err(unreadable)?.to_bytes();
 
-    let (mut form, _) = Multipart::new(&head.headers, body)?;
-    match form.next_entry().await.map_err(|e| e.message)? {
-        None => return Ok(Vec::new()),
-        Some(entry) if entry.kind == EntryKind::File => {}
-        Some(entry) => {
-            return Err(format!(
-                "{} is no file",
-                String::from_utf8_lossy(&entry.path)
-            ));
-        }
+    let lines = body_args(&head.headers, RequestBody::from(body.clone())).await;
+    for line in lines.map_err(unreadable)? {
+        query.push_str("&arg=");
+        query.push_str(&query_escape(&line));
     }
+    Ok((query, Request::from_parts(head, RequestBody::from(body))))
+}
 
-    let mut text = Vec::new();
-    while let Some(chunk) = form.read().await.map_err(|e| e.message)? {
-        if text.len() + chunk.len() > MAX_FILE_BYTES {
-            return Err(format!("more than {MAX_FILE_BYTES} bytes of arguments"));
-        }
-        text.extend_from_slice(&chunk);
-    }
-
-    Ok(String::from_utf8_lossy(&text)
-        .lines()
-        .map(str::to_string)
-        .collect())
+fn unreadable(cause: impl std::fmt::Display) -> Response {
+    error::internal(&format!("error reading request: {cause}"))
 }

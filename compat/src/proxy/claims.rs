@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_api::access::Caller;
 use cluster_api::{ClusterApi, ErrorKind, PinRequest, Requester, Result};
 use cluster_http::conn::Request;
-use cluster_types::{Cid, Party, Pin, PinMode, PinOptions, PinType, parse_cid};
+use cluster_types::{Cid, Party, Pin, PinMode, PinOptions, PinType, Scope, parse_cid};
 
 use super::authorization::AccessRequest;
 use super::dispatch::Context;
@@ -14,6 +14,9 @@ use super::{Shared, upper};
 /// A client whose credentials do not allow this command cannot remove pins, so it is a party of its
 /// own.
 const PIN_RM: &str = "/api/v0/pin/rm";
+/// The commands with which a client makes claims.
+const PIN_ADD: &str = "/api/v0/pin/add";
+const ADD: &str = "/api/v0/add";
 
 /// The name of the party of all restricted secrets that only the daemon knows. The proxy cannot
 /// learn their names, and a hash in the pinset would help to guess them.
@@ -26,25 +29,64 @@ pub(super) fn api_for(
 ) -> impl Future<Output = Arc<dyn ClusterApi>> + Send {
     let api = Caller::api_for(request, &shared.api);
     let upper = upper::identity(request.headers()).map(Party::upper_cluster);
-    let (secret, unpin) = match Caller::of(request) {
-        Some(Caller::Secret(secret)) => (secret.party_unless_allowed(PIN_RM), None),
+    let secret = restricted_secret(shared, request, PIN_RM);
+
+    async move {
+        let party = secret.await.or(upper);
+        party.and_then(|party| api.acting_for(party)).unwrap_or(api)
+    }
+}
+
+/// Returns the party of the client's secret, if it has one that does not allow `command`.
+fn restricted_secret(
+    shared: &Shared,
+    request: &Request,
+    command: &'static str,
+) -> impl Future<Output = Option<Party>> + Send {
+    let (secret, access) = match Caller::of(request) {
+        Some(Caller::Secret(secret)) => (secret.party_unless_allowed(command), None),
         Some(_) => (None, None),
         None => {
-            let unpin = AccessRequest::new(PIN_RM, request);
-            (None, Some(unpin).filter(AccessRequest::has_secret))
+            let access = AccessRequest::new(command, request);
+            (None, Some(access).filter(AccessRequest::has_secret))
         }
     };
 
     async move {
-        let secret = match unpin {
-            Some(unpin) if !shared.verdicts.allows(unpin.clone()).await => {
+        match access {
+            Some(access) if !shared.verdicts.allows(access.clone()).await => {
                 Some(Party::secret(DAEMON_SECRETS))
             }
             _ => secret,
-        };
+        }
+    }
+}
 
-        let party = secret.or(upper);
-        party.and_then(|party| api.acting_for(party)).unwrap_or(api)
+/// Returns the party whose claims a client means when it asks whether a CID is pinned. An upper
+/// cluster makes its claims itself. A client that cannot pin means those of the users, and a token
+/// with the scope `own` sees its claims as theirs.
+pub(super) fn asking_party(
+    shared: &Shared,
+    request: &Request,
+) -> impl Future<Output = Option<Party>> + Send {
+    let is_user = upper::requester(request.headers()) == Requester::User;
+    let token = match Caller::of(request) {
+        Some(Caller::Token(session))
+            if session.token.scope == Scope::Add && !session.api.is_limited_to_own_pins() =>
+        {
+            Some(Party::of_token(&session.token))
+        }
+        _ => None,
+    };
+    let [cannot_unpin, cannot_pin, cannot_add] =
+        [PIN_RM, PIN_ADD, ADD].map(|command| restricted_secret(shared, request, command));
+
+    async move {
+        let mut secret = cannot_unpin.await;
+        if secret.is_some() && cannot_pin.await.is_some() && cannot_add.await.is_some() {
+            secret = None;
+        }
+        is_user.then(|| token.or(secret).unwrap_or_else(Party::users))
     }
 }
 

@@ -7,16 +7,16 @@ use cluster_api::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
 use cluster_api::rpc::commands;
 use cluster_api::rpc::signature::Signature;
 use cluster_api::{ClusterApi, MfsWrite, Requester};
-use cluster_http::admission;
 use cluster_http::conn::{PeerAddr, Request, boxed};
 use cluster_http::mux::{self, Found, Mux, Route};
 use cluster_http::respond::Response;
+use cluster_http::{admission, long_query};
 use cluster_types::go::path::ContentPath;
 use cluster_types::go::query::Query;
 use cluster_types::headers::{CLUSTER_ID, MERGES_PINS};
-use cluster_types::parse_cid;
 use cluster_types::rpc::Failure;
 use cluster_types::rpc::encoder::Encoder;
+use cluster_types::{Party, parse_cid};
 use futures::future::BoxFuture;
 use http::header::ORIGIN;
 use http::{HeaderValue, Method, StatusCode};
@@ -27,8 +27,8 @@ use super::authorization::AccessRequest;
 use super::put::{self, Put};
 use super::upper::{identity, requester};
 use super::{
-    Shared, add, claims, error as reply, headers, kubo_mode, options, pin, pin_ls_status, reads,
-    repo, update, uri_args, with_headers,
+    Shared, add, claims, error as reply, headers, kubo_mode, options, pin, pin_ls_status, provide,
+    reads, repo, update, uri_args, with_headers,
 };
 
 /// What the proxy does with a command that it does not simply forward.
@@ -97,6 +97,8 @@ pub(super) struct Context {
     pub(super) requester: Requester,
     /// The ID of the upper peer that has sent the request, if it identifies itself.
     pub(super) upper_peer: Option<cluster_types::PeerId>,
+    /// The party that asks with `pin/ls` in `kubo` mode whether it has pinned some CIDs.
+    pub(super) asking_party: Option<Party>,
     /// The format of CIDs in the responses of the default mode.
     pub(super) encoder: Encoder,
     pub(super) is_daemon_up: bool,
@@ -116,6 +118,8 @@ enum Handling {
     Intercept(Matched),
     /// A command that reads content, with its path.
     Read(&'static str),
+    /// A command that announces content, with its path.
+    Provide(&'static str),
     Version,
     WriteMfs,
     Forward,
@@ -171,6 +175,7 @@ impl Dispatcher {
             Handling::Read(path) => {
                 admission::download(boxed(reads::read(shared, path, request, peer)))
             }
+            Handling::Provide(path) => boxed(provide::forward(shared, path, request, peer)),
             Handling::Version => boxed(reads::version(shared, request, peer)),
             Handling::WriteMfs => boxed(write_mfs(shared, request, peer)),
             Handling::Forward => forward(shared, request, peer),
@@ -206,6 +211,8 @@ impl Dispatcher {
             Handling::Intercept(matched)
         } else if let Some(path) = read {
             Handling::Read(path)
+        } else if let Some(path) = provide::PATHS.into_iter().find(|path| *path == posted_path) {
+            Handling::Provide(path)
         } else if posted_path == "/api/v0/version" {
             Handling::Version
         } else if writes_mfs && self.shared.is_kubo_mode {
@@ -223,7 +230,7 @@ impl Dispatcher {
     ) -> BoxFuture<'static, Response> {
         let shared = Arc::clone(&self.shared);
         let is_kubo_mode = self.shared.is_kubo_mode;
-        let query = Query::parse(request.uri().query().unwrap_or_default());
+        let query = Query::parse(&long_query::of(&request));
 
         match matched.target {
             Target::Put(put) if !put.may_pin(&query) => forward(shared, request, peer),
@@ -374,8 +381,15 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
 
     let is_anonymous_upper = shared.anonymous_upper.observe(request.headers());
     let api = claims::api_for(&shared, &request).await;
+    let lists_pins = matched.target == Target::Command(Command::PinLs) && !asks_for_statuses;
+    let asking_party = if lists_pins && shared.is_kubo_mode {
+        claims::asking_party(&shared, &request).await
+    } else {
+        None
+    };
     let context = Context {
         api,
+        asking_party,
         requester: requester(request.headers()),
         upper_peer: identity(request.headers()),
         encoder: Encoder::default(),
@@ -384,7 +398,6 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
         query,
     };
 
-    let lists_pins = matched.target == Target::Command(Command::PinLs) && !asks_for_statuses;
     let claims_by_listing = is_anonymous_upper
         && lists_pins
         && Caller::may_write(&request)

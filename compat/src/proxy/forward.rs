@@ -5,6 +5,7 @@ use std::io::Write as _;
 use bytes::Bytes;
 use cluster_http::client::{Client, ClientBody, Reply, no_body};
 use cluster_http::conn::{PeerAddr, Request, RequestBody};
+use cluster_http::long_query::MoreArgs;
 use cluster_http::respond::{self, Body, BodyError, Response, UnannouncedTrailers};
 use flate2::write::GzDecoder;
 use futures::StreamExt;
@@ -117,6 +118,9 @@ impl ReverseProxy {
         *outgoing.method_mut() = head.method;
         *outgoing.uri_mut() = uri;
         *outgoing.headers_mut() = head.headers;
+        if let Some(more) = head.extensions.remove::<MoreArgs>() {
+            outgoing.extensions_mut().insert(more);
+        }
         Ok((outgoing, decompresses))
     }
 

@@ -54,6 +54,7 @@ use cluster_http::listen::{self, Listener};
 use cluster_http::log::{AccessLog, Facility};
 use cluster_http::respond::Response;
 use cluster_http::tls;
+use cluster_types::Multiaddr;
 pub use cluster_types::headers::{CLUSTER_ID, FROM_CLUSTER, MERGES_PINS, ROOTS_BOUNDARY};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use tokio::task::JoinSet;
@@ -77,7 +78,7 @@ const SERVER: &str = "ipfs-cluster/ipfsproxy/1.1.6";
 pub enum Error {
     /// The daemon's address is neither TCP nor a Unix socket.
     #[error("cannot reach the daemon at {0}: neither a TCP nor a unix address")]
-    Node(cluster_types::Multiaddr),
+    Node(Multiaddr),
     /// The proxy's certificate cannot be loaded, or `node_https` is set and the system has no
     /// certificates to trust.
     #[error("ipfsproxy: HTTPS: {0}")]
@@ -113,6 +114,9 @@ pub struct Daemon {
     pub is_private: bool,
     /// Returns whether the daemon is currently known to be the IPFS proxy of a lower cluster.
     pub is_cluster: Option<IsCluster>,
+    /// The address at which the peer reaches its daemon. If the proxy's own address is the default,
+    /// this daemon is asked about the intercepted commands.
+    pub connector_multiaddress: Option<Multiaddr>,
 }
 
 /// The IPFS proxy server.
@@ -131,7 +135,10 @@ struct Shared {
     is_kubo_mode: bool,
     is_follower: bool,
     is_cluster: Option<IsCluster>,
+    /// The daemon that gets the forwarded commands.
     daemon: Client,
+    /// The daemon that is asked about the intercepted commands.
+    consulted: Client,
     own_calls: OwnCalls,
     import_settings: ImportSettings,
     forward: ReverseProxy,
@@ -167,12 +174,12 @@ impl Proxy {
         let tls = tls.transpose().map_err(Error::Https)?;
         let guard = access_control::guard(config, rules, &api);
 
-        let node = config.node_multiaddress.clone();
-        let mut endpoint = listen::endpoint(&node).map_err(|_| Error::Node(node.clone()))?;
-        if config.node_https {
-            endpoint = endpoint.over(cluster_http::tls::Client::checking().map_err(Error::Https)?);
-        }
-        let daemon = Client::new(endpoint);
+        let node = &config.node_multiaddress;
+        let daemon = client_of(node, config.node_https)?;
+        let consulted = match &rules.connector_multiaddress {
+            Some(connector) if config.lacks_address_of(connector) => client_of(connector, false)?,
+            _ => daemon.clone(),
+        };
 
         let log_path = config.log_path(base_dir);
         let log =
@@ -183,7 +190,7 @@ impl Proxy {
 
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
-        let prober = Prober::new(daemon.clone());
+        let prober = Prober::new(consulted.clone());
         let own_calls = OwnCalls::new(prober.clone(), rules.secret.clone());
         let headers = DaemonHeaders::new(
             prober.clone(),
@@ -202,6 +209,7 @@ impl Proxy {
             verdicts: Verdicts::new(prober, headers),
             anonymous_upper: AnonymousUpper::default(),
             daemon,
+            consulted,
             node: node.to_string(),
             tasks,
             stop,
@@ -288,6 +296,15 @@ impl Proxy {
         self.shared.tasks.close();
         self.shared.tasks.wait().await;
     }
+}
+
+/// Creates the client of the daemon at `address`.
+fn client_of(address: &Multiaddr, uses_https: bool) -> Result<Client, Error> {
+    let mut endpoint = listen::endpoint(address).map_err(|_| Error::Node(address.clone()))?;
+    if uses_https {
+        endpoint = endpoint.over(tls::Client::checking().map_err(Error::Https)?);
+    }
+    Ok(Client::new(endpoint))
 }
 
 /// Returns the limits of the clients' connections.

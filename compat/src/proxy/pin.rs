@@ -76,8 +76,18 @@ pub(super) async fn add(context: &Context, query: &Query, request: Request) -> R
             ..PinOptions::default()
         };
         let pinned = async {
-            let pin = Pin::with_options(resolve(api, path).await?, options);
-            api.merge_pin(PinRequest::new(pin, context.requester)).await
+            let cid = resolve(api, path).await?;
+            let write = |options| {
+                let pin = Pin::with_options(cid, options);
+                api.merge_pin(PinRequest::new(pin, context.requester))
+            };
+
+            // The Go implementation knows only the option `type`, and refuses what it cannot do.
+            if query.get("type") == "direct" {
+                write(options).await
+            } else {
+                cluster_api::keeping_recursive(api, cid, options, write).await
+            }
         };
         match cluster_api::space::explained(&*context.api, pinned.await).await {
             Ok(pin) => cids.push(pin.cid),

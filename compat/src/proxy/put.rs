@@ -154,7 +154,12 @@ impl Pinner {
         if is_silent {
             query.remove("silent");
         }
-        if put.needs_fetching(&query) {
+        // A lower cluster gets its pin from this peer, which records it.
+        let has_lower_cluster = shared
+            .is_cluster
+            .as_ref()
+            .is_some_and(|is_cluster| is_cluster());
+        if put.needs_fetching(&query) || put == Put::Block && has_lower_cluster {
             query.set("pin", "false");
         }
         let encoder = if is_text || put == Put::Block {
@@ -172,10 +177,6 @@ impl Pinner {
         }
 
         let requester = requester(request.headers());
-        let has_lower_cluster = shared
-            .is_cluster
-            .as_ref()
-            .is_some_and(|is_cluster| is_cluster());
         if has_lower_cluster {
             let peer = api
                 .daemon_peers()

@@ -7,6 +7,7 @@ use std::time::Duration;
 use cluster_api::DaemonResponse;
 use cluster_api::rpc::reply::{self, Reply};
 use cluster_http::conn::{PeerAddr, Request};
+use cluster_http::multipart::is_multipart;
 use cluster_http::respond::Response;
 use cluster_types::PeerId;
 use cluster_types::backoff::Policy;
@@ -18,7 +19,7 @@ use serde_json::json;
 
 use super::authorization::{AccessRequest, Permit};
 use super::holders::Daemons;
-use super::{Shared, error, ok, options, with_headers};
+use super::{Shared, args, error, ok, options, with_headers};
 
 /// The paths of the commands whose first argument names the content that they read.
 pub(super) const PATHS: [&str; 10] = [
@@ -47,8 +48,17 @@ pub(super) async fn read(
     peer: PeerAddr,
 ) -> Response {
     let access = AccessRequest::new(command, &request);
-    let uri = request.uri().clone();
-    let raw_query = uri.query().unwrap_or_default();
+    // Only a client that is allowed makes the proxy hold its body in memory.
+    if is_multipart(request.headers())
+        && let Err(refusal) = shared.verdicts.check(access.clone()).await
+    {
+        return *refusal;
+    }
+    let (raw_query, request) = match args::whole_query(request).await {
+        Ok(parts) => parts,
+        Err(refusal) => return refusal,
+    };
+    let raw_query = raw_query.as_str();
 
     let is_offline =
         shared.is_kubo_mode && options::is_on(&Query::parse(raw_query), &["offline", "local", "L"]);
@@ -96,8 +106,7 @@ async fn read_elsewhere(shared: &Shared, command: &str, raw_query: &str, cause: 
     let query = Query::parse(raw_query);
     let path = query.get("arg");
     if path.is_empty() {
-        let detail = "; another peer can serve only arguments that are in the URL";
-        return error::daemon_is_down(cause, detail);
+        return error::daemon_is_down(cause, "");
     }
 
     let daemons = Daemons::others(&*shared.api);

@@ -78,7 +78,7 @@ async fn details_of_daemon(
             Some(query) => format!("/api/v0/repo/stat?{query}"),
             None => "/api/v0/repo/stat".to_owned(),
         };
-        let uri = shared.daemon.uri(&target).map_err(|e| e.to_string())?;
+        let uri = shared.consulted.uri(&target).map_err(|e| e.to_string())?;
         let mut request = http::Request::post(uri)
             .header(CONTENT_LENGTH, "0")
             .header(USER_AGENT, "Go-http-client/1.1")
@@ -89,7 +89,7 @@ async fn details_of_daemon(
         }
 
         let response = shared
-            .daemon
+            .consulted
             .send(request)
             .await
             .map_err(|e| e.to_string())?;

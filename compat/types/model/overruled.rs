@@ -2,14 +2,14 @@
 
 use serde::Serialize;
 
-use super::{Claim, Party, Pin, larger_factors};
+use super::{Claim, Party, Pin, PinMode, larger_factors};
 use crate::go::time::Time;
 
 /// An option that another claim outweighs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Overruled {
-    /// The option: `expire_at` or `replication_factor`.
+    /// The option: `expire_at`, `replication_factor` or `mode`.
     pub option: &'static str,
     /// The party whose claim asks for more.
     pub party: Party,
@@ -31,6 +31,19 @@ impl Pin {
             found.extend(self.overruled_factors(&claim, (min, max)));
         }
         found
+    }
+
+    /// Returns the claim that keeps the pin recursive, if a direct one was requested.
+    pub fn overruled_mode(&self, requested: PinMode) -> Option<Overruled> {
+        if requested != PinMode::Direct || self.options.mode == PinMode::Direct {
+            return None;
+        }
+
+        Some(Overruled {
+            option: "mode",
+            party: self.claims().into_iter().next()?.party,
+            message: format!("{} stays pinned recursively; unpin it first", self.cid),
+        })
     }
 
     fn overruled_expiry(&self, claim: &Claim, expire_at: Time) -> Option<Overruled> {

@@ -96,6 +96,9 @@ pub struct ReplicaCount {
     pub cid: Cid,
     /// Number of replicas that count.
     pub confirmed: u64,
+    /// Number of further peers whose lower Go cluster lists the pin, without evidence of its content.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub unobserved: u64,
     /// Number of replicas for [`Threshold::Minimum`].
     pub minimum: u64,
     /// Number of replicas for [`Threshold::All`].
@@ -149,6 +152,9 @@ impl ReplicaCount {
                     continue;
                 }
                 Replica::Confirmed => UNTRUSTED.clone_into(&mut peer.error),
+                Replica::Unknown if is_trusted && peer.status == TrackerStatus::PINNED => {
+                    count.unobserved += 1;
+                }
                 // The peer has not received the pin yet.
                 Replica::Unallocated | Replica::Retained => peer.status = TrackerStatus::PIN_QUEUED,
                 _ => {}
@@ -195,7 +201,9 @@ impl ReplicaCount {
 
     /// Includes another shard of the same pin.
     pub fn include(&mut self, shard: Self) {
+        let n_pinned = self.n_pinned().min(shard.n_pinned());
         self.confirmed = self.confirmed.min(shard.confirmed);
+        self.unobserved = n_pinned - self.confirmed;
         self.minimum = self.minimum.min(shard.minimum);
         self.wanted = self.wanted.min(shard.wanted);
         self.lost |= shard.lost;
@@ -214,6 +222,12 @@ impl ReplicaCount {
     /// Returns whether enough replicas count.
     pub const fn has(&self, threshold: Threshold) -> bool {
         self.confirmed >= self.n_needed(threshold)
+    }
+
+    /// Returns the number of peers on which a client's request to pin has been carried out. It
+    /// justifies no release.
+    pub const fn n_pinned(&self) -> u64 {
+        self.confirmed.saturating_add(self.unobserved)
     }
 
     /// Returns the number of replicas that a threshold stands for.
@@ -285,6 +299,14 @@ impl ReplicaCount {
     }
 }
 
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+const fn is_zero(n: &u64) -> bool {
+    *n == 0
+}
+
 /// Returns the numbers of replicas for [`Threshold::Minimum`] and [`Threshold::All`]. `n_silent` of
 /// the allocated peers have not responded.
 fn thresholds(pin: &Pin, n_allocated: usize, n_silent: usize) -> (usize, usize) {
@@ -334,6 +356,13 @@ mod tests {
             count((2, 2), &[CLAIMED, HELD], Purpose::Release).confirmed,
             1
         );
+    }
+
+    #[test]
+    fn pin_that_a_lower_go_cluster_only_lists_is_no_replica() {
+        let listed = (Replica::Unknown, TrackerStatus::PINNED, true);
+        let count = count((1, 2), &[listed, OFFLINE], Purpose::Report);
+        assert_eq!((count.n_pinned(), count.confirmed), (1, 0));
     }
 
     #[test]

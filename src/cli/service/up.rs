@@ -25,6 +25,9 @@ use crate::daemon::{self, RunArgs};
 
 const OPERATION: &str = "setting up the peer";
 
+/// Kubo's limit for the headers of a request. Its command line puts all arguments into the URL.
+const KUBO_MAX_HEADER_BYTES: i64 = 1 << 20;
+
 /// The environment variable that stands in for `--kubo`.
 const KUBO_VARIABLE: &str = "CLUSTER_IPFSHTTP_NODEMULTIADDRESS";
 
@@ -175,6 +178,7 @@ pub(super) fn create_default(context: &Context) -> Result<(), Failure> {
 fn recommend(config: &mut Config, hosts: &[String]) {
     config.cluster.disable_repinning = false;
     "kubo".clone_into(&mut config.ipfsproxy.mode);
+    config.ipfsproxy.max_header_bytes = KUBO_MAX_HEADER_BYTES;
 
     config.restapi.allowed_hosts = hosts.to_vec();
     config.pinsvcapi.allowed_hosts = hosts.to_vec();

@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use cluster_api::rpc::lines::documents;
 use cluster_api::{ClusterApi, Error, Items, Result};
-use cluster_types::{Cid, PeerId, Pin, PinQuery, PinType, PinTypes, parse_cid};
+use cluster_types::{Cid, Party, PeerId, Pin, PinQuery, PinType, PinTypes, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use multibase::Base;
 use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::super::holders::{Daemons, LOOKUP_TIMEOUT};
+use super::kept::is_claimed;
 use super::{is_recursive, is_visible};
 
 /// Maximum number of indirect pins in one listing. About 20 bytes of each are kept to avoid
@@ -125,9 +126,13 @@ pub(super) fn indirect_pins(api: Arc<dyn ClusterApi>) -> Items<Cid> {
 }
 
 /// Returns a recursive pin that covers `cid`. Among several, it is the one that Kubo would report.
-pub(super) async fn pinned_through(api: &Arc<dyn ClusterApi>, cid: Cid) -> Result<Option<Cid>> {
+pub(super) async fn pinned_through(
+    api: &Arc<dyn ClusterApi>,
+    cid: Cid,
+    party: Option<&Party>,
+) -> Result<Option<Cid>> {
     let kubo_order = |root: &Cid| Base::Base64Url.encode(root.to_bytes());
-    if let Some(roots) = ask_daemons(&**api, cid).await {
+    if let Some(roots) = ask_daemons(&**api, cid, party).await {
         return Ok(roots.into_iter().min_by_key(kubo_order));
     }
 
@@ -135,7 +140,7 @@ pub(super) async fn pinned_through(api: &Arc<dyn ClusterApi>, cid: Cid) -> Resul
     let mut best = None;
     while let Some(pin) = pins.try_next().await? {
         let is_better = best.is_none_or(|best| kubo_order(&pin.cid) < kubo_order(&best));
-        if !is_better {
+        if !is_better || !is_claimed(&pin, party) {
             continue;
         }
 
@@ -150,7 +155,7 @@ pub(super) async fn pinned_through(api: &Arc<dyn ClusterApi>, cid: Cid) -> Resul
 /// Asks every daemon through which of its pins it holds `cid`, which is much faster than walking
 /// all DAGs. Returns `None` if the answers prove nothing, because a daemon is silent or names a pin
 /// that Kubo's clients do not see.
-async fn ask_daemons(api: &dyn ClusterApi, cid: Cid) -> Option<Vec<Cid>> {
+async fn ask_daemons(api: &dyn ClusterApi, cid: Cid, party: Option<&Party>) -> Option<Vec<Cid>> {
     // A daemon does not report a block as indirect if it has its own recursive pin.
     if api
         .allocation(cid)
@@ -174,7 +179,7 @@ async fn ask_daemons(api: &dyn ClusterApi, cid: Cid) -> Option<Vec<Cid>> {
             Ok(Listed { kind }) => {
                 let root = parse_cid(kind.strip_prefix("indirect through ")?).ok()?;
                 let pin = api.allocation(root).await.ok()?;
-                if !is_visible(&pin) || !is_recursive(&pin) {
+                if !is_visible(&pin) || !is_recursive(&pin) || !is_claimed(&pin, party) {
                     return None;
                 }
                 roots.push(root);

@@ -9,13 +9,14 @@ use cluster_api::rpc::call::Call;
 use cluster_api::rpc::reply::{Reply, enclosed};
 use cluster_types::go::json;
 use cluster_types::rpc::Failure;
-use cluster_types::{Cid, Pin, PinTypes};
+use cluster_types::{Cid, Party, Pin, PinTypes};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use serde::Serialize;
 
 use super::super::dispatch::Context;
 use super::indirect::{indirect_pins, pinned_through};
+use super::kept::is_kept;
 use super::{Format, found, is_recursive, is_visible, pin_name, resolve};
 
 /// Maximum number of pins that are sorted by CID if the client does not ask for a stream. Further
@@ -48,6 +49,8 @@ type Rows = BoxStream<'static, Result<Row, Failure>>;
 #[derive(Clone)]
 struct Listing {
     api: Arc<dyn ClusterApi>,
+    /// The party whose pins a question about given CIDs finds.
+    party: Option<Party>,
     format: Format,
     kind: String,
     name: String,
@@ -116,14 +119,21 @@ impl Listing {
             cids.push(resolve(&*self.api, arg, is_offline).await?);
         }
 
+        let party = self.party.as_ref();
         let mut rows = Vec::with_capacity(args.len());
         for (arg, cid) in args.iter().zip(cids) {
-            let pin = found(self.api.allocation(cid).await)?;
+            let mut pin = found(self.api.allocation(cid).await)?;
+            if let Some(listed) = &pin
+                && !is_kept(&*self.api, listed, party).await?
+            {
+                pin = None;
+            }
+
             let may_be_indirect = self.wants("indirect") && !pin.as_ref().is_some_and(is_recursive);
             let mut row = pin.and_then(|pin| self.row(pin));
             if row.is_none()
                 && may_be_indirect
-                && let Some(root) = pinned_through(&self.api, cid).await?
+                && let Some(root) = pinned_through(&self.api, cid, party).await?
             {
                 let kind = format!("indirect through {}", self.format.encoder.text(&root));
                 row = Some(self.indirect_row(&cid, kind));
@@ -152,6 +162,7 @@ pub(super) async fn ls(context: Context, call: &Call, format: Format) -> Result<
     let shows_names = call.flag("names") || !name.is_empty();
     let listing = Listing {
         api: context.api,
+        party: context.asking_party,
         format,
         kind,
         name,

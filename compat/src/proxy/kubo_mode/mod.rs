@@ -1,6 +1,7 @@
 //! The pin and repository commands in `kubo` mode, in which options, output and errors are Kubo's.
 
 mod indirect;
+mod kept;
 mod ls;
 mod pin;
 mod repo;

@@ -61,6 +61,22 @@ pub(super) fn configuration(config: &Config, path: &Path) -> Vec<Finding> {
         );
     }
 
+    let proxy = &config.ipfsproxy;
+    let connector = &config.ipfshttp.node_multiaddress;
+    if proxy.present && !config.embedded.present && proxy.lacks_address_of(connector) {
+        warn(
+            &format!(
+                "the IPFS proxy forwards commands such as cat to {}, but the peer's IPFS daemon is \
+                 at {connector}",
+                proxy.node_multiaddress
+            ),
+            &format!(
+                "Set api.ipfsproxy.node_multiaddress, or CLUSTER_IPFSPROXY_NODEMULTIADDRESS, to \
+                 {connector}."
+            ),
+        );
+    }
+
     let is_exposed = rest.present && !rest.http_listen_multiaddress.iter().all(is_local);
     if is_exposed && rest.basic_auth_credentials.is_none() && !rest.require_token {
         warn(
