@@ -90,10 +90,7 @@ fn update_onto_an_existing_pin_keeps_its_holders_and_mode() {
         )
         .await
         .unwrap();
-        let refusal = sim.pin(0, &new, update(&direct)).await.unwrap_err();
-        assert!(
-            refusal.message.contains("already pinned in recursive mode"),
-            "{refusal}"
-        );
+        let updated = sim.pin(0, &new, update(&direct)).await.unwrap();
+        assert_eq!(updated.max_depth, -1);
     });
 }

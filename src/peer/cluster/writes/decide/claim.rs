@@ -45,9 +45,16 @@ impl Claiming<'_> {
         self.options == Options::Replace && is_users(self.party)
     }
 
-    /// Returns whether the pin becomes a copy of the one that its `pin_update` names.
+    /// Returns whether the pin becomes a copy of the one that its `pin_update` names, and so gets
+    /// its peers.
     fn is_copy(&self) -> bool {
-        self.facts.updated.is_some() && (self.facts.existing.is_none() || self.replaces())
+        let Some(from) = self.facts.updated else {
+            return false;
+        };
+
+        let factors = from.options.factors();
+        let has_no_more = |own: &PinOptions| larger_factors(factors, own.factors()) == factors;
+        self.facts.existing.is_none() || self.replaces() && self.own().is_none_or(has_no_more)
     }
 }
 
@@ -153,13 +160,20 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
     let own = claiming.own();
 
     if let Some(from) = facts.updated {
-        let copy = copy_of(from, &pin, party, facts.now)?;
+        let mut copy = copy_of(from, &pin, party, facts.now)?;
+        if party.is_client() {
+            keep_stronger_options(claiming, &pin.options, &mut copy);
+        }
+
         pin.options.pin_update = None;
         if claiming.is_copy() {
             pin = copy;
-        } else if is_users(party)
-            && (own.is_none() || facts.existing.is_some_and(|pin| pin.max_depth == 0))
-        {
+        } else if claiming.replaces() {
+            pin = Pin {
+                allocations: None,
+                ..copy
+            };
+        } else if party.is_client() {
             pin.options.inherit(&copy.options);
         }
     }
@@ -200,6 +214,24 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
         pin.options.expire_at = later_expiry(pin.options.expire_at, own.expire_at);
     }
     Ok(pin)
+}
+
+/// Keeps an update from weakening a pin that exists: the `copy` of the old pin gets the larger
+/// factors, the later expiry unless one is `wanted`, and the greater depth.
+fn keep_stronger_options(claiming: Claiming<'_>, wanted: &PinOptions, copy: &mut Pin) {
+    if let Some(own) = claiming.own() {
+        let options = &mut copy.options;
+        options.set_factors(larger_factors(options.factors(), own.factors()));
+        if wanted.expire_at <= claiming.facts.now {
+            options.expire_at = later_expiry(options.expire_at, own.expire_at);
+        }
+    }
+
+    let existing = claiming.facts.existing;
+    if existing.is_some_and(|pin| pin.pin_type == PinType::Data && pin.max_depth != 0) {
+        copy.max_depth = -1;
+        copy.options.mode = PinMode::Recursive;
+    }
 }
 
 /// Decides whether the pin is direct, recursive or sharded. A recursive pin serves every claim on
