@@ -101,12 +101,12 @@ fn is_stored(wait: &Wait, count: &ReplicaCount) -> Result<bool, WaitError> {
         Ok(limit @ 1..) => limit.min(count.wanted),
         _ => count.n_needed(Threshold::All),
     };
-    if count.confirmed >= n_needed {
+    if count.n_pinned() >= n_needed {
         return Ok(true);
     }
 
     let has_untrusted = count.has_status(TrackerStatus::PINNED);
-    let are_enough_trying = count.confirmed + count.n_trying() >= n_needed;
+    let are_enough_trying = count.n_pinned() + count.n_trying() >= n_needed;
     // The replicas of untrusted peers count as soon as a trusted peer has its own.
     let awaits_trusted = has_untrusted && count.n_trying() > 0;
     if are_enough_trying || awaits_trusted || count.is_undecided() {

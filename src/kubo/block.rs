@@ -154,6 +154,14 @@ impl Client {
         first: Vec<Block>,
         rest: mpsc::Receiver<Vec<Block>>,
     ) -> Result<(), Error> {
+        // The embedded node makes no new CID with SHAKE-128, but takes back what it has stored.
+        let is_legacy = |block: &Block| block.cid.hash().code() == ipld::names::SHAKE_128;
+        let format = if self.is_embedded() && first.first().is_some_and(is_legacy) {
+            Format::Car
+        } else {
+            format
+        };
+
         let timeout = self.inner.options.ipfs_request_timeout;
         let result = self.upload_within(timeout, format, first, rest).await;
         if result.is_err() {

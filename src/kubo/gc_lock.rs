@@ -269,7 +269,9 @@ impl GcLock {
     /// Pins `roots`, whose DAGs total about `n_bytes`, and releases the GC lock. Fails if a block
     /// is missing.
     pub async fn pin_roots(self, roots: &[Cid], n_bytes: u64) -> Result<(), Error> {
-        self.finish(roots, &[], n_bytes).await
+        let client = self.client.clone();
+        self.finish(roots, &[], n_bytes).await?;
+        client.after_import(roots).await
     }
 
     /// Stores `blocks`, pins `roots` and releases the GC lock.

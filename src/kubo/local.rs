@@ -107,11 +107,10 @@ impl Client {
         }
 
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
-        if self.pin_ls_cid(&pin.cid, depth).await?.is_pinned(depth) {
+        if self.covers(&pin.cid, depth).await? {
             return Ok(LocalContent::WasPinned);
         }
 
-        self.before_pin(&pin.cid).await?;
         if depth < 0 && self.update_offline(pin).await {
             return Ok(LocalContent::Pinned);
         }
@@ -138,6 +137,8 @@ impl Client {
     /// Pins a DAG that the daemon has completely. Fails if a block is missing, or if the daemon
     /// does not begin within 5 seconds, which means that it is collecting garbage or waiting to.
     pub async fn pin_offline(&self, cid: &Cid, depth: i64) -> Result<(), Error> {
+        self.before_pin(cid).await?;
+
         let path = format!(
             "pin/add?arg={cid}&recursive={}&offline=true&progress=true",
             depth != 0
@@ -225,6 +226,9 @@ impl Client {
         let Some(from) = pin.options.pin_update else {
             return false;
         };
+        if self.before_pin(&pin.cid).await.is_err() {
+            return false;
+        }
 
         let path = format!(
             "pin/update?arg={from}&arg={}&unpin=false&offline=true",

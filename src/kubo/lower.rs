@@ -1,8 +1,9 @@
 //! The IPFS proxy of a lower Go cluster as the daemon.
 //!
 //! That proxy lists its pinset, whether or not any daemon has the content, and it does not know who
-//! needs a pin. So a listed pin counts as pinned only if the proxy's daemon has pinned it and its
-//! whole DAG has been read offline. This peer unpins only what it has recorded as its own.
+//! needs a pin. So a listed pin has the status `pinned`, but is evidence of a replica only if the
+//! proxy's daemon has pinned it and its whole DAG has been read offline. This peer unpins only what
+//! it has recorded as its own.
 //!
 //! Two upper peers can use the same lower cluster, and then share its one pin for each CID. The
 //! proxy does not say which cluster it belongs to, so a peer pins a marker there before others rely
@@ -10,6 +11,7 @@
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -20,6 +22,7 @@ use multihash::Multihash;
 use parking_lot::Mutex;
 use store::{Kv, KvWrite, Table, kv, meta};
 use tokio::time::Instant;
+use tracing::warn;
 
 use super::json::{self, Documents, Text};
 use super::request::Limit;
@@ -34,6 +37,8 @@ pub const UNOBSERVED: &str = "the lower Go cluster lists the pin, but the daemon
 /// The daemon's pins are listed again after this multiple of the time that the last listing took,
 /// at the earliest.
 const IDLE_FACTOR: u32 = 10;
+/// How long a listing shows that the daemon has a pin, so that the reads after it need no other.
+const LISTED_PIN_LIFETIME: Duration = Duration::from_secs(1);
 /// Maximum time for which the daemon may read one pin while it lists them.
 const LISTING_TIMEOUT: Duration = Duration::from_hours(24);
 /// Time that a new marker is given to reach the other peers of the lower cluster.
@@ -49,13 +54,15 @@ json::object! {
 /// The recursive pins of the daemon behind the proxy.
 struct DaemonPins {
     hashes: HashSet<u64>,
-    valid_until: Instant,
+    listed_at: Instant,
+    took: Duration,
 }
 
 /// What this peer knows about the pins of a lower Go cluster.
 #[derive(Default)]
 pub(super) struct GoCluster {
-    /// The database with the pins that this peer has made. Without one, all pins count as its own.
+    /// The database with the pins that this peer has made or read. Without one, all pins count as
+    /// its own.
     ledger: OnceLock<Arc<dyn Kv>>,
     is_trusted: AtomicBool,
     hasher: RandomState,
@@ -80,15 +87,43 @@ impl GoCluster {
             || self.observed.lock().contains(&self.hasher.hash_one(cid))
     }
 
-    pub(super) fn set_observed(&self, cid: &Cid, is_whole: bool) {
-        let mut observed = self.observed.lock();
+    /// Records whether a pin has been read, so that a restart does not cause another read.
+    pub(super) async fn set_observed(&self, cid: &Cid, is_whole: bool) -> Result<(), Error> {
         let hash = self.hasher.hash_one(cid);
-
-        if is_whole {
-            observed.insert(hash);
+        let has_changed = if is_whole {
+            self.observed.lock().insert(hash)
         } else {
-            observed.remove(&hash);
+            self.observed.lock().remove(&hash)
+        };
+        if !has_changed {
+            return Ok(());
         }
+
+        let row = [meta::LOWER_OBSERVED_PREFIX, &cid.to_bytes()].concat();
+        self.write(move |t| {
+            if is_whole {
+                t.put(Table::Meta, &row, b"")
+            } else {
+                t.delete(Table::Meta, &row).map(drop)
+            }
+        })
+        .await
+    }
+
+    /// Performs blocking I/O.
+    fn load_observed(&self, db: &dyn Kv) -> Result<(), store::Error> {
+        let prefix = meta::LOWER_OBSERVED_PREFIX;
+        let mut observed = self.observed.lock();
+
+        kv::read(db, |view| {
+            view.scan(Table::Meta, prefix, None, &mut |row, _| {
+                let cid = row.strip_prefix(prefix).map(Cid::try_from);
+                if let Some(Ok(cid)) = cid {
+                    observed.insert(self.hasher.hash_one(cid));
+                }
+                ControlFlow::Continue(())
+            })
+        })
     }
 
     async fn write(
@@ -125,7 +160,12 @@ fn ledger_error(cause: impl std::fmt::Display) -> Error {
 impl Client {
     /// Prepares for a daemon that turns out to be a Go cluster. `db` records the pins that this
     /// peer makes there. If `is_trusted` is set, that cluster's list of pins counts as evidence.
+    /// Performs blocking I/O.
     pub fn expect_go_cluster(&self, db: Arc<dyn Kv>, is_trusted: bool) {
+        if let Err(cause) = self.inner.go_cluster.load_observed(&*db) {
+            warn!(target: "ipfshttp", "the pins of a lower Go cluster are read again: {cause}");
+        }
+
         self.inner.go_cluster.ledger.get_or_init(|| db);
         self.inner
             .go_cluster
@@ -154,11 +194,26 @@ impl Client {
         self.inner.daemon.kind_changed.notified().await;
     }
 
+    /// Returns whether the daemon is a lower Go cluster whose pin of a CID has not been read.
+    pub fn is_unobserved(&self, cid: &Cid) -> bool {
+        self.is_go_cluster() && !self.inner.go_cluster.has_evidence(cid)
+    }
+
+    /// Keeps those of `pins` that the daemon behind a Go proxy has pinned. It takes one request.
+    pub async fn retain_pinned_behind_proxy(&self, pins: &mut Vec<Pin>) -> Result<(), Error> {
+        let go_cluster = &self.inner.go_cluster;
+        let listed = self.list_pins_behind_proxy().await?;
+
+        pins.retain(|pin| listed.hashes.contains(&go_cluster.hasher.hash_one(pin.cid)));
+        *go_cluster.daemon_pins.lock() = Some(listed);
+        Ok(())
+    }
+
     /// Withdraws the evidence for a pin of a lower Go cluster if the proxy's daemon lacks its root
     /// block. Returns whether evidence is left.
     pub async fn recheck_root(&self, cid: &Cid) -> Result<bool, Error> {
         if !self.trusts_go_cluster() && !self.has_block(cid).await? {
-            self.inner.go_cluster.set_observed(cid, false);
+            self.inner.go_cluster.set_observed(cid, false).await?;
         }
         Ok(self.inner.go_cluster.has_evidence(cid))
     }
@@ -168,10 +223,12 @@ impl Client {
     pub(super) async fn is_pinned_behind_proxy(&self, cid: &Cid) -> Result<bool, Error> {
         let go_cluster = &self.inner.go_cluster;
         let hash = go_cluster.hasher.hash_one(cid);
-        if let Some(pins) = go_cluster.daemon_pins.lock().as_ref()
-            && Instant::now() < pins.valid_until
-        {
-            return Ok(pins.hashes.contains(&hash));
+        if let Some(pins) = go_cluster.daemon_pins.lock().as_ref() {
+            let is_listed = pins.hashes.contains(&hash);
+            let age = pins.listed_at.elapsed();
+            if age < pins.took * IDLE_FACTOR || is_listed && age < LISTED_PIN_LIFETIME {
+                return Ok(is_listed);
+            }
         }
 
         let pins = self.list_pins_behind_proxy().await?;
@@ -209,15 +266,39 @@ impl Client {
         documents.finish().map_err(Error::Reply)?;
         Ok(DaemonPins {
             hashes,
-            valid_until: Instant::now() + began.elapsed() * IDLE_FACTOR,
+            listed_at: Instant::now(),
+            took: began.elapsed(),
         })
     }
 
-    /// Must precede each request that pins a CID. In a lower Go cluster it records the pin as this
+    /// Must precede each request that pins a CID, as it does in this client's own methods. In a lower Go cluster it records the pin as this
     /// peer's, unless somebody else has made it.
     pub async fn before_pin(&self, cid: &Cid) -> Result<(), Error> {
         if self.is_go_cluster() && self.pin_ls_cid(cid, -1).await? == IpfsPinStatus::Unpinned {
+            self.inner.go_cluster.set_observed(cid, false).await?;
             self.adopt_pins(vec![*cid]).await?;
+        }
+        Ok(())
+    }
+
+    /// Follows an import that has pinned `roots`. A Go proxy only forwards that command, so its
+    /// cluster must take the pins over, or no unpin would ever reach them.
+    pub(super) async fn after_import(&self, roots: &[Cid]) -> Result<(), Error> {
+        for root in roots {
+            self.learn_kind(root).await?;
+            if self.is_go_cluster() && self.pin_ls_cid(root, -1).await? == IpfsPinStatus::Unpinned {
+                self.pin_offline(root, -1).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds out what the daemon is, with a question about `cid`, unless that is known.
+    async fn learn_kind(&self, cid: &Cid) -> Result<(), Error> {
+        if self.inner.go_cluster.ledger.get().is_some()
+            && !self.inner.daemon.is_kind_known.load(Ordering::Relaxed)
+        {
+            self.pin_ls_cid(cid, -1).await?;
         }
         Ok(())
     }
@@ -290,15 +371,22 @@ impl Client {
         Ok(!is_own.map_err(ledger_error)?)
     }
 
-    /// Returns whether this peer may unpin a CID. It first finds out what the daemon is, if that is
-    /// not known yet.
+    /// Returns whether this peer may unpin a CID, and warns if a pin stays.
     pub(super) async fn may_unpin(&self, cid: &Cid) -> Result<bool, Error> {
-        if self.inner.go_cluster.ledger.get().is_some()
-            && !self.inner.daemon.is_kind_known.load(Ordering::Relaxed)
-        {
-            self.pin_ls_cid(cid, -1).await?;
+        self.learn_kind(cid).await?;
+        if !self.is_foreign_pin(cid)? {
+            return Ok(true);
         }
-        Ok(!self.is_foreign_pin(cid)?)
+
+        if self.pin_ls_cid(cid, -1).await? != IpfsPinStatus::Unpinned {
+            warn!(
+                target: "ipfshttp",
+                "{cid} stays pinned in the lower Go cluster, because this peer has no record of \
+                 pinning it there; unpin it there if nobody else needs it"
+            );
+        }
+        self.inner.go_cluster.set_observed(cid, false).await?;
+        Ok(false)
     }
 
     /// Forgets a pin that this peer has removed.
@@ -307,7 +395,7 @@ impl Client {
             return Ok(());
         }
 
-        self.inner.go_cluster.set_observed(cid, false);
+        self.inner.go_cluster.set_observed(cid, false).await?;
         let row = row_of(cid);
         self.inner
             .go_cluster

@@ -14,7 +14,7 @@ use super::json::{self, Documents, Text};
 use super::reply::Reply;
 use super::request::Limit;
 use super::upload::Outgoing;
-use super::{Cause, Client, Error, Inner, IpfsPinStatus, UNOBSERVED};
+use super::{Cause, Client, Error, Inner, IpfsPinStatus};
 
 /// Suffix of the daemon's error message for a CID that is not pinned.
 const NOT_PINNED: &str = "not pinned";
@@ -50,33 +50,21 @@ pub struct PinState {
     pub status: IpfsPinStatus,
     /// Whether a lower Go cluster lists the pin, but its content has not been read there.
     pub is_unobserved: bool,
-    /// Why the pin of a lower cluster has failed or does not count. Otherwise empty.
+    /// Why the pin of a lower cluster has failed. Otherwise empty.
     pub message: String,
 }
 
 impl LsLine<'_> {
-    fn into_state(self, client: &Inner, cid: &Cid) -> PinState {
-        let status = self.pin_status(client, cid);
-        let is_unobserved = self.status.0.is_empty() && matches!(status, IpfsPinStatus::Below(_));
-        let message = if is_unobserved {
-            UNOBSERVED.into()
-        } else {
-            self.error.0.into_owned()
-        };
-
+    fn into_state(self, is_unobserved: bool) -> PinState {
         PinState {
-            status,
+            status: self.pin_status(),
             is_unobserved,
-            message,
+            message: self.error.0.into_owned(),
         }
     }
 
-    fn pin_status(&self, client: &Inner, cid: &Cid) -> IpfsPinStatus {
-        let is_cluster = client.daemon.is_cluster.load(Ordering::Relaxed);
+    fn pin_status(&self) -> IpfsPinStatus {
         match &*self.status.0 {
-            "" if is_cluster && !client.go_cluster.has_evidence(cid) => {
-                IpfsPinStatus::Below(TrackerStatus::PINNING)
-            }
             "" => IpfsPinStatus::parse(&self.kind.0),
             status => IpfsPinStatus::Below(TrackerStatus::parse_filter(status)),
         }
@@ -87,6 +75,13 @@ impl Client {
     /// Returns the daemon's pin status of `cid`, querying only the pin type that matches `depth`.
     pub async fn pin_ls_cid(&self, cid: &Cid, depth: i64) -> Result<IpfsPinStatus, Error> {
         Ok(self.look_up_pin(cid, depth).await?.status)
+    }
+
+    /// Returns whether the daemon needs no request to have a pin of this depth. A lower Go cluster
+    /// has one pin for each CID, whose options a request for a direct pin would only reset.
+    pub(super) async fn covers(&self, cid: &Cid, depth: i64) -> Result<bool, Error> {
+        let status = self.pin_ls_cid(cid, depth).await?;
+        Ok(status.is_pinned(depth) || self.is_go_cluster() && status == IpfsPinStatus::Recursive)
     }
 
     /// Like [`Client::pin_ls_cid`], but if the daemon is the IPFS proxy of another cluster, also
@@ -147,7 +142,7 @@ impl Client {
                 if !line.cid.0.is_empty() {
                     parse_cid(&line.cid.0)?;
                 }
-                found = Some(line.into_state(&self.inner, cid));
+                found = Some(line.into_state(self.is_unobserved(cid)));
                 Ok(())
             });
 
@@ -257,6 +252,7 @@ impl Client {
         let listing = Box::new(Listing {
             client: Arc::clone(&self.inner),
             types,
+            kind: "",
             limit: self.request_limit(),
             reply: None,
             documents: Documents::default(),
@@ -301,6 +297,8 @@ struct Listing {
     client: Arc<Inner>,
     /// The pin types that have not been requested yet.
     types: &'static [&'static str],
+    /// The pin type that is being listed.
+    kind: &'static str,
     limit: Limit,
     reply: Option<Reply>,
     documents: Documents,
@@ -349,18 +347,23 @@ impl Listing {
             return Ok(());
         };
 
-        let client = &self.client;
+        // A Go proxy lists every pin, whichever type was requested.
+        let is_cluster = self.client.daemon.is_cluster.load(Ordering::Relaxed);
+        let kind = self.kind;
+        let is_requested = |line: &LsLine<'_>| !is_cluster || line.kind.0 == kind;
         let ready = &mut self.ready;
         let n_listed = &mut self.n_listed;
         let read = self.documents.feed(&chunk, |lines| {
             while let Some(line) = lines.next::<LsLine<'_>>()? {
-                *n_listed += 1;
                 if !line.message.0.is_empty() {
                     ready.push_back(Err(reply.failure(line.message.0.into_owned())));
                     return Ok(());
                 }
                 let cid = parse_cid(&line.cid.0)?;
-                ready.push_back(Ok((cid, line.pin_status(client, &cid))));
+                if is_requested(&line) {
+                    *n_listed += 1;
+                    ready.push_back(Ok((cid, line.pin_status())));
+                }
             }
             Ok(())
         });
@@ -383,6 +386,7 @@ impl Listing {
         };
 
         self.types = rest;
+        self.kind = kind;
         let path = format!("pin/ls?stream=true&type={kind}");
         self.reply = Some(self.client.list(&path, self.limit).await?);
         Ok(())

@@ -70,10 +70,7 @@ impl Client {
         let is_pinned = match found {
             Some(LocalContent::Pinned | LocalContent::WasPinned) => true,
             Some(LocalContent::Absent) => false,
-            _ => self
-                .pin_ls_cid(&pin.cid, pin.max_depth)
-                .await?
-                .is_pinned(pin.max_depth),
+            _ => self.covers(&pin.cid, pin.max_depth).await?,
         };
 
         // A lower cluster learns the pin's name, and that this peer needs the pin, only from a
@@ -323,10 +320,6 @@ impl Client {
         }
 
         if !self.may_unpin(cid).await? {
-            info!(
-                target: "ipfshttp",
-                "{cid} stays in the lower cluster, because this peer has not pinned it there"
-            );
             return Ok(());
         }
 

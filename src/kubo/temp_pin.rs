@@ -433,7 +433,7 @@ impl Client {
             // and then unpin it.
             let pinned = self.pin_offline(root, -1).await;
             let removed = self.remove_pin(root).await;
-            result = pinned.and(removed);
+            result = pinned.and(removed).and(self.after_unpin(root).await);
         }
 
         if result.is_ok() {

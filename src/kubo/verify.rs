@@ -234,7 +234,10 @@ impl Client {
             || self.has_block(&pin.cid).await?
                 && self.is_pinned_behind_proxy(&pin.cid).await?
                 && self.read_offline(pin, check).await? == Verified::Whole;
-        self.inner.go_cluster.set_observed(&pin.cid, is_whole);
+        self.inner
+            .go_cluster
+            .set_observed(&pin.cid, is_whole)
+            .await?;
 
         if is_whole {
             Ok(Verified::Whole)

@@ -81,6 +81,9 @@ pub const TRACKER_DAEMON: &[u8] = b"tracker daemon";
 /// Tracker: key prefix, followed by the bytes of a CID that this peer has pinned in a lower Go
 /// cluster. Value: empty.
 pub const LOWER_PIN_PREFIX: &[u8] = b"lower/pin/";
+/// Kubo client: key prefix, followed by the bytes of a CID whose DAG has been read through the
+/// proxy of a lower Go cluster. Value: empty.
+pub const LOWER_OBSERVED_PREFIX: &[u8] = b"lower/observed/";
 
 /// Tracker: present once the pins that predate [`LOWER_PIN_PREFIX`] have been recorded there.
 /// Value: empty.

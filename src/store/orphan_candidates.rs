@@ -6,7 +6,7 @@
 
 use std::ops::ControlFlow;
 
-use super::{Error, Kv, KvRead, KvWrite, Reads, Table, kv};
+use super::{Error, Kv, KvRead, KvWrite, Reads, Table, kv, meta};
 
 /// Number of rows per transaction when possible leftover pins are copied to a new database.
 const ROWS_PER_PAGE: usize = 8192;
@@ -22,7 +22,7 @@ pub fn carry_over(
     for (source, table) in [(old, Table::Former), (pinset, Table::Values)] {
         let mut after = None::<Vec<u8>>;
         loop {
-            let mut rows = read_page(source, table, after.as_deref())?;
+            let mut rows = read_page(source, table, b"", after.as_deref())?;
             let Some((last, _)) = rows.last() else { break };
             after = Some(last.clone());
 
@@ -32,17 +32,40 @@ pub fn carry_over(
             }
         }
     }
-    Ok(())
+    carry_over_lower_pins(old, next)
+}
+
+/// Copies the record of the pins that this peer has made in a lower Go cluster, without which it
+/// could not remove them.
+fn carry_over_lower_pins(old: &dyn Reads, next: &(impl Kv + ?Sized)) -> Result<(), Error> {
+    let mut after = None::<Vec<u8>>;
+    loop {
+        let rows = read_page(old, Table::Meta, meta::LOWER_PIN_PREFIX, after.as_deref())?;
+        let Some((last, _)) = rows.last() else {
+            return Ok(());
+        };
+        after = Some(last.clone());
+
+        kv::write(next, |transaction| {
+            rows.iter()
+                .try_for_each(|(key, value)| transaction.put(Table::Meta, key, value))
+        })?;
+    }
 }
 
 /// A pinset key and its encoded pin.
 type Row = (Vec<u8>, Vec<u8>);
 
 /// Reads the next rows of a table in a snapshot of their own.
-fn read_page(source: &dyn Reads, table: Table, after: Option<&[u8]>) -> Result<Vec<Row>, Error> {
+fn read_page(
+    source: &dyn Reads,
+    table: Table,
+    prefix: &[u8],
+    after: Option<&[u8]>,
+) -> Result<Vec<Row>, Error> {
     let mut rows = Vec::new();
     kv::read(source, |view| {
-        view.scan(table, b"", after, &mut |key, value| {
+        view.scan(table, prefix, after, &mut |key, value| {
             rows.push((key.to_vec(), value.to_vec()));
             if rows.len() < ROWS_PER_PAGE {
                 ControlFlow::Continue(())
@@ -115,5 +138,15 @@ mod tests {
         assert_eq!(former(&databases[2]), [true, true, true]);
         kv::write(&databases[2], |t| remove(t, b"/A")).unwrap();
         assert_eq!(former(&databases[2]), [false, true, true]);
+    }
+
+    #[test]
+    fn record_of_the_pins_in_a_lower_cluster_is_carried_over() {
+        let (old, next) = (Mem::new(), Mem::new());
+        let row = [meta::LOWER_PIN_PREFIX, b"cid"].concat();
+        kv::write(&old, |t| t.put(Table::Meta, &row, b"")).unwrap();
+
+        carry_over(&old, &old, &next).unwrap();
+        assert!(kv::read(&next, |view| view.has(Table::Meta, &row)).unwrap());
     }
 }

@@ -226,7 +226,8 @@ impl MergeJoin {
                 Err(cause) => return Next::DaemonFailed(cause),
             };
             self.held.insert(&cid, status.to_tracker_status());
-            if !self.is_joining && self.first.len() < N_PER_PAGE {
+            // A pin that changes its type meanwhile is listed twice.
+            if !self.is_joining && self.first.len() < N_PER_PAGE && !self.first.contains(&cid) {
                 self.first.push(cid);
             }
             if !self.waiting.is_empty() && self.waiting.remove(&cid) {

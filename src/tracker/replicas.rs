@@ -119,7 +119,7 @@ impl Tracker {
         let was_allocated = before.is_empty() || before.contains(&self.shared.peer);
         let history = *self.shared.history_start.lock();
         if !was_allocated
-            && history.is_synced
+            && history.knows_all_allocations()
             && let Ok(Some(pin)) = self.shared.pinset.get(cid)
             && history.is_after(&pin)
             && !pin.is_remote(&self.shared.peer)
@@ -233,17 +233,23 @@ impl Tracker {
     /// that a lower Go cluster lists but has not shown.
     async fn add_unconfirmed_below(&self, pins: &mut Vec<Unconfirmed>) -> Result<u64, Error> {
         let listed: HashSet<Cid> = pins.iter().map(|pin| pin.cid).collect();
-        let filter = UNFINISHED.union(TrackerStatus::UNEXPECTEDLY_UNPINNED);
-        let mut below = self.status_all(filter).take(MAX_UNCONFIRMED + 1);
+        let ipfs = &self.shared.ipfs;
+        let mut filter = UNFINISHED.union(TrackerStatus::UNEXPECTEDLY_UNPINNED);
+        if ipfs.is_go_cluster() {
+            filter = filter.union(TrackerStatus::PINNED);
+        }
+        let mut below = self.status_all(filter);
 
         let mut n_unobserved = 0;
-        while let Some(info) = below.try_next().await? {
+        while pins.len() <= MAX_UNCONFIRMED
+            && let Some(info) = below.try_next().await?
+        {
             let (replica, has_failed) = match info.short.status {
                 _ if listed.contains(&info.cid) => continue,
                 TrackerStatus::UNEXPECTEDLY_UNPINNED => (Replica::Lost, false),
                 TrackerStatus::PIN_ERROR => (Replica::Missing, true),
-                _ if self.shared.ipfs.is_go_cluster() => {
-                    n_unobserved += 1;
+                _ if ipfs.is_go_cluster() => {
+                    n_unobserved += u64::from(ipfs.is_unobserved(&info.cid));
                     continue;
                 }
                 _ => (Replica::Pending, false),
@@ -415,7 +421,7 @@ impl Shared {
             return Ok(Evidence {
                 error: kubo::UNOBSERVED.into(),
                 reason: Reason::Unobserved,
-                ..Evidence::new(Replica::Unknown, TrackerStatus::PINNING)
+                ..Evidence::new(Replica::Unknown, status)
             });
         }
 

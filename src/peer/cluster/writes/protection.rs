@@ -83,10 +83,13 @@ impl Protector {
             return Ok(());
         }
 
-        // Pinning a raw block or a block alone reads no DAG.
-        let is_whole = source == Source::LocalDag
-            || source == Source::LocalBlock
-                && (pin.cid.codec() == ipld::RAW || self.is_kubo_mode.load(Ordering::Relaxed));
+        // Pinning a raw block or a block alone reads no DAG. A lower Go cluster must take over the
+        // pin that an import has left in its daemon.
+        let pins_block_at_once = pin.cid.codec() == ipld::RAW
+            || self.is_kubo_mode.load(Ordering::Relaxed)
+            || self.ipfs.is_go_cluster();
+        let is_whole =
+            source == Source::LocalDag || source == Source::LocalBlock && pins_block_at_once;
         let mut content = None;
         if is_whole || !self.windows.add(pin).await {
             content = Box::pin(self.pin_in_daemon(pin, guard)).await;
