@@ -48,7 +48,6 @@ pub struct Collector {
     /// Held for a whole collection. It has the last automatic one if that did not free enough.
     running: Mutex<Option<auto::Attempt>>,
     gate: gate::Gate,
-    is_requested: AtomicBool,
     has_kept_garbage: AtomicBool,
     /// How often missing blocks have turned out to be leaves, which restrict no collection.
     n_leaf_records: AtomicU64,
@@ -62,7 +61,6 @@ impl Collector {
             policy: auto::Policy::of(config),
             running: Mutex::default(),
             gate: gate::Gate::default(),
-            is_requested: AtomicBool::new(false),
             has_kept_garbage: AtomicBool::new(false),
             n_leaf_records: AtomicU64::new(0),
             n_collections: AtomicU64::new(0),
@@ -89,25 +87,13 @@ impl Collector {
     }
 }
 
-/// Removes all unreachable blocks. Calls `removed` for each with a CID of the raw codec, as Kubo
-/// reports it. If a pin is incomplete, it removes what is safe and then fails. Performs blocking
-/// I/O.
+/// Removes all unreachable blocks, without a grace period, after any running collection has ended.
+/// Calls `removed` for each with a CID of the raw codec, as Kubo reports it. If a pin is incomplete,
+/// it removes what is safe and then fails. Performs blocking I/O.
 pub fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), Error> {
-    let collector = repo.collector();
-    if collector.is_requested.swap(true, Ordering::SeqCst) {
-        return Err(Error::Collecting);
-    }
-
-    let result = collect_all(repo, &mut removed);
-    collector.is_requested.store(false, Ordering::SeqCst);
-    result
-}
-
-/// Runs a collection without a grace period, after any automatic one has ended.
-fn collect_all(repo: &Repo, removed: &mut dyn FnMut(Cid)) -> Result<(), Error> {
     let _running = repo.collector().running.lock();
     let collection = Collection::mark(repo, None)?;
-    collection.sweep(FOREVER, removed)?;
+    collection.sweep(FOREVER, &mut removed)?;
     let gap = collection.end();
 
     compact_packs(repo, WASTE_DIVISOR);
@@ -136,6 +122,16 @@ pub fn raw_cid(key: &[u8]) -> Option<Cid> {
     Multihash::from_bytes(key)
         .ok()
         .map(|hash| Cid::new_v1(ipld::RAW, hash))
+}
+
+/// The block of an empty UnixFS directory.
+pub const EMPTY_DIRECTORY: &[u8] = &[0x0a, 2, 8, 1];
+
+/// Returns the CIDv0 of [`EMPTY_DIRECTORY`], which is the root of an MFS that has never been
+/// written.
+pub fn empty_directory() -> Cid {
+    let hash = ipld::hash::digest(ipld::names::SHA2_256, 32, EMPTY_DIRECTORY).unwrap_or_default();
+    Cid::new_v0(hash).unwrap_or_else(|_| Cid::new_v1(ipld::DAG_PB, hash))
 }
 
 /// Names the pins that lack DAG nodes, and tells the operator what to do. Returns `None` if there
@@ -295,6 +291,8 @@ impl<'a> Collection<'a> {
         if let Some(mfs) = repo.mfs_root()? {
             walk.add(mfs, Rc::new(Root::Mfs(mfs, repo.mfs_stamp()?)))?;
             walk.finish()?;
+        } else {
+            set_mark(&marks, &empty_directory(), FOREVER);
         }
 
         for root in &start.roots {

@@ -7,7 +7,7 @@
 //! the collection or of the oldest lease held at that time. Putting an existing block again updates
 //! its stamp.
 //!
-//! A traversal that finds its blocks locally writes nothing, so a lease may also name a root CID. A
+//! A pin may wait for a block for a long time, so its lease names a root CID instead of a stamp. A
 //! collection marks all blocks reachable from leased roots. While a collection runs, a pin
 //! traversal marks each block before reading it ([`Leases::mark`]). Marking waits for a batch of
 //! removals in progress, so a block that is found after it was marked will not be removed.
@@ -24,6 +24,9 @@ use tokio::time::{Instant, sleep};
 /// How long a client that holds the GC lock can delay a collection.
 const MAX_LOCK_WAIT: Duration = Duration::from_secs(60);
 const LOCK_POLL_EVERY: Duration = Duration::from_millis(10);
+
+/// The first stamp of a lease that protects no block because of its age.
+const NO_STAMP: u64 = u64::MAX;
 
 /// Registry of the active leases and of the marks of the running garbage collection.
 #[derive(Clone)]
@@ -144,6 +147,16 @@ impl Leases {
         }
     }
 
+    /// Acquires a lease for a traversal that stores each block before it fetches the blocks below.
+    /// It protects only the DAG below `root`, so other garbage can be collected while it waits.
+    pub fn protect_dag(&self, root: Cid) -> Lease {
+        let lease = self.acquire(Some(root));
+        if let Some(entry) = self.inner.state.lock().leases.get_mut(&lease.id) {
+            entry.first_stamp = NO_STAMP;
+        }
+        lease
+    }
+
     /// Acquires a lease that also delays the collections that are requested from now on, as Kubo's
     /// GC lock does.
     pub fn lock_gc(&self) -> Lease {
@@ -179,8 +192,8 @@ impl Leases {
             .lock()
             .leases
             .values()
-            .next()
             .map(|lease| lease.first_stamp)
+            .min()
     }
 
     /// Starts a garbage collection. Returns `None` if one is already running.

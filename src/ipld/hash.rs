@@ -10,11 +10,10 @@ use multihash_codetable::{Code, MultihashDigest};
 use shake::digest::ExtendableOutput;
 use shake::{Shake128, Shake256};
 
-use super::names::{BLAKE2B_8, BLAKE2S_8, IDENTITY, hash_code, natural_length};
+use super::names::{BLAKE2B_8, BLAKE2S_8, BLAKE3, IDENTITY, SHAKE_128, hash_code, natural_length};
 
 /// Multihash codes that `multihash-codetable` does not provide.
 const SHA1: u64 = 0x11;
-const SHAKE_128: u64 = 0x18;
 const SHAKE_256: u64 = 0x19;
 const MURMUR3_X64_64: u64 = 0x22;
 const DBL_SHA2_256: u64 = 0x56;
@@ -127,6 +126,16 @@ impl Function {
 /// Computes the multihash of `data` with the function `code`, truncated to `len` bytes. Returns
 /// `None` if the function or the length is not supported.
 pub fn digest(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
+    if code == BLAKE3 {
+        let mut buffer = [0; 64];
+        let digest = buffer.get_mut(..usize::from(len))?;
+        blake3::Hasher::new()
+            .update(data)
+            .finalize_xof()
+            .fill(digest);
+        return Multihash::wrap(code, digest).ok();
+    }
+
     let full = Function::from_code(code)?.digest(data);
     if code == IDENTITY {
         return Some(full);

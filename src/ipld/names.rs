@@ -5,6 +5,10 @@
 pub const IDENTITY: u64 = 0;
 /// Multihash code of SHA-256.
 pub const SHA2_256: u64 = 0x12;
+/// Multihash code of SHAKE-128.
+pub const SHAKE_128: u64 = 0x18;
+/// Multihash code of BLAKE3, whose digest can have any length.
+pub const BLAKE3: u64 = 0x1e;
 /// Multihash codes of BLAKE2b and BLAKE2s with one-byte digests. Each further digest byte adds 1 to
 /// the code.
 pub(super) const BLAKE2B_8: u64 = 0xb201;
@@ -173,6 +177,20 @@ pub fn natural_length(code: u64, data: &[u8]) -> Option<u8> {
             .iter()
             .find(|(_, known, _)| *known == code)
             .and_then(|(.., length)| *length),
+    }
+}
+
+/// Kubo's error for a block with a hash function that [`is_allowed`] rules out.
+pub const INSECURE_HASH: &str = "potentially insecure hash functions not allowed";
+
+/// Returns whether Kubo stores and fetches blocks with a hash function. Go: boxo `verifcid`.
+pub fn is_allowed(code: u64) -> bool {
+    match code {
+        BLAKE2B_8..=0xb260 => natural_length(code, b"") >= Some(MIN_DIGEST_BYTES),
+        SHAKE_128 => false,
+        // From SHA-1 to BLAKE3, and SHA-256 applied twice.
+        IDENTITY | 0x11..=BLAKE3 | 0x56 => true,
+        _ => false,
     }
 }
 

@@ -38,6 +38,18 @@ impl PbLink {
         }
     }
 
+    /// Creates the link of a directory to an entry.
+    pub fn named(name: Vec<u8>, cid: Cid, tsize: u64) -> Self {
+        Self {
+            name,
+            cid,
+            tsize,
+            has_name: true,
+            has_tsize: true,
+            long_cid: None,
+        }
+    }
+
     /// Builds a link from a borrowed dag-pb link by parsing its CID bytes.
     pub fn decode(link: &RawLink<'_>) -> Result<Self, String> {
         let (cid, long_cid) = inline::read(link.hash)?;

@@ -61,7 +61,7 @@ use futures::future::BoxFuture;
 use ipld::read::{BlockSource, NewFilter};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
-use multihash_codetable::{Code, MultihashDigest as _};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -102,7 +102,7 @@ pub const IDENTITY: &str = "identity.json";
 /// File in the node's directory that exists while `ipfs-cluster-service adopt` has not finished.
 pub const UNFINISHED_ADOPTION: &str = "adoption-unfinished";
 /// Block of the empty UnixFS directory, which every new Kubo repository stores and pins.
-pub const EMPTY_DIRECTORY: &[u8] = &[0x0a, 2, 8, 1];
+pub const EMPTY_DIRECTORY: &[u8] = blockstore::gc::EMPTY_DIRECTORY;
 /// Maximum size of a request line and headers. The limit is high because RPC arguments are sent in
 /// the query string.
 const MAX_HEADER_BYTES: usize = 1 << 20;
@@ -162,6 +162,8 @@ struct Core {
     gateway_budget: gateway::Budget,
     repo: Repo,
     collection_gate: CollectionGate,
+    /// Lets requested collections wait for each other without a thread.
+    collection_turn: Arc<Semaphore>,
     swarm: Swarm,
     fetcher: Arc<Fetcher>,
     cluster: Cluster,
@@ -377,6 +379,7 @@ impl Node {
             gateway_budget: gateway::Budget::new(memory_limit),
             repo,
             collection_gate,
+            collection_turn: Arc::new(Semaphore::new(1)),
             swarm,
             fetcher,
             cluster,
@@ -658,10 +661,8 @@ fn open(args: &RepoArgs) -> Result<Repo, error::Error> {
 
 /// Returns the block of the empty directory, with its CIDv0.
 fn empty_directory_block() -> Block {
-    let hash = Code::Sha2_256.digest(EMPTY_DIRECTORY);
-    let cid = Cid::new_v0(hash).unwrap_or_else(|_| Cid::new_v1(ipld::DAG_PB, hash));
     Block {
-        cid,
+        cid: blockstore::gc::empty_directory(),
         data: Bytes::from_static(EMPTY_DIRECTORY),
         is_spare: false,
     }

@@ -599,8 +599,7 @@ impl Names {
         Ok(Lookup::new(*name, found, valid_at, self.search))
     }
 
-    /// Caches and returns the newer of a lookup's result and the local record. As in Kubo, a node
-    /// without peers finds nothing.
+    /// Caches and returns the newer of a lookup's result and the local record.
     async fn conclude_lookup(
         &self,
         name: &PeerId,
@@ -609,8 +608,8 @@ impl Names {
         let best = match (found, self.valid_local_record(name).await?) {
             (Some(found), Some(local)) if local.supersedes(&found) => local,
             (Some(found), _) => found,
-            (None, Some(local)) if !self.swarm.connections().is_empty() => local,
-            (None, _) => return Err(Error::Unresolved),
+            (None, Some(local)) => local,
+            (None, None) => return Err(Error::Unresolved),
         };
 
         Ok(if self.search.skips_cache {

@@ -28,6 +28,7 @@ use super::tree::{Dir, Tree};
 use super::{BATCH_BYTES, Error, Host, MAX_QUEUED_BATCHES, MAX_QUEUED_OUTPUTS, car, transfer};
 use crate::builder::{LEAF_HEAD, LeafKind, Node, leaf, symlink, with_metadata};
 use crate::cids::CidBuilder;
+use crate::names;
 
 /// Minimum size of a chunk that is hashed on a blocking thread. Smaller chunks are not worth the
 /// thread switch.
@@ -242,6 +243,11 @@ impl Importer {
     ) -> Result<Self, Error> {
         let cids =
             CidBuilder::new(params.cid_version, &params.hash)?.with_inline(options.inline_limit);
+        // The embedded node can still import such blocks, because an archive may have them.
+        if names::hash_code(&params.hash.to_lowercase()) == Some(names::SHAKE_128) {
+            return Err(api::Error::internal(names::INSECURE_HASH).into());
+        }
+
         for limits in [Some(options.directories), options.root_directory]
             .into_iter()
             .flatten()

@@ -27,14 +27,13 @@ use ipld::read::directory::{self, Child, Entries};
 use ipld::read::unixfs;
 use ipld::unixfs::{Kind, UnixFs};
 use ipld::{DAG_PB, RAW, adder};
-use multihash_codetable::{Code, MultihashDigest as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::sharded::{Sharded, SizeCache};
 pub(crate) use self::write::WriteArgs;
 use super::source::{Source, compute};
+use crate::blocking;
 use crate::error::Error;
-use crate::{EMPTY_DIRECTORY, blocking};
 
 /// Memory limit for the directory entries that one edit rewrites. About 400,000 entries fit.
 const MAX_ENTRY_BYTES: usize = 64 << 20;
@@ -167,13 +166,7 @@ pub(crate) fn parent_dir(path: &str) -> &str {
 pub(crate) async fn root(source: &Source) -> Result<Cid, Error> {
     let repo = source.repo().clone();
     let root = blocking(move || Ok(repo.mfs_root()?)).await?;
-    Ok(root.unwrap_or_else(empty_directory))
-}
-
-/// Returns the CIDv0 of the empty directory, whose block is stored when a repository is created.
-fn empty_directory() -> Cid {
-    let hash = Code::Sha2_256.digest(EMPTY_DIRECTORY);
-    Cid::new_v0(hash).unwrap_or_else(|_| Cid::new_v1(DAG_PB, hash))
+    Ok(root.unwrap_or_else(gc::empty_directory))
 }
 
 /// Resolves an MFS path to a CID.
@@ -569,7 +562,7 @@ impl Edit {
 
             // A raw block cannot hold metadata, so its content is wrapped in a CIDv0 dag-pb node,
             // as in Kubo.
-            let like = empty_directory();
+            let like = gc::empty_directory();
             let node = Node {
                 links: Vec::new(),
                 data: Some(UnixFs::file(&block)),

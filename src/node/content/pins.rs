@@ -271,7 +271,7 @@ pub(crate) async fn fetch_and_pin(
     pin: Pin,
     progress: &Progress,
 ) -> Result<(), Error> {
-    let _lease = source.repo().leases().acquire(Some(cid));
+    let _lease = source.repo().leases().protect_dag(cid);
     match pin.kind {
         PinKind::Recursive => walk(source, cid, Leaves::Verify, MAX_WANTS, progress).await?,
         PinKind::Direct => {
@@ -303,7 +303,7 @@ pub(crate) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
         return Err(Error::UpdateTo);
     }
 
-    let _lease = source.repo().leases().acquire(Some(to));
+    let _lease = source.repo().leases().protect_dag(to);
     walk(source, to, Leaves::Trust, MAX_WANTS, &Progress::default()).await?;
     let repo = source.repo().clone();
     blocking(move || Ok(repo.pins().update(from, to, unpins)?)).await

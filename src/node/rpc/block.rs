@@ -22,6 +22,8 @@ use crate::content::source::{Source, compute};
 use crate::error::Error;
 use crate::{Core, blocking};
 
+/// Length of the longest digest that a CID can hold.
+const MAX_DIGEST_BYTES: u8 = 64;
 /// Size of the largest block that every Bitswap implementation must exchange. Go: Kubo
 /// `cmdutils.SoftBlockLimit`.
 const SOFT_LIMIT: usize = 2 << 20;
@@ -134,10 +136,18 @@ impl CidOptions {
         let natural = names::natural_length(self.hash, data)
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
         let length = self.length.unwrap_or(natural);
-        if length > natural {
+        if length > natural && self.hash != names::BLAKE3 {
             return Err(Error::message(
                 "invalid cid: requested length was too large for digest",
             ));
+        }
+        if length > MAX_DIGEST_BYTES {
+            return Err(Error::message(format!(
+                "mhlen {length} exceeds the limit of {MAX_DIGEST_BYTES} bytes for a digest"
+            )));
+        }
+        if !names::is_allowed(self.hash) {
+            return Err(Error::message(names::INSECURE_HASH));
         }
         if length < names::MIN_DIGEST_BYTES && self.hash != names::IDENTITY {
             return Err(Error::message(format!(

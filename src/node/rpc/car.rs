@@ -21,6 +21,7 @@ use serde::Serialize;
 
 use super::block::check_size;
 use super::options::Announcement;
+use super::options::first_arg;
 use super::pin::root_of;
 use super::refs::async_rows;
 use crate::content::pins::{self, Progress};
@@ -41,7 +42,7 @@ const MAX_ROOTS: usize = 100_000;
 const MAX_COPIED_BYTES: usize = 64 << 10;
 
 /// Handles the `dag/export` endpoint.
-pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+pub(super) async fn export(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let is_local = call.flag("local-only");
     if is_local && call.optional_flag("offline") == Some(false) {
         return Err(Failure::new(
@@ -51,7 +52,10 @@ pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     }
 
     let source = core.reading_source(call.is_offline() || is_local);
-    let root = root_of(&source, &call.args[0]).await?;
+    let root = root_of(&source, &first_arg(&mut call).await?).await?;
+    // A missing root is reported before the response begins.
+    source.block(root).await?;
+
     let spec = ExportSpec {
         root,
         path_blocks: Vec::new(),

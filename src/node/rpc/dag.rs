@@ -87,6 +87,10 @@ impl Conversion {
         let digest = names::natural_length(self.hash, &data)
             .and_then(|length| ipld::hash::digest(self.hash, length, &data))
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
+        if !names::is_allowed(self.hash) {
+            return Err(Error::message(names::INSECURE_HASH));
+        }
+
         Ok(Block {
             cid: Cid::new_v1(self.store, digest),
             data: data.into(),

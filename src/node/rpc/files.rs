@@ -40,6 +40,12 @@ async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
     if !resolved.remainder.is_empty() {
         return Err(Failure::new("got unixfs node with remaining path"));
     }
+
+    // Kubo looks for the block before it refuses the codec.
+    if ![ipld::DAG_PB, ipld::RAW].contains(&resolved.cid.codec()) {
+        source.block(resolved.cid).await?;
+        return Err(Failure::new("unknown node type"));
+    }
     Ok(unixfs::stat(source, resolved.cid).await?)
 }
 

@@ -93,6 +93,9 @@ fn cid_format(call: &Call) -> Result<Option<CidFormat>, Failure> {
             call.text("hash")
         )));
     }
+    if !names::hash_code(&hash).is_some_and(names::is_allowed) {
+        return Err(Failure::new(names::INSECURE_HASH));
+    }
     Ok(Some(CidFormat { version, hash }))
 }
 

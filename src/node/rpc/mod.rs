@@ -17,7 +17,9 @@ mod files;
 mod host;
 mod log;
 mod mfs;
+mod missing;
 mod name;
+mod object;
 mod options;
 mod peers;
 mod pin;
@@ -162,7 +164,11 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
     }
 
     let path = String::from_utf8_lossy(&mux::decoded_path(request.uri())).into_owned();
-    let Some((endpoint, arg)) = path.strip_prefix("/api/v0/").and_then(table::find) else {
+    let command = path.strip_prefix("/api/v0/");
+    if let Some(refusal) = command.and_then(missing::refusal) {
+        return refusal;
+    }
+    let Some((endpoint, arg)) = command.and_then(table::find) else {
         return plain(StatusCode::NOT_FOUND, "404 page not found");
     };
 

@@ -130,8 +130,8 @@ pub(super) async fn rename(core: Arc<Core>, call: Call) -> Result<Reply, Failure
 }
 
 /// Handles the `key/rm` endpoint.
-pub(super) async fn remove(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let keys = core.names.remove(&call.args).await?;
+pub(super) async fn remove(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
+    let keys = core.names.remove(&call.take_args().await?).await?;
     rows(&call, keys)
 }
 

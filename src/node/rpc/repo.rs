@@ -63,6 +63,7 @@ pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let streams_errors = call.flag("stream-errors");
     let is_silent = call.flag("silent");
 
+    let turn = Arc::clone(&core.collection_turn).acquire_owned().await;
     let passed = core.collection_gate.pass(GATE_TIMEOUT).await;
     passed.map_err(Failure::new)?;
 
@@ -73,6 +74,7 @@ pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         let work =
             tokio::task::spawn_blocking(move || collect(&repo, streams_errors, is_silent, &rows));
         let _ = work.await;
+        drop(turn);
     });
 
     Ok(Reply::many(stream::unfold(

@@ -15,8 +15,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::{
-    add, bitswap, block, car, config, dag, files, log, mfs, name, peers, pin, provide, refs,
-    remote_pins, repo, routing, swarm, system,
+    add, bitswap, block, car, config, dag, files, log, mfs, name, object, peers, pin, provide,
+    refs, remote_pins, repo, routing, swarm, system,
 };
 use crate::Core;
 
@@ -47,6 +47,9 @@ const FLUSH: Opt = default_true(&["flush", "f"]).satisfied();
 const PARENTS: Opt = bool(&["parents", "p"]);
 const CID_VERSION: Opt = int(&["cid-version", "cid-ver"], "");
 const HASH: Opt = text(&["hash"], "");
+
+const ALLOW_NON_UNIXFS: Opt = bool(&["allow-non-unixfs"]);
+const ALLOW_BIG_BLOCK: Opt = bool(&["allow-big-block"]);
 
 const IPNS_BASE: Opt = text(&["ipns-base"], "");
 const DHT_RECORD_COUNT: Opt = uint(&["dht-record-count", "dhtrc"]);
@@ -169,7 +172,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
     endpoint!(
         "dag/export",
-        [arg("root")],
+        [arg_or_body("root")],
         [
             bool(&["progress", "p"]).client_side(),
             bool(&["local-only"])
@@ -334,7 +337,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
     endpoint!(
         "key/rm",
-        [arg("name")],
+        [arg_or_body("name")],
         [bool(&["l"]).client_side(), IPNS_BASE],
         name::remove
     ),
@@ -387,6 +390,18 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             bool(&["stream", "s"]),
         ],
         name::resolve
+    ),
+    endpoint!(
+        "object/patch/add-link",
+        [arg("root"), arg("name"), arg("ref")],
+        [bool(&["create", "p"]), ALLOW_NON_UNIXFS, ALLOW_BIG_BLOCK],
+        object::add_link
+    ),
+    endpoint!(
+        "object/patch/rm-link",
+        [arg("root"), arg("name")],
+        [ALLOW_NON_UNIXFS, ALLOW_BIG_BLOCK],
+        object::rm_link
     ),
     endpoint!(commands::PIN_ADD, pin::add),
     endpoint!(commands::PIN_LS, pin::ls),
@@ -475,6 +490,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         ],
         refs::local
     ),
+    endpoint!("repo/ls", [], [], refs::local),
     endpoint!(commands::REPO_GC, repo::gc),
     endpoint!(commands::REPO_STAT, repo::stat),
     endpoint!(

@@ -4,7 +4,86 @@
 use cluster_api::rpc::signature::GLOBAL;
 use cluster_types::testing::kubo_commands;
 
+use super::missing;
 use super::table::{ENDPOINTS, Endpoint};
+
+const MANUAL: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/reference/embedded-node.md"
+);
+
+/// The text before the manual's list of missing commands.
+const LIST_START: &str = "<!-- BLESS=1 cargo test --package cluster_node missing_commands -->\n\n";
+const MAX_LINE_CHARS: usize = 140;
+
+/// The commands that Kubo's daemon does not serve either, with their subcommands. They run only in
+/// its command line, or have been removed.
+const NOT_SERVED_BY_KUBO: &str = "commands/completion config/edit dht/findpeer dht/findprovs \
+    dht/get dht/provide dht/put diag/datastore files/chroot key/export key/rotate object/data \
+    object/get object/links object/new object/patch/append-data object/patch/set-data object/put \
+    object/stat repo/migrate update";
+
+/// The commands that have subcommands, and also run by themselves.
+const RUNNABLE_PARENTS: [&str; 2] = ["diag/cmds", "swarm/filters"];
+
+fn is_within(path: &str, parent: &str) -> bool {
+    format!("{path}/").starts_with(&format!("{parent}/"))
+}
+
+/// Returns the commands of Kubo's daemon that the node's table lacks.
+fn commands_without_endpoint() -> Vec<&'static str> {
+    let all = Vec::from_iter(kubo_commands().iter().map(|command| command.path));
+    let mut paths = all.clone();
+
+    paths.retain(|path| {
+        ENDPOINTS
+            .iter()
+            .all(|endpoint| endpoint.signature.path != *path)
+    });
+    paths.retain(|path| {
+        !NOT_SERVED_BY_KUBO
+            .split(' ')
+            .any(|other| is_within(path, other))
+    });
+    paths.retain(|path| {
+        let is_parent = all
+            .iter()
+            .any(|other| other != path && is_within(other, path));
+        !is_parent || RUNNABLE_PARENTS.contains(path)
+    });
+    paths
+}
+
+#[test]
+fn missing_commands_are_refused_by_name() {
+    assert_eq!(
+        Vec::from_iter(missing::COMMANDS.split(' ')),
+        commands_without_endpoint()
+    );
+}
+
+#[test]
+fn missing_commands_are_listed_in_the_manual() {
+    let mut lines = vec![String::new()];
+    for path in commands_without_endpoint() {
+        let item = format!("`{}`, ", path.replace('/', " "));
+        match lines.last_mut() {
+            Some(line) if line.len() + item.len() <= MAX_LINE_CHARS => line.push_str(&item),
+            _ => lines.push(item),
+        }
+    }
+    let list = Vec::from_iter(lines.iter().map(|line| line.trim_end())).join("\n");
+    let list = list.trim_end_matches(',');
+
+    let manual = std::fs::read_to_string(MANUAL).unwrap();
+    let (before, rest) = manual.split_once(LIST_START).unwrap();
+    let (listed, after) = rest.split_once("\n\n").unwrap();
+    if std::env::var_os("BLESS").is_some() {
+        std::fs::write(MANUAL, format!("{before}{LIST_START}{list}\n\n{after}")).unwrap();
+    } else {
+        assert_eq!(listed, list, "BLESS=1 rewrites the list");
+    }
+}
 
 #[test]
 fn every_option_of_kubo_is_declared_with_all_its_names() {

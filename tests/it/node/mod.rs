@@ -4,6 +4,7 @@ mod admin;
 mod basics;
 mod bitswap;
 pub(crate) mod cluster;
+mod collection;
 mod content;
 mod denylist;
 pub(crate) mod dialing;

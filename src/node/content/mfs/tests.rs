@@ -12,6 +12,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use super::trickle::{CHUNK_BYTES, Encoder, FileFormat, Position};
 use super::upload::{BlockWriter, Upload};
 use super::*;
+use crate::EMPTY_DIRECTORY;
 use crate::testing::{block, repo};
 
 struct Tree {
@@ -33,7 +34,7 @@ impl Tree {
     fn new() -> Self {
         let (_dir, repo) = repo();
         let empty = Block {
-            cid: empty_directory(),
+            cid: gc::empty_directory(),
             data: Bytes::from_static(EMPTY_DIRECTORY),
             is_spare: false,
         };
@@ -107,7 +108,7 @@ fn rebuild(entries: &BTreeMap<String, Item>) -> (Item, Vec<Block>) {
     let mut blocks = Vec::new();
     (
         directory
-            .write(&CidFormat::of(&empty_directory()), &mut blocks)
+            .write(&CidFormat::of(&gc::empty_directory()), &mut blocks)
             .unwrap(),
         blocks,
     )
@@ -154,7 +155,7 @@ async fn cost_of_a_small_write_does_not_grow_with_the_file() {
 async fn upload_keeps_one_link_for_each_full_subtree() {
     let tree = Tree::new();
     let format = FileFormat {
-        cids: CidFormat::of(&empty_directory()),
+        cids: CidFormat::of(&gc::empty_directory()),
         raw_leaves: true,
     };
     // The upload starts in the last leaf before the first subtree of depth 2, and ends in the first
@@ -334,7 +335,7 @@ async fn directory_switches_between_basic_and_sharded_like_a_rebuilt_one() {
             0 => (
                 existing,
                 Some(Item {
-                    cid: empty_directory(),
+                    cid: gc::empty_directory(),
                     tsize: 4,
                 }),
             ),

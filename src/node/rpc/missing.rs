@@ -1,0 +1,28 @@
+//! The commands of Kubo's RPC API that the node lacks. A test derives this list, and the one in the
+//! manual, from Kubo's command tree.
+
+use cluster_api::rpc::reply::plain;
+use cluster_http::respond::Response;
+use http::StatusCode;
+
+/// The paths of the commands, separated by spaces.
+pub(super) const COMMANDS: &str = "bitswap/ledger bitswap/reprovide cid/base32 cid/bases \
+    cid/codecs cid/format cid/hashes cid/inspect config/profile/apply dht/query diag/cmds \
+    diag/cmds/clear diag/cmds/set-time diag/healthy diag/profile diag/sys filestore/dups \
+    filestore/ls filestore/verify key/sign key/verify mount multibase/decode multibase/encode \
+    multibase/list multibase/transcode name/get name/inspect name/pubsub/cancel name/pubsub/subs \
+    name/put object/diff p2p/close p2p/forward p2p/listen p2p/ls p2p/stream/close p2p/stream/ls \
+    provide/once pubsub/ls pubsub/peers pubsub/pub pubsub/reset pubsub/sub stats/dht \
+    swarm/addrs/autonat swarm/filters swarm/filters/add swarm/filters/rm swarm/resources \
+    version/check version/deps";
+
+/// Returns the response to a command that the node lacks. For a 404, Kubo's command line would
+/// print no more than "command not found".
+pub(super) fn refusal(path: &str) -> Option<Response> {
+    let mut commands = COMMANDS.split(' ');
+    let command = commands.find(|command| *command == path)?.replace('/', " ");
+
+    let message =
+        format!("the embedded IPFS node lacks the command \"{command}\"; use Kubo for it");
+    Some(plain(StatusCode::NOT_IMPLEMENTED, &message))
+}
