@@ -183,6 +183,12 @@ pub struct Wants {
 pub trait Sink: Send {
     /// Returns the formats, such as text or JSON, in which the sink needs each output item.
     fn wants(&self) -> Wants;
+    /// Returns whether a file name stands in for the blank name of a pin, which suits only output
+    /// that people read.
+    fn shows_labels(&self) -> bool {
+        let wants = self.wants();
+        !wants.text && !wants.json
+    }
     /// Consumes one output item. Returns `false` if the sink accepts no more items.
     fn take(&mut self, answer: Answer) -> bool;
     /// Consumes bytes unchanged, and returns whether the sink accepts more. Returns `None` if the

@@ -11,7 +11,7 @@ use cluster_types::go::time::Time;
 use futures::FutureExt as _;
 use tokio::runtime::{Handle, Runtime};
 
-use crate::cli::ctl::connect;
+use crate::cli::ctl::{blame_host_variable, connect};
 use crate::cli::exit::{self, Failure};
 use crate::cli::table::{Done, Values};
 use crate::cli::{complete, man, offers};
@@ -115,7 +115,11 @@ pub fn shell(
     };
     let client = match runtime.block_on(client(globals, dialer)) {
         Ok(client) => client,
-        Err(line) => return exit_code(Err(Failure { line, code: 2 })),
+        Err(line) => {
+            let code = exit_code(Err(Failure { line, code: 2 }));
+            runtime.block_on(blame_host_variable(globals, &dialer));
+            return code;
+        }
     };
 
     let args: Vec<String> = args
@@ -153,6 +157,10 @@ pub fn shell(
         &args,
         editor::history_file(env),
     );
+    if code != 0 {
+        runtime.block_on(blame_host_variable(globals, &dialer));
+    }
+
     // Exit without waiting for API requests that are still in flight.
     runtime.shutdown_background();
     code

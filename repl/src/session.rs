@@ -318,6 +318,10 @@ impl Session {
             return self.watch(run, &statement).await;
         }
 
+        if let Some(run) = run {
+            guard::check_stages(run, &statement.stages)?;
+        }
+
         let mut stages = Vec::new();
         if run.is_some_and(|run| run.path == ["pins"]) {
             stages = pins::stages(&words[1..]).map_err(CommandError::Usage)?;
@@ -564,6 +568,7 @@ impl Session {
                 )));
             }
             Action::Run(run) => {
+                guard::check_stages(&run, &statement.stages)?;
                 self.confirmer()
                     .confirm_each(&self.host().client, &run, &cids)
                     .await?;

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 
 use base::observe::log;
 use cluster_repl::cli::ctl::output::{Failure, Output};
-use cluster_repl::cli::ctl::{app, connect, run_archive, run_command};
+use cluster_repl::cli::ctl::{app, blame_host_variable, connect, run_archive, run_command};
 
 pub(in crate::cli) use self::libp2p::dialer;
 use crate::cli::table::Parsed;
@@ -76,7 +76,11 @@ pub fn main() -> ExitCode {
         let client = connect(&run.globals, &dialer).await?;
         run_command(client, &run, &mut output).await
     });
+
     let code = output.finish(result);
+    if code != 0 {
+        runtime.block_on(blame_host_variable(&run.globals, &dialer));
+    }
 
     // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for
     // it.

@@ -46,7 +46,7 @@ not and parentheses.
   pins where name~^tmp- | each pin rm
 
 Fields:
-  name              any name of the pin, or of the file or directory that was added
+  name              the name of the pin or, if it has none, of its file
   size              10MB, 1.5GiB; a pin of unknown size matches no comparison
   cid, type, mode, min, max, meta.KEY
   peer              a peer that the pin is allocated to, by name or ID
@@ -305,6 +305,16 @@ pub(crate) fn writes(path: &[&str]) -> bool {
 pub(crate) fn is_write(run: &Run) -> bool {
     (writes(&run.path) || (run.path == ["errors"] && !run.args.is_empty()))
         && !run.flags.bool(DRY_RUN)
+}
+
+/// Returns whether a command removes something, now or through an expiry time.
+pub(crate) fn removes(run: &Run) -> bool {
+    let removes = match run.path[..] {
+        [_, "rm" | "forget" | "revoke" | "prune" | "gc"] => true,
+        ["pin", "edit"] => !matches!(run.flags.string("expire-in"), "" | "never"),
+        _ => false,
+    };
+    removes && is_write(run)
 }
 
 /// Returns whether the shell adds `--dry-run` to a command. This includes `errors`, because

@@ -25,7 +25,10 @@ const MAX_DEPTH: usize = 64;
 
 /// The name and description of each field that a condition can use.
 pub(crate) const FIELDS: [(&str, &str); 15] = [
-    ("name", "any name of the pin or of its file"),
+    (
+        "name",
+        "the name of the pin or, if it has none, of its file",
+    ),
     ("size", "the size of the content: 10MB, 1.5GiB"),
     ("cid", "the CID of the content"),
     (
@@ -317,12 +320,14 @@ impl Comparison {
         matches!(self.op, Op::Is | Op::Matches)
     }
 
-    /// Compares the names of a pin. One must match or, with a negated operator, none.
+    /// Compares the name of a pin. If it has none, one of the names that stand for it must match
+    /// or, with a negated operator, none.
     fn any_name(&self, subject: &Subject<'_>) -> bool {
-        let mut names = subject
-            .pin
-            .map(|pin| every_name(pin, subject.file))
-            .unwrap_or_default();
+        let mut names = match subject.pin {
+            Some(pin) if pin.options.name.is_empty() => every_name(pin, subject.file),
+            Some(pin) => vec![pin.options.name.clone()],
+            None => Vec::new(),
+        };
         if names.is_empty() {
             names.push(
                 subject

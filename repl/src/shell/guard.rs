@@ -68,6 +68,23 @@ pub(crate) fn check_arguments(run: &Run) -> CommandResult {
     }
 }
 
+/// Refuses `head` among the stages that follow a command which removes something. It could mean
+/// that less is removed, or that less is printed.
+pub(crate) fn check_stages(run: &Run, stages: &[Vec<Word>]) -> CommandResult {
+    let head = stages.iter().find(|stage| stage[0].to_string() == "head");
+    let Some(head) = head.filter(|_| catalog::removes(run)) else {
+        return Ok(());
+    };
+
+    let name = run.path.join(" ");
+    let n = head.get(1).map_or_else(|| "N".to_owned(), Word::to_string);
+    Err(CommandError::Usage(format!(
+        "head after {name} is ambiguous, so nothing was removed. To remove only the first, write \
+         \"… | head {n} | each {name}\". To remove all and print less, write \"… | each {name} | \
+         tail {n}\""
+    )))
+}
+
 /// Formats a count with its noun, for example `1 pin` or `3 pins`.
 pub(crate) fn pluralize(n: usize, what: &str) -> String {
     if n == 1 {

@@ -603,6 +603,10 @@ impl Sink for Pipe {
         }
     }
 
+    fn shows_labels(&self) -> bool {
+        self.format == Format::Table
+    }
+
     fn take_bytes(&mut self, bytes: &[u8]) -> Option<bool> {
         let is_shown =
             self.screen.is_terminal && matches!(self.destination, Destination::Screen(_));

@@ -47,6 +47,7 @@ use std::time::Duration;
 use cluster_client::{ApiUrl, Dialer, Host, Options, RestClient};
 use cluster_http::tls;
 use cluster_types::{Multiaddr, multiaddr_peer, parse_multiaddr};
+use tokio::time::timeout;
 
 pub use self::app::app;
 pub(crate) use self::app::script_flags;
@@ -60,7 +61,11 @@ use self::pinset::{backup, file_info, pin, removed, status, why};
 use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
 use self::upload::{add, publish};
+use crate::cli::exit;
 use crate::cli::table::{Command, Run, Values};
+
+/// How long a peer may take to show that the address in `CLUSTER_HOST` is its own.
+const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a parsed ctl command against the peer that `client` connects to.
 pub async fn run_command(
@@ -188,14 +193,14 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
     }
     let tls = tls_client(globals, https && has_multiaddr)?;
 
-    let timeout = u64::try_from(globals.int("timeout")).unwrap_or(0);
+    let n_seconds = u64::try_from(globals.int("timeout")).unwrap_or(0);
     let options = Options {
         hosts: Vec::new(),
         username: username.into(),
         password: password.into(),
         tls,
         dialer: Some(dialer(<[u8; 32]>::try_from(&secret[..]).ok())),
-        timeout: (timeout > 0).then(|| Duration::from_secs(timeout)),
+        timeout: (n_seconds > 0).then(|| Duration::from_secs(n_seconds)),
     };
     let client = RestClient::with_hosts(options, hosts)
         .await
@@ -206,6 +211,25 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
         token => client
             .with_token(token)
             .map_err(|error| Failure::new("reading the token", error)),
+    }
+}
+
+/// Follows a failed command. Names the environment variable from which the address has come, unless
+/// a peer responds there. Other programs use that variable too.
+pub async fn blame_host_variable(globals: &Values, dialer: DialerOf<'_>) {
+    if globals.is_argument("host") || !globals.is_set("host") || globals.string("host").is_empty() {
+        return;
+    }
+
+    let has_peer = async {
+        let client = connect(globals, dialer).await.ok()?;
+        client.version().await.ok()
+    };
+    if !matches!(timeout(HOST_CHECK_TIMEOUT, has_peer).await, Ok(Some(_))) {
+        exit::print_error(
+            "The address of the peer comes from the environment variable CLUSTER_HOST. If that is \
+             meant for another program, unset it or pass --host.\n",
+        );
     }
 }
 

@@ -236,7 +236,7 @@ async fn print_by_status(
         n_found += 1;
         match found {
             Some(found) if shows_pins => show_pin(found, pipe)?,
-            Some(found) if shows_labels(pipe) => {
+            Some(found) if pipe.shows_labels() => {
                 info.name = found.label().to_owned();
                 show(&info, pipe)?;
             }
@@ -271,14 +271,8 @@ async fn next<S: Stream + Unpin>(
     }
 }
 
-/// Returns whether the format shows file names in place of blank names. The others are read by
-/// programs.
-fn shows_labels(pipe: &Pipe) -> bool {
-    matches!(pipe.format(), Format::Table | Format::Csv)
-}
-
 fn show_pin(mut found: FilePin, pipe: &mut Pipe) -> CommandResult {
-    if shows_labels(pipe) {
+    if pipe.shows_labels() {
         found.pin.options.name = found.label().to_owned();
     }
     show(&found.pin, pipe)

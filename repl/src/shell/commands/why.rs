@@ -46,7 +46,7 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
     );
     let why = why.map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
 
-    let why = if pipe.format() == Format::Json {
+    let why = if matches!(pipe.format(), Format::Json | Format::Csv) {
         why
     } else {
         labels::name(&client, why).await

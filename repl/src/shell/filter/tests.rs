@@ -60,8 +60,7 @@ fn pins_match_by_every_field() {
         "name = 'Nightly backup (db)'",
         "name~\"(db)\"",
         "name!=x",
-        "name=dump.sql",
-        "not name!~dump",
+        "name!~dump",
         "size > 1MB and size<=2MB",
         "(name~nightly and not name~weekly) or name=x",
         "NOT (name=x OR name=y)",
@@ -89,6 +88,8 @@ fn pins_match_by_every_field() {
     }
     for text in [
         "name~^backup",
+        // The name of the file stands in only for a pin without a name.
+        "name=dump.sql",
         "status=pinned",
         "peer=beta",
         "expires<2030-01-01",

@@ -49,8 +49,8 @@ impl From<client::Error> for NameError {
 pub(crate) enum Lookup {
     /// Nothing else.
     Abbreviation,
-    /// A published name, or else any name of a pin or a file. The user must not get the wrong one
-    /// of two.
+    /// A published name, or else the name of a pin, or else that of a file. The user must not get
+    /// the wrong one of two.
     Pin,
     /// Like `Pin`, but a published name is an error, and so is a pin that several files share.
     Removal,
@@ -284,7 +284,8 @@ async fn matching_pins(
     Ok(found)
 }
 
-/// Returns the pins that have the name or the file name `text`, or whose CID it abbreviates.
+/// Returns the pins whose CID `text` abbreviates, or else those with that name, or else those with
+/// that file name.
 async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<Vec<Cid>, Failure> {
     if text.contains('…') {
         let query = PinQuery {
@@ -310,16 +311,9 @@ async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<
     let named = pins.try_filter(|pin| future::ready(pin.options.name == text));
     let mut found = first_matches(named.map_ok(|pin| pin.cid)).await?;
 
-    let files = client.every_file(&FileQuery {
-        file_name: text.to_owned(),
-        ..FileQuery::default()
-    });
-    let mut by_file_name = match first_matches(files.map_ok(|file| file.pin.cid)).await {
-        Err(error) if error.is_files_unsupported() => return Ok(found),
-        cids => cids?,
-    };
-    by_file_name.retain(|cid| !found.contains(cid));
-    found.extend(by_file_name);
+    if found.is_empty() {
+        found = pins_with_file_name(client, text, lookup).await?;
+    }
 
     if lookup == Lookup::Removal
         && let [cid] = found[..]
@@ -329,10 +323,36 @@ async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<
     Ok(found)
 }
 
+/// Returns the pins without a name whose file has the name `text`. If there is none, a command that
+/// removes nothing also finds the file of a pin with another name.
+async fn pins_with_file_name(
+    client: &RestClient,
+    text: &str,
+    lookup: Lookup,
+) -> client::Result<Vec<Cid>> {
+    let files = client.every_file(&FileQuery {
+        file_name: text.to_owned(),
+        ..FileQuery::default()
+    });
+    let pins = files.map_ok(|file| (file.pin.cid, file.pin.options.name.is_empty()));
+    let mut pins: Vec<(Cid, bool)> = match pins.take(MAX_CANDIDATES).try_collect().await {
+        Err(error) if error.is_files_unsupported() => Vec::new(),
+        pins => pins?,
+    };
+
+    if lookup == Lookup::Removal || pins.iter().any(|(_, is_unnamed)| *is_unnamed) {
+        pins.retain(|(_, is_unnamed)| *is_unnamed);
+    }
+    Ok(pins.into_iter().map(|(cid, _)| cid).collect())
+}
+
 /// Fails if several files share a pin, because a user who names one of them may not know of the
 /// others.
 async fn refuse_shared(client: &RestClient, cid: Cid) -> Result<(), Failure> {
-    let file = client.file(cid).await?.file;
+    let file = match client.file(cid).await {
+        Err(error) if error.is_files_unsupported() => return Ok(()),
+        found => found?.file,
+    };
     if file.other_names.is_empty() {
         return Ok(());
     }

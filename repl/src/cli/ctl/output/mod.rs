@@ -144,6 +144,15 @@ impl<'a> Output<'a> {
         }
     }
 
+    /// Returns whether results are printed as JSON or CSV, which never have a file name in place of
+    /// the name of a pin.
+    pub(super) fn is_data(&self) -> bool {
+        match &self.to {
+            Destination::Bytes(_) => self.is_json,
+            Destination::Sink(sink) => !sink.shows_labels() && !sink.wants().text,
+        }
+    }
+
     /// Returns whether results go to the shell's pipeline.
     pub(super) fn is_shell(&self) -> bool {
         matches!(self.to, Destination::Sink(_))
@@ -155,7 +164,7 @@ impl<'a> Output<'a> {
         self.is_json()
             || match &self.to {
                 Destination::Bytes(_) => !self.has_names && !std::io::stdout().is_terminal(),
-                Destination::Sink(sink) => sink.wants().text,
+                Destination::Sink(sink) => !sink.shows_labels(),
             }
     }
 

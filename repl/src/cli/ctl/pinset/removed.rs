@@ -105,7 +105,7 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     let since = since(request)?;
     if request.flags.bool("long") {
         output.stream(client.removed_files(since)).await
-    } else if output.is_json() {
+    } else if output.is_data() {
         output.stream(client.removed_pins(since)).await
     } else {
         output
@@ -142,7 +142,7 @@ pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
         }
     };
 
-    let results = if output.is_json() {
+    let results = if output.is_data() {
         results
     } else {
         labels::named(&request.client, results)
@@ -258,10 +258,21 @@ async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>
     }
 
     let resolve = |text: &String| match sought.iter().find(|(name, _)| name == text) {
-        Some((_, found)) => only_match(text, found, output),
+        Some((_, found)) => only_match(text, &best_matches(text, found), output),
         None => cid(text),
     };
     texts.iter().map(resolve).collect()
+}
+
+/// Returns the pins that have the name `text` or, if there are none, all that were `found`.
+fn best_matches(text: &str, found: &[FilePin]) -> Vec<FilePin> {
+    let mut named = found.to_vec();
+    named.retain(|found| found.pin.options.name == text);
+    if named.is_empty() {
+        found.to_vec()
+    } else {
+        named
+    }
 }
 
 /// Returns the CID of the one removed pin that was `found` for `text`, or explains why there is

@@ -44,7 +44,7 @@ pub(crate) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let why = ClusterApi::why(&request.client, cid)
         .await
         .map_err(|error| Failure::new("", error))?;
-    let why = if output.is_json() {
+    let why = if output.is_data() {
         why
     } else {
         labels::name(&request.client, why).await

@@ -203,7 +203,7 @@ pub(crate) async fn rebalance(
     let max_bytes = Some(request.flags.size("max-bytes")).filter(|limit| *limit > 0);
     let is_dry_run = request.flags.bool("dry-run");
     let moves = request.client.rebalance(is_dry_run, max_bytes);
-    let moves = if output.is_json() {
+    let moves = if output.is_data() {
         moves
     } else {
         labels::named(&request.client, moves)
