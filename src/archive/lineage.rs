@@ -224,14 +224,19 @@ impl Lines {
     }
 }
 
-/// Returns whether this very peer has made a run that it could not record, as with an older release
-/// or a read-only token. Another member may never have received the run's pins. A peer that has
-/// lost its state may still have the same identity, so its state must also be older than the run.
+/// Returns whether this cluster has made a run that it could not record, as with an older release or
+/// a read-only token. A peer that has lost its state may still have the same identity, so some
+/// state must also be older than the run. Only a confirmed pinset stands for that of another member.
 fn has_made_unrecorded(state: Option<&ArchiveState>, run: &Header, now: &Header) -> bool {
     let made_at = Time::parse_rfc3339(&run.created_at).ok();
-    let is_older =
-        |state: &ArchiveState| state.state_created_at.is_some_and(|at| Some(at) <= made_at);
-    !run.recorded && run.peer == now.peer && state.is_none_or(is_older)
+    let is_older = |created_at: Option<Time>| created_at.is_some_and(|at| Some(at) <= made_at);
+
+    let is_same_peer =
+        run.peer == now.peer && state.is_none_or(|state| is_older(state.state_created_at));
+    let is_same_cluster = state.is_some_and(|state| {
+        state.members.contains(&run.peer) && is_older(state.cluster_created_at)
+    });
+    !run.recorded && (is_same_peer || is_same_cluster && now.warning.is_empty())
 }
 
 /// How much of a pin's content is kept, and for how long.

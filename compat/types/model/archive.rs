@@ -19,6 +19,11 @@ pub struct ArchiveState {
     pub archived_at: Option<Time>,
     /// When the state of the responding peer was created or last cleaned.
     pub state_created_at: Option<Time>,
+    /// The earliest `state_created_at` among the responding peer and the members that it has
+    /// reached.
+    pub cluster_created_at: Option<Time>,
+    /// The IDs of the trusted members, including those that are offline.
+    pub members: Vec<String>,
     /// The pins whose content has never arrived on any peer.
     #[serde(serialize_with = "write_cids", deserialize_with = "read_cids")]
     pub never_stored: Vec<Cid>,

@@ -14,10 +14,16 @@ use crate::block::{Block, car_header, next_section, open_car};
 use crate::source::Source;
 use crate::target::Target;
 
+impl World {
+    pub(super) fn peer_id(&self) -> PeerId {
+        let digest = ipld::hash::digest(0x12, 32, &self.peer.get().to_le_bytes()).unwrap();
+        PeerId::from_bytes(&digest.to_bytes()).unwrap()
+    }
+}
+
 impl Source for World {
     fn pinset(&self) -> BoxStream<'_, Result<Line>> {
-        let digest = ipld::hash::digest(0x12, 32, &self.peer.get().to_le_bytes()).unwrap();
-        let peer = PeerId::from_bytes(&digest.to_bytes()).unwrap();
+        let peer = self.peer_id();
         let (mut encoder, header) =
             Encoder::begin(peer, Time::now(), self.warning.borrow().clone()).unwrap();
         let mut lines = vec![header];

@@ -120,6 +120,29 @@ async fn member_that_has_missed_the_pins_of_an_unrecorded_run_begins_a_new_line(
 }
 
 #[tokio::test]
+async fn unrecorded_run_is_continued_by_another_member_with_a_confirmed_pinset() {
+    for (warning, continues) in [("", true), ("no majority", false)] {
+        let first_member = World::new();
+        first_member.state.take();
+        first_member.set_pins(&[first_member.file(0)]);
+        let first = first_member.create().await.unwrap();
+
+        let member = first_member.successor();
+        member.peer.set(1);
+        member.warning.replace(warning.into());
+        member.set_pins(&[member.file(1)]);
+
+        let mut state = member.state.take().unwrap();
+        state.members = vec![first_member.peer_id().to_string()];
+        state.cluster_created_at = Some(Time::from_unix(1, 0));
+        member.state.replace(Some(state));
+
+        let second = member.create().await.unwrap();
+        assert_eq!(line_of(&second.id) == line_of(&first.id), continues);
+    }
+}
+
+#[tokio::test]
 async fn run_is_not_restored_while_a_pin_expires_earlier_than_in_it() {
     let in_hours = |n: i64| {
         if n == 0 {

@@ -22,7 +22,7 @@ impl ArchiveApi for Cluster {
             .caller
             .as_ref()
             .is_none_or(|token| token.scope == Scope::Admin);
-        if is_admin {
+        let oldest_other = if is_admin {
             *settings = archives.own_settings().await;
             let tokens = self
                 .inner
@@ -36,17 +36,21 @@ impl ArchiveApi for Cluster {
                 .map(|token| token.details.name)
                 .collect();
 
-            archives.exchange(Some(settings)).await?;
+            archives.exchange(Some(settings)).await?
         } else {
             settings.private = archives.configured.get().and_then(|own| own.private);
             settings.partial = true;
-            archives.exchange(None).await?;
-        }
+            archives.exchange(None).await?
+        };
 
         let record = archives.merge(Record::default()).await?;
         state.runs = record.runs;
         state.archived_at = record.archived_at;
         state.state_created_at = archives.state_created_at().await?;
+        state.cluster_created_at = oldest_other.into_iter().chain(state.state_created_at).min();
+
+        let members = archives.placement.membership().members();
+        state.members = members.iter().map(ToString::to_string).collect();
         state.never_stored = self.inner.health.never_stored().await?;
         Ok(state)
     }
@@ -60,7 +64,7 @@ impl ArchiveApi for Cluster {
                 archived_at,
             })
             .await?;
-        self.inner.archives.exchange(None).await
+        self.inner.archives.exchange(None).await.map(drop)
     }
 
     async fn archived_at(&self) -> Option<Time> {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use base::task::spawn_blocking;
 use cluster_api::Result;
+use cluster_types::go::time::Time;
 use cluster_types::{ClusterSettings, PeerId, parse_cid};
 use futures::{StreamExt as _, stream};
 use net::rpc::{self, Call};
@@ -51,6 +52,8 @@ struct Message {
     /// The heads of the sender's pinset in CRDT mode. They are read after the record, so they cover
     /// its runs.
     heads: Vec<String>,
+    /// When the sender's state was created or last cleaned.
+    state_created_at: Option<Time>,
     /// In an argument, its presence asks for the server's settings.
     settings: Option<ClusterSettings>,
 }
@@ -111,6 +114,7 @@ impl Archives {
         encode(&Message {
             record,
             heads,
+            state_created_at: self.state_created_at().await?,
             settings,
         })
     }
@@ -151,7 +155,8 @@ impl Archives {
     }
 
     /// Exchanges records with the other members. If `settings` are given, theirs are added.
-    async fn exchange(&self, mut settings: Option<&mut ClusterSettings>) -> Result<()> {
+    /// Returns when the oldest of their states was created.
+    async fn exchange(&self, mut settings: Option<&mut ClusterSettings>) -> Result<Option<Time>> {
         let argument = self
             .message(settings.is_some().then(Default::default))
             .await?;
@@ -161,8 +166,10 @@ impl Archives {
         let mut replies = stream::iter(others)
             .map(|peer| self.exchange_with(peer, &argument))
             .buffer_unordered(MAX_CONCURRENT);
+        let mut oldest = None;
         while let Some(reply) = replies.next().await {
             let reply = reply?;
+            oldest = oldest.into_iter().chain(reply.state_created_at).min();
             let Some(all) = settings.as_deref_mut() else {
                 continue;
             };
@@ -173,7 +180,7 @@ impl Archives {
                 list.append(more);
             }
         }
-        Ok(())
+        Ok(oldest)
     }
 
     /// Calls one member and merges its record. The reply is empty if the member is offline or the
@@ -213,7 +220,7 @@ impl Archives {
         if is_due {
             timeout(REFRESH_TIMEOUT, self.exchange(None))
                 .await
-                .unwrap_or(Ok(()))?;
+                .unwrap_or(Ok(None))?;
         }
         self.merge(Record::default()).await
     }
@@ -234,7 +241,7 @@ impl Archives {
         settings
     }
 
-    async fn state_created_at(&self) -> Result<Option<cluster_types::go::time::Time>> {
+    async fn state_created_at(&self) -> Result<Option<Time>> {
         let db = Arc::clone(&self.db);
         let read = spawn_blocking(move || kv::read(&*db, archive_runs::state_created_at)).await;
         read.map_err(internal_error)?.map_err(internal_error)

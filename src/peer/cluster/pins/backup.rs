@@ -100,7 +100,11 @@ impl Backups {
     /// Makes sure that this peer has every acknowledged write. All steps run even if one fails. The
     /// error is a sentence for the header of the backup.
     async fn confirm_current(&self) -> Result<(), String> {
-        let members = self.placement.membership().members();
+        // A member in maintenance was stopped on purpose, after it had passed its changes on.
+        let view = self.placement.view();
+        let mut members = self.placement.membership().members();
+        members.retain(|peer| *peer == self.peer || !view.is_in_maintenance(peer));
+
         let majority = self.sync.confirm_with_majority(members);
         let (caught_up, confirmed) = tokio::join!(self.sync.catch_up(), majority);
         let prepared = self.consensus.prepare_backup().await;
