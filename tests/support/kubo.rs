@@ -141,6 +141,14 @@ impl Kubo {
         child
     }
 
+    /// Removes the recursive pins, such as that of the empty directory in a new repository.
+    pub async fn unpin_all(&self) {
+        let pins = self.rpc.call("pin/ls", &[("type", "recursive")]).await;
+        for (cid, _) in pins["Keys"].as_object().into_iter().flatten() {
+            self.rpc.call("pin/rm", &[("arg", cid.as_str())]).await;
+        }
+    }
+
     /// Edits the Kubo configuration file. The change takes effect when the daemon next starts.
     pub fn reconfigure(&self, change: impl FnOnce(&mut Value)) {
         let path = self.dir.path().join("config");

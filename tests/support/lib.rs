@@ -23,3 +23,10 @@ pub use self::peer::{
     ON_LOOPBACK, Peer, Reply, SECRET, cid, free_port, keep_requesting, program, send, service,
     set_member, spawn_quiet, tolerate_stalls, with_file, write_script,
 };
+
+/// Returns the number in an environment variable, if that is set.
+pub fn setting(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    let number = text.parse();
+    Some(number.unwrap_or_else(|_| panic!("{name} is not a number: {text:?}")))
+}

@@ -208,9 +208,14 @@ impl Peer {
         }
     }
 
-    /// Creates a peer on a simulated machine, with an empty configuration directory.
+    /// Creates a peer with an empty configuration directory.
+    pub fn unconfigured() -> Self {
+        Self::new(program())
+    }
+
+    /// Like [`Peer::unconfigured`], on a simulated machine.
     pub fn unconfigured_on(host: &Host) -> Self {
-        let mut peer = Self::new(program());
+        let mut peer = Self::unconfigured();
         peer.set_host(host);
         peer
     }

@@ -27,6 +27,11 @@ impl Chance {
     pub fn one_in(&mut self, n: usize) -> bool {
         self.below(n) == 0
     }
+
+    /// Returns one of `items`, which must not be empty.
+    pub fn pick<T: Clone>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len())].clone()
+    }
 }
 
 /// Runs a simulation once for each seed in `0..n`, in parallel on all cores. A failure prints how

@@ -2,6 +2,7 @@
 
 pub(crate) mod browser;
 pub(crate) mod local_node;
+pub(crate) mod multipart;
 pub(crate) mod raw_http;
 pub(crate) mod scripted_peer;
 pub(crate) mod terminal;

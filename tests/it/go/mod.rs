@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 mod crdt_oracle;
+mod differential;
 mod gossip_frames;
 mod interop_crdt;
 mod interop_net;

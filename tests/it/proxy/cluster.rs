@@ -1,6 +1,7 @@
 //! Tests the IPFS proxy of clusters whose members run embedded nodes, so that the tests can check
 //! where the blocks are.
 
+mod clients;
 mod default_mode;
 mod kubo_mode;
 mod mfs;

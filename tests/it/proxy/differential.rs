@@ -1,5 +1,6 @@
-//! Sends the same random commands to one Kubo daemon and to the proxy of a three-peer cluster in
-//! `kubo` mode, and compares the responses. `permitted.rs` lists what may differ. Needs `KUBO_BIN`.
+//! Sends the same random commands to one Kubo daemon and to a proxy in `kubo` mode, and compares
+//! the responses. The proxy is that of three peers with Kubo, or that of `up` with its embedded
+//! node. `permitted.rs` lists what may differ. Needs `KUBO_BIN`.
 //!
 //! - `PROXY_COMMANDS` sets the number of commands, and `PROXY_SEED` chooses them. With an odd seed,
 //!   the daemon of the contacted peer has the least free space, so pins are allocated to the other
@@ -23,7 +24,7 @@ use cluster_compat::testing::wait::LIMIT;
 use futures::future::join_all;
 use serde_json::json;
 use test_support::kubo::{self, Kubo};
-use test_support::{Members, Peer, SECRET, eventually};
+use test_support::{Members, ON_LOOPBACK, Peer, SECRET, eventually, setting};
 
 use self::exchange::Endpoint;
 use self::generator::Generator;
@@ -37,24 +38,13 @@ const N_SHOWN_COMMANDS: usize = 12;
 /// has lost.
 const TIMEOUT_AFTER_DIFFERENCE: Duration = Duration::from_secs(15);
 
-fn setting(name: &str) -> Option<u64> {
-    let text = std::env::var(name).ok()?;
-    Some(
-        text.parse()
-            .unwrap_or_else(|_| panic!("{name} is not a number: {text:?}")),
-    )
-}
-
 /// Starts a daemon without any pin.
 async fn start_daemon(program: &Path, storage_max: &str) -> Kubo {
     let daemon = Kubo::start(program, "127.0.0.1", |config| {
         config["Datastore"]["StorageMax"] = json!(storage_max);
     })
     .await;
-    let pins = daemon.rpc.call("pin/ls", &[("type", "recursive")]).await;
-    for (cid, _) in pins["Keys"].as_object().into_iter().flatten() {
-        daemon.rpc.call("pin/rm", &[("arg", cid.as_str())]).await;
-    }
+    daemon.unpin_all().await;
     daemon
 }
 
@@ -92,41 +82,103 @@ async fn start_cluster(daemons: &[Kubo]) -> Members {
     members
 }
 
+/// Runs `up` on loopback.
+async fn start_up() -> Peer {
+    let mut peer = Peer::unconfigured();
+    let mut up = peer.command(&["up", "--private"]);
+    up.envs(ON_LOOPBACK)
+        .env("CLUSTER_MDNSINTERVAL", "0s")
+        .env(
+            "CLUSTER_EMBEDDED_GATEWAYLISTENMULTIADDRESS",
+            "/ip4/127.0.0.1/tcp/0",
+        )
+        .env(
+            "CLUSTER_IPFSPROXY_LISTENMULTIADDRESS",
+            format!("/unix{}", peer.path("proxy").display()),
+        );
+    peer.spawn_command(up);
+
+    let is_ready =
+        async || peer.log().contains("IPFS Cluster is READY") && peer.path("proxy").exists();
+    let ready = eventually("the peer is ready", is_ready).await;
+    ready.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
+    peer
+}
+
+/// What responds in Kubo's place.
+enum Tested<'a> {
+    SecondKubo(&'a Kubo),
+    Cluster(&'a Members),
+    Up(&'a Peer),
+}
+
+impl Tested<'_> {
+    fn endpoint(&self) -> Endpoint {
+        match self {
+            Self::SecondKubo(daemon) => Endpoint::of_daemon(daemon),
+            Self::Cluster(members) => Endpoint::of_proxy(&members.peers[0]),
+            Self::Up(peer) => Endpoint::of_proxy(peer),
+        }
+    }
+
+    fn logs(&self) -> String {
+        match self {
+            Self::SecondKubo(_) => String::new(),
+            Self::Cluster(members) => members.logs(),
+            Self::Up(peer) => peer.log(),
+        }
+    }
+}
+
+fn seed() -> u64 {
+    setting("PROXY_SEED").unwrap_or(1)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_responds_to_random_commands_like_one_kubo() {
     let Some(program) = kubo::program() else {
         return;
     };
-    let seed = setting("PROXY_SEED").unwrap_or(1);
+
+    if setting("PROXY_CONTROL") == Some(1) {
+        let daemons = join_all(["10GB"; 2].map(|max| start_daemon(&program, max))).await;
+        return compare(&daemons[0], Tested::SecondKubo(&daemons[1])).await;
+    }
+
+    let contacted_storage = if seed() % 2 == 1 { "5GB" } else { "20GB" };
+    let storage = ["10GB", contacted_storage, "10GB", "10GB"];
+    let daemons = join_all(storage.map(|max| start_daemon(&program, max))).await;
+    let cluster = start_cluster(&daemons[1..]).await;
+    compare(&daemons[0], Tested::Cluster(&cluster)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn embedded_node_responds_to_random_commands_like_kubo() {
+    let Some(program) = kubo::program() else {
+        return;
+    };
+
+    let (daemon, peer) = tokio::join!(start_daemon(&program, "10GB"), start_up());
+    compare(&daemon, Tested::Up(&peer)).await;
+}
+
+async fn compare(daemon: &Kubo, subject: Tested<'_>) {
+    let seed = seed();
     let n_commands = setting("PROXY_COMMANDS").unwrap_or(100);
     let keeps_going = setting("PROXY_KEEP_GOING") == Some(1);
-    let is_control = setting("PROXY_CONTROL") == Some(1);
-
-    let contacted_storage = if seed % 2 == 1 { "5GB" } else { "20GB" };
-    let storage = ["10GB", contacted_storage, "10GB", "10GB"];
-    let n_daemons = if is_control { 2 } else { storage.len() };
-    let daemons = join_all(
-        storage[..n_daemons]
-            .iter()
-            .map(|max| start_daemon(&program, max)),
-    )
-    .await;
-    let cluster = if is_control {
-        None
-    } else {
-        Some(start_cluster(&daemons[1..]).await)
-    };
-    let single = Endpoint::of_daemon(&daemons[0]);
-    let tested = match &cluster {
-        Some(cluster) => Endpoint::of_proxy(&cluster.peers[0]),
-        None => Endpoint::of_daemon(&daemons[1]),
-    };
+    let is_control = matches!(subject, Tested::SecondKubo(_));
+    let single = Endpoint::of_daemon(daemon);
+    let tested = subject.endpoint();
 
     // The proxy treats `cid-base` as Kubo does since 0.41.
-    let version = daemons[0].rpc.call("version", &[]).await;
-    let has_old_cid_base = version["Version"].as_str().unwrap() < "0.41";
+    let version = daemon.rpc.call("version", &[]).await;
+    let version = version["Version"].as_str().unwrap();
+    let has_old_cid_base = version < "0.41";
 
     let mut generator = Generator::new(seed, Reference::new(single.clone()));
+    // The embedded node checks the arguments of a patch as Kubo does since 0.42.
+    generator.patches_objects = !matches!(subject, Tested::Cluster(_)) && version >= "0.42";
+    generator.suits_embedded_node = matches!(subject, Tested::Up(_));
     let [reference, cluster_pins] =
         [&single, &tested].map(|endpoint| Reference::new(endpoint.clone()));
     let mut names = reference.names().await;
@@ -206,7 +258,7 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
             "{path:12} {sent:4} sent, {rejected:3} rejected, {error_trailers:2} error trailers, {different:3} differ"
         );
     }
-    let logs = cluster.as_ref().map(Members::logs).unwrap_or_default();
+    let logs = subject.logs();
     let problems = Vec::from_iter(
         logs.lines()
             .filter(|line| line.contains("ERROR") || line.contains("WARN")),

@@ -8,35 +8,25 @@ use serde_json::Value;
 use test_support::Peer;
 use test_support::kubo::Kubo;
 
-const BOUNDARY: &str = "a-boundary-that-no-content-contains";
+use crate::drivers::multipart::{self, DIRECTORY, Part, SYMLINK, escape};
+
 const COMPARED_HEADERS: [&str; 3] = ["content-type", "x-chunked-output", "x-stream-output"];
+
+/// The commands that take their arguments from standard input too.
+pub(super) const READ_STDIN: [&str; 9] = [
+    "block/get",
+    "block/stat",
+    "cat",
+    "dag/export",
+    "dag/get",
+    "ls",
+    "pin/add",
+    "pin/rm",
+    "refs",
+];
 
 /// Number of bytes of a body that a report shows.
 const N_SHOWN_BYTES: usize = 1200;
-
-pub(super) const FILE: &str = "application/octet-stream";
-pub(super) const DIRECTORY: &str = "application/x-directory";
-pub(super) const SYMLINK: &str = "application/symlink";
-
-/// One part of a multipart request.
-pub(super) struct Part {
-    pub(super) path: String,
-    pub(super) content_type: &'static str,
-    /// The mode and modification time as a query with its `?`, or nothing.
-    pub(super) metadata: &'static str,
-    pub(super) content: Vec<u8>,
-}
-
-impl Part {
-    pub(super) fn unnamed(content: Vec<u8>) -> Self {
-        Self {
-            path: String::new(),
-            content_type: FILE,
-            metadata: "",
-            content,
-        }
-    }
-}
 
 pub(super) struct Command {
     pub(super) path: &'static str,
@@ -72,6 +62,14 @@ impl Command {
             .map(|(_, value)| value.as_str())
     }
 
+    /// Moves the arguments into the body, where Kubo's command line puts the lines of standard
+    /// input.
+    pub(super) fn pipe_arguments(&mut self) {
+        let args = self.query.extract_if(.., |(name, _)| *name == "arg");
+        let lines = Vec::from_iter(args.map(|(_, arg)| arg + "\n"));
+        self.parts.push(Part::unnamed(lines.concat().into()));
+    }
+
     fn target(&self) -> String {
         let query = Vec::from_iter(
             self.query
@@ -80,37 +78,6 @@ impl Command {
         );
         format!("{}?{}", self.path, query.join("&"))
     }
-
-    fn body(&self) -> Vec<u8> {
-        let mut body = Vec::new();
-        for Part {
-            path,
-            content_type,
-            metadata,
-            content,
-        } in &self.parts
-        {
-            let headers = format!(
-                "--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"file{metadata}\"; filename=\"{}\"\r\n\
-                 Content-Type: {content_type}\r\n\r\n",
-                escape(path).replace('/', "%2F")
-            );
-            body.extend([headers.as_bytes(), content, b"\r\n"].concat());
-        }
-        body.extend(format!("--{BOUNDARY}--\r\n").bytes());
-        body
-    }
-}
-
-fn escape(text: &str) -> String {
-    let escape = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
-    text.bytes().map(escape).collect()
 }
 
 impl fmt::Display for Command {
@@ -126,6 +93,9 @@ impl fmt::Display for Command {
             match *content_type {
                 DIRECTORY => write!(f, " [{path}/{metadata}]")?,
                 SYMLINK => write!(f, " [{path}{metadata} symlink]")?,
+                _ if READ_STDIN.contains(&self.path) => {
+                    write!(f, " < {:?}", String::from_utf8_lossy(content))?;
+                }
                 _ => write!(f, " [{path}{metadata} {} bytes]", content.len())?,
             }
         }
@@ -238,10 +208,7 @@ impl Endpoint {
             self.client
                 .post(format!("http://{}/api/v0/{}", self.host, command.target()));
         if !command.parts.is_empty() {
-            let content_type = format!("multipart/form-data; boundary={BOUNDARY}");
-            request = request
-                .header("content-type", content_type)
-                .body(command.body());
+            request = multipart::attach(request, &command.parts);
         }
         let mut output = Output::default();
         output.broken = match tokio::time::timeout(timeout, receive(request, &mut output)).await {

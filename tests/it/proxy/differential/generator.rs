@@ -6,9 +6,10 @@
 use cluster_compat::testing::chance::Chance;
 use cluster_compat::types::Cid;
 
-use super::exchange::{Command, Output, Part};
+use super::exchange::{Command, Output, READ_STDIN};
 use super::reference::{Presence, Reference};
 use super::uploads::{self, Choices as _, PIN_NAMES};
+use crate::drivers::multipart::Part;
 
 /// Number of CIDs from earlier responses that are kept as arguments. A new one replaces a random
 /// one.
@@ -44,6 +45,10 @@ pub(super) struct Generator {
     cars: Vec<Vec<u8>>,
     n_reads_due: usize,
     n_mfs_names: usize,
+    /// Whether `object patch` is among the commands.
+    pub(super) patches_objects: bool,
+    /// Whether the commands avoid the documented differences of the embedded node.
+    pub(super) suits_embedded_node: bool,
 }
 
 impl Generator {
@@ -56,13 +61,20 @@ impl Generator {
             cars: Vec::new(),
             n_reads_due: 0,
             n_mfs_names: 0,
+            patches_objects: false,
+            suits_embedded_node: false,
         }
     }
 
     /// Takes arguments for later commands from Kubo's response.
     pub(super) fn observe(&mut self, command: &Command, output: &Output) {
         match command.path {
-            "add" | "block/put" | "dag/put" | "files/stat" => {
+            "add"
+            | "block/put"
+            | "dag/put"
+            | "files/stat"
+            | "object/patch/add-link"
+            | "object/patch/rm-link" => {
                 for value in output.values() {
                     let fields = [&value["Hash"], &value["Key"], &value["Cid"]["/"]];
                     if let Some(cid) = fields.into_iter().find_map(|field| field.as_str()) {
@@ -89,6 +101,33 @@ impl Generator {
     }
 
     pub(super) async fn next_command(&mut self) -> Command {
+        let mut command = self.choose_command().await;
+
+        // The node responds to the commands that the proxy forwards only with JSON.
+        if self.suits_embedded_node
+            && matches!(command.path, "block/put" | "dag/put" | "dag/import")
+        {
+            command.query.retain(|(name, _)| *name != "encoding");
+        }
+
+        let takes_several = matches!(command.path, "cat" | "ls" | "refs");
+        if takes_several
+            && self.chance.one_in(3)
+            && let Some(second) = self.complete().await
+        {
+            command.set("arg", second.argument);
+        }
+
+        if READ_STDIN.contains(&command.path)
+            && command.option("arg").is_some()
+            && self.chance.one_in(4)
+        {
+            command.pipe_arguments();
+        }
+        command
+    }
+
+    async fn choose_command(&mut self) -> Command {
         if self.n_reads_due > 0 {
             self.n_reads_due -= 1;
             return match self.chance.below(4) {
@@ -104,7 +143,8 @@ impl Generator {
             };
         }
         match self.chance.below(100) {
-            0..15 => uploads::add(&mut self.chance, None),
+            0..13 => uploads::add(&mut self.chance, None),
+            13..15 => uploads::add_empty(&mut self.chance),
             15..17 => {
                 let path = self.new_mfs_path().await;
                 uploads::add(&mut self.chance, Some(path))
@@ -127,6 +167,7 @@ impl Generator {
                 self.chance.flag(3, &mut gc, "stream-errors");
                 gc
             }
+            89..92 if self.patches_objects => self.object_patch().await,
             _ => {
                 let target = self.any().await;
                 self.read(target)
@@ -239,6 +280,26 @@ impl Generator {
             _ => {}
         }
         read
+    }
+
+    async fn object_patch(&mut self) -> Command {
+        let (Some(root), Some(child)) = (self.complete().await, self.complete().await) else {
+            return uploads::add_empty(&mut self.chance);
+        };
+
+        let name = self.chance.pick(&["a", "b.txt", "new", "a/new", "x/y"]);
+        if self.chance.one_in(3) {
+            return Command::new("object/patch/rm-link")
+                .with("arg", root.argument)
+                .with("arg", name);
+        }
+
+        let mut add = Command::new("object/patch/add-link")
+            .with("arg", root.argument)
+            .with("arg", name)
+            .with("arg", child.argument);
+        self.chance.flag(2, &mut add, "create");
+        add
     }
 
     async fn dag_import(&mut self) -> Command {
@@ -447,7 +508,8 @@ impl Generator {
                 // If a file has a modification time, a write sets it to the current time, and the
                 // CIDs would differ.
                 let has_time = self.reference.stat(&old).await.get("Mtime").is_some();
-                let path = if has_time || self.chance.one_in(2) {
+                // The embedded node lays a file out anew, so only the first write gives Kubo's CID.
+                let path = if has_time || self.suits_embedded_node || self.chance.one_in(2) {
                     new
                 } else {
                     old
@@ -457,7 +519,9 @@ impl Generator {
                     .with("create", !self.chance.one_in(8));
                 write.parts.push(Part::unnamed(self.chance.content()));
                 self.chance.flag(3, &mut write, "truncate");
-                self.chance.maybe(5, &mut write, "offset", &["3"]);
+                if !self.suits_embedded_node {
+                    self.chance.maybe(5, &mut write, "offset", &["3"]);
+                }
                 self.chance.flag(5, &mut write, "raw-leaves");
                 write
             }

@@ -11,6 +11,10 @@ const LATEST_GIVEN_TIME: u64 = 1_500_000_000;
 /// Removes from a response what may differ.
 pub(super) fn normalize(command: &Command, mut output: Output) -> Output {
     if output.status != 200 {
+        // The error for a path below a file, which describes the internals of Kubo's resolver.
+        if String::from_utf8_lossy(&output.body).contains("func called on wrong kind") {
+            output.body = b"the path leads below a file".into();
+        }
         return output;
     }
     let has = |name| command.option(name).is_some();
@@ -75,6 +79,7 @@ fn list_archive(mut archive: &[u8]) -> Vec<u8> {
             .to_owned()
     };
     let mut entries = Vec::new();
+    let mut extended_name = None;
     while let Some((header, rest)) = archive.split_at_checked(512) {
         let Ok(size) = usize::from_str_radix(&text(&header[124..136]), 8) else {
             break;
@@ -83,16 +88,28 @@ fn list_archive(mut archive: &[u8]) -> Vec<u8> {
             break;
         };
         archive = rest;
-        // An extended header holds the fraction of a second of the next entry's time.
-        if header[156] != b'x' {
-            let time = u64::from_str_radix(&text(&header[136..148]), 8)
-                .ok()
-                .filter(|time| *time < LATEST_GIVEN_TIME);
-            let [name, mode, kind_and_link] =
-                [0..100, 100..108, 156..257].map(|field| text(&header[field]));
-            let line = format!("{name} {mode} {kind_and_link} {time:?} {size}\n");
-            entries.push([line.as_bytes(), &content[..size], b"\n"].concat());
+
+        // An extended header holds the fraction of a second of the next entry's time, and maybe its
+        // name.
+        if header[156] == b'x' {
+            let records = text(&content[..size]);
+            extended_name = records
+                .lines()
+                .find_map(|line| Some(line.split_once(" path=")?.1.to_owned()));
+            continue;
         }
+
+        let time = u64::from_str_radix(&text(&header[136..148]), 8)
+            .ok()
+            .filter(|time| *time < LATEST_GIVEN_TIME);
+        let [name, mode, kind_and_link, prefix] =
+            [0..100, 100..108, 156..257, 345..500].map(|field| text(&header[field]));
+        let name = extended_name
+            .take()
+            .unwrap_or_else(|| format!("{prefix}/{name}"));
+        let name = name.trim_start_matches('/');
+        let line = format!("{name} {mode} {kind_and_link} {time:?} {size}\n");
+        entries.push([line.as_bytes(), &content[..size], b"\n"].concat());
     }
     entries.sort_unstable();
     entries.push(archive.to_vec());

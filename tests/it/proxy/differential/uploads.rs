@@ -2,7 +2,8 @@
 
 use cluster_compat::testing::chance::Chance;
 
-use super::exchange::{Command, DIRECTORY, FILE, Part, SYMLINK};
+use super::exchange::Command;
+use crate::drivers::multipart::{DIRECTORY, FILE, Part, SYMLINK};
 
 pub(super) const PIN_NAMES: [&str; 4] = ["docs", "docs-old", "my site", "größe"];
 
@@ -10,7 +11,6 @@ pub(super) const PIN_NAMES: [&str; 4] = ["docs", "docs-old", "my site", "größe
 const PIN_SPELLINGS: [&str; 9] = ["true", "true", "1", "t", "True", "TRUE", "", "false", "0"];
 
 pub(super) trait Choices {
-    fn pick<T: Clone>(&mut self, items: &[T]) -> T;
     /// With probability `1/n`, sets an option to one of `values`.
     fn maybe(&mut self, n: usize, command: &mut Command, name: &'static str, values: &[&str]);
     /// With probability `1/n`, sets a Boolean option.
@@ -22,10 +22,6 @@ pub(super) trait Choices {
 }
 
 impl Choices for Chance {
-    fn pick<T: Clone>(&mut self, items: &[T]) -> T {
-        items[self.below(items.len())].clone()
-    }
-
     fn maybe(&mut self, n: usize, command: &mut Command, name: &'static str, values: &[&str]) {
         if self.one_in(n) {
             command.set(name, self.pick(values));
@@ -182,6 +178,20 @@ pub(super) fn add(chance: &mut Chance, to_files: Option<String>) -> Command {
     chance.flag(14, &mut add, "silent");
     chance.flag(14, &mut add, "quieter");
     chance.flag(8, &mut add, "progress");
+    add
+}
+
+/// Returns an `add` command for the empty file or the empty directory, which daemons know without
+/// having received them.
+pub(super) fn add_empty(chance: &mut Chance) -> Command {
+    let mut add = Command::new("add");
+    add.parts.push(Part {
+        path: "empty".to_owned(),
+        content_type: chance.pick(&[FILE, DIRECTORY]),
+        metadata: "",
+        content: Vec::new(),
+    });
+    chance.maybe(4, &mut add, "cid-version", &["1"]);
     add
 }
 

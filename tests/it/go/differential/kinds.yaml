@@ -1,0 +1,132 @@
+# The differences that `go::differential` permits, for each baseline. The first entry that matches names the kind.
+#
+# row:        words from the row that documents it, in compat/DEVIATIONS.md or in RELEASE_NOTES.md
+# situation:  a regular expression for the step and its circumstances
+# difference: a regular expression for a line of the form "path: baseline => tested"
+# exception:  a regular expression for the breaches of the rule that are permitted, with the reason in a comment
+
+Go:
+  - row: creating or replacing a pin
+    situation: ^Pinsvc
+    difference: 'status: 200 => 202'
+
+  - row: "`delegates`"
+    situation: ^Pinsvc
+    difference: '\.delegates: '
+
+  - row: list order and `created`
+    situation: ^Pinsvc
+    difference: '\.created: .* => .*fraction'
+
+  - row: other filters beside `cid`
+    situation: ^Pinsvc List.*cid=.*&
+    difference: \.(count|results)
+
+  - row: the daemon's headers if only the connector has its address
+    situation: ^Proxy.*ConnectorOnly
+    difference: '^response\.headers\.(vary|access-control-expose-headers): "<absent>"'
+
+  - row: "`Name` in upload events"
+    situation: ^Proxy Add.*progress=true
+    difference: ^response\.body\.\d
+
+  - row: arguments of `add`, `pin/add`, `pin/rm`, `pin/ls`
+    situation: ^Proxy (Status.*arg=/ipfs|List.*type=direct|(Status|List).*type=.*a direct pin exists)
+    difference: ^response
+
+  # The request itself asks for less.
+  - row: "`POST /pins/{cid}?mode=direct`"
+    situation: ^(Rest Pin:.POST./pins/Qm.*mode=direct|Proxy Pin.*recursive=false)
+    difference: mode|max_depth|overruled|^state\.daemons
+    exception: ^rule\.depth
+
+  - row: "`POST /pins/{cid}?mode=direct`"
+    situation: ^(Rest Pin:.POST./pins/Qm.*mode=direct|Proxy Pin.*recursive=false).*; was recursive
+    difference: '^response\.(status: 500 => 200|body)|^state'
+
+  # The upper peer asks for a direct pin.
+  - row: "`POST /pins/{cid}?mode=direct`"
+    situation: BelowGo
+    difference: '^state\.daemons\.\*: \["recursive on \d"\] => \["direct on \d"\]'
+    exception: ^rule\.depth
+
+  - row: "`block/put` of an upper Go peer"
+    situation: Add:.*BelowGo.*; Go could not put blocks
+    difference: ""
+
+  - row: the daemon refuses `pin/update`
+    situation: Update:.*BelowGo
+    difference: '^state\.daemons\.\*: "<absent>" =>'
+
+  - row: a peer of `--allocations` does not get the pin
+    situation: ^Ctl.*--allocations
+    difference: '^response\.stderr: "" => "Warning: not allocated to'
+
+  - row: "`pin-update` onto an existing pin"
+    situation: ^(Rest|Ctl) Update.*; was
+    difference: '^(state\.pinset|response\.body)\.\*\.(allocations|replication_factor|expire_at|mode|max_depth)|^state\.daemons|^response\.body: .*\| PIN \|.* => .*\| PIN \|'
+
+  - row: holders of a pin that is allocated again
+    situation: ^(Rest|Ctl|Pinsvc) (Add|Pin|Update).*; was
+    difference: '(allocations|daemons\.\*): \["[^"]+"\] => \[("[^"]+",?)+\]$'
+
+  - row: direct pins (`add/sharded` 6)
+    situation: ^((Rest|Ctl) Status|Pinsvc (List|Status)).*a direct pin exists
+    difference: '(?i)unexpectedly_unpinned|should be pinned|\.count:|(\*|body|results): ("<absent>"|\[)|status: 20[04] => 20[04]'
+
+  # Go makes the direct pin of a shard index recursive by accident. The shards have their own pins.
+  - row: the options that a pin omits
+    situation: (Pin|Add|Update):.*; Raft
+    difference: ^state\.|\.(mode|max_depth|metadata|name|meta)
+    exception: '^rule\.depth: bafyrei'
+
+  - row: the options of a replacement pin
+    situation: ^Pinsvc Update
+    difference: ^state\.pinset\.\*\.(name|metadata|replication_factor|allocations|shard_size|pin_update|expire_at)|\.pin\.(meta|name)
+
+  - row: the old pin in `pin/update` with unpin
+    situation: ^(Pinsvc|Proxy) Update.*AboveGo
+    difference: '^state\.(daemons|pinset)\.\*: "<absent>" =>'
+
+  # The operator has chosen lower factors for that pin before.
+  - row: pinning a CID again
+    situation: ^Proxy (Pin|Add|Update).*; was .* with factor 1
+    difference: ^state\.daemons
+    exception: ^rule\.replicas
+
+  - row: pinning a CID again
+    situation: ^Proxy (Pin|Add|Update).*; was
+    difference: ^state\.(daemons|pinset\.\*\.(name|metadata|replication_factor|allocations|shard_size|pin_update|expire_at))
+
+Release:
+  # The line removed more than it showed.
+  - row: put `head` after a removal in the shell
+    situation: each pin rm --no-status \| head 1;
+    difference: ""
+    exception: ^rule\.fails
+
+  # The name of a file selected a pin with another name.
+  - row: remove a pin that has a name by the name of its file
+    situation: '^Ctl Unpin: (--enc=json )?pin rm --no-status (\S+\.(txt|bin)|empty|site);'
+    difference: ""
+    exception: ^rule\.fails
+
+  - row: also matched the file of a pin with another name
+    situation: '^(Ctl|Shell).*(a\.txt|name~\^tmp-)'
+    difference: '^response\.(stderr: .*matches several pins|status: [12] => 0|body)|^state'
+
+  - row: "`csv` put file names into the column `name`"
+    situation: ^Shell List.*\| csv
+    difference: ^response\.body
+
+  - row: "`pin update` onto a CID that was pinned already"
+    situation: Update:.*; was
+    difference: ^(state|response)
+
+  - row: A request for a direct pin failed
+    situation: ^(Rest Pin:.POST./pins/Qm.*mode=direct|Proxy Pin.*recursive=false).*; was recursive
+    difference: '^response\.(status: 500 => 200|body)|^state'
+
+  - row: now decides whether any copy may go
+    situation: (Add|Pin):.*; was
+    difference: '(allocations|daemons\.\*): \["[^"]+"\] => \["[^"]+","[^"]+"\]$'
