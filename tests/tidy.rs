@@ -407,6 +407,19 @@ fn every_page_and_picture_is_reachable_from_the_readme() {
     );
 }
 
+/// Any other change that needs action from users would break the promise of compatibility.
+#[test]
+fn release_notes_demand_action_only_to_correct_a_wrong_result() {
+    let notes = std::fs::read_to_string(root().join("RELEASE_NOTES.md")).unwrap();
+    let (_, section) = notes.split_once("## What you must do").unwrap();
+    let section = section.split("\n## ").next().unwrap();
+
+    for row in section.lines().filter(|line| line.starts_with("| ")) {
+        let wrong_result = row.split(" | ").nth(2).unwrap_or_default();
+        assert!(wrong_result.len() > " |".len(), "say what was wrong: {row}");
+    }
+}
+
 #[test]
 fn sources_are_formatted() {
     let formatted = Command::new("cargo")
