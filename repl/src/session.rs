@@ -361,6 +361,7 @@ impl Session {
             clock: self.clock,
         })?;
         pipe.is_write = run.is_some_and(catalog::is_write);
+        pipe.feeds_removal = each_at.is_some_and(|at| self.removes(&stages[at][1..]));
 
         let done = match action {
             Action::Help(path) => {
@@ -386,6 +387,12 @@ impl Session {
             return self.each(&each[1..], collected, rest).await;
         }
         Ok(())
+    }
+
+    /// Returns whether the command in `words` removes something.
+    fn removes(&self, words: &[Word]) -> bool {
+        !words.is_empty()
+            && matches!(catalog::resolve(&self.app, words), Ok(Action::Run(run)) if catalog::removes(&run))
     }
 
     /// Ends the output of a command whose result is `done`. Returns the last CID that was printed,

@@ -7,6 +7,7 @@
 mod pushdown;
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use cluster_types::go::time::Time;
 use cluster_types::values::{find_peer, parse_size};
@@ -120,6 +121,15 @@ enum Node {
 /// A parsed `where` expression.
 pub(crate) struct Filter {
     node: Node,
+    /// The first pin that has matched only because the name of its file does not count.
+    doubtful: OnceLock<Cid>,
+}
+
+/// The names of a named pin that the field `name` compares.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NameOf {
+    Pin,
+    PinAndFile,
 }
 
 /// The data about one pin against which a filter is evaluated.
@@ -141,7 +151,10 @@ impl Filter {
         let node = parser.any()?;
 
         match parser.tokens.pop() {
-            None => Ok(Self { node }),
+            None => Ok(Self {
+                node,
+                doubtful: OnceLock::new(),
+            }),
             Some(token) => Err(format!(
                 "{} is not expected here; join conditions with and or with or",
                 token.shown()
@@ -250,21 +263,34 @@ impl Filter {
 
     /// Returns whether a pin matches the filter.
     pub(crate) fn matches(&self, subject: &Subject<'_>) -> bool {
-        evaluate(&self.node, subject)
+        if !evaluate(&self.node, subject, NameOf::Pin) {
+            return false;
+        }
+
+        if !evaluate(&self.node, subject, NameOf::PinAndFile) {
+            self.doubtful.get_or_init(|| subject.cid);
+        }
+        true
+    }
+
+    /// Returns a pin that has matched, but would not have if `name` also meant its file. The author
+    /// of a condition such as `name!~\.sql$` may have meant to spare it.
+    pub(crate) fn doubtful_match(&self) -> Option<Cid> {
+        self.doubtful.get().copied()
     }
 }
 
-fn evaluate(node: &Node, subject: &Subject<'_>) -> bool {
+fn evaluate(node: &Node, subject: &Subject<'_>, name_of: NameOf) -> bool {
     match node {
-        Node::All(nodes) => nodes.iter().all(|node| evaluate(node, subject)),
-        Node::Any(nodes) => nodes.iter().any(|node| evaluate(node, subject)),
-        Node::Not(node) => !evaluate(node, subject),
-        Node::Comparison(comparison) => comparison.evaluate(subject),
+        Node::All(nodes) => nodes.iter().all(|node| evaluate(node, subject, name_of)),
+        Node::Any(nodes) => nodes.iter().any(|node| evaluate(node, subject, name_of)),
+        Node::Not(node) => !evaluate(node, subject, name_of),
+        Node::Comparison(comparison) => comparison.evaluate(subject, name_of),
     }
 }
 
 impl Comparison {
-    fn evaluate(&self, subject: &Subject<'_>) -> bool {
+    fn evaluate(&self, subject: &Subject<'_>, name_of: NameOf) -> bool {
         let Subject {
             pin,
             file,
@@ -279,7 +305,7 @@ impl Comparison {
             .unwrap_or(Time::ZERO);
 
         match &self.field {
-            Field::Name => self.any_name(subject),
+            Field::Name => self.any_name(subject, name_of),
             Field::Size => {
                 let size = file.and_then(|file| file.size);
                 size.is_some_and(|size| self.number(i64::try_from(size).unwrap_or(i64::MAX)))
@@ -322,9 +348,11 @@ impl Comparison {
 
     /// Compares the name of a pin. If it has none, one of the names that stand for it must match
     /// or, with a negated operator, none.
-    fn any_name(&self, subject: &Subject<'_>) -> bool {
+    fn any_name(&self, subject: &Subject<'_>, name_of: NameOf) -> bool {
         let mut names = match subject.pin {
-            Some(pin) if pin.options.name.is_empty() => every_name(pin, subject.file),
+            Some(pin) if pin.options.name.is_empty() || name_of == NameOf::PinAndFile => {
+                every_name(pin, subject.file)
+            }
             Some(pin) => vec![pin.options.name.clone()],
             None => Vec::new(),
         };

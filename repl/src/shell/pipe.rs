@@ -202,6 +202,8 @@ pub(crate) struct Pipe {
     /// Whether the command writes. It then continues when `| head` or a program accepts no more
     /// output.
     pub(crate) is_write: bool,
+    /// Whether `each` runs a command that removes the printed pins.
+    pub(crate) feeds_removal: bool,
 }
 
 /// Arguments for [`Pipe::new`].
@@ -261,6 +263,7 @@ impl Pipe {
             failure: None,
             n_printed: 0,
             is_write: false,
+            feeds_removal: false,
         })
     }
 

@@ -138,8 +138,29 @@ pub(crate) async fn pins(
         };
         host.track(client.find_files(&one.into()).await)?;
     }
+
+    let printed = print_filtered(host, &filter, &names, now, pipe).await;
+    match filter.doubtful_match() {
+        Some(cid) if pipe.feeds_removal => Err(CommandError::Usage(format!(
+            "the condition selects {cid} by the name of its pin, but excludes the name of its \
+             file, so nothing was removed. Add \"and cid!={cid}\" to keep it, or remove it by \
+             its CID"
+        ))),
+        _ => printed,
+    }
+}
+
+/// Prints each pin that matches a filter.
+async fn print_filtered(
+    host: &mut Host,
+    filter: &Filter,
+    names: &Names,
+    now: Time,
+    pipe: &mut Pipe,
+) -> CommandResult {
+    let client = host.client.clone();
     if filter.needs_status() {
-        return print_by_status(host, &client, &filter, &names, now, pipe).await;
+        return print_by_status(host, &client, filter, names, now, pipe).await;
     }
 
     let matches = |FilePin { pin, file }: &FilePin| {
@@ -148,12 +169,12 @@ pub(crate) async fn pins(
             pin: Some(pin),
             file: Some(file),
             info: None,
-            names: &names,
+            names,
             now,
         })
     };
 
-    let queries = filter.queries(now, &names);
+    let queries = filter.queries(now, names);
     if queries.is_empty() {
         let all = labels::pins(&client, &PinQuery::default());
         return print_scan(host, all, pipe, &matches).await;

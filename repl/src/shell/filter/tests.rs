@@ -15,6 +15,10 @@ const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
 
 fn matches(text: &str) -> bool {
+    applies(&parse(text).unwrap_or_else(|error| panic!("{text}: {error}")))
+}
+
+fn applies(filter: &Filter) -> bool {
     let cid = parse_cid(CID).unwrap();
     let peer: PeerId = PEER.parse().unwrap();
     let mut pin = Pin::with_options(
@@ -48,9 +52,7 @@ fn matches(text: &str) -> bool {
         names: &names,
         now,
     };
-    parse(text)
-        .unwrap_or_else(|error| panic!("{text}: {error}"))
-        .matches(&subject)
+    filter.matches(&subject)
 }
 
 #[test]
@@ -97,6 +99,19 @@ fn pins_match_by_every_field() {
         "error!~route",
     ] {
         assert!(!matches(text), "{text}");
+    }
+}
+
+#[test]
+fn match_is_doubtful_if_the_condition_excludes_the_file_name() {
+    for (text, is_doubtful) in [
+        ("name!~sql", true),
+        ("not name=dump.sql", true),
+        ("name!~txt", false),
+    ] {
+        let filter = parse(text).unwrap();
+        assert!(applies(&filter), "{text}");
+        assert_eq!(filter.doubtful_match().is_some(), is_doubtful, "{text}");
     }
 }
 
