@@ -703,6 +703,7 @@ pub trait ClusterApi: Send + Sync + 'static {
     ) -> Items<ImportEvent> {
         let mut supported = ImportOptions::default();
         supported.full_progress_paths = options.full_progress_paths;
+        supported.unique_names = options.unique_names;
         if options != supported {
             let message = "this cluster API supports only the default import options";
             return stream::iter([Err(Error::bad_request(message))]).boxed();

@@ -258,6 +258,7 @@ impl Given {
         import.preserve_mode = self.flag("preserve-mode");
         import.preserve_mtime = self.flag("preserve-mtime");
         import.only_hash = self.flag("only-hash");
+        import.unique_names = true;
 
         let is_set = |name: &str| self.number(name).is_some_and(|number| number != 0);
         let preserves_metadata = import.preserve_mode || import.preserve_mtime;

@@ -32,6 +32,9 @@ pub struct ImportOptions {
     /// Whether progress events have the full path, as in Kubo. The Go implementation omits the
     /// first component.
     pub full_progress_paths: bool,
+    /// Whether a second file with the same path is refused, as in Kubo. In the Go implementation it
+    /// replaces the first.
+    pub unique_names: bool,
 }
 
 impl Default for ImportOptions {
@@ -47,6 +50,7 @@ impl Default for ImportOptions {
             metadata: FileMetadata::default(),
             only_hash: false,
             full_progress_paths: false,
+            unique_names: false,
         }
     }
 }

@@ -455,6 +455,9 @@ impl Importer {
             } else {
                 name.to_vec()
             };
+            if self.options.unique_names && self.tree.has_other_file(dir, &link, &root.cid) {
+                return Err(Error::EntryExists);
+            }
             self.tree.insert(dir, &link, root.cid, root.tsize)?;
         } else {
             self.add_root(root.cid);

@@ -100,6 +100,12 @@ impl Tree {
         }
     }
 
+    /// Returns whether a file with this name and CID would replace one with other content.
+    pub(super) fn has_other_file(&self, dir: Dir, name: &[u8], cid: &Cid) -> bool {
+        let kind = self.find(dir, name).map(|id| self.entry(id).kind);
+        matches!(kind, Some(Kind::Leaf(existing, _)) if existing != *cid)
+    }
+
     /// Sets the mode and modification time of a directory.
     pub(super) fn set_metadata(&mut self, dir: Dir, metadata: FileMetadata) {
         if !metadata.is_empty() {
