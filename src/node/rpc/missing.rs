@@ -16,13 +16,24 @@ pub(super) const COMMANDS: &str = "bitswap/ledger bitswap/reprovide cid/base32 c
     swarm/addrs/autonat swarm/filters swarm/filters/add swarm/filters/rm swarm/resources \
     version/check version/deps";
 
+/// The paths of the commands that Kubo has removed. It still refuses them by name.
+pub(super) const REMOVED: &str = "dht/findpeer dht/findprovs dht/get dht/provide dht/put \
+    object/data object/get object/links object/new object/patch/append-data object/patch/set-data \
+    object/put object/stat";
+
 /// Returns the response to a command that the node lacks. For a 404, Kubo's command line would
 /// print no more than "command not found".
 pub(super) fn refusal(path: &str) -> Option<Response> {
-    let mut commands = COMMANDS.split(' ');
-    let command = commands.find(|command| *command == path)?.replace('/', " ");
+    let is_among = |commands: &str| commands.split(' ').any(|command| command == path);
+    let advice = if is_among(COMMANDS) {
+        "use Kubo for it"
+    } else if is_among(REMOVED) {
+        "Kubo has removed it in favour of \"dag\", \"files\" and \"routing\""
+    } else {
+        return None;
+    };
 
-    let message =
-        format!("the embedded IPFS node lacks the command \"{command}\"; use Kubo for it");
+    let command = path.replace('/', " ");
+    let message = format!("the embedded IPFS node lacks the command \"{command}\"; {advice}");
     Some(plain(StatusCode::NOT_IMPLEMENTED, &message))
 }

@@ -16,12 +16,9 @@ const MANUAL: &str = concat!(
 const LIST_START: &str = "<!-- BLESS=1 cargo test --package cluster_node missing_commands -->\n\n";
 const MAX_LINE_CHARS: usize = 140;
 
-/// The commands that Kubo's daemon does not serve either, with their subcommands. They run only in
-/// its command line, or have been removed.
-const NOT_SERVED_BY_KUBO: &str = "commands/completion config/edit dht/findpeer dht/findprovs \
-    dht/get dht/provide dht/put diag/datastore files/chroot key/export key/rotate object/data \
-    object/get object/links object/new object/patch/append-data object/patch/set-data object/put \
-    object/stat repo/migrate update";
+/// The commands that run only in Kubo's command line, with their subcommands.
+const NOT_SERVED_BY_KUBO: &str = "commands/completion config/edit diag/datastore files/chroot \
+    key/export key/rotate repo/migrate update";
 
 /// The commands that have subcommands, and also run by themselves.
 const RUNNABLE_PARENTS: [&str; 2] = ["diag/cmds", "swarm/filters"];
@@ -45,6 +42,7 @@ fn commands_without_endpoint() -> Vec<&'static str> {
             .split(' ')
             .any(|other| is_within(path, other))
     });
+    paths.retain(|path| !missing::REMOVED.split(' ').any(|removed| removed == *path));
     paths.retain(|path| {
         let is_parent = all
             .iter()
