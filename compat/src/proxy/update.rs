@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_api::{ClusterApi, ErrorKind, PinRequest};
+use cluster_api::{ClusterApi, ErrorKind, PinRequest, Requester};
 use cluster_types::backoff::Policy;
 use cluster_types::go::query::Query;
 use cluster_types::{Cid, Pin, PinOptions, Purpose, Threshold, TrackerStatus};
@@ -80,8 +80,13 @@ async fn perform(
         pin_update: Some(from).filter(|from| *from != to),
         ..PinOptions::default()
     };
-    api.merge_pin(PinRequest::new(Pin::with_options(to, options), *requester))
-        .await?;
+    let pin = |options| api.merge_pin(PinRequest::new(Pin::with_options(to, options), *requester));
+    match pin(options).await {
+        Err(cause) if cause.kind == ErrorKind::NotFound && is_shortcut(context, keeps) => {
+            pin(PinOptions::default()).await?
+        }
+        pinned => pinned?,
+    };
 
     if keeps || from == to {
         return Ok((from, to));
@@ -97,6 +102,12 @@ async fn perform(
     };
     released.map_err(cluster_api::Error::after_other_writes)?;
     Ok((from, to))
+}
+
+/// Returns whether an update is only a faster way to pin. An upper Go peer sends one while it unpins
+/// the old CID, which may therefore be gone already.
+pub(super) fn is_shortcut(context: &Context, keeps_old_pin: bool) -> bool {
+    keeps_old_pin && context.requester == Requester::UpperCluster
 }
 
 /// Ends the client's claims on `from`, whose successor `to` has its replicas.

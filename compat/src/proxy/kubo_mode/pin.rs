@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::super::claims;
 use super::super::dispatch::Context;
 use super::super::provide::Provide;
-use super::super::update::{Replication, wait};
+use super::super::update::{Replication, is_shortcut, wait};
 use super::{Format, is_recursive, pin_name, resolve, visible_pin, within};
 
 /// Interval between the progress lines of `pin/add`, as in Kubo.
@@ -278,19 +278,21 @@ pub(super) async fn update(
     let from = fetch.resolve(context, from).await?;
     let to = fetch.resolve(context, to).await?;
 
-    let Some(old) = visible_pin(api, from).await?.filter(is_recursive) else {
+    let old = visible_pin(api, from).await?.filter(is_recursive);
+    let is_shortcut = is_shortcut(context, !call.flag("unpin"));
+    if old.is_none() && !is_shortcut {
         return Err(Failure::new(
             "'from' cid was not recursively pinned already",
         ));
-    };
+    }
 
-    if from != to {
+    if from != to || old.is_none() {
         if is_pinned_recursively(api, to).await? {
             return Err(Failure::new("'to' cid was already recursively pinned"));
         }
 
         let options = PinOptions {
-            pin_update: Some(from),
+            pin_update: old.as_ref().map(|old| old.cid),
             ..PinOptions::default()
         };
         // The daemon may have used `pin/add`, whose errors have another prefix.
@@ -303,7 +305,7 @@ pub(super) async fn update(
             .await
             .map_err(reword)?;
 
-        if call.flag("unpin") {
+        if let Some(old) = old.filter(|_| call.flag("unpin")) {
             match wait(api, to, REPLICATION_TIMEOUT).await {
                 // A restricted secret may give up its claim only for a successor.
                 Replication::Reached if release(context, &old).await.is_ok() => {}

@@ -51,12 +51,38 @@ Go:
     exception: ^rule\.depth
 
   - row: "`block/put` of an upper Go peer"
-    situation: Add:.*BelowGo.*; Go could not put blocks
+    situation: Add:.*(Above|Below)Go.*; the baseline failed.*failed to put block
     difference: ""
 
   - row: the daemon refuses `pin/update`
-    situation: Update:.*BelowGo
-    difference: '^state\.daemons\.\*: "<absent>" =>'
+    situation: Update:.*; the baseline is stuck
+    difference: '^state\.(daemons|is_stuck: true)'
+
+  - row: unpinning a missing pin fails in the upper cluster
+    situation: Status.*(Above|Below)Go
+    difference: 'pin is not part of the pinset|unpin_error|status: 200 => 204|trailers'
+
+  - row: shards of a failed upload
+    situation: shard=true.*; the baseline failed
+    difference: '^state\.(daemons|pinset)\.\*: .* => "<absent>"'
+
+  - row: its root is listed, with the status of its weakest shard
+    situation: ^Pinsvc (List|Status).*a sharded file exists
+    difference: ^response
+
+  - row: a sharded file in a request to pin or update
+    situation: (Pin|Add|Update):.*a sharded file exists; the baseline failed.*(tracking method|pin type cannot be updated)
+    difference: ""
+
+  - row: direct pins (`add/sharded` 6)
+    situation: ^Ctl.*--wait.*; the baseline failed.*attempting to reach status
+    difference: ^response
+
+  # The request itself asks for less. Go makes the pin recursive by accident.
+  - row: the options that a pin omits
+    situation: Pin:.*mode=direct.*; Raft
+    difference: ^state\.daemons
+    exception: ^rule\.depth
 
   - row: a peer of `--allocations` does not get the pin
     situation: ^Ctl.*--allocations
@@ -64,7 +90,7 @@ Go:
 
   - row: "`pin-update` onto an existing pin"
     situation: ^(Rest|Ctl) Update.*; was
-    difference: '^(state\.pinset|response\.body)\.\*\.(allocations|replication_factor|expire_at|mode|max_depth)|^state\.daemons|^response\.body: .*\| PIN \|.* => .*\| PIN \|'
+    difference: '^(state\.pinset|response\.body)\.\*\.(allocations|replication_factor|expire_at|mode|max_depth)|^state\.daemons|^response\.body(: .*\| PIN.* => .*\| PIN|\.\*\.peer_map)'
 
   - row: holders of a pin that is allocated again
     situation: ^(Rest|Ctl|Pinsvc) (Add|Pin|Update).*; was
@@ -111,8 +137,20 @@ Release:
     difference: ""
     exception: ^rule\.fails
 
+  # The line would remove a pin that the release has kept.
+  - row: The shell refuses a removal that would now take more pins
+    situation: ^Shell Unpin.*name!~
+    difference: '^response|^state\.(daemons|pinset)\.\*: "<absent>" =>'
+    exception: ^rule\.fails.*excludes the name of its file
+
+  # The release refused the name as ambiguous, and the one before it removed this pin too.
   - row: also matched the file of a pin with another name
-    situation: '^(Ctl|Shell).*(a\.txt|name~\^tmp-)'
+    situation: Unpin:.*; the baseline failed.*matches several pins
+    difference: ""
+    exception: ^rule\.(replicas|lifetime)
+
+  - row: also matched the file of a pin with another name
+    situation: '^(Ctl|Shell).*(a\.txt|name!?~)'
     difference: '^response\.(stderr: .*matches several pins|status: [12] => 0|body)|^state'
 
   - row: "`csv` put file names into the column `name`"

@@ -9,7 +9,7 @@ use super::comparison::differences;
 use super::kinds::Classifier;
 use super::state::{State, is_sharded_file};
 use super::steps::{Api, Step};
-use super::{Setup, rule};
+use super::{Baseline, Setup, rule};
 
 /// Number of characters of a difference that the report shows.
 const N_SHOWN_CHARS: usize = 700;
@@ -43,8 +43,11 @@ impl Record<'_> {
         if pins.values().any(is_sharded_file) {
             text += "; a sharded file exists";
         }
-        if self.responses.0.to_string().contains("failed to put block") {
-            text += "; Go could not put blocks";
+        if self.states.0.is_stuck {
+            text += "; the baseline is stuck";
+        }
+        if !rule::has_succeeded(&self.responses.0) {
+            write!(text, "; the baseline failed with {}", self.responses.0).unwrap();
         }
         text
     }
@@ -86,7 +89,11 @@ impl Report {
         let lasting = differences("state", &baseline.to_value(), &tested.to_value());
         let mut lines = differences("response", &record.responses.0, &record.responses.1);
         lines.extend_from_slice(&lasting);
-        lines.extend(rule::breaches(record));
+
+        // Go may refuse what we carry out. A release must never remove less than its successor.
+        if self.setup.baseline == Baseline::Release || rule::has_succeeded(&record.responses.0) {
+            lines.extend(rule::breaches(record));
+        }
 
         let counts = self.counts.entry(record.step.api).or_default();
         counts.n_steps += 1;

@@ -43,7 +43,7 @@ pub(super) fn breaches(record: &Record<'_>) -> Vec<String> {
     breaches
 }
 
-fn has_succeeded(response: &Value) -> bool {
+pub(super) fn has_succeeded(response: &Value) -> bool {
     let is_success = |status| status == 0 || (200..300).contains(&status);
     let trailer = response["trailers"]["x-stream-error"][0].as_str();
     response["status"].as_u64().is_some_and(is_success) && trailer.is_none_or(str::is_empty)

@@ -244,16 +244,13 @@ impl Side {
             state = State {
                 pinset,
                 daemons: self.daemon_pins().await,
+                is_stuck: false,
             };
             self.has_reached(&state).await
         };
 
-        if eventually_within(SETTLE_TIMEOUT, "", is_settled)
-            .await
-            .is_err()
-        {
-            eprintln!("{} has not settled", self.program.display());
-        }
+        let settled = eventually_within(SETTLE_TIMEOUT, "", is_settled).await;
+        state.is_stuck = settled.is_err();
         state
     }
 

@@ -14,6 +14,8 @@ pub(super) type Holders = BTreeMap<usize, &'static str>;
 pub(super) struct State {
     pub(super) pinset: Pinset,
     pub(super) daemons: BTreeMap<String, Holders>,
+    /// Whether the daemons have not followed the pinset in time.
+    pub(super) is_stuck: bool,
 }
 
 impl State {
@@ -25,7 +27,7 @@ impl State {
             .daemons
             .iter()
             .map(|(cid, holders)| (cid, describe(holders)));
-        json!({ "pinset": self.pinset, "daemons": BTreeMap::from_iter(daemons) })
+        json!({ "is_stuck": self.is_stuck, "pinset": self.pinset, "daemons": BTreeMap::from_iter(daemons) })
     }
 
     /// Returns the CIDs whose pins or holders differ. Shards go only with their file, so it is
@@ -39,6 +41,10 @@ impl State {
         for state in [self, other] {
             let known = state.pinset.keys().chain(state.daemons.keys());
             cids.extend(known.filter(differs).cloned());
+        }
+
+        if self.is_stuck || other.is_stuck {
+            cids.extend(self.pinset.keys().chain(self.daemons.keys()).cloned());
         }
 
         for pins in [&self.pinset, &other.pinset] {

@@ -408,6 +408,7 @@ impl Generator {
         let selection = self.chance.pick(&[
             "pins".to_owned(),
             "pins where name~^tmp-".to_owned(),
+            "pins where name!~txt$".to_owned(),
             format!("pins where name='{name}'"),
             "pins where meta.team=red".to_owned(),
             format!("find '{name}'"),

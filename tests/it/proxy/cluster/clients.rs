@@ -8,6 +8,7 @@ use serde_json::json;
 use test_support::{Peer, cid};
 
 use super::{UNAVAILABLE, add, add_elsewhere, command, fail, has_block, pin_of, start, succeed};
+use crate::drivers::multipart::{self, Part};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pin_ls_reports_only_what_is_stored_and_provide_fetches_it() {
@@ -34,6 +35,24 @@ async fn pin_ls_reports_only_what_is_stored_and_provide_fetches_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn upload_with_two_files_of_one_name_is_refused_in_kubo_mode() {
+    let members = start("kubo", false).await;
+    let peer = &members.peers[0];
+    let parts = ["first", "second"].map(|content| Part {
+        path: "name".to_owned(),
+        ..Part::unnamed(content.into())
+    });
+
+    let request = peer
+        .client("proxy")
+        .post("http://peer/api/v0/add?wrap-with-directory=true");
+    let response = multipart::attach(request, &parts).send().await.unwrap();
+    let text = response.text().await.unwrap();
+    assert!(text.contains("already has entry by that name"), "{text}");
+    assert!(peer.pins().await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn update_and_direct_request_weaken_no_pin() {
     let members = start("", false).await;
     let peer = &members.peers[0];
@@ -55,6 +74,26 @@ async fn update_and_direct_request_weaken_no_pin() {
     let direct = peer.rest("POST", &format!("/pins/{new}?mode=direct")).await;
     assert_eq!(direct.documents()[0]["overruled"][0]["option"], "mode");
     assert_eq!(pin_of(peer, &new).await["mode"], "recursive");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn update_of_an_upper_go_peer_succeeds_after_it_has_unpinned_the_old_cid() {
+    for mode in ["", "kubo"] {
+        let members = start(mode, false).await;
+        let peer = &members.peers[0];
+        let old = add(peer, "pin=false", b"old").await;
+        let new = add(peer, "pin=false", b"new").await;
+
+        let update = format!("pin/update?arg={old}&arg={new}&unpin=false");
+        fail(peer, &update).await;
+        let request = peer
+            .client("proxy")
+            .post(format!("http://peer/api/v0/{update}"))
+            .header("user-agent", "Go-http-client/1.1")
+            .header("content-type", "");
+        assert_eq!(request.send().await.unwrap().status(), 200);
+        assert!(peer.pins().await.contains_key(&new));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -530,9 +530,10 @@ impl Generator {
                     Some(target) if !self.chance.one_in(4) => format!("/ipfs/{}", target.cid),
                     _ => old,
                 };
-                if self.reference.stat(&source).await["CumulativeSize"].as_u64()
-                    > Some(MAX_COPIED_BYTES)
-                {
+                // Kubo fails halfway through the copy of a symbolic link, and keeps it damaged.
+                let stat = self.reference.stat(&source).await;
+                let is_link = self.suits_embedded_node && self.reference.is_symlink(&source).await;
+                if is_link || stat["CumulativeSize"].as_u64() > Some(MAX_COPIED_BYTES) {
                     return Command::new("files/stat").with("arg", source);
                 }
                 Command::new("files/cp")

@@ -196,6 +196,17 @@ impl Reference {
             .await
     }
 
+    /// Returns whether an MFS path or a content path names a symbolic link.
+    pub(super) async fn is_symlink(&self, path: &str) -> bool {
+        let node = self
+            .value(Command::new("dag/get").with("arg", self.immutable_path(path).await))
+            .await;
+        // The UnixFS data of a link starts with these bytes, here in Base64.
+        node["Data"]["/"]["bytes"]
+            .as_str()
+            .is_some_and(|data| data.starts_with("CAQ"))
+    }
+
     /// Exports a complete DAG as a CAR.
     pub(super) async fn export(&self, cid: &str) -> Option<Vec<u8>> {
         Some(
