@@ -183,3 +183,27 @@ fn restored_pin_is_kept_on_a_drained_peer_until_another_has_it() {
         sim.until_on(&contents, &[0], mins(20)).await;
     });
 }
+
+#[test]
+fn lost_shard_of_an_unpinned_file_is_released_although_its_index_is_lost_too() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        let root = sim.store(0, 0..1, on(&[0])).await.remove(0);
+        sim.peer(0).unpin(root.cid).await.unwrap();
+
+        let file = sim.shard(&root, true);
+        let [stored, lost] = &file.shards[..] else {
+            unreachable!()
+        };
+        sim.ipfs.put(0, stored);
+        for pin in file.pins(&on(&[0])) {
+            sim.peer(0).pin(pin).await.unwrap();
+        }
+        sleep(secs(30)).await;
+
+        sim.peer(0).unpin(root.cid).await.unwrap();
+        sleep(mins(15)).await;
+        assert!(sim.peer(0).allocation(lost.cid).await.is_err());
+        assert!(sim.peer(0).allocation(stored.cid).await.is_ok());
+    });
+}

@@ -338,13 +338,33 @@ impl ShardKeeper {
                 _ => continue,
             };
 
-            let at = self.root_ended_at(&index).await?;
-            let shards = self.writer.shards.shards_in(*cid).await;
-            if let (Some(at), Ok(shards)) = (at, shards) {
-                ended_at.extend(shards.iter().chain([cid]).map(|part| (*part, at)));
-            }
+            let Some(at) = self.root_ended_at(&index).await? else {
+                continue;
+            };
+            let parts = match self.writer.shards.shards_in(*cid).await {
+                Ok(shards) => shards.iter().chain([cid]).copied().collect(),
+                Err(_) => self.lost_shards_of(&index, unused).await?,
+            };
+            ended_at.extend(parts.into_iter().map(|part| (part, at)));
         }
         Ok(ended_at)
+    }
+
+    /// Returns those of the `unused` shards that have no replica, and are not newer than a
+    /// cluster DAG that cannot be read. Nobody could unpin them, and a drain would wait for them.
+    /// A shard with a replica stays, because it may belong to another upload.
+    async fn lost_shards_of(&self, index: &Pin, unused: &BTreeSet<Cid>) -> Result<Vec<Cid>> {
+        let mut lost = Vec::new();
+        for cid in unused {
+            if let Some(shard) = self.writer.reader.get_local(cid)?
+                && shard.pin_type == PinType::Shard
+                && shard.timestamp <= index.timestamp
+                && !self.writer.replicas.is_stored(&shard).await
+            {
+                lost.push(*cid);
+            }
+        }
+        Ok(lost)
     }
 
     /// Returns when the root of a cluster DAG stopped needing it, if that is known. A pin that has
