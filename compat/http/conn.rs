@@ -492,6 +492,13 @@ enum Inner {
     Dropped,
 }
 
+impl RequestBody {
+    /// Returns whether the body is known to have no further bytes.
+    pub fn is_empty(&self) -> bool {
+        http_body::Body::is_end_stream(self)
+    }
+}
+
 impl From<Bytes> for RequestBody {
     fn from(bytes: Bytes) -> Self {
         let inner = Inner::Buffered(if bytes.is_empty() { None } else { Some(bytes) });

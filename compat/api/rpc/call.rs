@@ -176,7 +176,7 @@ impl Call {
 /// Returns the lines of the first file in a multipart body, without blank ones. Kubo's command line
 /// sends the first line of its standard input in the URL, and the others this way.
 pub async fn body_args(headers: &HeaderMap, body: RequestBody) -> Result<Vec<String>, Failure> {
-    if !is_multipart(headers) {
+    if !is_multipart(headers) || body.is_empty() {
         return Ok(Vec::new());
     }
 

@@ -472,15 +472,11 @@ async fn get_writes_only_complete_content_below_its_target() {
     assert_eq!(names_in(&out), ["big", "site"]);
     assert_eq!(names_in(dir), ["copy", "out", "site"]);
 
-    // The name of one pin is the file name of another.
+    // The name of one pin wins over the file name of another.
     let other = stdout(ctl(&members, dir, &["add", "-Q", "--name", "site", "copy"]))
         .trim()
         .to_owned();
-    assert_refused(
-        &ctl(&members, dir, &["pin", "rm", "site"]),
-        "matches several pins",
-    );
-    assert_refused(&ctl(&members, dir, &["ls", "site"]), "matches several pins");
+    assert!(stdout(ctl(&members, dir, &["pin", "ls", "site"])).starts_with(&other));
     stdout(ctl(&members, dir, &["pin", "rm", "--no-status", "web/v1"]));
     assert_eq!(
         members.peers[0]
@@ -499,14 +495,10 @@ async fn get_writes_only_complete_content_below_its_target() {
     );
     stdout(ctl(&members, dir, &["pin", "rm", "--no-status", &other]));
     assert_refused(
-        &ctl(&members, dir, &["pin", "restore", "site"]),
-        "matches several pins",
-    );
-    assert_refused(
         &ctl(&members, dir, &["pin", "restore", "sit"]),
         "neither a CID nor the name",
     );
-    assert!(stdout(ctl(&members, dir, &["pin", "restore", "copy"])).starts_with(&other));
+    assert!(stdout(ctl(&members, dir, &["pin", "restore", "site"])).starts_with(&other));
     assert_eq!(
         members.peers[0]
             .pins()
@@ -533,8 +525,8 @@ async fn file_is_not_lost_silently_because_another_has_the_same_content() {
         "{added:?}"
     );
     assert_eq!(stdout(added), cid);
-    stdout(ctl(&["pin", "edit", "--name", "scratch", cid.trim()]));
-    for name in ["copy.txt", "scratch"] {
+    for (pin_name, name) in [("", "copy.txt"), ("scratch", "scratch")] {
+        stdout(ctl(&["pin", "edit", "--name", pin_name, cid.trim()]));
         assert_refused(
             &ctl(&["pin", "rm", name]),
             "\"keep.txt\" and \"copy.txt\" have the same content",
