@@ -77,7 +77,9 @@ impl AddRequest {
             }
         }
 
-        let (params, import) = given.resolve(defaults, base).map_err(Failure::new)?;
+        let (params, mut import) = given.resolve(defaults, base).map_err(Failure::new)?;
+        import.unique_names = true;
+
         let output = Output {
             encoder: call.encoder()?,
             is_silent: given.flag("silent"),
@@ -258,7 +260,6 @@ impl Given {
         import.preserve_mode = self.flag("preserve-mode");
         import.preserve_mtime = self.flag("preserve-mtime");
         import.only_hash = self.flag("only-hash");
-        import.unique_names = true;
 
         let is_set = |name: &str| self.number(name).is_some_and(|number| number != 0);
         let preserves_metadata = import.preserve_mode || import.preserve_mtime;
