@@ -2,32 +2,22 @@
 
 use cluster_types::{Cid, PinMode, PinOptions};
 
-use crate::{ClusterApi, Result};
+use crate::{ClusterApi, ErrorKind, Result};
 
-/// Runs `write` with `options`. If a direct pin is refused and the CID is pinned recursively, runs
-/// it again for a recursive pin, which the Go implementation would have made.
-pub async fn keeping_recursive<T, F: Future<Output = Result<T>>>(
+/// Turns a request for a direct pin into one for a recursive pin, if `cid` is pinned recursively.
+pub async fn keep_recursive(
     api: &dyn ClusterApi,
     cid: Cid,
-    options: PinOptions,
-    write: impl Fn(PinOptions) -> F,
-) -> Result<T> {
+    options: &mut PinOptions,
+) -> Result<()> {
     if options.mode != PinMode::Direct {
-        return write(options).await;
+        return Ok(());
     }
 
-    let refusal = match write(options.clone()).await {
-        Ok(written) => return Ok(written),
-        Err(refusal) => refusal,
-    };
-    let existing = api.allocation_for_write(cid).await;
-    if !existing.is_ok_and(|pin| pin.options.mode == PinMode::Recursive) {
-        return Err(refusal);
+    match api.allocation_for_write(cid).await {
+        Ok(existing) => options.mode = existing.options.mode,
+        Err(cause) if cause.kind == ErrorKind::NotFound => {}
+        Err(cause) => return Err(cause),
     }
-
-    let recursive = PinOptions {
-        mode: PinMode::Recursive,
-        ..options
-    };
-    write(recursive).await
+    Ok(())
 }

@@ -51,7 +51,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 
 pub use self::allocations::resolve_allocations;
 pub use self::archive::ArchiveApi;
-pub use self::direct::keeping_recursive;
+pub use self::direct::keep_recursive;
 pub use self::file_info::{FileInfoApi, PublicHosts};
 pub use self::names::{NameApi, Publication};
 pub use self::session::Session;

@@ -38,8 +38,8 @@ pub(super) async fn pin(call: Call) -> Answer {
     let mode = options
         .pin_update
         .map_or(options.mode, |_| PinMode::Recursive);
-    let write = |options| call.api.pin(Pin::with_options(cid, options));
-    let pin = api::keeping_recursive(&*call.api, cid, options, write).await?;
+    api::keep_recursive(&*call.api, cid, &mut options).await?;
+    let pin = call.api.pin(Pin::with_options(cid, options)).await?;
 
     let mut overruled = pin.overruled(expire_at, factors);
     overruled.extend(pin.overruled_mode(mode));

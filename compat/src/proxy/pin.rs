@@ -70,24 +70,21 @@ pub(super) async fn add(context: &Context, query: &Query, request: Request) -> R
     let mut cids = Vec::with_capacity(paths.len());
     for path in &paths {
         let name = options::text(query, &["name", "n"]).to_string();
-        let options = PinOptions {
+        let mut options = PinOptions {
             mode,
             name,
             ..PinOptions::default()
         };
         let pinned = async {
             let cid = resolve(api, path).await?;
-            let write = |options| {
-                let pin = Pin::with_options(cid, options);
-                api.merge_pin(PinRequest::new(pin, context.requester))
-            };
 
             // The Go implementation knows only the option `type`, and refuses what it cannot do.
-            if query.get("type") == "direct" {
-                write(options).await
-            } else {
-                cluster_api::keeping_recursive(api, cid, options, write).await
+            if query.get("type") != "direct" {
+                cluster_api::keep_recursive(api, cid, &mut options).await?;
             }
+
+            let pin = Pin::with_options(cid, options);
+            api.merge_pin(PinRequest::new(pin, context.requester)).await
         };
         match cluster_api::space::explained(&*context.api, pinned.await).await {
             Ok(pin) => cids.push(pin.cid),

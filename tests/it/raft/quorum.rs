@@ -99,21 +99,18 @@ async fn writes_without_quorum_are_not_resolved_from_the_local_pinset() {
             response.url().to_string(),
             response.status().as_u16(),
             response.text().await.unwrap(),
+            began.elapsed(),
         )
     });
-    for (url, status, text) in join_all(responses).await {
+    for (url, status, text, took) in join_all(responses).await {
         let expected =
             "timed out waiting for leader: context deadline exceeded; the write was not applied";
         assert!(
             status == 500 && text.contains(expected),
             "{url}: {status} {text}"
         );
+        assert!(took < WAIT_FOR_LEADER * 2, "{url} waited twice: {took:?}");
     }
-    assert!(
-        began.elapsed() < WAIT_FOR_LEADER * 2,
-        "a request waited twice: {:?}",
-        began.elapsed()
-    );
     assert_eq!(pinned_cids(peer).await, [present.to_string()].into());
 }
 
