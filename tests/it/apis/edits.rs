@@ -140,6 +140,29 @@ async fn sharded_pin_is_edited_and_audited_with_its_shards() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn update_onto_a_sharded_file_keeps_its_shards() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+    pin(&peer, 1, "name=old&meta-team=red").await;
+    let events = sharded::add(&peer, "shard-size=6000", "big", 12_000).await;
+    let root = events.iter().find(|event| event["name"] == "big").unwrap();
+    let root = root["cid"].as_str().unwrap();
+
+    let all_pins = async || peer.rest("GET", "/allocations?filter=all").await;
+    let n_pins = all_pins().await.documents().len();
+    let update = format!("/pins/{root}?pin-update={}", cid(1));
+    let updated = peer.rest("POST", &update).await;
+    assert_eq!(updated.status, 200, "{}", updated.text());
+
+    let updated = &updated.documents()[0];
+    assert_eq!(updated["type"], "meta-pin");
+    assert_eq!(updated["name"], "old");
+    assert_eq!(updated["metadata"]["team"], "red");
+    assert_eq!(all_pins().await.documents().len(), n_pins);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn second_sharded_add_does_not_weaken_shared_shards() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});

@@ -249,6 +249,8 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
 
     let may_reshape = is_users(party) && claiming.is_alone();
     let is_served = match existing.pin_type {
+        // An update asks for the options of another pin, not for another way of storing this one.
+        PinType::Meta if facts.updated.is_some() => true,
         PinType::Meta => {
             !may_reshape || !claiming.replaces() && pin.max_depth != 0 && source != Source::Upload
         }
