@@ -271,8 +271,8 @@ impl Client {
         })
     }
 
-    /// Must precede each request that pins a CID, as it does in this client's own methods. In a lower Go cluster it records the pin as this
-    /// peer's, unless somebody else has made it.
+    /// Must precede each request that pins a CID, as it does in this client's own methods. In a
+    /// lower Go cluster it records the pin as this peer's, unless somebody else has made it.
     pub async fn before_pin(&self, cid: &Cid) -> Result<(), Error> {
         if self.is_go_cluster() && self.pin_ls_cid(cid, -1).await? == IpfsPinStatus::Unpinned {
             self.inner.go_cluster.set_observed(cid, false).await?;

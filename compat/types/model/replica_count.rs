@@ -96,7 +96,7 @@ pub struct ReplicaCount {
     pub cid: Cid,
     /// Number of replicas that count.
     pub confirmed: u64,
-    /// Number of further peers whose lower Go cluster lists the pin, without evidence of its content.
+    /// Number of further peers whose lower Go cluster lists the pin, but has not shown its content.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub unobserved: u64,
     /// Number of replicas for [`Threshold::Minimum`].

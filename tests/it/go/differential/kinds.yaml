@@ -89,12 +89,20 @@ Go:
     difference: '^response\.stderr: "" => "Warning: not allocated to'
 
   - row: "`pin-update` onto an existing pin"
-    situation: ^(Rest|Ctl) Update.*; was
+    situation: ^(Rest|Ctl|Pinsvc) Update.*; was
     difference: '^(state\.pinset|response\.body)\.\*\.(allocations|replication_factor|expire_at|mode|max_depth)|^state\.daemons|^response\.body(: .*\| PIN.* => .*\| PIN|\.\*\.peer_map)'
 
   - row: holders of a pin that is allocated again
     situation: ^(Rest|Ctl|Pinsvc) (Add|Pin|Update).*; was
     difference: '(allocations|daemons\.\*): \["[^"]+"\] => \[("[^"]+",?)+\]$'
+
+  - row: holders of a pin that is allocated again
+    situation: ^Ctl Pin.*; was .* with factor (2|-1)
+    difference: '^response\.body(: .*Factor: 1--1 .* => .*Factor: 1--1 |\.\*\.peer_map\.\*\.(status|timestamp))'
+
+  - row: a sharded file in a request to pin or update
+    situation: Update:.*; was direct meta-pin
+    difference: '^(state\.pinset|response\.body)\.\*\.(type|reference|shard_size|max_depth|mode)|^state\.(pinset|daemons)|^response\.body: '
 
   - row: direct pins (`add/sharded` 6)
     situation: ^((Rest|Ctl) Status|Pinsvc (List|Status)).*a direct pin exists
@@ -153,6 +161,12 @@ Release:
     situation: '^(Ctl|Shell).*(a\.txt|name!?~)'
     difference: '^response\.(stderr: .*matches several pins|status: [12] => 0|body)|^state'
 
+  # The release edited a pin that it had selected by the name of its file.
+  - row: also matched the file of a pin with another name
+    situation: ^Shell Pin.*name~.*each pin edit
+    difference: ^(state|response\.body)
+    exception: ^rule\.replicas
+
   - row: "`csv` put file names into the column `name`"
     situation: ^Shell List.*\| csv
     difference: ^response\.body
@@ -164,6 +178,12 @@ Release:
   - row: A request for a direct pin failed
     situation: ^(Rest Pin:.POST./pins/Qm.*mode=direct|Proxy Pin.*recursive=false).*; was recursive
     difference: '^response\.(status: 500 => 200|body)|^state'
+
+  # The request has an expiry, and the release refused it as a whole.
+  - row: A request for a direct pin failed
+    situation: ^Rest Pin:.POST./pins/Qm.*expire-in.*mode=direct.*; was recursive
+    difference: ^(state|response)
+    exception: ^rule\.lifetime
 
   - row: now decides whether any copy may go
     situation: (Add|Pin):.*; was
