@@ -309,6 +309,9 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
         .map_err(|cause| Failure::new(format!("{text}: {cause}")))?;
 
     let entry = unixfs::stat(&source, cid).await?;
+    if matches!(entry.kind, EntryKind::Symlink(_)) {
+        return Err(Failure::new("symlinks not yet supported"));
+    }
     if entry.kind != EntryKind::File {
         return Err(Failure::new(format!("{text} was not a file")));
     }

@@ -45,10 +45,8 @@ pub(super) async fn add_link(core: Arc<Core>, call: Call) -> Result<Reply, Failu
 
     let size = if child.codec() == ipld::DAG_PB {
         cumulative_size(&Node::decode(&block).map_err(Failure::new)?, block.len())
-    } else if child.codec() == ipld::RAW {
-        block.len() as u64
     } else {
-        0
+        block.len() as u64
     };
     patch(core, call, Edit::Add(child, size)).await
 }

@@ -533,7 +533,11 @@ impl Generator {
                 // Kubo fails halfway through the copy of a symbolic link, and keeps it damaged.
                 let stat = self.reference.stat(&source).await;
                 let is_link = self.suits_embedded_node && self.reference.is_symlink(&source).await;
-                if is_link || stat["CumulativeSize"].as_u64() > Some(MAX_COPIED_BYTES) {
+                // It also replaces a file that has a single raw leaf by that leaf.
+                let may_shrink =
+                    self.suits_embedded_node && stat["Type"] == "file" && stat["Blocks"] == 1;
+                if is_link || may_shrink || stat["CumulativeSize"].as_u64() > Some(MAX_COPIED_BYTES)
+                {
                     return Command::new("files/stat").with("arg", source);
                 }
                 Command::new("files/cp")

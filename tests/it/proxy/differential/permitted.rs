@@ -15,6 +15,13 @@ pub(super) fn normalize(command: &Command, mut output: Output) -> Output {
         if String::from_utf8_lossy(&output.body).contains("func called on wrong kind") {
             output.body = b"the path leads below a file".into();
         }
+
+        // The words for a missing key, which in Kubo depend on the codec and on the command.
+        let missing = r#"(key not found:|no link named) (\\"[^"]+")( under [[:alnum:]]+)?"#;
+        let missing = regex::bytes::Regex::new(missing).unwrap();
+        if command.path == "pin/add" {
+            output.body = missing.replace(&output.body, &b"no $2"[..]).into_owned();
+        }
         return output;
     }
     let has = |name| command.option(name).is_some();
