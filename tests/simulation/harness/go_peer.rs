@@ -174,12 +174,18 @@ impl GoPeer {
         }
     }
 
-    /// Requests all allocated pins again at every `pin_recover_interval`.
+    /// Requests the failed and the missing pins again at every `pin_recover_interval`. Go:
+    /// `recoverWithPinInfo`.
     async fn recover(&self) {
         let interval: Duration = self.args.config.cluster.pin_recover_interval.to_std();
         loop {
             for pin in self.pins().await.into_values() {
-                self.enqueue(pin);
+                let (status, _) = self.status(&pin).await;
+                if status == TrackerStatus::PIN_ERROR
+                    || status == TrackerStatus::UNEXPECTEDLY_UNPINNED
+                {
+                    self.enqueue(pin);
+                }
             }
             sleep(interval).await;
         }
