@@ -287,6 +287,12 @@ impl Generator {
             return uploads::add_empty(&mut self.chance);
         };
 
+        // Kubo would inline the patched block, which can exceed the 64 bytes of our CIDs.
+        let cid = cluster_compat::types::parse_cid(&root.cid).unwrap();
+        if self.suits_embedded_node && cid.hash().code() == 0 {
+            return uploads::add_empty(&mut self.chance);
+        }
+
         let name = self.chance.pick(&["a", "b.txt", "new", "a/new", "x/y"]);
         if self.chance.one_in(3) {
             return Command::new("object/patch/rm-link")
