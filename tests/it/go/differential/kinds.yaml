@@ -100,8 +100,10 @@ Go:
     situation: ^Ctl Pin.*; was .* with factor (2|-1)
     difference: '^response\.body(: .*Factor: 1--1 .* => .*Factor: 1--1 |\.\*\.peer_map\.\*\.(status|timestamp))'
 
+  # The daemons have the shards, and so no recursive pin of the root.
   - row: a sharded file in a request to pin or update
     situation: Update:.*; was direct meta-pin
+    exception: ^rule\.replicas
     difference: '^(state\.pinset|response\.body)\.\*\.(type|reference|shard_size|max_depth|mode)|^state\.(pinset|daemons)|^response\.body: '
 
   - row: direct pins (`add/sharded` 6)
@@ -174,6 +176,12 @@ Release:
   - row: "`pin update` onto a CID that was pinned already"
     situation: Update:.*; was
     difference: ^(state|response)
+
+  # The request has an expiry, and the release refused it for a sharded file.
+  - row: "`pin update` onto a CID that was pinned already"
+    situation: Update:.*expire-in.*; was direct meta-pin.*; the baseline failed
+    difference: ^(state|response)
+    exception: ^rule\.lifetime
 
   - row: A request for a direct pin failed
     situation: ^(Rest Pin:.POST./pins/Qm.*mode=direct|Proxy Pin.*recursive=false).*; was recursive
