@@ -8,4 +8,5 @@
 
 mod harness;
 mod histories;
+mod isolation;
 mod scenarios;

@@ -34,6 +34,16 @@ fn refused_items<T: Send + 'static>() -> Items<T> {
 }
 
 impl Cluster {
+    /// Returns the API of a party that sees and removes only its own claims.
+    #[doc(hidden)]
+    pub fn limited_to_own_pins(&self, party: Party) -> Arc<dyn ClusterApi> {
+        Arc::new(OwnView(Self {
+            party,
+            is_own_only: true,
+            ..self.clone()
+        }))
+    }
+
     /// Refuses an edit that would change the name, metadata or origins that a token with the scope
     /// `own` has given its claim. The token would lose its values, and would read those of the
     /// editor.

@@ -31,7 +31,7 @@ pub(crate) const NO_SPACE: Option<&str> = Some("no space left on device");
 /// What a daemon keeps on its disk.
 #[derive(Clone)]
 pub(crate) struct Repo {
-    id: PeerId,
+    pub(crate) id: PeerId,
     /// The readable blocks of each DAG, by the text of its CID.
     blocks: HashMap<Arc<str>, Blocks>,
     /// The blocks that are stored with wrong bytes. Only hashing tells them from good ones.
