@@ -183,6 +183,11 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn pin(&self, pin: Pin) -> Result<Pin>;
     /// Removes a pin from the pinset, whoever needs it, and returns the removed pin.
     async fn unpin(&self, cid: Cid) -> Result<Pin>;
+    /// Like [`ClusterApi::unpin`], but the claims of tokens with the scope `own` stay. The default
+    /// implementation knows no such tokens, and calls `unpin`.
+    async fn unpin_sparing_guests(&self, cid: Cid) -> Result<Pin> {
+        self.unpin(cid).await
+    }
     /// Resolves an IPFS path with the IPFS daemon and pins the resulting CID. `path` must start
     /// with `/ipfs/`, `/ipns/` or `/ipld/`.
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin>;
@@ -217,7 +222,7 @@ pub trait ClusterApi: Send + Sync + 'static {
         not_offered("waiting for the content of a pin")
     }
     /// Ends the requester's [claims](cluster_types::Claim), and removes the pin if no claim is
-    /// left. The users' request also ends the claims of tokens and secrets. The default
+    /// left. The users' request also ends the claims of secrets and `add` tokens. The default
     /// implementation calls `unpin`.
     async fn release_pin(&self, cid: Cid, _requester: Requester) -> Result<()> {
         self.unpin(cid).await.map(drop)

@@ -4,7 +4,7 @@ use cluster_types::go::query::{Query, escape, path_escape};
 use cluster_types::{
     About, Activity, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event,
     EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, HealthReport, HealthSummary, Id,
-    ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin,
+    ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, Party, PeerId, Pin,
     PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Revocation, Summary, Token,
     TokenRequest, Version, Why,
 };
@@ -82,6 +82,28 @@ impl RestClient {
     pub async fn unpin_path(&self, path: &str) -> Result<Pin> {
         self.document(Method::DELETE, &format!("/pins{}", escape_path(path)))
             .await
+    }
+
+    /// Like [`Self::unpin_path`], but the claims of tokens with the scope `own` stay. Go peers and
+    /// older Rust peers end those too.
+    pub async fn unpin_path_sparing_guests(&self, path: &str) -> Result<Pin> {
+        let target = format!("/pins{}?spare-guests=true", escape_path(path));
+        self.document(Method::DELETE, &target).await
+    }
+
+    /// Returns the party whose claims this client's requests make (`GET /about`). Go peers and
+    /// older Rust peers do not say, so that is taken to be the users.
+    pub async fn party(&self) -> Result<Party> {
+        match self
+            .document::<serde_json::Value>(Method::GET, "/about")
+            .await
+        {
+            Ok(about) => Ok(about["party"]
+                .as_str()
+                .map_or_else(Party::users, |party| party.to_owned().into())),
+            Err(error) if error.code == 404 => Ok(Party::users()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Lists the pinset (`GET /allocations`). `filter` is a comma-separated list of pin types.

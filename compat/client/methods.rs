@@ -59,6 +59,12 @@ impl ClusterApi for RestClient {
         Ok(RestClient::unpin(self, cid).await?)
     }
 
+    async fn unpin_sparing_guests(&self, cid: Cid) -> Result<Pin> {
+        Ok(self
+            .unpin_path_sparing_guests(&format!("/ipfs/{cid}"))
+            .await?)
+    }
+
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
         let path = parse_path(path).map_err(Error::bad_request)?;
         Ok(RestClient::pin_path(self, &path, &options).await?)

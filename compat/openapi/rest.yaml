@@ -364,6 +364,8 @@ paths:
       tags: [pins]
       summary: Unpins a CID
       description: Removes the pin with all its claims. `POST /removed/{hash}/restore` restores it.
+      parameters:
+        - { $ref: "#/components/parameters/spareGuests" }
       responses:
         "200": { description: The pin that was removed, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
         "400": { $ref: "#/components/responses/Refused" }
@@ -482,6 +484,8 @@ paths:
         "500": { $ref: "#/components/responses/Failed" }
     delete:
       operationId: unpinPath
+      parameters:
+        - { $ref: "#/components/parameters/spareGuests" }
       tags: [pins]
       summary: Resolves a path and unpins it
       responses:
@@ -1342,6 +1346,11 @@ components:
       description: The cursor of the next page; absent on the last one
       schema: { type: string }
   parameters:
+    spareGuests:
+      name: spare-guests
+      in: query
+      description: Leaves the claims of tokens with the scope `own`. The request fails if the pin has no other claim.
+      schema: { type: boolean }
     hash: { name: hash, in: path, required: true, description: A CID, schema: { type: string, minLength: 1 }, example: bafkqabdsnuqgc }
     peer: { name: peer, in: path, required: true, description: A peer id, schema: { type: string, minLength: 1 }, example: 12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt }
     member: { name: peer, in: path, required: true, description: Name or id of a member, schema: { type: string, minLength: 1 }, example: 12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt }
@@ -1997,6 +2006,7 @@ components:
         peername: { type: string }
         build: { type: string, description: The version and commit of ipfs-cluster-rs; absent in older releases }
         own: { type: boolean, description: "Present if the token of the request has the scope `own`" }
+        party: { type: string, description: "The party of the request's claims, if its token has the scope `add` or `own`" }
         scope: { type: string, enum: [read, add, write, admin], description: The scope of the request's token if it has one }
         public_gateways: { type: array, items: { type: string }, description: The public host names of the gateway }
         sites: { type: object, additionalProperties: { type: string }, description: The published name of each host name }

@@ -48,6 +48,9 @@ struct AboutResponse {
     /// The scope of the caller's token, if the request has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     scope: Option<&'static str>,
+    /// The party of the caller's claims, unless that is the users.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    party: Option<cluster_types::Party>,
     #[serde(flatten)]
     hosts: PublicHosts,
 }
@@ -55,10 +58,13 @@ struct AboutResponse {
 /// Handles `GET /about`: returns facts about this peer from which a user interface decides which
 /// actions to offer.
 pub(super) async fn about(call: Call) -> Answer {
-    let scope = match Caller::of(&call.request) {
-        Some(Caller::Token(session)) => Some(session.token.scope.as_str()),
+    let token = match Caller::of(&call.request) {
+        Some(Caller::Token(session)) => Some(&session.token),
         _ => None,
     };
+    let scope = token.map(|token| token.scope.as_str());
+    let may_add = token.filter(|token| token.scope == cluster_types::Scope::Add);
+    let party = may_add.map(cluster_types::Party::of_token);
     let hosts = call
         .cluster()
         .file_info()
@@ -67,6 +73,7 @@ pub(super) async fn about(call: Call) -> Answer {
 
     let about = AboutResponse {
         scope,
+        party,
         hosts,
         peer: call.api.about().await?,
         build: cluster_types::build(),

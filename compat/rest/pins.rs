@@ -1,6 +1,7 @@
 //! Handlers that add, edit and remove pins, by CID or by path. Also handlers that list and remove
 //! orphans (IPFS daemon pins that are not allocated to the daemon's peer).
 
+use cluster_api::access::Caller;
 use cluster_api::{self as api, resolve_allocations};
 use cluster_http::respond;
 use cluster_types::go::path::ContentPath;
@@ -9,6 +10,9 @@ use http::StatusCode;
 
 use super::error::{Failure, document};
 use super::{Answer, Call};
+
+/// The parameter with which an unpin leaves the claims of tokens with the scope `own`.
+const SPARE_GUESTS: &str = "spare-guests";
 
 /// A written pin, with the options of the request that have no effect.
 #[derive(serde::Serialize)]
@@ -38,7 +42,9 @@ pub(super) async fn pin(call: Call) -> Answer {
     let mode = options
         .pin_update
         .map_or(options.mode, |_| PinMode::Recursive);
-    api::keep_recursive(&*call.api, cid, &mut options).await?;
+    if Caller::may_write(&call.request) {
+        api::keep_recursive(&*call.api, cid, &mut options).await?;
+    }
     let pin = call.api.pin(Pin::with_options(cid, options)).await?;
 
     let mut overruled = pin.overruled(expire_at, factors);
@@ -61,7 +67,11 @@ pub(super) async fn edit(call: Call) -> Answer {
 /// Handles `DELETE /pins/{hash}`: removes the CID from the pinset.
 pub(super) async fn unpin(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
-    let pin = call.api.unpin(cid).await?;
+    let pin = if call.flag(SPARE_GUESTS)? {
+        call.api.unpin_sparing_guests(cid).await?
+    } else {
+        call.api.unpin(cid).await?
+    };
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
@@ -81,7 +91,12 @@ pub(super) async fn pin_path(call: Call) -> Answer {
 /// Handles `DELETE /pins/{keyType}/{path}`: unpins the CID that an IPFS path resolves to.
 pub(super) async fn unpin_path(call: Call) -> Answer {
     let (path, _) = path_target(&call)?;
-    let pin = call.api.unpin_path(&path).await?;
+    let pin = if call.flag(SPARE_GUESTS)? {
+        let cid = call.api.resolve(&path).await?;
+        call.api.unpin_sparing_guests(cid).await?
+    } else {
+        call.api.unpin_path(&path).await?
+    };
     Ok(respond::json(StatusCode::OK, &pin))
 }
 

@@ -30,6 +30,11 @@ export function may(scope) {
   return !isReadOnly() && hasScope(scope);
 }
 
+/** Returns whether the user's token has the scope `own`. */
+export function isGuest() {
+  return known.own ?? false;
+}
+
 /** Returns whether the user may unpin. A token with the scope `own` sees only pins that it may remove. */
 export function mayUnpin() {
   return may(known.own ? 'add' : 'write');

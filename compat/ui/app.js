@@ -3,7 +3,7 @@
 
 import { Refused, authorization, follow, get, signOut, whenUnauthorized } from './api.js';
 import { decode, el, errorText, note, set } from './dom.js';
-import { hasScope, setAbout } from './about.js';
+import { hasScope, isGuest, setAbout } from './about.js';
 import { activity, lastEventId, remember } from './activity.js';
 import { add } from './add.js';
 import { browse } from './browse.js';
@@ -66,7 +66,9 @@ function show(isFirst) {
   // Bookmarks from earlier releases call the list of files "pins".
   if (/^#\/?pins\b/.test(location.hash)) history.replaceState(null, '', location.hash.replace(/\/?pins/, '/files'));
   const [first = '', ...rest] = location.hash.replace(/^#\/?|\?.*/g, '').split('/');
-  const name = Object.hasOwn(PAGES, first) ? first : 'overview';
+  // A guest may not ask the peers about a pin, so the page of a pin shows only its content.
+  const wanted = first === 'pin' && isGuest() ? 'browse' : first;
+  const name = Object.hasOwn(PAGES, wanted) ? wanted : 'overview';
   const page = PAGES[name];
   if (!page) return;
   shown.abort();
@@ -162,7 +164,7 @@ async function start() {
   if (failure && !mayOnlyPublish) note(errorText(failure));
   if (seesOnlyOwnFiles) {
     for (const link of document.querySelectorAll('nav a')) link.toggleAttribute('hidden', link.getAttribute('href') !== '#/files');
-    if (!/^#\/(files|add)/.test(location.hash)) history.replaceState(null, '', '#/files');
+    if (!/^#\/(files|add|pin|browse)/.test(location.hash)) history.replaceState(null, '', '#/files');
   }
   if (!hasScope('admin')) document.querySelector('#tabs a[href="#/tokens"]')?.toggleAttribute('hidden', true);
   if (mayOnlyPublish) {

@@ -12,7 +12,7 @@ import { size } from './values.js';
 /** @param {import('./types.js').View} view */
 export function browse({ root, signal }) {
   // The names stay percent-encoded, because they need not be UTF-8.
-  const segments = location.hash.replace(/^#\/?browse|\?.*/g, '').split('/').filter(Boolean)
+  const segments = location.hash.replace(/^#\/?(browse|pin)|\?.*/g, '').split('/').filter(Boolean)
     .map((segment) => segment.replace(/[^\w.~%-]/gu, encodeURIComponent));
   const [cid] = segments;
   if (!cid || !segments.every(isSegment)) return fill(root, el('h1', {}, 'Browse'), el('p', {}, 'This is not a valid path.'));
@@ -25,8 +25,15 @@ export function browse({ root, signal }) {
   const { node, buttons, load } = content(segments.join('/'), signal);
   root.append(el('nav', { class: 'crumbs', 'aria-label': 'Path' }, el('a', { href: lastSearch() }, 'All files'), ' / ', top, parents),
     title, el('p', { class: 'actions' }, buttons), el('div', { class: 'details' }, node, facts));
-  filesOf([cid], signal).then((pins) => fill(top, named(labelOf(pins.get(cid)) || short(cid))), (error) => { top.title = errorText(error); });
-  load(segments.length > 1 ? name : '').then((entry) => {
+  const label = filesOf([cid], signal).then((pins) => labelOf(pins.get(cid)), (error) => {
+    top.title = errorText(error);
+    return '';
+  });
+  label.then((text) => {
+    fill(top, named(text || short(cid)));
+    if (text && segments.length === 1) fill(title, named(text));
+  });
+  (segments.length > 1 ? load(name) : label.then(load)).then((entry) => {
     if (!entry) return;
     title.prepend(icon(entry.kind, name));
     facts.hidden = false;

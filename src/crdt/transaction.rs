@@ -3,6 +3,7 @@
 
 use cluster_types::Cid;
 use state::consensus::PinsetEvent;
+use store::meta::GIVEN_UP_PREFIX;
 use store::{KvWrite, Table, outbox};
 use tracing::{debug, info};
 use wire::key;
@@ -127,6 +128,10 @@ pub(super) fn apply_effects(
                 let before = stored_value(transaction, key)?;
                 state::changed(transaction, key, before.as_deref(), None)?;
                 transaction.delete(Table::Values, key)?;
+            }
+            Write::Put(Table::Meta, row, value) if row.starts_with(GIVEN_UP_PREFIX) => {
+                let key = &row[GIVEN_UP_PREFIX.len()..];
+                state::removed::on_superseded_write(transaction, key, value)?;
             }
             Write::Put(table, key, row) => transaction.put(*table, key, row)?,
             Write::Delete(table, key) => _ = transaction.delete(*table, key)?,

@@ -53,14 +53,14 @@ impl Intent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Version {
     allocations: Option<Vec<PeerId>>,
-    min: i64,
+    min: Option<usize>,
 }
 
 impl Version {
     fn of(pin: &Pin) -> Self {
         Self {
             allocations: pin.allocations.clone(),
-            min: pin.options.replication_factor_min,
+            min: pin.min_replicas(),
         }
     }
 }
@@ -87,10 +87,9 @@ impl Need {
         }
     }
 
-    /// A pin needs its minimum replication factor. That is 1 for a pin on every peer.
+    /// A pin needs the highest minimum of its claims. That is 1 for a claim on every peer.
     pub fn minimum(pin: &Pin) -> Self {
-        let min = usize::try_from(pin.options.replication_factor_min).unwrap_or(1);
-        Self::replicas(pin, min)
+        Self::replicas(pin, pin.min_replicas().unwrap_or(1))
     }
 
     /// A pin needs `n_replicas` on trusted peers, and at least one.

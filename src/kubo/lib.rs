@@ -70,7 +70,7 @@ pub use self::local::LocalContent;
 use self::local::LookupBreaker;
 pub use self::lower::UNOBSERVED;
 pub use self::ls::PinState;
-pub use self::pin::{PIN_UNCONFIRMED, Progress};
+pub use self::pin::{PIN_UNCONFIRMED, Progress, origins_to_try};
 pub use self::probe::Probed;
 use self::request::{Daemon, Limit};
 use self::temp_pin::TempPins;

@@ -7,7 +7,7 @@ use base::observe::metrics;
 use cluster_types::api::PIN_NOT_FOUND;
 use cluster_types::go::query::escape;
 use cluster_types::rpc::{MAX_PIN_NAME_BYTES, NOT_PINNED};
-use cluster_types::{Cid, Pin, PinMode};
+use cluster_types::{Cid, MAX_FURTHER_ORIGINS, Multiaddr, Pin, PinMode};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt};
 use serde::de::IgnoredAny;
@@ -36,6 +36,20 @@ json::object! {
         pins: Option<IgnoredAny> = "Pins",
         message: Text<'a> = "Message",
     }
+}
+
+/// Returns the origins of a pin to which the daemon is asked to connect. A shared pin has those of
+/// its further claims at the end, and the first claim must not crowd them out.
+pub fn origins_to_try(pin: &Pin) -> Vec<&Multiaddr> {
+    let origins = pin.options.origins.as_deref().unwrap_or_default();
+    let (first, rest) = origins.split_at(origins.len().min(MAX_ORIGINS));
+
+    let is_shared = pin.options.owners().nth(1).is_some();
+    let n_further = if is_shared { MAX_FURTHER_ORIGINS } else { 0 };
+    first
+        .iter()
+        .chain(&rest[rest.len().saturating_sub(n_further)..])
+        .collect()
 }
 
 /// The progress of a running pin request.
@@ -90,10 +104,8 @@ impl Client {
         self.count_event();
         let _event = self.event_at_end();
 
-        let origins = pin.options.origins.as_deref().unwrap_or_default();
-        let mut connecting: FuturesUnordered<_> = origins
-            .iter()
-            .take(MAX_ORIGINS)
+        let mut connecting: FuturesUnordered<_> = origins_to_try(pin)
+            .into_iter()
             .map(|origin| self.connect(origin, Limit::NONE))
             .collect();
         let work = self.fetch(pin, progress);

@@ -20,6 +20,7 @@ mod export;
 pub mod files;
 mod import;
 pub mod index;
+pub mod lowered;
 mod pinset;
 pub mod removed;
 mod sort;
@@ -31,7 +32,7 @@ pub use self::import::{Import, import};
 pub use self::pinset::{Cursor, Pinset, Stored};
 pub use self::sort::{Entry, Sorted, Sorter};
 
-/// Updates the index and the log of removed pins. Call this in the transaction that writes a pin,
+/// Updates the index and the records of removed and lowered pins. Call this in the transaction that writes a pin,
 /// with the encoded pin before and after the change.
 pub fn changed(
     t: &mut dyn store::KvWrite,
@@ -40,7 +41,12 @@ pub fn changed(
     now: Option<&[u8]>,
 ) -> Result<(), store::Error> {
     index::changed(t, key, before, now)?;
-    before.map_or(Ok(()), |before| removed::on_change(t, key, before, now))
+    let Some(before) = before else {
+        return Ok(());
+    };
+
+    lowered::on_change(t, key, before, now)?;
+    removed::on_change(t, key, before, now)
 }
 
 /// An error in reading, querying, exporting or importing the pinset.

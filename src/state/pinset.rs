@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_types::{
     Cid, FileQuery, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes,
@@ -26,6 +26,9 @@ const PAGE_EXCESS_BYTES: usize = 512 << 10;
 /// enough for a substring search over ten million names.
 const MAX_SCANS: usize = 24;
 
+/// Maximum number of faulty pins that a snapshot or the log names.
+const MAX_NAMED_PINS: usize = 20;
+
 /// A cheap handle that always reads the current state of the local pinset.
 #[derive(Clone)]
 pub struct Pinset {
@@ -45,12 +48,19 @@ pub struct Stored {
 pub struct Snapshot {
     rows: Sorted,
     n_unreadable: u64,
+    /// The first few CIDs of the pins that cannot be read.
+    unreadable: Vec<Cid>,
 }
 
 impl Snapshot {
     /// The number of stored pins that are left out because they cannot be read.
     pub const fn n_unreadable(&self) -> u64 {
         self.n_unreadable
+    }
+
+    /// Returns some of the pins that are left out because they cannot be read.
+    pub fn unreadable(&self) -> &[Cid] {
+        &self.unreadable
     }
 
     /// Returns the next pin in key order. Performs blocking I/O.
@@ -183,6 +193,7 @@ impl Pinset {
     ) -> Result<Snapshot, Error> {
         let mut rows = Sorter::new(scratch);
         let mut n_unreadable = 0;
+        let mut unreadable = Vec::new();
         let mut outcome = Ok(());
 
         read(&*self.source, |view| {
@@ -193,6 +204,8 @@ impl Pinset {
                     outcome = rows.push(key, value);
                 } else {
                     n_unreadable += 1;
+                    unreadable.extend(key::to_cid(key));
+                    unreadable.truncate(MAX_NAMED_PINS);
                 }
 
                 if outcome.is_ok() {
@@ -207,6 +220,7 @@ impl Pinset {
         Ok(Snapshot {
             rows: rows.finish()?,
             n_unreadable,
+            unreadable,
         })
     }
 
@@ -374,11 +388,34 @@ pub(super) fn read_pin(key: &[u8], value: &[u8]) -> Option<Pin> {
     };
 
     match pin_pb::decode_as(cid, value) {
-        Ok(pin) => Some(pin),
+        Ok(pin) => {
+            report_time_out_of_range(&pin);
+            Some(pin)
+        }
         Err(cause) => {
-            error!(target: "dsstate", "error deserializing pin ({}): {cause}", key.escape_ascii());
+            error!(target: "dsstate", "error deserializing pin ({cid}): {cause}");
             None
         }
+    }
+}
+
+/// Names a pin in the log, once, if lists and backups cannot show one of its times.
+fn report_time_out_of_range(pin: &Pin) {
+    static REPORTED: Mutex<Vec<Cid>> = Mutex::new(Vec::new());
+    let times = [pin.options.expire_at, pin.timestamp];
+    let Some(time) = times.into_iter().find(|time| !time.fits_json()) else {
+        return;
+    };
+
+    let mut reported = REPORTED.lock().unwrap_or_else(PoisonError::into_inner);
+    if reported.len() < MAX_NAMED_PINS && !reported.contains(&pin.cid) {
+        reported.push(pin.cid);
+        warn!(
+            target: "dsstate",
+            "the pin of {} has the time {time}, so lists and backups show the nearest one in the \
+             years 0 to 9999; pin it again to correct that",
+            pin.cid
+        );
     }
 }
 

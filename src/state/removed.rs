@@ -1,17 +1,16 @@
 //! The log of removed pins, from which they can be restored. The transaction that changes a pin
 //! also writes the log.
 //!
-//! A pin is recorded if it loses a claim of the users, a token or a secret, or the version of a
-//! published name. The claim of a token or a secret is not recorded if another client's claim
-//! stays, because its party has then given it up or let it expire.
-//! The pin of an upper cluster is recorded if it is removed and has no record yet.
-//! The removal of a token's or a secret's claim never displaces what other parties can restore.
-//! Pins that only the cluster itself needs are not recorded.
+//! - A claim is recorded if it belongs to the users, a token, a secret or a published name.
+//! - A claim that its token has given up is not recorded, and is taken out of an earlier record. Nor
+//!   is that of a token or a secret which has expired while another client keeps the pin.
+//! - The pin of an upper cluster is recorded if it is removed and has no record yet.
+//! - Only a removal of the users' claim displaces what other parties can restore.
 
 use std::ops::ControlFlow;
 
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Claim, RemovedPin, VersionClaim};
+use cluster_types::{Cid, Claim, PartyKind, RemovedPin, VersionClaim};
 use store::meta::{REMOVED_PIN_PREFIX, REMOVED_TIME_PREFIX};
 use store::{Error, KvRead, KvWrite, Table};
 use wire::{key, pin_pb};
@@ -58,27 +57,29 @@ pub(super) fn on_change(
 
     let had = claims_of(before);
     let left = now.map(claims_of).unwrap_or_default();
-    let mut lost = had.clone();
-    lost.retain(|claim| !claim.party.is_internal() && !has_party_of(&left, claim));
-    if lost.is_empty() {
-        return Ok(());
-    }
-
-    if were_given_up(&lost, &had, &left) {
-        return forget_claims(t, key, &lost);
+    let (given_up, lost): (Vec<Claim>, Vec<Claim>) = had
+        .iter()
+        .filter(|claim| !claim.party.is_internal() && !has_party_of(&left, claim))
+        .cloned()
+        .partition(|claim| was_given_up(claim, &had, &left));
+    if !given_up.is_empty() {
+        forget_claims(t, key, &given_up)?;
     }
 
     let row = [REMOVED_PIN_PREFIX, key].concat();
     let is_restorable = lost
         .iter()
         .any(|claim| claim.party.is_client() || is_lost_version(key, claim, &left));
-    let needs_record = is_restorable || now.is_none() && !t.has(Table::Meta, &row)?;
+    let is_removed = !lost.is_empty() && left.iter().all(|claim| claim.is_guest);
+    let needs_record = is_restorable || is_removed && !t.has(Table::Meta, &row)?;
     if !needs_record {
         return Ok(());
     }
 
+    let is_whole = now.is_none() && given_up.is_empty();
     let merged = match with_earlier_claims(t, key, before, &lost)? {
-        Merged::Replaces => None,
+        Merged::Replaces if is_whole => None,
+        Merged::Replaces => with_only(key, before, lost),
         Merged::Adds(pin) => Some(pin),
         Merged::KeepsEarlier => return Ok(()),
     };
@@ -94,6 +95,26 @@ pub(super) fn on_change(
     )
 }
 
+/// Returns whether an encoded pin has a claim that its party has given up.
+pub fn has_given_up_claim(value: &[u8]) -> bool {
+    pin_pb::may_have_marks(value) && claims_of(value).iter().any(Claim::is_given_up)
+}
+
+/// Takes the claims that a write has marked as given up out of the record of its pin.
+///
+/// A CRDT replica merges newer writes first. So it can learn of a removal before it learns why.
+pub fn on_superseded_write(t: &mut dyn KvWrite, key: &[u8], value: &[u8]) -> Result<(), Error> {
+    let mut given_up = claims_of(value);
+    given_up.retain(Claim::is_given_up);
+    forget_claims(t, key, &given_up)
+}
+
+/// Returns an encoded pin with only the given claims.
+fn with_only(key: &[u8], value: &[u8], claims: Vec<Claim>) -> Option<Vec<u8>> {
+    let pin = pin_pb::decode_as(key::to_cid(key)?, value).ok()?;
+    Some(pin_pb::encode(&pin.with_only(claims)))
+}
+
 /// Returns the claims of an encoded pin, or none if it cannot be decoded.
 fn claims_of(value: &[u8]) -> Vec<Claim> {
     pin_pb::decode_as(Cid::default(), value)
@@ -105,23 +126,24 @@ fn has_party_of(claims: &[Claim], claim: &Claim) -> bool {
     claims.iter().any(|other| other.party == claim.party)
 }
 
-/// Returns whether the parties of the `lost` claims have ended them, or have let them expire. The
-/// pin `had` some claims, of which some are `left`.
-fn were_given_up(lost: &[Claim], had: &[Claim], left: &[Claim]) -> bool {
-    // An unpin by the users ends the claims of all clients. So if one stays, the others were given
-    // up or have expired.
-    let client_stays = had
-        .iter()
-        .any(|claim| claim.party.is_client() && has_party_of(left, claim));
-    let is_superseded = |claim: &Claim| {
-        had.iter()
-            .any(|other| other.supersedes.contains(&claim.party))
-    };
+/// Returns whether the party of a lost claim has ended it, or has let it expire. The pin `had` some
+/// claims, of which some are `left`.
+fn was_given_up(claim: &Claim, had: &[Claim], left: &[Claim]) -> bool {
+    if claim.is_given_up() {
+        return true;
+    }
 
-    client_stays
-        && lost
-            .iter()
-            .all(|claim| claim.party.is_restricted() && !is_superseded(claim))
+    // A removal that ends this claim would also have ended the one that stays.
+    let ends_with_it =
+        |other: &Claim| other.party.is_client() && (claim.is_guest || !other.is_guest);
+    let has_survivor = left
+        .iter()
+        .any(|other| ends_with_it(other) && has_party_of(had, other));
+    let is_superseded = had
+        .iter()
+        .any(|other| other.supersedes.contains(&claim.party));
+
+    claim.party.is_restricted() && has_survivor && !is_superseded
 }
 
 /// Returns whether a claim is for a version of a published name that no claim in `left` keeps. An
@@ -138,8 +160,7 @@ fn is_lost_version(key: &[u8], claim: &Claim, left: &[Claim]) -> bool {
         .any(|other| other.is_same_version(&lost))
 }
 
-/// Removes the parties of the `ended` claims from the record of a CID that is still pinned. The
-/// record keeps its time.
+/// Removes the parties of the `ended` claims from the record of a CID. The record keeps its time.
 fn forget_claims(t: &mut dyn KvWrite, key: &[u8], ended: &[Claim]) -> Result<(), Error> {
     let Some(cid) = key::to_cid(key) else {
         return Ok(());
@@ -178,17 +199,18 @@ enum Merged {
     KeepsEarlier,
 }
 
-/// Keeps the claims of other parties in the earlier record, if only tokens or secrets have `lost`
-/// theirs.
+/// Keeps the claims of other parties in the earlier record, unless the users have `lost` theirs.
 fn with_earlier_claims(
     t: &dyn KvWrite,
     key: &[u8],
     before: &[u8],
     lost: &[Claim],
 ) -> Result<Merged, Error> {
-    let are_restricted = lost.iter().all(|claim| claim.party.is_restricted());
+    let has_users = lost
+        .iter()
+        .any(|claim| claim.party.kind() == PartyKind::Users);
     let earlier = match key::to_cid(key) {
-        Some(cid) if are_restricted => get(t, &cid)?,
+        Some(cid) if !has_users => get(t, &cid)?,
         _ => None,
     };
     let Some(RemovedPin { mut pin, .. }) = earlier else {
@@ -197,6 +219,13 @@ fn with_earlier_claims(
 
     let mut claims = pin.claims();
     claims.retain(|claim| !claim.party.is_internal() && !has_party_of(lost, claim));
+    // A name keeps only its latest removal, or each release would make the record longer.
+    if lost
+        .iter()
+        .any(|claim| claim.party.kind() == PartyKind::Name)
+    {
+        claims.retain(|claim| claim.party.kind() != PartyKind::Name);
+    }
     if claims.is_empty() {
         return Ok(Merged::Replaces);
     }
@@ -213,8 +242,8 @@ fn with_earlier_claims(
     {
         pin = removed;
     }
-    pin.set_claims([&claims, lost].concat());
-    Ok(Merged::Adds(pin_pb::encode(&pin)))
+    let merged = pin.with_only([&claims, lost].concat());
+    Ok(Merged::Adds(pin_pb::encode(&merged)))
 }
 
 /// Returns the most recent record of a CID, with its file names.

@@ -193,6 +193,14 @@ pub const REMOVED_PIN_PREFIX: &[u8] = b"removed/pin";
 /// Undo: key prefix, followed by the time of a removal (`i64`) and the pinset key. Value: empty.
 pub const REMOVED_TIME_PREFIX: &[u8] = b"removed/at/";
 
+/// Undo: key prefix, followed by a pinset key. Value: a superseded write that gives up a claim. The
+/// CRDT passes such a row to the log of removed pins, and does not store it.
+pub const GIVEN_UP_PREFIX: &[u8] = b"removed/given-up";
+
+/// `state::lowered`: key prefix, followed by the pinset key of a pin that has become direct, and
+/// that the IPFS daemon may still pin recursively. Value: empty.
+pub const LOWERED_PIN_PREFIX: &[u8] = b"lowered/";
+
 /// `state::files`: key prefix, followed by a pinset key. Value: the size, kind and file names in
 /// their wire format.
 pub const FILE_RECORD_PREFIX: &[u8] = b"file/record";

@@ -45,6 +45,11 @@ pub trait ReplicaCheck: Send + Sync + 'static {
 
     /// Tells the allocated peers of a pin that the local copy is lost, before this peer forgets it.
     async fn report_loss(&self, pin: &Pin);
+
+    /// Brings the pin of a CID up to date, and merges the claims of its concurrent writes.
+    async fn settle(&self, _cid: &Cid) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 /// What becomes of the local copy of a pin that is allocated to other peers.

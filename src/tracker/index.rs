@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use super::Counts;
 use super::operation::{Kind, OpId, Operation, Phase};
-use super::queue::Priority;
+use super::queue::{PartyKey, Priority};
 
 /// The fields by which a pin or unpin operation is indexed, such as its phase and priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,6 +14,7 @@ pub(super) struct Entry {
     kind: Kind,
     phase: Phase,
     priority: Priority,
+    party: PartyKey,
     /// Time of the next retry, in nanoseconds since the Unix epoch.
     due_at: Option<i64>,
     /// Sequence number of the operation's last failure, if it has failed.
@@ -31,6 +32,7 @@ impl Entry {
             kind: operation.kind,
             phase: operation.phase,
             priority: operation.slot.priority,
+            party: operation.slot.party,
             due_at: next_at.map(|at| at.unix_nanos()),
             failure: retry_state.map(|retry_state| retry_state.number),
         }
@@ -42,6 +44,8 @@ pub(super) struct Index {
     counts: Counts,
     /// Number of running operations per priority class.
     n_running: [usize; 6],
+    /// The running pins of each party, in the order in which they have started.
+    running: BTreeMap<PartyKey, Vec<OpId>>,
     n_remotes: usize,
     due: BTreeSet<(i64, OpId)>,
     /// Failing operations, by the sequence number of their last failure.
@@ -57,6 +61,11 @@ impl Index {
     /// Returns the number of running operations of a priority class.
     pub(super) fn n_running(&self, priority: Priority) -> usize {
         self.n_running[priority as usize]
+    }
+
+    /// Returns the running pins of a party, the one that has started last at the end.
+    pub(super) fn running_of(&self, party: PartyKey) -> &[OpId] {
+        self.running.get(&party).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the number of operations for pins that are allocated to other peers.
@@ -89,6 +98,9 @@ impl Index {
         if entry.phase == Phase::InProgress {
             self.n_running[entry.priority as usize] += 1;
         }
+        if (entry.kind, entry.phase) == (Kind::Pin, Phase::InProgress) {
+            self.running.entry(entry.party).or_default().push(id);
+        }
 
         self.n_remotes += usize::from(entry.kind == Kind::Remote);
         self.due.extend(entry.due_at.map(|at| (at, id)));
@@ -102,6 +114,9 @@ impl Index {
         }
         if entry.phase == Phase::InProgress {
             self.n_running[entry.priority as usize] -= 1;
+        }
+        if let Some(running) = self.running.get_mut(&entry.party) {
+            running.retain(|other| *other != id);
         }
 
         self.n_remotes -= usize::from(entry.kind == Kind::Remote);

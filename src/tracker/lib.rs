@@ -42,6 +42,7 @@ mod activity;
 mod collection;
 mod daemon_watch;
 mod damage;
+mod depth;
 mod failing;
 mod fingerprints;
 mod handover;
@@ -205,6 +206,8 @@ struct Shared {
     /// Notified when the pin queues have enough free capacity to load more pins from the on-disk
     /// outbox.
     pins_drained: Notify,
+    /// Notified when a pin is queued, so that a running pin can make way for it at once.
+    pin_queued: Notify,
     /// Notified to start a background search of the pinset for pins that the daemon has lost.
     reconcile_requested: Notify,
     /// Notified to start the next scrub early.
@@ -399,6 +402,7 @@ impl Shared {
             n_waiting_max: spill::n_pins_in(args.memory_bytes),
             pins_spilled: Notify::new(),
             pins_drained: Notify::new(),
+            pin_queued: Notify::new(),
             reconcile_requested: Notify::new(),
             scrub_requested: Notify::new(),
             roots_suspected: Notify::new(),
@@ -638,7 +642,10 @@ impl Shared {
         let seen = state.ops.get(&cid).map(inspect);
 
         match outcome {
-            Outcome::Queued(lane) => self.waiters(lane).notify_one(),
+            Outcome::Queued(lane) => {
+                self.waiters(lane).notify_one();
+                self.pin_queued.notify_waiters();
+            }
             Outcome::Absorbed => {}
             Outcome::Refused => {
                 self.on_failure(state);
@@ -670,6 +677,7 @@ impl Shared {
     fn me(&self) -> LocalPeer {
         let (ipfs_id, ipfs_addresses) = (self.ipfs_id)();
         LocalPeer {
+            pinset: self.pinset.clone(),
             peer: self.peer,
             peername: self.peername.clone(),
             ipfs_id,
@@ -684,6 +692,7 @@ struct LocalPeer {
     peername: String,
     ipfs_id: Option<PeerId>,
     ipfs_addresses: Vec<Multiaddr>,
+    pinset: Pinset,
 }
 
 impl LocalPeer {
@@ -731,7 +740,14 @@ impl LocalPeer {
 
     /// Builds the status of a queued, running or failed operation.
     fn operation_info(&self, operation: &Operation) -> PinInfo {
-        let mut info = self.pin_info(Pin::clone(&operation.pin), operation.status());
+        let whole = operation
+            .is_abridged
+            .then(|| self.pinset.get(&operation.pin.cid));
+        let pin = match whole {
+            Some(Ok(Some(whole))) => whole,
+            _ => Pin::clone(&operation.pin),
+        };
+        let mut info = self.pin_info(pin, operation.status());
         info.short.timestamp = operation.changed_at;
         operation.error().clone_into(&mut info.short.error);
         info.short.attempt_count = operation.n_attempts;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_types::go::time::Time;
-use cluster_types::{Pin, TrackerStatus};
+use cluster_types::{Pin, PinOptions, TrackerStatus};
 use store::outbox;
 use wire::replicas::Reason;
 
@@ -89,6 +89,8 @@ pub(super) struct Operation {
     pub(super) phase: Phase,
     /// The pin to apply. For an unpin, only the CID is set.
     pub(super) pin: Arc<Pin>,
+    /// Whether [`abridge`] has shortened the pin.
+    pub(super) is_abridged: bool,
     /// Number of attempts, including those of earlier operations of the same kind on this CID. An
     /// attempt that was interrupted to free its worker does not count.
     pub(super) n_attempts: u64,
@@ -111,6 +113,37 @@ pub(super) struct Operation {
     /// Set if the replica was confirmed before the pin was rewritten. The value is the number of
     /// times that all confirmations had been withdrawn by then.
     pub(super) confirmed_in: Option<u64>,
+}
+
+/// An operation keeps a pin whole only up to this many [excess bytes](Pin::excess_bytes).
+const MAX_EXCESS_BYTES: usize = 4 << 10;
+
+/// Leaves out of a large pin what the daemon does not need, because its operation may wait for
+/// hours. Also returns whether it has done so.
+pub(super) fn abridge(pin: Arc<Pin>) -> (Arc<Pin>, bool) {
+    if pin.excess_bytes() <= MAX_EXCESS_BYTES {
+        return (pin, false);
+    }
+
+    let name = &pin.options.name;
+    let marks = pin.options.owners().take(2);
+    let options = PinOptions {
+        name: name[..name.floor_char_boundary(MAX_EXCESS_BYTES)].to_owned(),
+        metadata: Some(
+            marks
+                .map(|(key, _)| (key.to_owned(), String::new()))
+                .collect(),
+        ),
+        origins: Some(kubo::origins_to_try(&pin).into_iter().cloned().collect()),
+        user_allocations: None,
+        ..pin.options
+    };
+    let abridged = Pin {
+        options,
+        allocations: pin.allocations.clone(),
+        ..*pin
+    };
+    (Arc::new(abridged), true)
 }
 
 impl Operation {

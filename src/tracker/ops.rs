@@ -17,6 +17,7 @@ mod counts;
 mod damage;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Bound;
@@ -26,10 +27,11 @@ use cluster_types::go::time::{Duration, Time};
 use cluster_types::{Cid, Pin, TrackerStatus};
 use wire::replicas::Reason;
 
+pub(super) use self::turns::Activity;
 use super::QUEUE_FULL;
 use super::index::{Entry, Index};
-use super::operation::{Kind, OpId, Operation, Phase, Resumed, RetryState};
-use super::queue::{PIN_PRIORITIES, Priority, Queue};
+use super::operation::{Kind, OpId, Operation, Phase, Resumed, RetryState, abridge};
+use super::queue::{PartyKey, Priority, Queue};
 use super::retry::{Cause, Failure, RetryPolicy};
 
 /// Maximum number of pins that are remembered as having finished during a status listing. If more
@@ -177,8 +179,9 @@ impl Ops {
         if let Some(id) = self.by_cid.get(&cid).copied()
             && let Some(operation) = self.by_id.get_mut(&id)
         {
-            if operation.kind == kind && operation.covers(noted_by, &pin) {
-                operation.pin = pin;
+            let is_covered = operation.kind == kind && operation.covers(noted_by, &pin);
+            if is_covered {
+                (operation.pin, operation.is_abridged) = abridge(pin);
                 operation.noted_by = noted_by.or(operation.noted_by);
                 return Change {
                     aborted: None,
@@ -298,14 +301,17 @@ impl Ops {
         retry_state: Option<Box<RetryState>>,
         now: Time,
     ) -> Operation {
+        let priority = self.priority(kind, &pin, retry_state.as_deref(), now);
+        let party = PartyKey::of(kind, &pin);
+        let (pin, is_abridged) = abridge(pin);
+
         Operation {
             kind,
             phase: Phase::Queued,
             is_priority: self.is_priority(kind, &pin, n_attempts, now),
-            slot: self
-                .queue
-                .slot(self.priority(kind, &pin, retry_state.as_deref(), now)),
+            slot: self.queue.slot(priority, party),
             pin,
+            is_abridged,
             n_attempts,
             changed_at: now,
             noted_by: None,
@@ -336,7 +342,7 @@ impl Ops {
                 && self.is_priority(kind, &operation.pin, operation.n_attempts, now);
             let priority =
                 self.priority(kind, &operation.pin, operation.retry_state.as_deref(), now);
-            let slot = self.queue.slot(priority);
+            let slot = self.queue.slot(priority, operation.slot.party);
 
             let is_queued = self.queue.push(slot, id).is_ok();
             let retry = self.limits.retry;
@@ -418,9 +424,11 @@ impl Ops {
         );
 
         let (id, slot) = match lane {
-            Lane::Pins => self.queue.pop_pin(),
-            Lane::Unpins => self.queue.pop(Priority::Unpins),
-            Lane::Remotes => self.queue.pop(Priority::Remotes),
+            Lane::Pins => self
+                .queue
+                .pop_pin(|party| self.index.running_of(party).len()),
+            Lane::Unpins => self.queue.pop(Priority::Unpins, PartyKey::CLUSTER),
+            Lane::Remotes => self.queue.pop(Priority::Remotes, PartyKey::CLUSTER),
         }?;
 
         self.change(id, |operation| {
@@ -477,41 +485,6 @@ impl Ops {
         );
     }
 
-    /// Returns whether a pin that has waited `ran_for` for its first block must be preempted, so
-    /// that another pin can run. There are two cases:
-    /// - The base time slice has passed, pins of higher priority are queued, and this pin's
-    ///   priority class uses more than its share of the workers.
-    /// - The pin's own time slice, which grows with each preemption, has passed, and other pins are
-    ///   queued. A queued pin that has exceeded its retry limit can only preempt another such pin.
-    pub(super) fn has_to_yield(&self, id: OpId, ran_for: Duration) -> bool {
-        let Some(operation) = self.by_id.get(&id) else {
-            return false;
-        };
-
-        let priority = operation.slot.priority;
-        let n_quadruplings = operation.n_yields.min(8);
-        let own_slice = Duration(
-            self.time_slice()
-                .0
-                .saturating_mul(1 << (2 * n_quadruplings)),
-        );
-
-        let highest_queued = PIN_PRIORITIES
-            .into_iter()
-            .find(|other| self.queue.len(*other) > 0);
-        let Some(highest_queued) = highest_queued else {
-            return false;
-        };
-        if ran_for >= own_slice && highest_queued <= priority.max(Priority::Retries) {
-            return true;
-        }
-
-        let has_better = highest_queued < priority;
-        ran_for >= self.time_slice()
-            && has_better
-            && self.index.n_running(priority) > priority.share(self.limits.n_pin_workers)
-    }
-
     /// Requeues a preempted pin among the retries, without counting an attempt or a failure.
     pub(super) fn yielded(&mut self, id: OpId, now: Time) {
         let Some(operation) = self.by_id.get(&id) else {
@@ -525,7 +498,9 @@ impl Ops {
 
         let was = operation.slot;
         self.queue.switch_end(was);
-        let slot = self.queue.slot(was.priority.max(Priority::Retries));
+        let slot = self
+            .queue
+            .slot(was.priority.max(Priority::Retries), was.party);
         self.queue.push_unbounded(slot, id);
 
         self.change(id, |operation| {
@@ -716,7 +691,8 @@ impl Ops {
 impl Operation {
     /// Returns whether this operation makes a new one of the same kind redundant. It does if it
     /// handles the same pinset change or will complete soon. A running direct pin never makes a
-    /// recursive pin redundant.
+    /// recursive pin redundant. A pin that another party has joined starts again, with that party's
+    /// origins and in its turn.
     fn covers(&self, noted_by: Option<u64>, pin: &Pin) -> bool {
         let is_known = noted_by.is_some() && self.noted_by == noted_by;
         let is_demoted = matches!(
@@ -724,7 +700,15 @@ impl Operation {
             Priority::Retries | Priority::RetriesExceeded
         ) && noted_by.is_some();
 
+        let has_new_party = self.slot.party != PartyKey::of(self.kind, pin);
+        let known = kubo::origins_to_try(&self.pin);
+        let is_new = |origin| !known.contains(origin);
+        let has_new_origins =
+            pin.options.has_marks() && kubo::origins_to_try(pin).iter().any(is_new);
+
         match self.phase {
+            Phase::Queued if has_new_party => false,
+            Phase::InProgress if self.kind == Kind::Pin && has_new_origins => false,
             // A running replica removal does not cover later pinset changes, because the IPFS
             // daemon may have pinned the CID after the removal looked it up.
             Phase::InProgress if self.kind == Kind::Remote => is_known,

@@ -1,6 +1,7 @@
 //! The priority queues of the operation table.
 //!
-//! Pins wait in four priority classes: new, old, retried, and retried too often. They are served by
+//! The party with the fewest running pins is served first, and equal parties take turns. The pins of
+//! a party wait in four priority classes: new, old, retried, and retried too often. They are served by
 //! weighted round-robin ([`SCHEDULE`]), and an empty class passes its turn to the highest class
 //! that has pins.
 //!
@@ -9,8 +10,37 @@
 //! the same happens there.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use super::operation::OpId;
+use cluster_types::{CLAIM_PREFIX, Party, Pin};
+
+use super::operation::{Kind, OpId};
+
+/// Identifies the party whose turn a pin uses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PartyKey(u64);
+
+impl PartyKey {
+    /// All parties but tokens and secrets.
+    pub(super) const CLUSTER: Self = Self(0);
+
+    /// Returns the key of a token or a secret only if no other kind of party needs the pin.
+    pub(super) fn of(kind: Kind, pin: &Pin) -> Self {
+        let is_restricted =
+            |key: &str| Party::from(key[CLAIM_PREFIX.len()..].to_owned()).is_restricted();
+        let keys = || pin.options.owners().map(|(key, _)| key);
+        let Some(first) = keys()
+            .next()
+            .filter(|_| kind == Kind::Pin && keys().all(is_restricted))
+        else {
+            return Self::CLUSTER;
+        };
+
+        let mut hasher = DefaultHasher::new();
+        first.hash(&mut hasher);
+        Self(hasher.finish())
+    }
+}
 
 /// The error for a queue that has reached `max_pin_queue_size`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +97,7 @@ impl Priority {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Slot {
     pub(super) priority: Priority,
+    pub(super) party: PartyKey,
     /// A sequence number that orders the queue by arrival.
     number: u64,
     /// Whether the operation was dequeued from the newest end.
@@ -83,39 +114,42 @@ struct Waiting {
 /// its capacity.
 #[derive(Debug)]
 pub(super) struct Queue {
-    classes: [Waiting; 6],
-    /// Maximum number of operations in each queue.
+    /// The queues that are not empty.
+    lines: BTreeMap<(PartyKey, Priority), Waiting>,
+    /// The number of operations in each priority class.
+    lens: [usize; 6],
+    /// Maximum number of operations in each priority class.
     limit: usize,
     n_slots: u64,
     n_turns: usize,
+    last_served: PartyKey,
 }
 
 impl Queue {
-    /// Creates empty queues with a capacity of `limit` each.
-    pub(super) fn new(limit: usize) -> Self {
+    /// Creates empty queues with a capacity of `limit` for each priority class.
+    pub(super) const fn new(limit: usize) -> Self {
         Self {
-            classes: Default::default(),
+            lines: BTreeMap::new(),
+            lens: [0; 6],
             limit,
             n_slots: 0,
             n_turns: 0,
+            last_served: PartyKey::CLUSTER,
         }
     }
 
-    fn at(&mut self, priority: Priority) -> &mut Waiting {
-        &mut self.classes[priority as usize]
-    }
-
     /// Returns a new position at the newest end of a queue.
-    pub(super) fn slot(&mut self, priority: Priority) -> Slot {
+    pub(super) fn slot(&mut self, priority: Priority, party: PartyKey) -> Slot {
         self.n_slots += 1;
         Slot {
             priority,
+            party,
             number: self.n_slots,
             is_from_new_end: false,
         }
     }
 
-    /// Enqueues an operation at its assigned position, unless the queue is full.
+    /// Enqueues an operation at its assigned position, unless its priority class is full.
     pub(super) fn push(&mut self, slot: Slot, id: OpId) -> Result<(), Full> {
         if self.len(slot.priority) >= self.limit {
             return Err(Full);
@@ -127,63 +161,82 @@ impl Queue {
     /// Enqueues an operation without checking the capacity, so that a preempted pin is never
     /// rejected.
     pub(super) fn push_unbounded(&mut self, slot: Slot, id: OpId) {
-        self.at(slot.priority).by_number.insert(slot.number, id);
+        let waiting = self.lines.entry((slot.party, slot.priority)).or_default();
+        waiting.by_number.insert(slot.number, id);
+        self.lens[slot.priority as usize] += 1;
     }
 
-    /// Dequeues the next operation of a class. The returned slot records which end it came from.
-    pub(super) fn pop(&mut self, priority: Priority) -> Option<(OpId, Slot)> {
-        let waiting = self.at(priority);
-        let is_from_new_end = waiting.serves_new_end;
-        let popped = if is_from_new_end {
-            waiting.by_number.pop_last()
+    /// Dequeues the next operation of a queue. The returned slot records which end it came from.
+    pub(super) fn pop(&mut self, priority: Priority, party: PartyKey) -> Option<(OpId, Slot)> {
+        let waiting = self.lines.get(&(party, priority))?;
+        let (number, id) = if waiting.serves_new_end {
+            waiting.by_number.last_key_value()
         } else {
-            waiting.by_number.pop_first()
+            waiting.by_number.first_key_value()
+        }?;
+
+        let slot = Slot {
+            priority,
+            party,
+            number: *number,
+            is_from_new_end: waiting.serves_new_end,
         };
-        let (number, id) = popped?;
-
-        if waiting.by_number.is_empty() {
-            waiting.serves_new_end = false;
-        }
-
-        Some((
-            id,
-            Slot {
-                priority,
-                number,
-                is_from_new_end,
-            },
-        ))
+        let id = *id;
+        self.remove(slot);
+        Some((id, slot))
     }
 
-    /// Dequeues the next pin according to the round-robin schedule.
-    pub(super) fn pop_pin(&mut self) -> Option<(OpId, Slot)> {
+    /// Returns the parties that have queued pins. A party may be repeated.
+    pub(super) fn waiting_parties(&self) -> impl Iterator<Item = PartyKey> {
+        let of_pins = self
+            .lines
+            .keys()
+            .filter(|(_, priority)| PIN_PRIORITIES.contains(priority));
+        of_pins.map(|(party, _)| *party)
+    }
+
+    /// Dequeues the next pin. `n_running` counts the running pins of a party.
+    pub(super) fn pop_pin(
+        &mut self,
+        n_running: impl Fn(PartyKey) -> usize,
+    ) -> Option<(OpId, Slot)> {
+        let party = self
+            .waiting_parties()
+            .min_by_key(|party| (n_running(*party), *party <= self.last_served))?;
+        self.last_served = party;
+
         let first = SCHEDULE[self.n_turns % SCHEDULE.len()];
-        let popped = self.pop(first).or_else(|| {
-            PIN_PRIORITIES
-                .into_iter()
-                .find_map(|priority| self.pop(priority))
-        })?;
         self.n_turns += 1;
-        Some(popped)
+        let mut priorities = std::iter::once(first).chain(PIN_PRIORITIES);
+        priorities.find_map(|priority| self.pop(priority, party))
     }
 
     /// Switches a queue between oldest-first and newest-first order. Called when a pin was
     /// preempted because it received no block in time.
     pub(super) fn switch_end(&mut self, slot: Slot) {
-        let waiting = self.at(slot.priority);
-        if waiting.serves_new_end == slot.is_from_new_end && !waiting.by_number.is_empty() {
+        if let Some(waiting) = self.lines.get_mut(&(slot.party, slot.priority)) {
             waiting.serves_new_end = !slot.is_from_new_end;
         }
     }
 
     /// Removes an operation from any position in its queue.
     pub(super) fn remove(&mut self, slot: Slot) {
-        self.at(slot.priority).by_number.remove(&slot.number);
+        let line = (slot.party, slot.priority);
+        let Some(waiting) = self.lines.get_mut(&line) else {
+            return;
+        };
+
+        if waiting.by_number.remove(&slot.number).is_some() {
+            self.lens[slot.priority as usize] -= 1;
+        }
+        if waiting.by_number.is_empty() {
+            self.lines.remove(&line);
+        }
     }
 
-    /// Returns the length of one queue.
-    pub(super) fn len(&self, priority: Priority) -> usize {
-        self.classes[priority as usize].by_number.len()
+    /// Returns the number of operations in a priority class.
+    pub(super) const fn len(&self, priority: Priority) -> usize {
+        self.lens[priority as usize]
     }
 }
 
@@ -194,7 +247,7 @@ mod tests {
     fn queue(priority: Priority, numbers: std::ops::Range<u64>) -> Queue {
         let mut queue = Queue::new(usize::MAX);
         for n in numbers {
-            let slot = queue.slot(priority);
+            let slot = queue.slot(priority, PartyKey::CLUSTER);
             queue.push(slot, OpId(n)).unwrap();
         }
         queue
@@ -204,11 +257,11 @@ mod tests {
     fn each_priority_class_gets_its_share() {
         let mut queue = Queue::new(usize::MAX);
         for (id, priority) in (0..400).zip(PIN_PRIORITIES.into_iter().cycle()) {
-            let slot = queue.slot(priority);
+            let slot = queue.slot(priority, PartyKey::CLUSTER);
             queue.push(slot, OpId(id)).unwrap();
         }
         let dequeued: Vec<Priority> = (0..160)
-            .map(|_| queue.pop_pin().unwrap().1.priority)
+            .map(|_| queue.pop_pin(|_| 0).unwrap().1.priority)
             .collect();
         let n = |priority| {
             dequeued
@@ -219,7 +272,7 @@ mod tests {
         assert_eq!(PIN_PRIORITIES.map(n), [90, 20, 40, 10]);
         let mut lowest = self::queue(Priority::RetriesExceeded, 0..5);
         assert_eq!(
-            std::iter::from_fn(|| lowest.pop_pin()).count(),
+            std::iter::from_fn(|| lowest.pop_pin(|_| 0)).count(),
             5,
             "the only non-empty class gets every turn"
         );
@@ -228,17 +281,31 @@ mod tests {
     #[test]
     fn queue_switches_end_after_preemption() {
         let mut queue = queue(Priority::New, 0..100);
-        let (first, preempted) = queue.pop_pin().unwrap();
-        let (second, also_preempted) = queue.pop_pin().unwrap();
+        let (first, preempted) = queue.pop_pin(|_| 0).unwrap();
+        let (second, also_preempted) = queue.pop_pin(|_| 0).unwrap();
         queue.switch_end(preempted);
         // The second pin was also dequeued from the oldest end, so preempting it must not reverse
         // the queue's direction again.
         queue.switch_end(also_preempted);
         assert_eq!((first, second), (OpId(0), OpId(1)));
-        let (newest, _) = queue.pop_pin().unwrap();
-        let (next, preempted) = queue.pop_pin().unwrap();
+        let (newest, _) = queue.pop_pin(|_| 0).unwrap();
+        let (next, preempted) = queue.pop_pin(|_| 0).unwrap();
         assert_eq!((newest, next), (OpId(99), OpId(98)));
         queue.switch_end(preempted);
-        assert_eq!(queue.pop_pin().unwrap().0, OpId(2));
+        assert_eq!(queue.pop_pin(|_| 0).unwrap().0, OpId(2));
+    }
+
+    #[test]
+    fn party_with_fewer_running_pins_is_served_first_and_equal_parties_take_turns() {
+        let mut queue = queue(Priority::New, 0..100);
+        for n in 100..110 {
+            let slot = queue.slot(Priority::RetriesExceeded, PartyKey(7));
+            queue.push(slot, OpId(n)).unwrap();
+        }
+        let mut next = |n_running: fn(PartyKey) -> usize| queue.pop_pin(n_running).unwrap().0.0;
+
+        assert_eq!([(); 4].map(|()| next(|_| 0)), [100, 0, 101, 1]);
+        let is_busy = |party| usize::from(party == PartyKey::CLUSTER);
+        assert_eq!([(); 2].map(|()| next(is_busy)), [102, 103]);
     }
 }

@@ -14,7 +14,7 @@ use tracing::{debug, info};
 
 use super::handover::{Handover, Released, unconfirmed_retention};
 use super::operation::Kind;
-use super::ops::{Finished, Job, Lane};
+use super::ops::{Activity, Finished, Job, Lane};
 use super::retry::{Cause, Failure};
 use super::{Running, Shared, State, damage};
 
@@ -35,6 +35,9 @@ const MAX_SLEEP: Duration = Duration::from_mins(1);
 /// How long a pin may go without a new block before it is aborted, if another request is waiting
 /// for the daemon's GC lock.
 const STALLED_AFTER: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Interval at which a pin that has received a block is checked for a stall.
+const PROGRESS_CHECK_EVERY: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Starts all workers; they run until `tasks` stops.
 pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
@@ -120,6 +123,42 @@ impl Run {
 
     fn lasted(&self) -> Duration {
         Duration(i64::try_from(self.start.elapsed().as_nanos()).unwrap_or(i64::MAX))
+    }
+}
+
+/// Measures how long a running pin has gone without a new block.
+struct ProgressWatch {
+    n_blocks: u64,
+    changed_at: Instant,
+}
+
+impl ProgressWatch {
+    fn new(run: &Run) -> Self {
+        Self {
+            n_blocks: run.progress.n_blocks.load(Ordering::Relaxed),
+            changed_at: Instant::now(),
+        }
+    }
+
+    fn activity(&mut self, job: &Job, run: &Run) -> Activity {
+        if !run.progress.has_begun.load(Ordering::Relaxed) {
+            return Activity::AwaitsFirstBlock;
+        }
+        if self.n_blocks != run.progress.n_blocks.load(Ordering::Relaxed) {
+            *self = Self::new(run);
+        }
+
+        // The daemon reports no progress for an update or a repair.
+        let is_silent =
+            self.n_blocks == 0 || job.pin.options.pin_update.is_some() || job.is_damaged;
+        let idle = if is_silent {
+            std::time::Duration::ZERO
+        } else {
+            self.changed_at.elapsed()
+        };
+        Activity::Fetching {
+            idle_for: Duration(i64::try_from(idle.as_nanos()).unwrap_or(i64::MAX)),
+        }
     }
 }
 
@@ -227,6 +266,10 @@ impl Worker {
                 Box::pin(self.shared.heal(&job.pin, progress)).await?;
             }
             Kind::Pin => {
+                if job.pin.max_depth == 0 || job.pin.options.has_marks() {
+                    Box::pin(self.shared.prepare_depth(&job.pin)).await?;
+                }
+
                 let looked_up = self
                     .shared
                     .lock()
@@ -317,30 +360,40 @@ impl Worker {
         shared.replica_retained.notify_one();
     }
 
-    /// Resolves when the job must give up its worker to another pin. Never resolves once the pin
-    /// has received its first block.
+    /// Resolves when the job must give up its worker to another pin.
     async fn has_to_yield(&self, job: &Job, run: &Run) {
-        loop {
-            let time_slice = self.shared.lock().ops.time_slice();
-            tokio::time::sleep(time_slice.to_std()).await;
-
-            let mut state = self.shared.lock();
-            if run.progress.has_begun.load(Ordering::Relaxed) {
-                if !run.is_counted.swap(true, Ordering::Relaxed) {
-                    state.ops.record_first_block_time(run.lasted());
-                }
-                break;
-            }
-            if state.ops.has_to_yield(job.id, run.lasted()) {
-                return;
-            }
+        let shared = &self.shared;
+        if job.kind != Kind::Pin {
+            return std::future::pending().await;
         }
 
-        std::future::pending::<()>().await;
+        let mut time_slice = shared.lock().ops.time_slice().to_std();
+        tokio::time::sleep(time_slice).await;
+        let mut watch = ProgressWatch::new(run);
+        loop {
+            let queued = shared.pin_queued.notified();
+            {
+                let mut state = shared.lock();
+                let activity = watch.activity(job, run);
+                if activity != Activity::AwaitsFirstBlock
+                    && !run.is_counted.swap(true, Ordering::Relaxed)
+                {
+                    state.ops.record_first_block_time(run.lasted());
+                }
+                if state.ops.must_make_way(job.id, run.lasted(), activity) {
+                    return;
+                }
+                if activity != Activity::AwaitsFirstBlock {
+                    time_slice = PROGRESS_CHECK_EVERY;
+                }
+            }
+
+            let _ = tokio::time::timeout(time_slice, queued).await;
+        }
     }
 
     fn on_yield(&self, job: &Job) {
-        debug!(target: "pintracker", cid = %job.pin.cid, "no progress, and others wait");
+        debug!(target: "pintracker", cid = %job.pin.cid, "making way for other pins");
         let mut state = self.shared.lock();
         state.running.remove(&job.id);
         state.ops.yielded(job.id, Time::now());

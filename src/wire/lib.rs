@@ -34,6 +34,7 @@ pub mod pb;
 pub mod pin;
 pub mod pin_pb;
 pub mod replicas;
+pub mod round_trip;
 pub mod statements;
 pub mod status;
 pub mod tokens;

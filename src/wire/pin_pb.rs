@@ -38,6 +38,20 @@ pub fn may_have_marks(value: &[u8]) -> bool {
         .any(|window| window == CLAIM_PREFIX.as_bytes())
 }
 
+/// Returns the type and the depth of an encoded pin, without decoding its options.
+pub fn shape(value: &[u8]) -> Option<(PinType, i64)> {
+    let mut fields = Fields::new(value);
+    let mut shape = (PinType::Bad, 0);
+    while let Some(field) = fields.next().ok()? {
+        match field {
+            (2, Value::Varint(number)) => shape.0 = parse_type(number),
+            (4, Value::Varint(number)) => shape.1 = sint32(number),
+            _ => {}
+        }
+    }
+    Some(shape)
+}
+
 /// The version of one party's claim, by which the CRDT merges concurrent writes. See
 /// `docs/design/writes.md`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -141,8 +141,8 @@ impl Caller {
                     Ok(())
                 } else {
                     Err(Refusal::Forbidden(format!(
-                        "the token {:?} has the scope own, and can only add, list and remove its \
-                         own pins",
+                        "the token {:?} has the scope own, and can only add, list, read and \
+                         remove its own pins",
                         token.name
                     )))
                 }

@@ -28,6 +28,7 @@ impl OwnRoutes {
             (Self::Rest, "POST", ["add"]) => true,
             (Self::Rest, "POST" | "DELETE", ["pins", "ipfs" | "ipns" | "ipld", _, ..]) => true,
             (Self::Rest, "GET", ["allocations" | "files"] | ["allocations" | "files", _]) => true,
+            (Self::Rest, "GET" | "HEAD", ["content", _, ..]) => true,
             (Self::Rest, "GET", ["replicas" | "about" | "version"]) => true,
             _ => false,
         }

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 pub(super) use self::client::{Client, ClientState};
 pub(super) use self::gate::Gate;
 pub use self::gate::TRANSFER_BYTES;
-pub use self::gate::download;
+pub use self::gate::{download, read_whole};
 use self::limits::{Running, TokenLimiter};
 pub use self::pool::{Pool, Share};
 use super::respond::Response;

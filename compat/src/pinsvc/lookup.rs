@@ -27,11 +27,11 @@ pub(super) struct Lookup {
 impl Lookup {
     /// Returns a pin with the options of the client's own claim, if it has one, and without the
     /// marks of claims.
-    pub(super) fn shown(&self, mut pin: Pin) -> Pin {
+    pub(super) fn shown(&self, pin: Pin) -> Pin {
         if pin.options.has_marks() {
             let mut claims = pin.claims();
             let own = claims.iter().position(|claim| claim.party == self.party);
-            pin.options = claims.swap_remove(own.unwrap_or(0)).options;
+            return pin.as_asked_by(claims.swap_remove(own.unwrap_or(0)));
         }
         pin
     }

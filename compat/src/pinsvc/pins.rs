@@ -1,13 +1,14 @@
 //! Handlers for a single pin: add, get, replace and remove.
 
 use cluster_api::{self as api, ErrorKind, Requester};
+use cluster_http::admission;
 use cluster_http::conn::{Request, body_error};
 use cluster_http::respond::{self, Response};
 use cluster_types::go::query::lossy;
 use cluster_types::{self as types, Cid, PinType, larger_factors, later_expiry, parse_cid};
 use http::header::CONNECTION;
 use http::{HeaderValue, StatusCode};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
+use http_body_util::LengthLimitError;
 use tracing::debug;
 
 use super::error::Failure;
@@ -116,7 +117,7 @@ pub(super) async fn get(call: Call) -> Answer {
     Ok(status_response(&call.shared, StatusCode::OK, status).await)
 }
 
-/// Handles `DELETE /pins/{requestID}`: ends the claims of users, tokens and secrets on one pin.
+/// Handles `DELETE /pins/{requestID}`: ends the claims of the users, secrets and `add` tokens.
 pub(super) async fn remove(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "removePin: {cid}");
@@ -139,11 +140,8 @@ enum Body {
 async fn body(request: Request) -> Result<Body, Failure> {
     let failed =
         |error: String| Failure::bad_request(format!("error decoding request body: {error}"));
-    let bytes = match Limited::new(request.into_body(), MAX_BODY_BYTES)
-        .collect()
-        .await
-    {
-        Ok(body) => body.to_bytes(),
+    let bytes = match admission::read_whole(request.into_body(), MAX_BODY_BYTES).await {
+        Ok(bytes) => bytes,
         Err(error) => {
             let cause = if error.is::<LengthLimitError>() {
                 format!("length limit exceeded: the limit is {MAX_BODY_BYTES} bytes (1 MiB)")

@@ -2,13 +2,13 @@
 //! and then from the body.
 
 use cluster_api::rpc::call::{MAX_BODY_ARG_BYTES, body_args};
+use cluster_http::admission;
 use cluster_http::conn::{Request, RequestBody};
 use cluster_http::long_query;
 use cluster_http::multipart::is_multipart;
 use cluster_http::respond::Response;
 use cluster_types::byte_text::query_escape;
 use cluster_types::go::query::Query;
-use http_body_util::{BodyExt as _, Limited};
 
 use super::{error, path};
 
@@ -35,8 +35,8 @@ pub(super) async fn whole_query(request: Request) -> Result<(String, Request), R
     }
 
     let (head, body) = request.into_parts();
-    let body = Limited::new(body, MAX_BODY_ARG_BYTES).collect().await;
-    let body = body.map_err(unreadable)?.to_bytes();
+    let body = admission::read_whole(body, MAX_BODY_ARG_BYTES).await;
+    let body = body.map_err(unreadable)?;
 
     let lines = body_args(&head.headers, RequestBody::from(body.clone())).await;
     for line in lines.map_err(unreadable)? {

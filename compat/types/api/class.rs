@@ -3,7 +3,7 @@
 //! `Error` has only a kind and a message. That shape is released, and it is all that a Go peer or
 //! an older Rust peer sends. Code that must tell errors apart therefore matches on a [`Class`].
 
-use super::error::{CONTENT_DENIED, FORBIDDEN, PIN_NOT_FOUND};
+use super::error::{CONTENT_DENIED, FORBIDDEN, PIN_NOT_FOUND, TOO_MANY_REQUESTS};
 use super::phrases::{NO_FILE_PARTS, UNKNOWN_HASH};
 use super::{Error, ErrorKind};
 
@@ -26,6 +26,8 @@ pub enum Class<'a> {
         /// The daemon's own words.
         message: &'a str,
     },
+    /// The caller has exceeded a rate.
+    TooManyRequests,
     /// Any other error.
     Other,
 }
@@ -36,6 +38,9 @@ impl Error {
     pub fn class(&self) -> Class<'_> {
         if self.kind == ErrorKind::Unauthorized && self.message.starts_with(FORBIDDEN) {
             return Class::Forbidden;
+        }
+        if self.kind == ErrorKind::BadRequest && self.message.starts_with(TOO_MANY_REQUESTS) {
+            return Class::TooManyRequests;
         }
         if let Some(message) = daemon_message(&self.message) {
             return Class::Daemon { message };

@@ -14,6 +14,9 @@ pub const CONTENT_DENIED: &str = "this content is on the peer's denylist";
 /// Prefix of the message of [`Error::forbidden`].
 pub(super) const FORBIDDEN: &str = "forbidden: ";
 
+/// Prefix of the message of [`Error::too_many_requests`].
+pub(super) const TOO_MANY_REQUESTS: &str = "too many requests: ";
+
 /// The category of an [`Error`], which determines the HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
@@ -68,10 +71,17 @@ impl Error {
         }
     }
 
-    /// Returns the HTTP status: 403 for [`Error::forbidden`], otherwise [`ErrorKind::status`].
+    /// Creates an error for a caller that has exceeded a rate, and may repeat its request later.
+    pub fn too_many_requests(reason: impl std::fmt::Display) -> Self {
+        Self::bad_request(format!("{TOO_MANY_REQUESTS}{reason}"))
+    }
+
+    /// Returns the HTTP status: 403 for [`Error::forbidden`], 429 for
+    /// [`Error::too_many_requests`], and otherwise [`ErrorKind::status`].
     pub fn status(&self) -> StatusCode {
         match self.class() {
             Class::Forbidden => StatusCode::FORBIDDEN,
+            Class::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             _ => self.kind.status(),
         }
     }

@@ -21,6 +21,9 @@ use super::quote::quote_bytes;
 /// Seconds from 0001-01-01T00:00:00Z to 1970-01-01T00:00:00Z.
 const ZERO_SECS: i64 = -62_135_596_800;
 
+/// The times that RFC 3339 can express, whose years are 0 to 9999, in seconds since the Unix epoch.
+const JSON_SECS: RangeInclusive<i64> = -62_167_219_200..=253_402_300_799;
+
 /// An instant together with the UTC offset in which it is formatted, like Go's `time.Time` in JSON.
 /// The default is Go's zero time, 0001-01-01T00:00:00Z. Comparisons ignore the offset.
 #[derive(Debug, Clone, Copy)]
@@ -143,9 +146,26 @@ impl Time {
         .parse()
     }
 
+    /// Returns whether JSON can express this instant.
+    pub fn fits_json(self) -> bool {
+        JSON_SECS.contains(&self.secs)
+    }
+
+    /// Returns the nearest time that JSON can express, so that one bad time cannot make a whole
+    /// list unreadable.
+    fn for_json(self) -> Self {
+        let local = self.secs.saturating_add(i64::from(self.offset_secs));
+        if JSON_SECS.contains(&local) {
+            return self;
+        }
+
+        let secs = self.secs.clamp(*JSON_SECS.start(), *JSON_SECS.end());
+        Self::from_unix(secs, self.nanos)
+    }
+
     /// Appends the time in RFC 3339 format to `out`.
     pub(crate) fn write_to(self, out: &mut Vec<u8>) {
-        out.extend_from_slice(self.text().as_str().as_bytes());
+        out.extend_from_slice(self.for_json().text().as_str().as_bytes());
     }
 
     /// Formats the time as RFC 3339 with nanoseconds, without allocating.
@@ -177,13 +197,21 @@ impl fmt::Display for Time {
 
 impl Serialize for Time {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.text().as_str())
+        serializer.serialize_str(self.for_json().text().as_str())
     }
 }
 
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = std::borrow::Cow::<str>::deserialize(deserializer)?;
+
+        // The lists and backups of earlier releases can have a year of more than four digits.
+        let n_digits = text.bytes().take_while(u8::is_ascii_digit).count();
+        let has_valid_rest = || Self::parse_rfc3339(&format!("2000{}", &text[n_digits..])).is_ok();
+        if n_digits > 4 && has_valid_rest() {
+            return Ok(Self::from_unix(*JSON_SECS.end(), 0));
+        }
+
         Self::parse_rfc3339(&text).map_err(serde::de::Error::custom)
     }
 }

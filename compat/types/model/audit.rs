@@ -164,8 +164,8 @@ impl AuditRow {
         }
 
         if is_everywhere {
-            row.min = n_allocated;
-            row.max = n_allocated;
+            row.min = n_allocated.max(pin.min_replicas().unwrap_or(0) as u64);
+            row.max = row.min;
         } else {
             let (min, max) = pin.options.factors();
             row.min = u64::try_from(min).unwrap_or(0);

@@ -1,18 +1,17 @@
 //! Claims: who needs a pin, and with which options. `docs/design/writes.md` explains the design.
 //!
 //! A pin without marks has one claim, which is the users'. Otherwise each claim has a *mark*, a
-//! metadata entry whose key is `pinned-for:` and the party. The pin's own options are then derived
-//! from its claims: it has their highest replication factors and their latest expiry, and the other
-//! options of the *lead* claim.
+//! metadata entry whose key is `pinned-for:` and the party. `mark` is that format, and `merge`
+//! derives the pin from its claims.
 
-use std::collections::BTreeMap;
+mod mark;
+mod merge;
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Serialize, Serializer};
 
-use super::{
-    Party, PartyKind, PeerId, Pin, PinOptions, PinType, multiaddr_text, parse_multiaddr,
-    parse_peer_id,
-};
+use self::mark::Mark;
+pub use self::merge::{MAX_FURTHER_ORIGINS, larger_factors, later_expiry};
+use super::{Party, PartyKind, PeerId, Pin, PinMode, PinOptions, PinType};
 use crate::go::time::Time;
 
 /// Prefix of the metadata keys that record claims.
@@ -38,8 +37,8 @@ pub fn is_reserved(key: &str, value: &str) -> bool {
     is_mark(key) || key == REVIEW_KEY && [REVIEW_SUCCESSOR, REVIEW_EXPIRY].contains(&value)
 }
 
-/// The value of a mark that stores no options.
-const PLAIN_MARK: &str = "true";
+/// The expiry time of a claim that its party has given up. No request can set a time in the past.
+const GIVEN_UP: Time = Time::from_unix(1, 0);
 
 /// One party's need of a pin.
 #[derive(Debug, Clone)]
@@ -53,37 +52,16 @@ pub struct Claim {
     pub peername: String,
     /// For a claim of a successor, the parties whose claims end together with this one.
     pub supersedes: Vec<Party>,
-    /// The allocations that the pin had before another claim asked for every peer.
+    /// The peers that hold the replicas of this claim. They are remembered while another claim asks
+    /// for every peer.
     pub peers: Vec<PeerId>,
     /// For a token that shares the pin, when it first claimed it. Otherwise the pin's time applies.
     pub since: Option<Time>,
-}
-
-/// The JSON value of a mark. The lead claim's name, metadata and origins are those of the pin, and
-/// are left out.
-#[derive(Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-struct Mark {
-    min: i64,
-    max: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    name: Option<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    metadata: BTreeMap<String, String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    origins: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    supersedes: Vec<Party>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    peers: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    since: Option<i64>,
-    /// The lead claim's own value of [`REVIEW_KEY`], which the cluster may need to replace in the
-    /// pin.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    review: Option<String>,
+    /// Whether the party is a guest, which is a token with the scope `own`. Claims that earlier
+    /// releases have written do not say so.
+    pub is_guest: bool,
+    /// Whether a guest has sent all of the content itself, and so may read it.
+    pub has_uploaded: bool,
 }
 
 impl Claim {
@@ -96,6 +74,8 @@ impl Claim {
             supersedes: Vec::new(),
             peers: Vec::new(),
             since: None,
+            is_guest: false,
+            has_uploaded: false,
         }
     }
 
@@ -109,14 +89,44 @@ impl Claim {
         self.options.expire_at.unix() > 0 && self.options.expire_at < now
     }
 
-    /// Returns whether two claims would be stored in the same way.
-    pub fn is_same(&self, other: &Self) -> bool {
-        self.party == other.party && self.mark(false) == other.mark(false)
+    /// Records that the party wants this claim no longer, so that no peer offers to restore it. The
+    /// claim has expired from then on.
+    pub const fn give_up(&mut self) {
+        self.options.expire_at = GIVEN_UP;
     }
 
-    /// Returns the number of bytes that the claim takes in a pin that has another lead claim.
+    /// Returns whether [`Claim::give_up`] was called.
+    pub const fn is_given_up(&self) -> bool {
+        self.options.expire_at.unix() == GIVEN_UP.unix()
+    }
+
+    /// Returns whether two claims ask for the same. What the cluster records about a claim, such
+    /// as its peers, is not compared, because the requests of other parties may update it.
+    pub fn is_same(&self, other: &Self) -> bool {
+        if self.party != other.party {
+            return false;
+        }
+        if has_peername(&self.party) {
+            return self.peername == other.peername;
+        }
+        Mark::of_request(self) == Mark::of_request(other)
+    }
+
+    /// Returns the number of bytes that the claim takes in a pin that has another lead claim,
+    /// without its peers.
     pub fn encoded_len(&self) -> usize {
-        self.party.0.len() + serde_json::to_vec(&self.mark(false)).map_or(0, |mark| mark.len())
+        self.party.0.len() + Mark::of_request(self).to_text().len()
+    }
+
+    /// Returns the number of replicas that the claim may have, or 0 if it leaves that to others or
+    /// asks for every peer.
+    pub fn max_replicas(&self) -> usize {
+        usize::try_from(self.options.replication_factor_max).unwrap_or(0)
+    }
+
+    /// Returns whether the claim needs only the root block.
+    pub fn is_direct(&self) -> bool {
+        self.options.mode == PinMode::Direct
     }
 
     /// Names the party for a reader, as in `the token "ci"`.
@@ -131,6 +141,12 @@ impl Claim {
             PartyKind::MfsLink => {
                 format!("the MFS of {}, until its root is replicated", self.peername)
             }
+            PartyKind::Successor if self.party.is_handover() => {
+                "the cluster, until the peers of the other claims have the content".to_owned()
+            }
+            PartyKind::Successor if self.party == Party::sharded_root() => {
+                "the minimum of its sharded pin".to_owned()
+            }
             PartyKind::Successor => format!("its successor {id}, until that is replicated"),
             PartyKind::Upload => "a sharded upload that has not finished".to_owned(),
             PartyKind::Name => match id.split('/').collect::<Vec<_>>()[..] {
@@ -139,87 +155,6 @@ impl Claim {
             },
             PartyKind::Other => self.party.to_string(),
         }
-    }
-
-    /// Returns the mark that stores this claim.
-    fn mark(&self, is_lead: bool) -> Mark {
-        let options = &self.options;
-        let mut mark = Mark {
-            min: options.replication_factor_min,
-            max: options.replication_factor_max,
-            expires: (!options.expire_at.is_zero()).then(|| options.expire_at.unix()),
-            supersedes: self.supersedes.clone(),
-            peers: self.peers.iter().map(ToString::to_string).collect(),
-            since: self.since.map(|since| since.unix()),
-            ..Mark::default()
-        };
-
-        if is_lead {
-            let metadata = options.metadata.as_ref();
-            mark.review = metadata.and_then(|all| all.get(REVIEW_KEY)).cloned();
-        } else {
-            mark.name = Some(options.name.clone());
-            mark.metadata = options.metadata.clone().unwrap_or_default();
-            mark.origins = options
-                .origins
-                .iter()
-                .flatten()
-                .map(multiaddr_text)
-                .collect();
-        }
-        mark
-    }
-
-    /// Reads a mark, and returns whether it can be the lead claim. `shown` are the pin's options
-    /// without marks.
-    fn read(party: Party, value: &str, shown: &mut PinOptions) -> (Self, bool) {
-        let mut claim = Self::new(party, PinOptions::default());
-        if has_peername(&claim.party) {
-            value.clone_into(&mut claim.peername);
-            claim.options.name = mfs_pin_name(value);
-            return (claim, false);
-        }
-
-        let Ok(mark) = serde_json::from_str::<Mark>(value) else {
-            // In the marks of earlier releases, only the users have an expiry.
-            claim.options = PinOptions {
-                expire_at: Time::ZERO,
-                ..shown.clone()
-            };
-            return (claim, true);
-        };
-
-        if let Some(review) = mark.review {
-            let metadata = shown.metadata.get_or_insert_default();
-            metadata.insert(REVIEW_KEY.to_owned(), review);
-        }
-
-        claim.supersedes = mark.supersedes;
-        claim.since = mark.since.map(|seconds| Time::from_unix(seconds, 0));
-        claim.peers = mark
-            .peers
-            .iter()
-            .filter_map(|peer| parse_peer_id(peer).ok())
-            .collect();
-
-        let can_lead = mark.name.is_none();
-        let origins = mark
-            .origins
-            .iter()
-            .filter_map(|origin| parse_multiaddr(origin).ok());
-        claim.options = PinOptions {
-            replication_factor_min: mark.min,
-            replication_factor_max: mark.max,
-            expire_at: mark
-                .expires
-                .map_or(Time::ZERO, |seconds| Time::from_unix(seconds, 0)),
-            name: mark.name.unwrap_or_default(),
-            metadata: Some(mark.metadata).filter(|metadata| !metadata.is_empty()),
-            origins: Some(origins.collect()),
-            shard_size: shown.shard_size,
-            ..claim.options
-        };
-        (claim, can_lead)
     }
 }
 
@@ -256,81 +191,32 @@ fn has_peername(party: &Party) -> bool {
     matches!(party.kind(), PartyKind::Mfs | PartyKind::MfsLink)
 }
 
-/// Returns the replication factors that satisfy both pairs. -1 means every peer.
-pub fn larger_factors(a: (i64, i64), b: (i64, i64)) -> (i64, i64) {
-    if a.1 < 0 || b.1 < 0 {
-        (-1, -1)
-    } else {
-        (a.0.max(b.0), a.1.max(b.1))
+/// Returns the peers of all `claims` in order, each once.
+pub fn peers_of(claims: &[Claim]) -> Vec<PeerId> {
+    let mut peers = Vec::new();
+    for peer in claims.iter().flat_map(|claim| &claim.peers) {
+        if !peers.contains(peer) {
+            peers.push(*peer);
+        }
     }
+    peers
 }
 
-/// Returns the later of two expiry times. The zero time, which means never, is the latest.
-pub fn later_expiry(a: Time, b: Time) -> Time {
-    if a.is_zero() || b.is_zero() {
-        Time::ZERO
-    } else {
-        a.max(b)
-    }
-}
-
-/// Returns the replication factors and the expiry time that satisfy all claims.
-fn join(claims: &[Claim]) -> ((i64, i64), Time) {
-    let factors = claims
-        .iter()
-        .map(Claim::factors)
-        .fold((0, 0), larger_factors);
-    let expire_at = claims
-        .iter()
-        .map(|claim| claim.options.expire_at)
-        .reduce(later_expiry);
-    (factors, expire_at.unwrap_or(Time::ZERO))
-}
-
-/// Reads the claims from the marks in `options`, the lead claim first. `shown` are the same options
-/// without marks.
-fn read_claims(options: &PinOptions, shown: &mut PinOptions) -> Vec<Claim> {
-    let mut claims = Vec::new();
-    for (key, value) in options.owners() {
-        let party = Party(key[CLAIM_PREFIX.len()..].to_owned());
-        claims.push(Claim::read(party, value, shown));
+/// Returns the claim by which the cluster keeps what no other claim asks for any longer: the
+/// replicas on `peers`, and the whole DAG unless `mode` is direct. It expires with the `others`.
+pub fn handover_claim(others: &[Claim], peers: Vec<PeerId>, mode: PinMode) -> Claim {
+    let mut options = PinOptions {
+        mode,
+        expire_at: merge::expiry_of(others),
+        ..PinOptions::default()
+    };
+    if !peers.is_empty() {
+        options.set_factors((1, i64::try_from(peers.len()).unwrap_or(i64::MAX)));
     }
 
-    claims.sort_by_key(|(claim, can_lead): &(Claim, bool)| {
-        (
-            claim.party.kind() != PartyKind::Users,
-            !can_lead,
-            claim.options.name != shown.name,
-        )
-    });
-    claims.into_iter().map(|(claim, _)| claim).collect()
-}
-
-/// Records `claims`, the lead claim first, in the metadata of a pin that expires at `expire_at`.
-fn write_marks(claims: &[Claim], expire_at: Time, metadata: &mut BTreeMap<String, String>) {
-    for (n, claim) in claims.iter().enumerate() {
-        let is_plain = claims.len() == 1
-            && claim.supersedes.is_empty()
-            && claim.since.is_none()
-            && !metadata.contains_key(REVIEW_KEY);
-        let value = if has_peername(&claim.party) {
-            claim.peername.clone()
-        } else if is_plain {
-            PLAIN_MARK.to_owned()
-        } else {
-            // A mark has only strings, numbers and maps with string keys, so it can always be
-            // encoded.
-            serde_json::to_string(&claim.mark(n == 0)).unwrap_or_default()
-        };
-        metadata.insert(format!("{CLAIM_PREFIX}{}", claim.party), value);
-    }
-
-    let is_successor = |claim: &Claim| claim.party.kind() == PartyKind::Successor;
-    let expires_earlier = |claim: &Claim| claim.options.expire_at != expire_at;
-    if claims.iter().any(is_successor) {
-        metadata.insert(REVIEW_KEY.to_owned(), REVIEW_SUCCESSOR.to_owned());
-    } else if claims.iter().any(expires_earlier) {
-        metadata.insert(REVIEW_KEY.to_owned(), REVIEW_EXPIRY.to_owned());
+    Claim {
+        peers,
+        ..Claim::new(Party::handover(), options)
     }
 }
 
@@ -355,76 +241,60 @@ impl PinOptions {
 impl Pin {
     /// Returns the claims on this pin, the lead claim first. There is always at least one.
     pub fn claims(&self) -> Vec<Claim> {
-        if !self.options.has_marks() {
-            return vec![Claim::new(Party::users(), self.options.clone())];
-        }
-
-        let mut shown = self.options.clone();
-        shown.clear_owners();
-        let mut claims = read_claims(&self.options, &mut shown);
-        let (mut factors, expire_at) = join(&claims);
-
-        // The mark of an MFS root has no space for options, so replicas that no other claim
-        // explains are its own.
-        let has_unexplained_replicas = factors != shown.factors()
-            && larger_factors(factors, shown.factors()) == shown.factors();
-        if has_unexplained_replicas
-            && let Some(root) = claims
-                .iter_mut()
-                .find(|claim| claim.party.kind() == PartyKind::Mfs)
-        {
-            factors = shown.factors();
-            root.options.set_factors(factors);
-        }
-
-        // A peer that does not know claims changes only the pin's own options. Such a change
-        // belongs to the lead claim.
-        if let Some(lead) = claims.first_mut() {
-            if factors == shown.factors() {
-                shown.set_factors(lead.factors());
-            }
-            if expire_at.unix() == shown.expire_at.unix() {
-                shown.expire_at = lead.options.expire_at;
-            }
-            lead.options = shown;
-        }
+        let mut claims = mark::read(self);
+        merge::assign_peers(self, &mut claims);
         claims
     }
 
-    /// Replaces the claims, and derives the pin's options from them. Does nothing if there are
-    /// none. The lead claim is that of the users, or else the first that is not internal, or else
-    /// the first.
+    /// Replaces the claims, and derives the pin's options and depth from them. Does nothing if
+    /// there are none. The allocations stay as they are.
     pub fn set_claims(&mut self, mut claims: Vec<Claim>) {
-        claims.sort_by_key(|claim| {
-            (
-                claim.party.kind() != PartyKind::Users,
-                claim.party.is_internal(),
-                has_peername(&claim.party),
-            )
-        });
-        let Some(lead) = claims.first() else { return };
-
-        let (factors, expire_at) = join(&claims);
-        let factors = if factors == (0, 0) {
-            self.options.factors()
-        } else {
-            factors
-        };
-        self.options = PinOptions {
-            mode: self.options.mode,
-            expire_at,
-            ..lead.options.clone()
-        };
-        self.options.set_factors(factors);
-
-        let is_only_for_users = claims.len() == 1 && lead.party.kind() == PartyKind::Users;
-        if !is_only_for_users {
-            write_marks(
-                &claims,
-                expire_at,
-                self.options.metadata.get_or_insert_default(),
-            );
+        if claims.is_empty() {
+            return;
         }
+
+        merge::derive(self, &mut claims);
+        mark::write(self, &claims);
+    }
+
+    /// Returns this pin as it would be with only some of its claims, on the peers of those.
+    #[must_use]
+    pub fn with_only(&self, claims: Vec<Claim>) -> Self {
+        let peers = peers_of(&claims);
+        let mut pin = self.clone();
+        pin.set_claims(claims);
+
+        if pin.is_pin_everywhere() {
+            pin.allocations = Some(Vec::new());
+        } else if !peers.is_empty() {
+            pin.allocations = Some(peers);
+        }
+        pin
+    }
+
+    /// Returns this pin as the party of `claim` has asked for it, without marks.
+    #[must_use]
+    pub fn as_asked_by(&self, claim: Claim) -> Self {
+        self.with_only(vec![Claim {
+            party: Party::users(),
+            ..claim
+        }])
+    }
+
+    /// Returns the highest minimum of replicas that any claim names. A pin for every peer has one
+    /// only if another claim names it.
+    pub fn min_replicas(&self) -> Option<usize> {
+        let named = |min: i64| usize::try_from(min).ok().filter(|min| *min > 0);
+        let is_shared = || self.options.owners().nth(1).is_some();
+        if !self.is_pin_everywhere() || !is_shared() {
+            return named(self.options.replication_factor_min);
+        }
+
+        let claims = mark::read(self);
+        claims
+            .iter()
+            .filter_map(|claim| named(claim.factors().0))
+            .max()
     }
 
     /// Returns whether the pin is a part of a sharded pin, or has only claims of the cluster

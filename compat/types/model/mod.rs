@@ -65,8 +65,8 @@ pub use self::base::Text;
 pub use self::capacity::Capacity;
 pub use self::cid::{Cid, cid_text, max_block_bytes, parse_cid, parse_cid_bytes};
 pub use self::claim::{
-    CLAIM_PREFIX, Claim, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR, is_mark, is_reserved,
-    larger_factors, later_expiry, mfs_pin_name,
+    CLAIM_PREFIX, Claim, MAX_FURTHER_ORIGINS, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR,
+    handover_claim, is_mark, is_reserved, larger_factors, later_expiry, mfs_pin_name, peers_of,
 };
 pub use self::content::{ContentEntry, ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST};
 pub use self::document::Document;

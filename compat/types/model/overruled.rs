@@ -39,9 +39,10 @@ impl Pin {
             return None;
         }
 
+        let mut claims = self.claims().into_iter();
         Some(Overruled {
             option: "mode",
-            party: self.claims().into_iter().next()?.party,
+            party: claims.find(|claim| !claim.is_direct())?.party,
             message: format!("{} stays pinned recursively; unpin it first", self.cid),
         })
     }

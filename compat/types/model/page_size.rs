@@ -12,8 +12,9 @@ pub const USUAL_PIN_BYTES: usize = 1024;
 /// A page is full once the excess of its pins reaches this many bytes.
 pub const MAX_PAGE_EXCESS_BYTES: usize = 2 << 20;
 
-/// The memory of a metadata entry or an origin, apart from its text.
-const ENTRY_BYTES: usize = 64;
+/// The memory of a metadata entry or an origin, apart from its text: two strings with their
+/// allocations, and a share of a tree node.
+const ENTRY_BYTES: usize = 128;
 
 fn excess_bytes(
     name: &str,

@@ -18,7 +18,7 @@ pub struct Party(pub(super) String);
 pub enum PartyKind {
     /// All clients that may remove pins.
     Users,
-    /// A token with the scope `add`.
+    /// A token with the scope `add` or `own`.
     Token,
     /// A secret of the IPFS proxy that may add pins but not remove them.
     Secret,
@@ -50,6 +50,8 @@ const KINDS: [(&str, PartyKind); 9] = [
     ("upload", PartyKind::Upload),
     ("name", PartyKind::Name),
 ];
+
+const HANDOVER: &str = "successor/handover";
 
 /// Returns whether a text names a party of a known kind.
 pub(super) fn is_known(text: &str) -> bool {
@@ -105,6 +107,22 @@ impl Party {
         Self(format!("successor/{cid}"))
     }
 
+    /// Returns the party that keeps the replicas of a claim that has ended, until the peers of the
+    /// other claims have the content. Earlier releases take it for a successor, and leave it alone.
+    pub fn handover() -> Self {
+        Self(HANDOVER.to_owned())
+    }
+
+    /// Returns whether this is [`Party::handover`].
+    pub fn is_handover(&self) -> bool {
+        self.0 == HANDOVER
+    }
+
+    /// Returns the party that gives a shard on every peer the minimum that a claim on its root has.
+    pub fn sharded_root() -> Self {
+        Self("successor/root".to_owned())
+    }
+
     /// Returns the party of a sharded upload with a random ID.
     pub fn upload(id: u64) -> Self {
         Self(format!("upload/{id:016x}"))
@@ -145,8 +163,7 @@ impl Party {
         matches!(self.kind(), PartyKind::Token | PartyKind::Secret)
     }
 
-    /// Returns whether this party is the users, a token or a secret. The users may release the
-    /// claims of all three.
+    /// Returns whether this party is the users, a token or a secret.
     pub fn is_client(&self) -> bool {
         self.kind() == PartyKind::Users || self.is_restricted()
     }

@@ -187,9 +187,7 @@ impl ReplicaCount {
 
     /// Returns the count of a sharded pin whose shards are not known to contain its DAG.
     pub fn uncounted(pin: &Pin, error: String) -> Self {
-        let minimum = u64::try_from(pin.options.replication_factor_min)
-            .unwrap_or(1)
-            .max(1);
+        let minimum = pin.min_replicas().unwrap_or(1) as u64;
         Self {
             cid: pin.cid,
             minimum,
@@ -312,7 +310,9 @@ const fn is_zero(n: &u64) -> bool {
 fn thresholds(pin: &Pin, n_allocated: usize, n_silent: usize) -> (usize, usize) {
     let Ok(min @ 1..) = usize::try_from(pin.options.replication_factor_min) else {
         // The pin is on every peer.
-        return (n_allocated.clamp(1, 2), (n_allocated - n_silent).max(1));
+        let named = pin.min_replicas().unwrap_or(1);
+        let minimum = n_allocated.clamp(1, 2).max(named);
+        return (minimum, (n_allocated - n_silent).max(named));
     };
 
     let max = usize::try_from(pin.options.replication_factor_max).unwrap_or(min);

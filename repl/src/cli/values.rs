@@ -16,6 +16,8 @@ pub struct Values {
     values: BTreeMap<&'static str, FlagValue>,
     /// The canonical names of the flags that were given on the command line.
     arguments: Vec<&'static str>,
+    /// Whether the shell has replaced the name of a pin that is removed with its CID.
+    pub(crate) had_pin_name: bool,
 }
 
 #[derive(Debug, Clone)]

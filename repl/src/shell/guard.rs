@@ -179,6 +179,7 @@ impl Confirmer<'_> {
         run: &Run,
         names: &Names,
     ) -> CommandResult {
+        self.confirm_takedowns(client, run).await?;
         let Some(question) = question(run, names) else {
             return Ok(());
         };
@@ -194,6 +195,27 @@ impl Confirmer<'_> {
             }
             _ => self.confirm(&question),
         }
+    }
+
+    /// Asks on a terminal before `pin rm CID` ends the pins of tokens.
+    async fn confirm_takedowns(self, client: &RestClient, run: &Run) -> CommandResult {
+        let is_takedown = run.path == ["pin", "rm"]
+            && !run.flags.had_pin_name
+            && !run.flags.bool(catalog::DRY_RUN);
+        if !is_takedown || self.policy != ConfirmPolicy::Terminal {
+            return Ok(());
+        }
+
+        for cid in run
+            .args
+            .iter()
+            .filter_map(|arg| parse_cid(&arg.to_string_lossy()).ok())
+        {
+            if let Some(question) = crate::cli::ctl::takedown_question(client, cid).await {
+                self.confirm(&excerpt(&question, 400))?;
+            }
+        }
+        Ok(())
     }
 
     /// Asks for confirmation before `| each` runs a write command on `cids`.

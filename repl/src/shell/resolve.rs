@@ -3,7 +3,7 @@
 
 use cluster_types::Cid;
 
-use crate::cli::ctl::lookup::names::{Lookup, NameError, find_pin};
+use crate::cli::ctl::lookup::names::{Lookup, NameError, find_pin, removes_by_name};
 use crate::cli::ctl::lookup::peer_names::PeerResolver;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::table::Run;
@@ -33,10 +33,12 @@ pub(crate) async fn resolve_arguments(
         }
     }
 
+    let mut flags = run.flags.clone();
+    flags.had_pin_name = removes_by_name(run);
     Ok(Run {
         path: run.path.clone(),
         globals: Default::default(),
-        flags: run.flags.clone(),
+        flags,
         args,
     })
 }

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::{CLAIM_PREFIX, Cid, Claim, Pin, PinMode};
+use cluster_types::{CLAIM_PREFIX, Cid, Claim, Pin, PinMode, PinType, handover_claim, peers_of};
 use wire::pin_pb::{self, ClaimVersion};
 
 use super::adds::AddRef;
@@ -21,8 +21,6 @@ type Claims = BTreeMap<String, Claim>;
 /// What all live adds of a key say about each party.
 pub(super) struct Merged {
     by_key: BTreeMap<String, Entry>,
-    /// A depth other than 0, if some add is recursive.
-    max_depth: Option<i64>,
 }
 
 struct Entry {
@@ -31,6 +29,8 @@ struct Entry {
     claim: Option<Claim>,
     /// Whether a live add has the claim. If not, its release need not be remembered.
     is_stored: bool,
+    /// Whether the claim is recursive in some live add.
+    is_recursive: bool,
 }
 
 fn decode(value: &[u8]) -> Option<Pin> {
@@ -39,8 +39,15 @@ fn decode(value: &[u8]) -> Option<Pin> {
         .ok()
 }
 
+/// Returns the claims of a pin that are merged. A handover is not, because it follows from the others.
+fn merged_claims(pin: &Pin) -> Vec<Claim> {
+    let mut claims = pin.claims();
+    claims.retain(|claim| !claim.party.is_handover());
+    claims
+}
+
 fn claims_of(pin: &Pin) -> Claims {
-    pin.claims()
+    merged_claims(pin)
         .into_iter()
         .map(|claim| (format!("{CLAIM_PREFIX}{}", claim.party), claim))
         .collect()
@@ -102,7 +109,6 @@ impl Merged {
     pub(super) fn of(adds: &[AddRef<'_>]) -> Self {
         let mut merged = Self {
             by_key: BTreeMap::new(),
-            max_depth: None,
         };
         let mut ascending: Vec<&AddRef<'_>> = adds.iter().collect();
         ascending.sort_by_key(|add| add.rank());
@@ -115,9 +121,6 @@ impl Merged {
             let mut claims = claims_of(&pin);
             let versions =
                 versions_of(add, &claims).or_else(|| inferred_versions(add, &claims, adds));
-            if pin.max_depth != 0 {
-                merged.max_depth = Some(pin.max_depth);
-            }
 
             for (key, version) in versions.unwrap_or_default() {
                 let claim = claims.remove(&key);
@@ -135,7 +138,9 @@ impl Merged {
             version,
             claim: claim.clone(),
             is_stored: false,
+            is_recursive: false,
         });
+        entry.is_recursive |= claim.as_ref().is_some_and(|claim| !claim.is_direct());
         entry.is_stored |= claim.is_some();
 
         if (version, claim.is_none()) >= (entry.version, entry.claim.is_none()) {
@@ -213,7 +218,7 @@ impl Merged {
     /// empty if no claim is left.
     pub(super) fn correct(&self, value: &[u8]) -> Option<Vec<u8>> {
         let mut pin = decode(value)?;
-        let shown = pin.claims();
+        let shown = merged_claims(&pin);
         let mut claims: Vec<Claim> = self
             .by_key
             .values()
@@ -252,24 +257,48 @@ impl Merged {
         Some(corrected)
     }
 
-    /// Gives a pin the merged claims, and adapts its allocations and depth to them.
-    fn replace_claims(&self, pin: &mut Pin, claims: Vec<Claim>) {
-        let was_everywhere = pin.is_pin_everywhere();
-        let factors = pin.options.factors();
-        pin.set_claims(claims);
-
-        if pin.is_pin_everywhere() {
-            pin.allocations = None;
-        } else if was_everywhere {
-            // The pin has no allocations, and only a peer with metrics can choose them.
-            pin.options.set_factors(factors);
+    /// Gives a pin the merged claims and their peers. Only a peer that knows the replicas can take
+    /// anything away, so what the claims do not ask for stays as a handover.
+    fn replace_claims(&self, pin: &mut Pin, mut claims: Vec<Claim>) {
+        for claim in &mut claims {
+            let entry = self.by_key.get(&format!("{CLAIM_PREFIX}{}", claim.party));
+            if entry.is_some_and(|entry| entry.is_recursive) {
+                claim.options.mode = PinMode::Recursive;
+            }
         }
 
-        let is_direct = pin.max_depth == 0 && pin.reference.is_none();
-        if is_direct && let Some(depth) = self.max_depth {
-            pin.max_depth = depth;
-            pin.options.mode = PinMode::Recursive;
+        let visible = pin.clone();
+        pin.set_claims(claims.clone());
+        if pin.pin_type != PinType::Data {
+            return keep_placement_of_part(pin, &visible);
         }
+
+        let mut peers = peers_of(&claims);
+        let mut surplus = visible.allocations.clone().unwrap_or_default();
+        surplus.retain(|peer| !peers.contains(peer) && !pin.is_pin_everywhere());
+        peers.extend(&surplus);
+
+        let is_narrower = visible.is_pin_everywhere() && !pin.is_pin_everywhere();
+        let is_shallower = visible.max_depth != 0 && pin.max_depth == 0;
+        if is_narrower || is_shallower || !surplus.is_empty() {
+            let mut handover = handover_claim(&claims, surplus, visible.options.mode);
+            if is_narrower {
+                handover.options.set_factors((-1, -1));
+            }
+            claims.push(handover);
+            pin.set_claims(claims);
+        }
+        pin.allocations = Some(peers).filter(|_| !pin.is_pin_everywhere());
+    }
+}
+
+/// Leaves a part of a sharded pin on its peers, unless it is now needed on all.
+fn keep_placement_of_part(pin: &mut Pin, visible: &Pin) {
+    if pin.is_pin_everywhere() {
+        pin.allocations = None;
+    } else if visible.is_pin_everywhere() && pin.pin_type != PinType::Meta {
+        // It has no allocations, and only a peer with metrics can choose them.
+        pin.options.set_factors(visible.options.factors());
     }
 }
 

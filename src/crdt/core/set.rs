@@ -10,6 +10,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use store::meta::GIVEN_UP_PREFIX;
 use store::{KvRead, Table};
 use wire::crdt_pb::{Delta, Element, Node};
 use wire::key::encode_key;
@@ -263,13 +264,18 @@ fn merge_elements(
         };
 
         let is_dead = view.has(Table::Tombs, &pair)?;
+        let is_superseded = is_dead || !beats(priority, element.value, stored);
+        if is_superseded && state::removed::has_given_up_claim(element.value) {
+            let row = [GIVEN_UP_PREFIX, key.as_bytes()].concat();
+            effects.put(Table::Meta, row, element.value.to_vec());
+        }
         if is_dead && is_compacted {
             effects.delete(Table::Tombs, pair.clone());
             effects.delete(Table::Adds, pair);
             continue;
         }
 
-        let wins = !is_dead && beats(priority, element.value, stored);
+        let wins = !is_superseded;
         if !is_dead {
             conditional_add::on_element(&key, element, wins, view, effects)?;
             let may_hide_claims = stored

@@ -26,10 +26,9 @@ use wire::daemon::FetchRequest;
 use wire::moves::MovesRequest;
 use wire::orphan::Wanted;
 
-use super::own::OwnView;
 use super::uploads::add::Client;
 use super::writes::fetch::Origin;
-use super::writes::{Change, Options, Request, Source};
+use super::writes::{Change, Guests, Options, Request, Source};
 use super::{Cluster, LIST_BYTES, VERSION, internal_error, refuse_follower, with_memory};
 
 /// Additional memory reserved per pin while the statuses of all pins are listed.
@@ -154,7 +153,13 @@ impl ClusterApi for Cluster {
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        self.end_claims(cid, Requester::User, Change::Remove).await
+        self.end_claims(cid, Requester::User, Change::Remove(Guests::Ended))
+            .await
+    }
+
+    async fn unpin_sparing_guests(&self, cid: Cid) -> Result<Pin> {
+        self.end_claims(cid, Requester::User, Change::Remove(Guests::Spared))
+            .await
     }
 
     async fn merge_pin(&self, request: PinRequest) -> Result<Pin> {
@@ -486,7 +491,6 @@ impl ClusterApi for Cluster {
     }
 
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {
-        self.refuse_edit_of_own_claim(cid, &edit).await?;
         self.write(Request::new(cid, self.party.clone(), Change::Edit(edit)))
             .await
     }
@@ -661,11 +665,11 @@ impl ClusterApi for Cluster {
             caller: Some(Arc::new(token.clone())),
             party: Party::of_token(&token),
             publishable: crate::tokens::publishable_names(secret),
-            is_own_only: crate::tokens::is_own_only(secret),
+            is_own_only: false,
         };
 
-        let api: Arc<dyn ClusterApi> = if cluster.is_own_only {
-            Arc::new(OwnView(cluster))
+        let api: Arc<dyn ClusterApi> = if crate::tokens::is_own_only(secret) {
+            cluster.limited_to_own_pins(Party::of_token(&token))
         } else {
             Arc::new(cluster)
         };

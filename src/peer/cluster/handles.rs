@@ -1,6 +1,6 @@
 //! The settings and shared handles that the components of a peer are built from.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::task::Tasks;
@@ -20,6 +20,7 @@ use super::writes::pending::PendingWrites;
 use crate::memory::Memory;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
+use crate::tokens::Tokens;
 
 /// Settings and shared handles from which each component's constructor clones what it needs.
 pub(crate) struct Handles {
@@ -47,5 +48,7 @@ pub(crate) struct Handles {
     /// otherwise a separate fixed one.
     pub(super) list_memory: Memory,
     pub(super) transfers: Arc<Transfers>,
+    /// The scoped API tokens. Set once during startup.
+    pub(super) tokens: Arc<OnceLock<Tokens>>,
     pub(super) tasks: Tasks,
 }

@@ -6,12 +6,14 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use cluster_api::{ClusterApi, Error, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload};
 use cluster_types::{
-    About, AddParams, AddedOutput, Alert, Bandwidths, Capacity, Cid, ConnectGraph, FetchPercentage,
-    FilePin, FileQuery, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat,
-    MAX_COUNTED_PINS, Metric, Page, Party, PeerId, Pin, PinEdit, PinInfoShort, PinOptions,
-    PinTypes, Purpose, ReplicaCount, Shortlist, TrackerStatus, Version,
+    About, AddParams, AddedOutput, Alert, Bandwidths, CLAIM_PREFIX, Capacity, Cid, Claim,
+    ConnectGraph, ContentEntry, ContentFormat, ContentPath, FetchPercentage, FilePin, FileQuery,
+    GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat, MAX_COUNTED_PINS,
+    MAX_PAGE_EXCESS_BYTES, Metric, Page, Party, PeerId, Pin, PinInfoShort, PinOptions, PinTypes,
+    Purpose, ReplicaCount, Shortlist, TrackerStatus, Version,
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -21,11 +23,11 @@ use super::membership::PING;
 
 /// A handle to the cluster for one token.
 #[derive(Clone)]
-pub(super) struct OwnView(pub(super) Cluster);
+struct OwnView(Cluster);
 
 fn refused<T>() -> Result<T> {
     Err(Error::forbidden(
-        "a token with the scope own can only add, list and remove its own pins",
+        "a token with the scope own can only add, list, read and remove its own pins",
     ))
 }
 
@@ -43,62 +45,44 @@ impl Cluster {
             ..self.clone()
         }))
     }
-
-    /// Refuses an edit that would change the name, metadata or origins that a token with the scope
-    /// `own` has given its claim. The token would lose its values, and would read those of the
-    /// editor.
-    pub(super) async fn refuse_edit_of_own_claim(&self, cid: Cid, edit: &PinEdit) -> Result<()> {
-        if edit.name.is_none() && edit.metadata.is_empty() && edit.origins.is_none() {
-            return Ok(());
-        }
-
-        // A peer without a token registry has no such tokens.
-        let mut tokens = self.listed_tokens().await.unwrap_or_default();
-        tokens.retain(|token| token.own);
-        if tokens.is_empty() {
-            return Ok(());
-        }
-
-        let claims = self.allocation_for_write(cid).await?.claims();
-        let Some(lead) = claims.first() else {
-            return Ok(());
-        };
-        let is_led_by_own_token = tokens
-            .iter()
-            .any(|token| Party::of_token(&token.details) == lead.party);
-        if !is_led_by_own_token {
-            return Ok(());
-        }
-
-        Err(Error::bad_request(format!(
-            "the name, metadata and origins of {cid} belong to {}, which has the scope own; to \
-             set yours, pin it with `pin add`",
-            lead.describe()
-        )))
-    }
 }
 
 impl OwnView {
-    /// Returns a pin with the options and the time of the token's claim, if it has one.
-    fn view(&self, pin: Pin) -> Option<Pin> {
-        if !pin.options.has_marks() {
+    fn claim_on(&self, pin: &Pin) -> Option<Claim> {
+        let key = format!("{CLAIM_PREFIX}{}", self.0.party);
+        if !pin.options.metadata.as_ref()?.contains_key(&key) {
             return None;
         }
-        let claim = pin
-            .claims()
-            .into_iter()
-            .find(|claim| claim.party == self.0.party)?;
 
-        let options = PinOptions {
-            mode: pin.options.mode,
-            pin_update: None,
-            ..claim.options
-        };
-        Some(Pin {
-            options,
-            timestamp: claim.since.unwrap_or(pin.timestamp),
-            ..pin
-        })
+        let mut claims = pin.claims().into_iter();
+        claims.find(|claim| claim.party == self.0.party && !claim.is_given_up())
+    }
+
+    /// Returns a pin with the options and the time of the token's claim, if it has one.
+    fn view(&self, pin: Pin) -> Option<Pin> {
+        let claim = self.claim_on(&pin)?;
+        let timestamp = claim.since.unwrap_or(pin.timestamp);
+
+        let mut own = pin.as_asked_by(claim);
+        own.options.pin_update = None;
+        own.timestamp = timestamp;
+        Some(own)
+    }
+
+    /// Refuses to read content unless the token has uploaded it. Anybody can pin a CID, so a claim
+    /// alone would open all content of a private cluster.
+    async fn check_readable(&self, path: &ContentPath) -> Result<()> {
+        let pin = self.0.submitted_allocation(path.root).await?;
+        let claim = self.claim_on(&pin).ok_or_else(Error::not_found)?;
+        if claim.has_uploaded {
+            return Ok(());
+        }
+
+        Err(Error::forbidden(format!(
+            "a token with the scope own can read only the files that it has uploaded, and {} was \
+             pinned by its CID, from a CAR file, or through an earlier release",
+            path.root
+        )))
     }
 
     fn own(&self, read: Result<Pin>) -> Result<Pin> {
@@ -118,13 +102,15 @@ impl OwnView {
         Ok(own.map(|pin| with_options(info, pin)))
     }
 
-    /// Replaces the names of a file, which any party may have given, with that of the token's
-    /// claim.
-    fn view_file(&self, FilePin { pin, mut file }: FilePin) -> Option<FilePin> {
+    fn view_file(&self, FilePin { pin, file }: FilePin) -> Option<FilePin> {
         let pin = self.view(pin)?;
-        file.name = pin.options.name.clone();
-        file.other_names = Vec::new();
-        Some(FilePin { pin, file })
+        Some(with_own_name(FilePin { pin, file }))
+    }
+
+    /// Adds the sizes and kinds to pins that [`Self::view`] has returned.
+    async fn with_files(&self, pins: Vec<Pin>) -> Result<Vec<FilePin>> {
+        let files = self.0.inner.files.join(pins).await?;
+        Ok(files.into_iter().map(with_own_name).collect())
     }
 
     /// An update of another pin would copy the options of its other parties.
@@ -136,6 +122,13 @@ impl OwnView {
             None => Ok(()),
         }
     }
+}
+
+/// Replaces the names of a file, which any party may have given, with that of the token's claim.
+fn with_own_name(FilePin { pin, mut file }: FilePin) -> FilePin {
+    file.name.clone_from(&pin.options.name);
+    file.other_names = Vec::new();
+    FilePin { pin, file }
 }
 
 fn with_options(
@@ -215,6 +208,10 @@ impl ClusterApi for OwnView {
         Ok(pin)
     }
 
+    async fn unpin_sparing_guests(&self, cid: Cid) -> Result<Pin> {
+        self.unpin(cid).await
+    }
+
     async fn unpin_path(&self, path: &str) -> Result<Pin> {
         self.unpin(self.resolve(path).await?).await
     }
@@ -284,6 +281,37 @@ impl ClusterApi for OwnView {
             count.minimum = min;
         }
         count
+    }
+
+    async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {
+        self.check_readable(path).await?;
+        self.0.content_stat(path).await
+    }
+
+    async fn content_list(&self, path: &ContentPath) -> Result<Items<ContentEntry>> {
+        self.check_readable(path).await?;
+        self.0.content_list(path).await
+    }
+
+    async fn content_read(
+        &self,
+        path: &ContentPath,
+        format: ContentFormat,
+    ) -> Result<Items<Bytes>> {
+        // Blocks that a client names need not belong to the pin.
+        if matches!(format, ContentFormat::Blocks(_)) {
+            return Err(Error::forbidden(
+                "a token with the scope own cannot read single blocks",
+            ));
+        }
+
+        self.check_readable(path).await?;
+        self.0.content_read(path, format).await
+    }
+
+    async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<Bytes>> {
+        self.check_readable(path).await?;
+        self.0.content_tree(path, from).await
     }
 
     fn file_info(&self) -> Option<Arc<dyn FileInfoApi>> {
@@ -382,32 +410,43 @@ impl FileInfoApi for OwnView {
         }
 
         let mut shortlist = Shortlist::new(&query.pins).map_err(Error::bad_request)?;
-        let mut pins = self
-            .allocations(query.pins.types)
-            .map_ok(|pin| pin.cid)
-            .try_chunks(MAX_COUNTED_PINS);
-        while let Some(cids) = pins.try_next().await.map_err(|failed| failed.1)? {
-            for found in self.files_of(cids).await? {
-                if query.matches(&found.pin, &found.file) {
-                    shortlist.push_matching(found.pin);
+        let mut pins = self.allocations(query.pins.types);
+        let mut batch = Vec::new();
+        let mut n_excess_bytes = 0;
+        loop {
+            let next = pins.try_next().await?;
+            let is_over = next.is_none();
+            n_excess_bytes += next.as_ref().map_or(0, Pin::excess_bytes);
+            batch.extend(next);
+
+            if is_over || batch.len() >= MAX_COUNTED_PINS || n_excess_bytes >= MAX_PAGE_EXCESS_BYTES
+            {
+                n_excess_bytes = 0;
+                for found in self.with_files(std::mem::take(&mut batch)).await? {
+                    if query.matches(&found.pin, &found.file) {
+                        shortlist.push_matching(found.pin);
+                    }
                 }
+            }
+            if is_over {
+                break;
             }
         }
 
         let page = shortlist.finish();
-        let cids = page.items.iter().map(|pin| pin.cid).collect();
         Ok(Page {
-            items: self.files_of(cids).await?,
+            items: self.with_files(page.items).await?,
             next: page.next,
         })
     }
 
     async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>> {
-        let files = self.0.inner.files.files_of(cids).await?;
-        Ok(files
-            .into_iter()
-            .filter_map(|file| self.view_file(file))
-            .collect())
+        let mut pins = Vec::new();
+        for cid in &cids {
+            let pin = self.0.inner.reader.get_local(cid)?;
+            pins.extend(pin.and_then(|pin| self.view(pin)));
+        }
+        self.with_files(pins).await
     }
 
     async fn file(&self, cid: Cid) -> Result<FilePin> {

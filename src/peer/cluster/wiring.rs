@@ -108,7 +108,7 @@ pub(super) struct Components {
     /// The admission control of the HTTP APIs. Set once during startup.
     pub(super) admission: OnceLock<Arc<Admission>>,
     /// The scoped API tokens. Set once during startup.
-    pub(super) tokens: OnceLock<Tokens>,
+    pub(super) tokens: Arc<OnceLock<Tokens>>,
 }
 
 impl Components {
@@ -169,6 +169,7 @@ impl Components {
             list_memory: args.memory.or_limit(DEFAULT_LIST_MEMORY_BYTES),
             transfers: Arc::new(Transfers::new()),
             memory: args.memory,
+            tokens: Arc::default(),
             tasks: args.tasks,
         };
 
@@ -361,7 +362,7 @@ impl Components {
             archives,
             gateways: OnceLock::new(),
             admission: OnceLock::new(),
-            tokens: OnceLock::new(),
+            tokens: handles.tokens,
         }
     }
 }

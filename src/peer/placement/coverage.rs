@@ -172,7 +172,8 @@ pub(super) async fn begin(
         let need = match goal {
             Goal::Remove => Need::replicas(&pin, 1),
             Goal::Drain if pin.is_pin_everywhere() => {
-                Need::replicas(&pin, view.n_daemons(&staying))
+                let named = pin.min_replicas().unwrap_or(0);
+                Need::replicas(&pin, view.n_daemons(&staying).max(named))
             }
             Goal::Stop | Goal::Drain => Need::minimum(&pin),
         };

@@ -4,7 +4,7 @@
 use std::sync::Weak;
 
 use async_trait::async_trait;
-use cluster_types::{PeerId, Pin, Retention};
+use cluster_types::{Cid, PeerId, Pin, Retention};
 use custody::{Intent, Need, Permit, Possession, Shortfall, Verdict};
 use futures::future::join_all;
 use tokio::time::timeout;
@@ -45,6 +45,15 @@ impl ReplicaCheck for HandoverCheck {
         inquiries
             .iter()
             .all(|inquiry| inquiry.verdict().is_allowed())
+    }
+
+    async fn settle(&self, cid: &Cid) -> Result<(), String> {
+        let context = self.0.upgrade().ok_or("the peer is shutting down")?;
+        let settled = async {
+            context.consensus.refresh_pin(cid).await?;
+            context.consensus.settle(cid).await
+        };
+        settled.await.map_err(|cause| cause.to_string())
     }
 
     async fn report_loss(&self, pin: &Pin) {

@@ -35,7 +35,8 @@ pub(super) async fn suffice(
             None if pin.is_pin_everywhere() => {
                 let mut members = question.staying.clone();
                 members.retain(|peer| !view.peer(peer).is_departing());
-                Need::replicas(pin, view.n_daemons(&members).min(MAX_NEEDED_EVERYWHERE))
+                let n_replicas = view.n_daemons(&members).min(MAX_NEEDED_EVERYWHERE);
+                Need::replicas(pin, n_replicas.max(pin.min_replicas().unwrap_or(0)))
             }
             None => Need::minimum(pin),
         };

@@ -337,6 +337,11 @@ impl Placement {
         self.context.n_retained_by(peer) > 0
     }
 
+    /// Returns whether all `holders` can turn their recursive pins of a CID into direct ones.
+    pub(crate) async fn depth_change(&self, pin: &Pin, holders: &[PeerId]) -> super::DepthChange {
+        super::depth::ask(&self.context, pin.cid, holders).await
+    }
+
     /// Asks `peers`, to which a pin is allocated, whether they have its content.
     pub async fn holders_among(&self, pin: &Pin, peers: &[PeerId]) -> Holders {
         Holders::ask(Arc::clone(&self.context), pin, peers).await

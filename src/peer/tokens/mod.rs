@@ -174,6 +174,18 @@ impl Tokens {
         tokens
     }
 
+    /// Returns whether the newest token with this name has the scope `own`.
+    pub(crate) fn has_scope_own(&self, name: &str) -> bool {
+        let snapshot = self.registry.snapshot();
+        let named = snapshot
+            .set
+            .records()
+            .filter(|record| record.token.name == name);
+        let newest =
+            named.max_by_key(|record| (record.token.revoked_at.is_none(), record.token.created_at));
+        newest.is_some_and(|record| record.publish == [set::OWN])
+    }
+
     /// Revokes the token with this id or secret, or else every token with this name.
     pub(crate) async fn revoke(&self, given: &str) -> Result<Revocation> {
         let name_or_id = token_id_of(given).unwrap_or(given);

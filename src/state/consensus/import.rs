@@ -53,6 +53,13 @@ pub fn sort_pins<E: std::fmt::Display>(
     for pin in pins {
         let mut pin = pin.map_err(message)?;
         overrides.apply(&mut pin);
+        let (min, max) = pin.options.factors();
+        if i32::try_from(min).is_err() || i32::try_from(max).is_err() {
+            let cid = pin.cid;
+            return Err(message(format!(
+                "the replication factors {min} and {max} of {cid} cannot be stored"
+            )));
+        }
         if is_incomplete(&pin) {
             n_incomplete += 1;
             example = example.or(Some(pin.cid));

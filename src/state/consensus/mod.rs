@@ -6,7 +6,7 @@ pub mod import;
 pub mod operation;
 
 use async_trait::async_trait;
-use cluster_types::{Cid, PeerId, Pin, RaftHealth};
+use cluster_types::{Cid, Claim, PeerId, Pin, RaftHealth};
 use wire::edit::PinVersion;
 
 pub use self::import::Overrides;
@@ -83,9 +83,10 @@ impl Replacement {
         }
 
         let old_claims = before.claims();
+        let is_new = |claim: &Claim| old_claims.iter().all(|old| old.party != claim.party);
         now.claims()
             .iter()
-            .any(|claim| old_claims.iter().all(|old| old.party != claim.party))
+            .any(|claim| is_new(claim) && !claim.party.is_handover())
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of how claims are stored in a pin.
 
+use std::collections::BTreeMap;
+
 use super::*;
 use crate::go::query::Query;
 use crate::model::Cid;

@@ -57,7 +57,8 @@ pub use self::cluster::tokens::from_env as token_from_env;
 use self::cluster::{activity, events, health, mfs, peers, summary, tokens};
 use self::lookup::{names, peer_names};
 use self::output::{Failure, Output};
-use self::pinset::{backup, file_info, pin, removed, status, why};
+pub(crate) use self::pinset::unpin::takedown_question;
+use self::pinset::{backup, file_info, pin, removed, status, unpin, why};
 use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
 use self::upload::{add, publish};
@@ -91,7 +92,7 @@ pub async fn run_command(
         ["cat"] => Box::pin(content::cat(&request, output)).await,
         ["get"] => Box::pin(content::get(&request, output)).await,
         ["pin", "add"] => pin::add(&request, output).await,
-        ["pin", "rm"] => pin::rm(&request, output).await,
+        ["pin", "rm"] => unpin::rm(&request, names::removes_by_name(run), output).await,
         ["pin", "update"] => pin::update(&request, output).await,
         ["pin", "ls"] => pin::ls(&request, output).await,
         ["pin", "edit"] => pin::edit(&request, output).await,

@@ -70,7 +70,7 @@ impl Files {
         self.reader.find_files(query).await
     }
 
-    async fn join(&self, pins: Vec<Pin>) -> Result<Vec<FilePin>> {
+    pub(super) async fn join(&self, pins: Vec<Pin>) -> Result<Vec<FilePin>> {
         let records = self
             .records
             .get(pins.iter().map(|pin| pin.cid).collect())

@@ -30,8 +30,8 @@ const N_BUCKETS: u64 = 1 << 14;
 /// Where the replicas of a pin should be.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Allocation {
-    /// On every member.
-    Everywhere,
+    /// On every member, and on at least `min`, which another claim of the pin may name.
+    Everywhere { min: usize },
     /// On the given peers, which are sorted.
     Peers {
         peers: Vec<PeerId>,
@@ -41,6 +41,10 @@ pub(super) enum Allocation {
 }
 
 impl Allocation {
+    pub(super) const fn is_everywhere(&self) -> bool {
+        matches!(self, Self::Everywhere { .. })
+    }
+
     /// Returns `None` for a pin that needs no replicas: an expired pin, or the root of a sharded
     /// pin.
     pub(super) fn of(pin: &Pin, now: Time) -> Option<Self> {
@@ -48,7 +52,8 @@ impl Allocation {
             return None;
         }
         if pin.is_pin_everywhere() {
-            return Some(Self::Everywhere);
+            let min = pin.min_replicas().unwrap_or(0);
+            return Some(Self::Everywhere { min });
         }
 
         let mut peers = pin.allocations.clone().unwrap_or_default();

@@ -144,7 +144,7 @@ fn judge(
         .map(|(peer, holder)| holder.daemon.unwrap_or(*peer));
     let n_daemons = daemons.collect::<HashSet<_>>().len();
     let n_needed = match allocation {
-        Allocation::Everywhere => n_daemons,
+        Allocation::Everywhere { min } => n_daemons.max(*min),
         Allocation::Peers { min, max, .. } => Replica::n_needed(n_daemons, *min, *max),
     };
     let need = Need::each(n_needed).with_trusted(0);
@@ -163,7 +163,7 @@ fn judge(
 
     // No drain replaces the replicas of a pin for every peer, so the members that stay must have
     // their own.
-    let is_stranded = *allocation == Allocation::Everywhere
+    let is_stranded = allocation.is_everywhere()
         && !any(holders, |holder| {
             !holder.is_drained && !holder.replica.is_lacking()
         });
@@ -195,7 +195,7 @@ fn judge_without_replica(
     // disks. But a pin for every peer is not reallocated, and each member that joins later cannot
     // tell whether anybody had it.
     let is_new = any(holders, |holder| holder.replica == Replica::Pending)
-        && (*allocation == Allocation::Everywhere || !may_have_had(holders));
+        && (allocation.is_everywhere() || !may_have_had(holders));
     let has_failed = any(holders, |holder| holder.has_failed);
 
     if !is_new {
@@ -269,7 +269,7 @@ impl DefaultHolders {
     /// Returns the peers of an allocation, each with the state of its replica.
     fn of(&self, allocation: &Allocation) -> Vec<(PeerId, Holder)> {
         let peers = match allocation {
-            Allocation::Everywhere => &self.trusted,
+            Allocation::Everywhere { .. } => &self.trusted,
             Allocation::Peers { peers, .. } => peers,
         };
         peers

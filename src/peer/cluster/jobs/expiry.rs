@@ -11,7 +11,9 @@ use std::time::Duration;
 use cluster_api::ErrorKind;
 use cluster_config as config;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Party, PeerId, Pin, PinType, REVIEW_EXPIRY, REVIEW_KEY};
+use cluster_types::{
+    Cid, Party, PeerId, Pin, PinType, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR,
+};
 use futures::{StreamExt as _, TryStreamExt as _};
 use net::monitor::Monitor;
 use state::consensus::Consensus;
@@ -75,7 +77,8 @@ impl Expiry {
 
     async fn try_unpin_expired(&self, now: Time) -> Result<(), String> {
         let shared = self.reader.with_metadata(REVIEW_KEY, REVIEW_EXPIRY);
-        let mut pins = self.reader.expired(now).chain(shared);
+        let waiting = self.reader.with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR);
+        let mut pins = self.reader.expired(now).chain(shared).chain(waiting);
         let mut cached_quorum = None;
 
         while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {

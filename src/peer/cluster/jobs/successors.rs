@@ -1,4 +1,5 @@
-//! Releases a replaced pin once the pin that replaces it is replicated.
+//! Releases a replaced pin once the pin that replaces it is replicated, and ends the handover of a
+//! shared pin once the peers of its claims have the content.
 //!
 //! The wait is a claim in the pinset, so it survives restarts, and any member can end it. The peer
 //! that made the claim acts first. The others follow in the order of their distance to the CID.
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use cluster_api::Result;
 use cluster_types::backoff::Policy;
-use cluster_types::{Cid, Party, PeerId, Pin, REVIEW_KEY, REVIEW_SUCCESSOR};
+use cluster_types::{Cid, Claim, Party, PeerId, Pin, REVIEW_KEY, REVIEW_SUCCESSOR, peers_of};
 use custody::Intent;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
@@ -128,9 +129,7 @@ impl Successors {
             });
 
             if at <= now {
-                for claim in pin.claims() {
-                    self.check(pin.cid, claim.party).await?;
-                }
+                self.check_claims(&pin).await?;
                 at = Instant::now() + CHECK_BACKOFF.delay(n_pauses);
                 n_pauses = n_pauses.saturating_add(1);
             }
@@ -138,6 +137,27 @@ impl Successors {
         }
 
         *schedule = next;
+        Ok(())
+    }
+
+    async fn check_claims(&self, pin: &Pin) -> Result<()> {
+        let (handovers, others): (Vec<Claim>, Vec<Claim>) = pin
+            .claims()
+            .into_iter()
+            .partition(|claim| claim.party.is_handover());
+
+        // A peer that is offline confirms nothing, so it is not worth a write.
+        let membership = self.placement.membership();
+        let is_blocked = peers_of(&others)
+            .iter()
+            .any(|peer| membership.is_missing(peer));
+        if !handovers.is_empty() && !is_blocked {
+            self.apply(pin.cid, Party::users(), Change::Refill).await?;
+        }
+
+        for claim in others {
+            self.check(pin.cid, claim.party).await?;
+        }
         Ok(())
     }
 
@@ -166,6 +186,10 @@ impl Successors {
             Change::Release
         };
 
+        self.apply(cid, party, change).await
+    }
+
+    async fn apply(&self, cid: Cid, party: Party, change: Change) -> Result<()> {
         match self.writer.apply(Request::new(cid, party, change)).await {
             Err(cause) if cause.kind != cluster_api::ErrorKind::NotFound => Err(cause),
             _ => Ok(()),

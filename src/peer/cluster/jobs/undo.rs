@@ -220,15 +220,23 @@ impl Undo {
         }
 
         // An expiry of one claim has removed nothing if the pin is still there, and a restore would
-        // make it permanent.
+        // make it permanent. But nobody can rely on the pin of a guest.
         claims.retain(|claim| {
+            let is_replaced = present
+                .iter()
+                .any(|other| !other.is_guest || claim.is_guest);
             !claim.party.is_internal()
+                && !claim.is_given_up()
                 && present.iter().all(|other| other.party != claim.party)
-                && (present.is_empty() || !claim.is_expired_at(record.removed_at))
+                && !(is_replaced && claim.is_expired_at(record.removed_at))
         });
 
         let is_restorable = !claims.is_empty();
-        record.pin.set_claims(claims);
+        if present.is_empty() {
+            record.pin.set_claims(claims);
+        } else {
+            record.pin = record.pin.with_only(claims);
+        }
         Ok(is_restorable.then_some(record))
     }
 

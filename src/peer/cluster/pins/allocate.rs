@@ -29,7 +29,7 @@ pub(crate) struct PinAllocator {
     config: Arc<config::Cluster>,
     allocate_by: Vec<String>,
     monitor: Monitor,
-    placement: Placement,
+    pub(super) placement: Placement,
     publisher: Arc<MetricPublisher>,
     choices: ChoiceLog,
 }
@@ -128,7 +128,7 @@ impl PinAllocator {
     }
 
     /// Whether a peer may hold pins and has a valid value for every allocation metric.
-    fn is_usable(&self, peer: &PeerId) -> bool {
+    pub(super) fn is_usable(&self, peer: &PeerId) -> bool {
         let now = Time::now();
         let is_valid = |name: &String| {
             self.monitor
@@ -140,7 +140,7 @@ impl PinAllocator {
 
     /// Chooses the peers for a pin whose replication factors are valid. An empty result means every
     /// peer. `complete` lists the peers that are known to have the content.
-    fn allocate(
+    pub(super) fn allocate(
         &self,
         cid: &Cid,
         current: &[PeerId],

@@ -134,9 +134,15 @@ impl Backups {
             ));
         }
         if snapshot.n_unreadable() > 0 {
+            let named: Vec<String> = snapshot
+                .unreadable()
+                .iter()
+                .map(ToString::to_string)
+                .collect();
             warnings.push(format!(
-                "{} stored pins cannot be read and are left out",
-                snapshot.n_unreadable()
+                "{} stored pins cannot be read and are left out: {}",
+                snapshot.n_unreadable(),
+                named.join(", ")
             ));
         }
 

@@ -3,6 +3,7 @@
 pub(super) mod allocate;
 pub(super) mod backup;
 pub(super) mod choices;
+pub(super) mod claim_placement;
 pub(super) mod parts;
 pub(super) mod pinset_watch;
 pub(super) mod reader;

@@ -21,11 +21,11 @@ pub(crate) async fn prepare(
     let mut edit = match change {
         // The pin is no longer sharded, or an upload has written its parts itself.
         _ if now.pin_type != PinType::Meta => return Ok(()),
-        Change::Claim(pin, _) if pin.reference.is_some() && pin.reference == now.reference => {
+        Change::Claim(pin, _) if pin.reference == now.reference && !is_shared(now) => {
             return Ok(());
         }
         Change::Edit(edit) => edit.clone(),
-        _ if now.options.factors() == before.options.factors() => PinEdit::default(),
+        _ if replication_of(now) == replication_of(before) => PinEdit::default(),
         _ => PinEdit {
             replication_factor_min: Some(0),
             ..PinEdit::default()
@@ -44,6 +44,14 @@ pub(crate) async fn prepare(
     edit_parts(writer, before, now, &edit).await
 }
 
+fn is_shared(root: &Pin) -> bool {
+    root.options.owners().nth(1).is_some()
+}
+
+fn replication_of(root: &Pin) -> ((i64, i64), Option<usize>) {
+    (root.options.factors(), root.min_replicas())
+}
+
 /// Applies the edit of a root to each of its parts. If the edit has any replication factor, the
 /// shards get those of `now`.
 async fn edit_parts(writer: &PinWriter, before: &Pin, now: &Pin, edit: &PinEdit) -> Result<()> {
@@ -60,7 +68,7 @@ async fn edit_parts(writer: &PinWriter, before: &Pin, now: &Pin, edit: &PinEdit)
             .zip(suffix)
             .map(|(name, suffix)| format!("{name}{suffix}"));
 
-        let mut factors = now.options.factors();
+        let (mut factors, mut minimum) = replication_of(now);
         let mut of_part = PinEdit {
             name,
             ..edit.clone()
@@ -69,6 +77,7 @@ async fn edit_parts(writer: &PinWriter, before: &Pin, now: &Pin, edit: &PinEdit)
             // Another sharded pin uses this shard too, so the edit may only raise its replication
             // factors.
             factors = larger_factors(factors, part.options.factors());
+            minimum = minimum.max(part.min_replicas());
             of_part = PinEdit::default();
         }
 
@@ -77,7 +86,11 @@ async fn edit_parts(writer: &PinWriter, before: &Pin, now: &Pin, edit: &PinEdit)
         of_part.replication_factor_min = factors.map(|(min, _)| min);
         of_part.replication_factor_max = factors.map(|(_, max)| max);
 
-        let request = Request::new(part.cid, Party::users(), Change::EditPart(of_part));
+        let change = Change::EditPart {
+            edit: of_part,
+            minimum: minimum.filter(|_| factors == Some((-1, -1))),
+        };
+        let request = Request::new(part.cid, Party::users(), change);
         writer.apply(request).await?;
     }
     Ok(())

@@ -13,11 +13,14 @@ use state::Stored;
 use state::consensus::Consensus;
 
 use crate::cluster::handles::Handles;
-use crate::cluster::{LIST_BYTES, internal_error, with_memory};
+use crate::cluster::{LIST_BYTES, internal_error};
 use crate::memory::Memory;
 
 /// Page size of the query for expired pins.
 const PAGE_PINS: usize = 100;
+
+/// A list holds a large pin this often: in two pages that are read ahead, and in its output.
+const N_LISTED_COPIES: u64 = 3;
 
 /// Read access to the pinset.
 pub(crate) struct PinReader {
@@ -101,12 +104,20 @@ impl PinReader {
     /// allows another one.
     pub(crate) fn allocations(&self, types: PinTypes) -> Items<Pin> {
         let pinset = self.consensus.pinset();
-        with_memory(&self.list_memory, LIST_BYTES, move || {
-            pinset
-                .of_types(types)
-                .map(|item| item.map_err(internal_error))
-                .boxed()
-        })
+        let memory = self.list_memory.clone();
+        let list = async move {
+            let share = memory.take(LIST_BYTES).await;
+            let mut n_largest = 0;
+
+            let pins = pinset.of_types(types).map_err(internal_error);
+            pins.inspect_ok(move |pin| {
+                if pin.excess_bytes() > n_largest {
+                    n_largest = pin.excess_bytes();
+                    share.resize(LIST_BYTES + N_LISTED_COPIES * n_largest as u64);
+                }
+            })
+        };
+        stream::once(list).flatten().boxed()
     }
 
     /// Returns one page of a query's results. It uses the index, or scans the whole pinset while

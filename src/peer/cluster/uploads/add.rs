@@ -11,8 +11,8 @@ use async_trait::async_trait;
 use base::task::Tasks;
 use cluster_api::{self as api, ErrorKind, Items, LocalBlocks, Upload};
 use cluster_types::{
-    AddParams, Cid, FileInfo, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId, Pin,
-    PinOptions, PinType,
+    AddParams, Cid, FileInfo, Format, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId,
+    Pin, PinOptions, PinType,
 };
 use futures::{StreamExt as _, stream};
 use ipld::adder;
@@ -36,7 +36,9 @@ use crate::cluster::pins::allocate::{PinAllocator, SentBytes};
 use crate::cluster::pins::parts;
 use crate::cluster::with_memory;
 use crate::cluster::writes::protection::Protection;
-use crate::cluster::writes::{Change, Options, PinWriter, Request, Source, check_size};
+use crate::cluster::writes::{
+    Change, Options, PinWriter, Request, Source, check_round_trip, check_size,
+};
 use crate::memory::Memory;
 use crate::placement::Placement;
 
@@ -92,11 +94,15 @@ impl Uploads {
         client: Client,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
-        if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone()))
-        {
+        let pin = Pin::with_options(wire::crdt_pb::node_cid(b""), params.options.clone());
+        if let Err(refusal) = check_size(&pin).and_then(|()| check_round_trip(&pin)) {
             return stream::iter([Err(refusal)]).boxed();
         }
-        self.import(params, options, self.host(client), upload)
+
+        let mut host = self.host(client);
+        // A CAR file may link to blocks that it lacks.
+        host.has_all_content = params.format != Format::Car;
+        self.import(params, options, host, upload)
     }
 
     fn host(self: &Arc<Self>, client: Client) -> UploadHost {
@@ -109,6 +115,7 @@ impl Uploads {
             parts: Mutex::default(),
             files: Mutex::default(),
             restored: None,
+            has_all_content: false,
         }
     }
 
@@ -327,6 +334,8 @@ struct UploadHost {
     files: Mutex<HashMap<Cid, FileInfo>>,
     /// The archived pin that is written for the root, if the upload restores one.
     restored: Option<Pin>,
+    /// Whether every block is made from bytes that the client has sent.
+    has_all_content: bool,
 }
 
 impl UploadHost {
@@ -337,6 +346,7 @@ impl UploadHost {
             source: Source::Upload,
             author,
             may_remove: self.client.is_own_only,
+            has_all_content: self.has_all_content,
             protection,
             ..Request::new(cid, self.client.party.clone(), change)
         }
@@ -564,13 +574,13 @@ impl Host for UploadHost {
 
         // Everybody sees the file names of a pin. So a restricted party that shares the pin, or
         // that sees only its own claims, has its file name in its claim instead.
-        let is_shared = || match pinset.get(&cid) {
-            Ok(Some(pin)) => pin.claims().iter().any(|claim| claim.party != *party),
-            _ => false,
-        };
+        let existing = pinset.get(&cid).ok().flatten();
+        let mut visible = existing.as_ref().map(Pin::claims).unwrap_or_default();
+        visible.retain(|claim| !claim.is_guest);
+        let is_shared = visible.iter().any(|claim| claim.party != *party);
         if let Some(file) = &mut file
             && self.client.draft.is_none()
-            && (self.client.is_own_only || party.is_restricted() && is_shared())
+            && (self.client.is_own_only || party.is_restricted() && is_shared)
         {
             let name = std::mem::take(&mut file.name);
             file.other_names.clear();
@@ -580,10 +590,7 @@ impl Host for UploadHost {
         }
 
         self.check_stored_copies(&cid).await?;
-        let was_removed = matches!(
-            (pinset.contains(&cid), pinset.is_known(&cid)),
-            (Ok(false), Ok(true))
-        );
+        let was_removed = visible.is_empty() && matches!(pinset.is_known(&cid), Ok(true));
         let pin = self.write_pin(pin).await?;
         if let Some(file) = file {
             self.uploads

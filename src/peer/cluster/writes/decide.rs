@@ -2,12 +2,14 @@
 
 mod budget;
 mod claim;
+mod edit;
+mod removal;
 
 use cluster_api::{Error, Result};
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{
-    Cid, Claim, Party, PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType, VersionClaim,
-    is_mark, larger_factors, later_expiry,
+    Claim, Party, PartyKind, Pin, PinMode, PinOptions, PinType, VersionClaim, is_mark,
+    larger_factors, peers_of,
 };
 use wire::pin_pb::encode;
 
@@ -23,11 +25,31 @@ pub(super) struct Facts<'a> {
     pub(super) existing: Option<&'a Pin>,
     /// The pin that the request's `pin_update` names.
     pub(super) updated: Option<&'a Pin>,
+    /// The tokens with the scope `own` that have claims on the existing pin.
+    pub(super) guests: &'a [Party],
     /// What is known about the shards of the existing pin.
     pub(super) shards: ShardState,
     pub(super) default_factors: (i64, i64),
     pub(super) peername: &'a str,
     pub(super) now: Time,
+}
+
+impl Facts<'_> {
+    /// Returns the claims of the existing pin, the lead claim first. A handover is left out,
+    /// because each allocation decides anew whether one is needed.
+    fn claims(&self) -> Vec<Claim> {
+        let Some(existing) = self.existing else {
+            return Vec::new();
+        };
+        let mut claims = existing.claims();
+        claims.retain(|claim| !claim.party.is_handover());
+
+        for claim in &mut claims {
+            claim.is_guest |= self.guests.contains(&claim.party);
+        }
+        claims.sort_by_key(|claim| (claim.party.is_internal(), claim.is_guest));
+        claims
+    }
 }
 
 /// Whether the shards of a pin can stand for its CID.
@@ -57,6 +79,11 @@ pub(super) enum Action {
     Allocate {
         is_required: bool,
     },
+    /// Allocate each of its claims, and write it. If that is required, the claim of the request
+    /// must get its minimum.
+    AllocateClaims {
+        is_required: bool,
+    },
 }
 
 type Decision = Result<(Pin, Action)>;
@@ -74,17 +101,36 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             "{} is a part of a sharded pin",
             existing.cid
         ))),
-        (Change::Edit(edit) | Change::EditPart(edit), Some(existing)) => {
-            self::edit(existing, edit, facts)
+        (Change::Edit(edit), Some(existing)) => edit::edit(existing, edit, facts),
+        (Change::EditPart { edit, minimum }, Some(existing)) => {
+            edit::edit_part(existing, edit, *minimum, facts)
         }
-        (Change::Refill, Some(existing)) if has_replicas(existing) => {
-            Ok((existing.clone(), Action::Allocate { is_required: false }))
-        }
+        (Change::Refill, Some(existing)) => Ok(refill(existing, facts)),
         (change, Some(existing)) => {
             let claims = claims_after(change, party, existing, facts)?;
             Ok(with_claims(existing.clone(), claims, facts))
         }
     }
+}
+
+fn refill(existing: &Pin, facts: Facts<'_>) -> (Pin, Action) {
+    let claims = facts.claims();
+    let action = if claims.is_empty() {
+        Action::Delete
+    } else if is_shared(existing, &claims) {
+        Action::AllocateClaims { is_required: false }
+    } else if has_replicas(existing) {
+        Action::Allocate { is_required: false }
+    } else {
+        Action::None
+    };
+    (existing.clone(), action)
+}
+
+/// Returns whether an ordinary pin has more than one party, before or after it gets these `claims`.
+fn is_shared(existing: &Pin, claims: &[Claim]) -> bool {
+    let had_several = existing.options.owners().nth(1).is_some();
+    existing.pin_type == PinType::Data && (had_several || claims.len() > 1)
 }
 
 /// Writes a part of a sharded pin again, or writes `part` if the pinset lacks it.
@@ -135,15 +181,16 @@ fn restore_pin(earlier: &Pin, source: Source, now: Time) -> (Pin, Action) {
 
 /// Adds to an existing pin those claims of its `earlier` version that it lacks.
 fn restore_claims(existing: &Pin, earlier: &Pin, facts: Facts<'_>) -> (Pin, Action) {
-    let mut restored = existing.clone();
-    if earlier.max_depth != 0 && existing.pin_type == PinType::Data {
-        restored.max_depth = earlier.max_depth;
-        restored.options.mode = PinMode::Recursive;
+    let mut claims = facts.claims();
+    let mut missing = earlier.claims();
+    for claim in &mut claims {
+        let was_recursive = |other: &Claim| other.party == claim.party && !other.is_direct();
+        if missing.iter().any(was_recursive) {
+            claim.options.mode = PinMode::Recursive;
+        }
     }
 
     // A claim that has expired only awaits its removal, so it gives way to a restored one.
-    let mut claims = existing.claims();
-    let mut missing = earlier.claims();
     claims.retain(|own| {
         !own.is_expired_at(facts.now) || missing.iter().all(|other| other.party != own.party)
     });
@@ -155,11 +202,10 @@ fn restore_claims(existing: &Pin, earlier: &Pin, facts: Facts<'_>) -> (Pin, Acti
     }
 
     missing.retain(|claim| {
-        claims
-            .iter()
-            .all(|other| !other.party.is_equivalent(&claim.party))
+        let is_present = |other: &Claim| other.party.is_equivalent(&claim.party);
+        !claim.party.is_handover() && !claims.iter().any(is_present)
     });
-    with_claims(restored, [claims, missing].concat(), facts)
+    with_claims(existing.clone(), [claims, missing].concat(), facts)
 }
 
 /// Returns the claims that an existing pin has after a change that affects nothing but its claims.
@@ -170,18 +216,17 @@ fn claims_after(
     existing: &Pin,
     facts: Facts<'_>,
 ) -> Result<Vec<Claim>> {
-    let mut claims = existing.claims();
-    let is_released = |claim: &Claim| is_released_by(party, claim);
+    let mut claims = facts.claims();
     let is_content = matches!(existing.pin_type, PinType::Data | PinType::Meta);
 
     match change {
-        // `decide` handles these itself, except for a refill that has nothing to allocate.
+        // `decide` handles these itself.
         Change::Claim(..)
         | Change::ClaimPart(..)
         | Change::KeepPart(_)
         | Change::Restore(_)
         | Change::Edit(_)
-        | Change::EditPart(_)
+        | Change::EditPart { .. }
         | Change::Refill => {}
         Change::RemovePart(seen) => {
             let is_uploading = claims.iter().any(|claim| {
@@ -195,28 +240,21 @@ fn claims_after(
             return Err(cannot_unpin(existing.pin_type));
         }
         Change::Join if claims.iter().any(|claim| claim.party == *party) => {}
-        Change::Join => claims.push(new_claim(party, PinOptions::default(), facts)),
+        Change::Join => {
+            let options = PinOptions {
+                mode: PinMode::from_depth(existing.max_depth),
+                ..PinOptions::default()
+            };
+            claims.push(new_claim(party, options, facts));
+        }
         Change::Release | Change::Supersede { .. } if is_users(party) && existing.is_internal() => {
             return Err(Error::not_found());
         }
-        Change::Release if is_users(party) && !claims.iter().any(is_released) => {
-            refuse_version(existing)?;
-        }
-        Change::Release => claims.retain(|claim| !is_released(claim)),
-        Change::Supersede { .. } if !claims.iter().any(is_released) => {}
+        Change::Release => removal::release(&mut claims, party, existing)?,
         Change::Supersede {
             successor,
             keeps_claims,
-        } => {
-            let mut claim = successor_claim(*successor, party, existing, &claims);
-            if *keeps_claims {
-                let superseded = claims.iter().filter(|other| is_released(other));
-                claim.supersedes = superseded.map(|other| other.party.clone()).collect();
-            } else {
-                claims.retain(|other| !is_released(other));
-            }
-            add_successor(&mut claims, claim);
-        }
+        } => removal::supersede(&mut claims, party, *successor, *keeps_claims),
         Change::Succeed => {
             let own = claims.iter().find(|claim| claim.party == *party);
             let superseded = own.map(|own| own.supersedes.clone()).unwrap_or_default();
@@ -224,27 +262,9 @@ fn claims_after(
         }
         Change::Activate => activate(&mut claims, party, existing),
         Change::Expire(now) => claims.retain(|claim| !claim.is_expired_at(*now)),
-        Change::Remove => {
-            let n_claims = claims.len();
-            claims.retain(|claim| survives_removal(claim, existing));
-            if claims.len() == n_claims {
-                refuse_version(existing)?;
-            }
-        }
+        Change::Remove(guests) => removal::remove(&mut claims, *guests, existing)?,
     }
     Ok(claims)
-}
-
-/// Returns whether a release by `party` ends a claim. The users also end those of other clients.
-fn is_released_by(party: &Party, claim: &Claim) -> bool {
-    claim.party == *party || is_users(party) && claim.party.is_client()
-}
-
-/// Returns whether a claim stays after [`Change::Remove`]. A pin that only MFS's links keep is
-/// removed too, because their peer may be lost.
-fn survives_removal(claim: &Claim, pin: &Pin) -> bool {
-    let is_kept_link = claim.party.kind() == PartyKind::MfsLink && !pin.is_internal();
-    is_kept_link || VersionClaim::of(&claim.party, &pin.cid).is_some()
 }
 
 fn cannot_unpin(pin_type: PinType) -> Error {
@@ -255,53 +275,6 @@ fn cannot_unpin(pin_type: PinType) -> Error {
         }
         _ => "unrecognized pin type",
     })
-}
-
-/// Returns the claim that keeps a pin until `successor` is replicated. It has the options of a
-/// restricted party's own claim, or else those of the pin.
-fn successor_claim(successor: Cid, party: &Party, existing: &Pin, claims: &[Claim]) -> Claim {
-    let options = match claims.iter().find(|claim| claim.party == *party) {
-        // A restricted party must not get around its size budget this way.
-        Some(own) if party.is_restricted() => PinOptions {
-            metadata: None,
-            ..own.options.clone()
-        },
-        _ => existing.options.clone(),
-    };
-
-    let mut claim = Claim::new(Party::successor(successor), options);
-    claim.options.clear_owners();
-    claim
-}
-
-/// Adds the claim of a successor. Parties that name the same successor share one claim, which must
-/// satisfy them all.
-fn add_successor(claims: &mut Vec<Claim>, new: Claim) {
-    let Some(shared) = claims.iter_mut().find(|claim| claim.party == new.party) else {
-        claims.push(new);
-        return;
-    };
-
-    shared
-        .options
-        .set_factors(larger_factors(shared.factors(), new.factors()));
-    shared.options.expire_at = later_expiry(shared.options.expire_at, new.options.expire_at);
-    shared
-        .supersedes
-        .retain(|party| !new.supersedes.contains(party));
-    shared.supersedes.extend(new.supersedes);
-}
-
-/// Refuses an unpin that ends no claim, if a published name keeps the pin.
-fn refuse_version(pin: &Pin) -> Result<()> {
-    let Some(VersionClaim { name, number, .. }) = pin.version_claims().next() else {
-        return Ok(());
-    };
-    Err(Error::bad_request(format!(
-        "{} is version {number} of the published name {name}; release it with `names rm {name} \
-         {number}`, or remove the whole name with `names rm {name}`",
-        pin.cid
-    )))
 }
 
 /// Activates the claim of `party`, if it is still there, and drops the earlier claims of the same
@@ -358,43 +331,30 @@ fn complete_factors(options: &mut PinOptions, (min, max): (i64, i64)) -> Result<
     options.check_factors().map_err(Error::internal)
 }
 
-/// Gives an existing pin other claims. It keeps its allocations unless its replication factors
-/// change.
-fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, Action) {
+/// Gives an existing pin other claims.
+fn with_claims(mut pin: Pin, claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, Action) {
     let existing = match facts.existing {
         Some(existing) if !claims.is_empty() => existing,
         _ => return (pin, Action::Delete),
     };
 
-    let before = existing.claims();
+    let before = facts.claims();
     let has_same_claims =
         claims.len() == before.len() && claims.iter().zip(&before).all(|(a, b)| a.is_same(b));
-    if has_same_claims && pin.max_depth == existing.max_depth {
+    if has_same_claims && pin.timestamp == existing.timestamp {
         return (existing.clone(), Action::None);
     }
 
-    // A claim gets its peers back when the pin is no longer needed everywhere.
-    let is_everywhere = claims.iter().any(|claim| claim.factors().1 < 0);
-    let mut peers = Vec::new();
-    for claim in claims.iter_mut().filter(|claim| claim.factors().1 > 0) {
-        if is_everywhere {
-            claim.peers.extend(existing.allocations.iter().flatten());
-        } else {
-            peers.append(&mut claim.peers);
-        }
+    if is_shared(existing, &claims) {
+        // The allocator chooses among these peers, and drops those that no claim needs.
+        pin.allocations = Some(peers_of(&claims));
+        pin.set_claims(claims);
+        return (pin, Action::AllocateClaims { is_required: false });
     }
 
+    pin.allocations.clone_from(&existing.allocations);
     pin.set_claims(claims);
-    if !peers.is_empty() {
-        let mut seen = std::collections::HashSet::new();
-        peers.retain(|peer| seen.insert(*peer));
-        pin.options.user_allocations = Some(peers);
-    }
-    pin.allocations = match &existing.allocations {
-        Some(_) if pin.is_pin_everywhere() => Some(Vec::new()),
-        allocations => allocations.clone(),
-    };
-
+    clear_allocations_if_everywhere(&mut pin);
     let is_moved = has_replicas(&pin) && pin.options.factors() != existing.options.factors();
     let action = if is_moved {
         Action::Allocate { is_required: false }
@@ -470,97 +430,6 @@ fn clear_allocations_if_everywhere(pin: &mut Pin) {
     if pin.is_pin_everywhere() {
         pin.allocations = Some(Vec::new());
     }
-}
-
-/// Applies an edit. One that only repeats the replication factors reallocates the pin, which
-/// replaces offline peers.
-fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
-    let mut claims = existing.claims();
-    if edit.expire_at.is_some() {
-        prepare_expiry(existing, &mut claims)?;
-    }
-    edit_claims(&mut claims, edit, facts.default_factors)?;
-
-    let mut pin = existing.clone();
-    if edit.metadata.keys().any(|key| is_mark(key)) {
-        edit.apply(&mut pin.options);
-    } else {
-        pin.set_claims(claims);
-    }
-    check_growth(Some(existing), &pin)?;
-    clear_allocations_if_everywhere(&mut pin);
-
-    let other_changes = PinEdit {
-        replication_factor_min: None,
-        replication_factor_max: None,
-        ..edit.clone()
-    };
-    let has_new_factors = pin.options.factors() != existing.options.factors();
-    let is_moved =
-        sets_factors(edit) && has_replicas(&pin) && (has_new_factors || other_changes.is_empty());
-
-    let action = if is_moved {
-        Action::Allocate { is_required: true }
-    } else {
-        Action::Write
-    };
-    Ok((pin, action))
-}
-
-fn sets_factors(edit: &PinEdit) -> bool {
-    edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some()
-}
-
-/// Makes sure that the first claim is one that an edit may give an expiry.
-fn prepare_expiry(existing: &Pin, claims: &mut Vec<Claim>) -> Result<()> {
-    if !claims.iter().any(|claim| claim.party.is_client())
-        && let Some(VersionClaim { name, number, .. }) = existing.version_claims().next()
-    {
-        return Err(Error::bad_request(format!(
-            "{} is version {number} of the published name {name}, which cannot expire; release \
-             it with `names rm`",
-            existing.cid
-        )));
-    }
-
-    // Neither MFS nor an upper cluster nor a successor has asked for an expiry, so it needs a claim
-    // of the users.
-    if let Some(lead) = claims.first()
-        && !lead.party.is_client()
-    {
-        let mut options = lead.options.clone();
-        options.set_factors(existing.options.factors());
-        claims.insert(0, Claim::new(Party::users(), options));
-    }
-    Ok(())
-}
-
-/// Applies an edit to the first claim. If the users have none, the restricted parties follow.
-fn edit_claims(claims: &mut [Claim], edit: &PinEdit, default_factors: (i64, i64)) -> Result<()> {
-    let has_users = claims.iter().any(|claim| is_users(&claim.party));
-    for (n, claim) in claims.iter_mut().enumerate() {
-        if n == 0 {
-            edit.apply(&mut claim.options);
-        } else if !has_users && claim.party.is_restricted() {
-            // The other tokens must follow in what decides the pin's fate, but they keep their
-            // names and metadata.
-            let before = claim.options.clone();
-            edit.apply(&mut claim.options);
-            claim.options.name = before.name;
-            claim.options.metadata = before.metadata;
-            claim.options.origins = before.origins;
-        } else {
-            continue;
-        }
-
-        if edit.expire_at.is_some() {
-            claim.options.check_expiry().map_err(Error::internal)?;
-        }
-        if sets_factors(edit) {
-            complete_factors(&mut claim.options, default_factors)?;
-        }
-    }
-    Ok(())
 }
 
 /// Limits the size of the lead claim. One that already exceeds the limit may be changed, but must

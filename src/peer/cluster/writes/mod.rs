@@ -22,9 +22,12 @@ pub(super) mod fetch;
 mod locks;
 pub(super) mod pending;
 pub(super) mod protection;
+mod quota;
 mod request;
 mod writer;
 
 pub(super) use self::decide::UPLOAD_LIFETIME;
-pub(super) use self::request::{Change, Options, Request, Source, check_size};
+pub(super) use self::request::{
+    Change, Guests, Options, Request, Source, check_round_trip, check_size,
+};
 pub(super) use self::writer::PinWriter;

@@ -145,7 +145,7 @@ impl PendingWrites {
 
         let lost = match (seen, replaced) {
             (Some(seen), Some(replaced)) if at.elapsed() < MAX_RACE => {
-                unseen_claims(replaced, seen, pin)
+                unseen_claims(&replaced, seen, pin)
             }
             _ => None,
         };
@@ -155,23 +155,18 @@ impl PendingWrites {
 
 /// Reduces a replaced pin to the claims whose parties the writer has neither `seen` nor `written`.
 /// Returns `None` if there are none.
-fn unseen_claims(
-    mut replaced: Box<Pin>,
-    mut seen: Vec<Party>,
-    written: Option<&Pin>,
-) -> Option<Box<Pin>> {
+fn unseen_claims(replaced: &Pin, mut seen: Vec<Party>, written: Option<&Pin>) -> Option<Box<Pin>> {
     // The last write of a party wins.
     if let Some(written) = written {
         seen.extend(written.claims().into_iter().map(|claim| claim.party));
     }
 
     let mut claims = replaced.claims();
-    claims.retain(|claim| !seen.contains(&claim.party));
+    claims.retain(|claim| !seen.contains(&claim.party) && !claim.party.is_handover());
     if claims.is_empty() {
         return None;
     }
-    replaced.set_claims(claims);
-    Some(replaced)
+    Some(Box::new(replaced.with_only(claims)))
 }
 
 #[cfg(test)]

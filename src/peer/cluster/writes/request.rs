@@ -16,8 +16,10 @@ pub(crate) struct Request {
     pub(crate) author: String,
     /// Whether another peer has authorised the request and chosen this peer as its coordinator.
     pub(crate) is_forwarded: bool,
-    /// Whether a restricted party may end or weaken its own claim.
+    /// Whether the party is a guest, which may end or weaken its own claim.
     pub(crate) may_remove: bool,
+    /// Whether the client has sent every block of the content itself.
+    pub(crate) has_all_content: bool,
     /// The guard of content that the caller has already protected.
     pub(crate) protection: Option<Protection>,
 }
@@ -35,10 +37,14 @@ pub(crate) enum Change {
     /// Changes some options of the users' claim, or else of the claims that take its place.
     Edit(PinEdit),
     /// Changes some options of a shard or a cluster DAG.
-    EditPart(PinEdit),
-    /// Allocates further peers if the pin has fewer than its merged claims ask for.
+    EditPart {
+        edit: PinEdit,
+        /// The minimum that a claim on the root names, if the shard is pinned on every peer.
+        minimum: Option<usize>,
+    },
+    /// Gives the pin the peers that its claims ask for, and ends a handover that is complete.
     Refill,
-    /// Ends the party's claim. For the users, also those of tokens and secrets.
+    /// Ends the party's claim. For the users, also those of secrets and `add` tokens.
     Release,
     /// Adds the claim of a successor. The claims that a release would end do so now, or together
     /// with the new claim.
@@ -50,14 +56,22 @@ pub(crate) enum Change {
     Activate,
     /// Ends the claims that have expired by this time.
     Expire(Time),
-    /// Removes the pin, whoever needs it. Only the versions of published names stay, and content
+    /// Removes the pin, whoever needs it. The versions of published names stay, and so does content
     /// that MFS has just linked to, until MFS is replicated.
-    Remove,
+    Remove(Guests),
     /// Writes a shard or a cluster DAG again, so that it outlives a concurrent removal, or writes
     /// this one if it is absent.
     KeepPart(Box<Pin>),
     /// Removes a shard or a cluster DAG if it is still as given, and no running upload needs it.
     RemovePart(Box<Pin>),
+}
+
+/// What a removal does to the claims of tokens with the scope `own`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Guests {
+    /// They end too. This is a takedown.
+    Ended,
+    Spared,
 }
 
 /// How the options of a request combine with those of the party's existing claim.
@@ -95,6 +109,7 @@ impl Request {
             author: String::new(),
             is_forwarded: false,
             may_remove: false,
+            has_all_content: false,
             protection: None,
         }
     }
@@ -122,6 +137,21 @@ impl Request {
                 .keys()
                 .any(|key| is_mark(key) || key == REVIEW_KEY),
             _ => self.wanted().is_some_and(|pin| pin.options.has_marks()),
+        }
+    }
+
+    /// Refuses options that would be read back with other values.
+    pub(super) fn check_round_trip(&self) -> Result<()> {
+        match &self.change {
+            Change::Claim(pin, _) | Change::ClaimPart(pin, _) => check_round_trip(pin),
+            // What the cluster has once stored can always be restored. An archive can have more.
+            Change::Restore(pin) if self.source == Source::Upload => check_round_trip(pin),
+            Change::Edit(edit) => {
+                let mut pin = Pin::new(self.cid);
+                edit.apply(&mut pin.options);
+                check_round_trip(&pin)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -196,4 +226,9 @@ fn remove_marks(edit: &mut PinEdit, visible: Option<&Pin>) -> Result<()> {
 /// Rejects a pin that is too large to replicate.
 pub(crate) fn check_size(pin: &Pin) -> Result<()> {
     wire::pin_pb::check_size(pin).map_err(Error::bad_request)
+}
+
+/// Rejects a pin that its encodings would change.
+pub(crate) fn check_round_trip(pin: &Pin) -> Result<()> {
+    wire::round_trip::check(pin).map_err(Error::bad_request)
 }

@@ -1,11 +1,13 @@
 //! Applies requests to the pinset.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use cluster_api::{Error, ErrorKind, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Party, PartyKind, PeerId, Pin, PinType, Purpose, Threshold};
+use cluster_types::{
+    CLAIM_PREFIX, Cid, Claim, Party, PartyKind, PeerId, Pin, PinType, Purpose, Threshold,
+};
 use futures::future::BoxFuture;
 use state::Stored;
 use state::consensus::{self, Consensus, Replacement, operation};
@@ -19,16 +21,19 @@ use super::coordinator::Coordinators;
 use super::decide::{Action, Facts, ShardState, decide};
 use super::pending::PendingWrites;
 use super::protection::{Protection, Protector};
-use super::request::{Change, Options, Request, Source};
+use super::quota::{Write, WriteQuota};
+use super::request::{Change, Guests, Options, Request, Source};
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::MemberClient;
 use crate::cluster::pins::allocate::PinAllocator;
+use crate::cluster::pins::claim_placement::Wish;
 use crate::cluster::pins::parts;
 use crate::cluster::pins::reader::PinReader;
 use crate::cluster::pins::replicas::ReplicaCounter;
 use crate::cluster::pins::sharded::ShardedPins;
 use crate::cluster::{internal_error, refuse_follower};
 use crate::placement::Placement;
+use crate::tokens::Tokens;
 
 /// Maximum number of attempts of a request that keeps losing to concurrent writes of the same pin.
 const MAX_ATTEMPTS: usize = 64;
@@ -43,6 +48,8 @@ pub(crate) struct PinWriter {
     connect_daemons: Arc<Notify>,
     coordinators: Coordinators,
     allocator: Arc<PinAllocator>,
+    tokens: Arc<OnceLock<Tokens>>,
+    quota: WriteQuota,
     pub(crate) reader: Arc<PinReader>,
     pub(crate) shards: Arc<ShardedPins>,
     pub(crate) replicas: Arc<ReplicaCounter>,
@@ -66,6 +73,8 @@ impl PinWriter {
             connect_daemons: Arc::clone(&handles.connect_daemons),
             coordinators: Coordinators::new(handles, members),
             allocator: Arc::clone(allocator),
+            tokens: Arc::clone(&handles.tokens),
+            quota: WriteQuota::default(),
             reader: Arc::clone(reader),
             shards: Arc::clone(shards),
             replicas: ReplicaCounter::new(&handles.placement, reader, shards),
@@ -150,7 +159,8 @@ impl PinWriter {
         for _ in 0..MAX_ATTEMPTS {
             let (read, mut pin, action) = self.plan(request).await?;
             let existing = read.as_ref().map(|read| &read.pin);
-            self.allocate(&mut pin, existing, action).await?;
+            self.allocate(request, &mut pin, existing, action).await?;
+            self.charge(request, &pin, existing, action)?;
             if let (Change::Restore(removed), None, Action::Allocate { .. }) =
                 (&request.change, existing, action)
             {
@@ -169,10 +179,15 @@ impl PinWriter {
             }
 
             let removed = match request.change {
-                Change::Remove => existing.cloned(),
+                Change::Remove(_) => existing.cloned(),
                 _ => None,
             };
             if !self.commit(request, read, &pin, action).await? {
+                continue;
+            }
+
+            // A guest's claim is marked as given up first, and ends in the next round.
+            if !is_removal && has_given_up(request, &pin) {
                 continue;
             }
 
@@ -268,7 +283,10 @@ impl PinWriter {
         let updated = match from {
             Some(from) => {
                 let found = Box::pin(self.reader.get_fresh(&from)).await?;
-                Some(found.ok_or_else(Error::not_found)?)
+                Some(as_asked_by(
+                    &request.party,
+                    found.ok_or_else(Error::not_found)?,
+                ))
             }
             None => None,
         };
@@ -280,9 +298,11 @@ impl PinWriter {
             _ => ShardState::Stored,
         };
 
+        let existing = read.as_ref().map(|read| &read.pin);
         let facts = Facts {
             shards,
-            existing: read.as_ref().map(|read| &read.pin),
+            existing,
+            guests: &self.guests_of(request, existing),
             updated: updated.as_ref(),
             default_factors: (
                 self.config.replication_factor_min,
@@ -293,7 +313,48 @@ impl PinWriter {
         };
 
         let (pin, action) = decide(request, facts)?;
+        request.check_round_trip()?;
         Ok((read, pin, action))
+    }
+
+    /// Returns the tokens with the scope `own` that have a claim on a pin, because the claims that
+    /// earlier releases have written do not say so.
+    fn guests_of(&self, request: &Request, pin: Option<&Pin>) -> Vec<Party> {
+        let marks = pin.iter().flat_map(|pin| pin.options.owners());
+        let mut parties: Vec<Party> = marks
+            .map(|(key, _)| Party::from(key[CLAIM_PREFIX.len()..].to_owned()))
+            .filter(|party| party.kind() == PartyKind::Token)
+            .collect();
+
+        let is_registered = |party: &Party| {
+            let tokens = self.tokens.get();
+            tokens.is_some_and(|tokens| tokens.has_scope_own(party.id()))
+        };
+        parties
+            .retain(|party| request.may_remove && *party == request.party || is_registered(party));
+        parties
+    }
+
+    /// Counts the write of a token or a secret against its quota.
+    fn charge(
+        &self,
+        request: &Request,
+        pin: &Pin,
+        existing: Option<&Pin>,
+        action: Action,
+    ) -> Result<()> {
+        if !request.party.is_restricted() || matches!(action, Action::None | Action::Delete) {
+            return Ok(());
+        }
+
+        let write = match (request.wanted(), existing) {
+            (None, _) => Write::Release,
+            (Some(_), None) => Write::NewPin,
+            (Some(_), Some(_)) => Write::Rewrite,
+        };
+        let n_bytes = pin_pb::encode(pin).len() as u64;
+        self.quota
+            .charge(&request.party, write, n_bytes, tokio::time::Instant::now())
     }
 
     async fn shard_state(&self, root: &Pin) -> ShardState {
@@ -307,8 +368,18 @@ impl PinWriter {
         }
     }
 
-    async fn allocate(&self, pin: &mut Pin, existing: Option<&Pin>, action: Action) -> Result<()> {
+    async fn allocate(
+        &self,
+        request: &Request,
+        pin: &mut Pin,
+        existing: Option<&Pin>,
+        action: Action,
+    ) -> Result<()> {
         match (action, existing) {
+            (Action::AllocateClaims { is_required }, Some(existing)) => {
+                let wish = self.wish_of(request, pin, is_required)?;
+                Box::pin(self.allocator.place_claims(pin, existing, wish.as_ref())).await?;
+            }
             (Action::Allocate { is_required }, _) => {
                 let existing = existing.filter(|existing| existing.pin_type == pin.pin_type);
                 let chosen = self
@@ -328,6 +399,37 @@ impl PinWriter {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns where a request wants the replicas of its claim on `pin`, if it is about them.
+    fn wish_of(&self, request: &Request, pin: &Pin, is_required: bool) -> Result<Option<Wish>> {
+        let wanted = match &request.change {
+            Change::Claim(wanted, _) => wanted,
+            Change::Edit(_) if is_required => {
+                let lead = pin.claims().into_iter().next();
+                return Ok(lead.map(|lead| Wish::new(lead.party, is_required)));
+            }
+            _ => return Ok(None),
+        };
+
+        let mut named = wanted.options.user_allocations.clone().unwrap_or_default();
+        // The peers of an updated pin have the blocks that both DAGs share.
+        if let Some(from) = &wanted.options.pin_update
+            && let Some(from) = self.reader.get_local(from)?
+        {
+            named.extend(
+                as_asked_by(&request.party, from)
+                    .allocations
+                    .unwrap_or_default(),
+            );
+        }
+
+        let is_upload = request.source == Source::Upload;
+        Ok(Some(Wish {
+            named,
+            uploaded_to: is_upload.then(|| wanted.allocations.clone().unwrap_or_default()),
+            ..Wish::new(request.party.clone(), is_required)
+        }))
     }
 
     /// Appends the peers of `existing` whose copies may not go yet to the allocations that a
@@ -425,7 +527,7 @@ impl PinWriter {
     ) -> Result<bool, consensus::Error> {
         let claims = read.iter().flat_map(|read| read.pin.claims());
         let seen: Option<Vec<Party>> = match request.change {
-            Change::Remove => None,
+            Change::Remove(Guests::Ended) => None,
             _ => Some(claims.map(|claim| claim.party).collect()),
         };
         let value = if is_removal { None } else { Some(pin) };
@@ -444,6 +546,24 @@ impl PinWriter {
             .log_if(read.as_ref(), pin.clone(), is_removal)
             .await
     }
+}
+
+/// Returns a pin without the claims of other parties, if `party` has one of its own.
+fn as_asked_by(party: &Party, pin: Pin) -> Pin {
+    let claims = pin.claims();
+    let is_shared = claims.len() > 1;
+    match claims.into_iter().find(|claim| claim.party == *party) {
+        Some(own) if is_shared => pin.as_asked_by(own),
+        _ => pin,
+    }
+}
+
+/// Returns whether a request has marked its party's claim on `pin` as given up.
+fn has_given_up(request: &Request, pin: &Pin) -> bool {
+    let is_given_up = |claim: &Claim| claim.party == request.party && claim.is_given_up();
+    request.wanted().is_none()
+        && request.party.is_restricted()
+        && pin.claims().iter().any(is_given_up)
 }
 
 /// Leaves a pin where it is, because no peers could be chosen for its new replication factors.

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use cluster_api::ClusterApi;
 use cluster_client::{self as client, RestClient, parse_path};
 use cluster_types::values::format_size;
-use cluster_types::{Cid, Claim, ContentPath, FilePin, FileQuery, PinQuery, cid_begins, parse_cid};
+use cluster_types::{Cid, Claim, ContentPath, FilePin, PinQuery, cid_begins, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
 use super::arguments::{self, Argument};
@@ -21,7 +21,7 @@ pub(crate) const MAX_CANDIDATES: usize = 1000;
 /// Maximum number of candidates that are listed for an ambiguous name.
 const MAX_LISTED: usize = 10;
 
-const ERROR_CONTEXT: &str = "finding the pin";
+pub(super) const ERROR_CONTEXT: &str = "finding the pin";
 
 /// Why a name was not resolved to one pin.
 #[derive(Debug)]
@@ -76,6 +76,16 @@ impl Lookup {
 
         parse_cid(text).is_err().then_some(lookup)
     }
+}
+
+/// Returns whether a command removes a pin that it is given by name. The name is the caller's, so
+/// the pins of guests with the same content are not meant.
+pub(crate) fn removes_by_name(run: &Run) -> bool {
+    let is_name = |(n, arg): (usize, &OsString)| {
+        let text = arg.to_string_lossy();
+        Lookup::of(run, n, &text) == Some(Lookup::Removal) && !text.contains('…')
+    };
+    run.flags.had_pin_name || run.args.iter().enumerate().any(is_name)
 }
 
 /// Returns the arguments of a command, with names and abbreviated CIDs replaced by full CIDs.
@@ -284,8 +294,7 @@ async fn matching_pins(
     Ok(found)
 }
 
-/// Returns the pins whose CID `text` abbreviates, or else those with that name, or else those with
-/// that file name.
+/// Returns the pins whose CID `text` abbreviates, or else those with that name or file name.
 async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<Vec<Cid>, Failure> {
     if text.contains('…') {
         let query = PinQuery {
@@ -304,16 +313,7 @@ async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<
         return Ok(Vec::new());
     }
 
-    let pins = client.every_pin(&PinQuery {
-        name: text.to_owned(),
-        ..PinQuery::default()
-    });
-    let named = pins.try_filter(|pin| future::ready(pin.options.name == text));
-    let mut found = first_matches(named.map_ok(|pin| pin.cid)).await?;
-
-    if found.is_empty() {
-        found = pins_with_file_name(client, text, lookup).await?;
-    }
+    let found = super::ownership::pins_named(client, text, lookup).await?;
 
     if lookup == Lookup::Removal
         && let [cid] = found[..]
@@ -321,29 +321,6 @@ async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<
         refuse_shared(client, cid).await?;
     }
     Ok(found)
-}
-
-/// Returns the pins without a name whose file has the name `text`. If there is none, a command that
-/// removes nothing also finds the file of a pin with another name.
-async fn pins_with_file_name(
-    client: &RestClient,
-    text: &str,
-    lookup: Lookup,
-) -> client::Result<Vec<Cid>> {
-    let files = client.every_file(&FileQuery {
-        file_name: text.to_owned(),
-        ..FileQuery::default()
-    });
-    let pins = files.map_ok(|file| (file.pin.cid, file.pin.options.name.is_empty()));
-    let mut pins: Vec<(Cid, bool)> = match pins.take(MAX_CANDIDATES).try_collect().await {
-        Err(error) if error.is_files_unsupported() => Vec::new(),
-        pins => pins?,
-    };
-
-    if lookup == Lookup::Removal || pins.iter().any(|(_, is_unnamed)| *is_unnamed) {
-        pins.retain(|(_, is_unnamed)| *is_unnamed);
-    }
-    Ok(pins.into_iter().map(|(cid, _)| cid).collect())
 }
 
 /// Fails if several files share a pin, because a user who names one of them may not know of the

@@ -17,5 +17,6 @@ pub(super) mod pin;
 pub(super) mod query;
 pub(super) mod removed;
 pub(super) mod status;
+pub(crate) mod unpin;
 pub(super) mod wait;
 pub(crate) mod why;

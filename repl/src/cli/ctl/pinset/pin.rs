@@ -46,39 +46,6 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     finish_write(request, output, &pin, TrackerStatus::PINNED).await
 }
 
-/// Runs the `pin rm` command.
-pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let path = path(&request.arg(0))?;
-    let pin = request.client.unpin_path(&path).await?;
-    if request.args.len() > 1 {
-        output.note("pin rm removes only its first argument. The others are still pinned.");
-    }
-
-    if let Some(version) = pin.version_claims().next() {
-        let cid = pin.cid;
-        let number = version.number;
-        let name = version.name;
-
-        match request.client.allocation(cid).await {
-            Ok(left) => {
-                output.note(&format!(
-                    "The other claims have ended, but {cid} stays pinned as version {number} of \
-                     {name}."
-                ));
-                return output.show(&left);
-            }
-            Err(error) if error.code == 404 => output.note(&format!(
-                "This peer does not protect published names, so it has also removed version \
-                 {number} of {name}. To undo that, run \"pin restore {cid}\" with a recent Rust \
-                 peer."
-            )),
-            Err(error) => return Err(error.into()),
-        }
-    }
-
-    finish_write(request, output, &pin, TrackerStatus::UNPINNED).await
-}
-
 /// Runs the `pin update` command.
 pub(crate) async fn update(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let from =
@@ -226,13 +193,13 @@ fn types(filter: &str) -> String {
 }
 
 /// Converts a CID or path argument to the path that the API expects.
-fn path(argument: &str) -> Result<String, Failure> {
+pub(super) fn path(argument: &str) -> Result<String, Failure> {
     parse_path(argument).map_err(|error| Failure::new("", error))
 }
 
 /// Reports the result of a pin or unpin: prints the pin or its status. With `--wait`, first waits
 /// until the pin has the status `target`.
-async fn finish_write(
+pub(super) async fn finish_write(
     request: &Request<'_>,
     output: &mut Output<'_>,
     pin: &Pin,

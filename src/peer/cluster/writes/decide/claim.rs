@@ -10,7 +10,7 @@ use cluster_types::{
 use super::super::request::{Options, Request, Source};
 use super::{
     Action, Decision, Facts, ShardState, budget, check_growth, check_repin, complete_factors,
-    has_replicas, is_users, new_claim, with_claims,
+    has_replicas, is_shared, is_users, new_claim, with_claims,
 };
 
 /// A request for a claim, as the three steps see it.
@@ -40,6 +40,11 @@ impl Claiming<'_> {
         self.claims.iter().all(|claim| claim.party == *self.party)
     }
 
+    /// Returns whether the party's existing claim is for the whole DAG.
+    fn has_recursive_claim(&self) -> bool {
+        self.own().is_some_and(|own| own.mode == PinMode::Recursive)
+    }
+
     /// Returns whether the request replaces the users' claim, as in the Go implementation.
     fn replaces(&self) -> bool {
         self.options == Options::Replace && is_users(self.party)
@@ -67,7 +72,8 @@ pub(super) fn claim(
 ) -> Decision {
     let party = &request.party;
     let existing = facts.existing;
-    let before = existing.map(Pin::claims).unwrap_or_default();
+    let mut before = facts.claims();
+    before.retain(|claim| claim.party != *party || !claim.is_given_up());
     let claiming = Claiming {
         party,
         options,
@@ -77,76 +83,92 @@ pub(super) fn claim(
         facts,
     };
 
-    let mut pin = shape(claiming, with_options(claiming, wanted.clone())?)?;
+    let asked = with_options(claiming, wanted.clone())?;
+    let is_direct = asked.pin_type == PinType::Data && asked.max_depth == 0;
+    let mut pin = shape(claiming, asked)?;
     check_growth(existing, &pin)?;
 
-    let factors = pin.options.factors();
-    let mut claims = before.clone();
+    let mut new = new_claim(party, pin.options.clone(), facts);
+    new.is_guest = request.may_remove;
+    new.has_uploaded = request.may_remove && request.has_all_content;
+    new.options.mode = if is_direct && !claiming.has_recursive_claim() {
+        PinMode::Direct
+    } else {
+        PinMode::Recursive
+    };
+    let factors = new.factors();
+    let claims = with_claim(claiming, new);
+
+    let has_named_peers = wanted
+        .options
+        .user_allocations
+        .iter()
+        .flatten()
+        .next()
+        .is_some();
+    let is_placed =
+        options != Options::Keep && (wanted.options.factors() != (0, 0) || has_named_peers);
+    // An upper cluster repeats a request to have its pin retried, so that pin is written again.
+    let is_renewed =
+        is_users(party) || claiming.is_alone() && party.kind() == PartyKind::UpperCluster;
+    let kept = existing.filter(|existing| {
+        existing.pin_type == pin.pin_type && (!is_renewed || is_shared(existing, &claims))
+    });
+
+    let Some(existing) = kept else {
+        pin.set_claims(claims);
+        pin.timestamp = facts.now;
+        budget::check(party, &before, &pin)?;
+        let action = allocation(claiming, &mut pin, factors, is_placed);
+        return Ok((pin, action));
+    };
+
+    pin.timestamp = if is_renewed {
+        facts.now
+    } else {
+        existing.timestamp
+    };
+    let (pin, action) = with_claims(pin, claims, facts);
+    budget::check(party, &before, &pin)?;
+
+    let raises_minimum = usize::try_from(factors.0).ok() > existing.min_replicas();
+    let is_required = claiming.replaces() || is_placed && (is_renewed || raises_minimum);
+    let action = match action {
+        Action::Allocate { .. } => Action::Allocate { is_required },
+        Action::AllocateClaims { .. } => Action::AllocateClaims { is_required },
+        action => action,
+    };
+    Ok((pin, action))
+}
+
+/// Returns the claims of the pin, with `new` in place of the party's earlier one.
+fn with_claim(claiming: Claiming<'_>, mut new: Claim) -> Vec<Claim> {
+    let Claiming { party, facts, .. } = claiming;
+    let is_token = |claim: &Claim| claim.party.kind() == PartyKind::Token;
+    let mut claims = claiming.claims.to_vec();
     for claim in &mut claims {
         claim.supersedes.retain(|superseded| superseded != party);
     }
 
-    let mut new = new_claim(party, pin.options.clone(), facts);
     // A token that shares a pin keeps its own time, because the pin's time belongs to another party
     // or will soon.
-    if let Some(existing) = existing.filter(|_| !claiming.is_alone()) {
-        for claim in claims
-            .iter_mut()
-            .filter(|claim| claim.party.kind() == PartyKind::Token)
-        {
+    if let Some(existing) = facts.existing.filter(|_| !claiming.is_alone()) {
+        for claim in claims.iter_mut().filter(|claim| is_token(claim)) {
             claim.since.get_or_insert(existing.timestamp);
         }
-        new.since = Some(facts.now.truncate_to_secs()).filter(|_| party.kind() == PartyKind::Token);
+        new.since = is_token(&new).then(|| facts.now.truncate_to_secs());
     }
 
     match claims.iter_mut().find(|claim| claim.party == *party) {
         Some(own) => {
             new.since = own.since;
+            new.has_uploaded |= own.has_uploaded;
+            new.peers = std::mem::take(&mut own.peers);
             *own = new;
         }
         None => claims.push(new),
     }
-
-    let is_placed = options != Options::Keep
-        && (wanted.options.factors() != (0, 0)
-            || wanted
-                .options
-                .user_allocations
-                .as_ref()
-                .is_some_and(|peers| !peers.is_empty()));
-    // An upper cluster repeats a request to have its pin retried, so that pin is written again.
-    let is_renewed =
-        is_users(party) || claiming.is_alone() && party.kind() == PartyKind::UpperCluster;
-
-    if let Some(existing) =
-        existing.filter(|existing| !is_renewed && existing.pin_type == pin.pin_type)
-    {
-        let (pin, action) = with_claims(
-            Pin {
-                timestamp: existing.timestamp,
-                ..pin
-            },
-            claims,
-            facts,
-        );
-        budget::check(party, &before, &pin)?;
-
-        let is_required = is_placed && factors.0 > existing.options.replication_factor_min;
-        return Ok((
-            pin,
-            if matches!(action, Action::Allocate { .. }) {
-                Action::Allocate { is_required }
-            } else {
-                action
-            },
-        ));
-    }
-
-    pin.set_claims(claims);
-    pin.timestamp = facts.now;
-    budget::check(party, &before, &pin)?;
-    let action = allocation(claiming, &mut pin, factors, is_placed);
-    Ok((pin, action))
+    claims
 }
 
 /// Gives the requested pin the options of the party's new claim.
@@ -178,15 +200,7 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
         }
     }
 
-    // The users' first claim starts from the options that they can see.
-    let shown = claiming
-        .claims
-        .first()
-        .filter(|lead| is_users(party) && !lead.party.is_internal());
-    if let Some(earlier) = own
-        .or(shown.map(|lead| &lead.options))
-        .filter(|_| !claiming.replaces())
-    {
+    if let Some(earlier) = own.filter(|_| !claiming.replaces()) {
         let given = pin.options.clone();
         if options == Options::Keep {
             pin.options = PinOptions {
@@ -228,7 +242,7 @@ fn keep_stronger_options(claiming: Claiming<'_>, wanted: &PinOptions, copy: &mut
     }
 
     let existing = claiming.facts.existing;
-    if existing.is_some_and(|pin| pin.pin_type == PinType::Data && pin.max_depth != 0) {
+    if claiming.has_recursive_claim() && existing.is_some_and(|pin| pin.pin_type == PinType::Data) {
         copy.max_depth = -1;
         copy.options.mode = PinMode::Recursive;
     }
@@ -247,7 +261,7 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
         return Ok(pin);
     };
 
-    let may_reshape = is_users(party) && claiming.is_alone();
+    let may_reshape = is_users(party) && !existing.options.has_marks();
     let is_served = match existing.pin_type {
         // An update asks for the options of another pin, not for another way of storing this one.
         PinType::Meta if facts.updated.is_some() => true,
@@ -350,9 +364,8 @@ fn copy_of(from: &Pin, wanted: &Pin, party: &Party, now: Time) -> Result<Pin> {
         pin.options.metadata.clone_from(&wanted.options.metadata);
     }
 
-    pin.options.expire_at = match from.claims().iter().find(|claim| claim.party == *party) {
-        _ if wanted.options.expire_at > now || !party.is_client() => wanted.options.expire_at,
-        own => own.map_or(from.options.expire_at, |own| own.options.expire_at),
-    };
+    if wanted.options.expire_at > now || !party.is_client() {
+        pin.options.expire_at = wanted.options.expire_at;
+    }
     Ok(pin)
 }

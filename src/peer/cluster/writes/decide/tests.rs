@@ -4,7 +4,10 @@ use cluster_types::Cid;
 use cluster_types::go::query::Query;
 use cluster_types::testing::samples::peer;
 
-use super::super::request::Options;
+use cluster_types::PinEdit;
+
+use super::super::request::{Guests, Options};
+use super::removal::add_successor;
 use super::*;
 
 /// A pinset with one CID.
@@ -33,6 +36,7 @@ impl Record {
         let facts = Facts {
             existing: self.0.as_ref(),
             updated: None,
+            guests: &[],
             shards: ShardState::Stored,
             default_factors: (2, 2),
             peername: "a",
@@ -134,7 +138,7 @@ fn pin_of_the_users_is_stored_as_before_once_the_other_claims_have_ended() {
         let before = encode(record.0.as_ref().unwrap());
         assert_eq!(
             record.claim(party.clone(), "", Options::Merge),
-            Action::Allocate { is_required: false }
+            Action::AllocateClaims { is_required: false }
         );
         assert_eq!(record.shown(), ("a", 2, false));
         record.apply(party, Change::Release).unwrap();
@@ -156,14 +160,16 @@ fn release_by_the_users_spares_an_upper_cluster_and_a_removal_spares_only_new_li
     record
         .apply(Party::mfs_link(peer(1)), Change::Join)
         .unwrap();
-    record.apply(Party::users(), Change::Remove).unwrap();
+    record
+        .apply(Party::users(), Change::Remove(Guests::Ended))
+        .unwrap();
     assert_eq!(record.parties(), [Party::mfs_link(peer(1))]);
     assert_eq!(
         record.apply(Party::users(), Change::Release),
         Err(Error::not_found())
     );
     assert_eq!(
-        record.apply(Party::users(), Change::Remove),
+        record.apply(Party::users(), Change::Remove(Guests::Ended)),
         Ok(Action::Delete)
     );
 }
@@ -322,12 +328,13 @@ fn pin_returns_to_its_peers_after_a_claim_on_every_peer() {
         shards: ShardState::Stored,
         existing: record.0.as_ref(),
         updated: None,
+        guests: &[],
         default_factors: (2, 2),
         peername: "a",
         now: Time::now(),
     };
     assert_eq!(
-        decide(&request, facts).unwrap().0.options.user_allocations,
+        decide(&request, facts).unwrap().0.allocations,
         Some(vec![peer(3)])
     );
 }
@@ -361,6 +368,7 @@ fn claiming<'a>(
     let facts = Facts {
         existing,
         updated: None,
+        guests: &[],
         shards,
         default_factors,
         peername: "a",

@@ -1,0 +1,145 @@
+//! The `pin rm` command. By CID it is a takedown, and by name it spares the pins of guests.
+
+use std::io::IsTerminal as _;
+
+use cluster_client::RestClient;
+use cluster_types::{Cid, Claim, PartyKind, Pin, TrackerStatus, parse_cid};
+
+use super::pin::{finish_write, path};
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::Request;
+
+/// Runs the `pin rm` command.
+pub(crate) async fn rm(
+    request: &Request<'_>,
+    is_by_name: bool,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let client = &request.client;
+    let path = path(&request.arg(0))?;
+    let removed = if is_by_name {
+        client.unpin_path_sparing_guests(&path).await?
+    } else {
+        confirm_takedown(client, &path, output).await?;
+        client.unpin_path(&path).await?
+    };
+    if request.args.len() > 1 {
+        output.note("pin rm removes only its first argument. The others are still pinned.");
+    }
+
+    let claims = removed.claims();
+    let may_stay = removed.has_versions() || claims.iter().any(is_of_token);
+    let left = if may_stay {
+        remaining(client, removed.cid).await?
+    } else {
+        None
+    };
+    let staying = left.as_ref().map(Pin::claims).unwrap_or_default();
+
+    let has_ended = |claim: &&Claim| staying.iter().all(|other| other.party != claim.party);
+    let ended = describe(
+        claims
+            .iter()
+            .filter(|claim| is_of_token(claim))
+            .filter(has_ended),
+    );
+    if !ended.is_empty() {
+        let cid = removed.cid;
+        output.note(&format!(
+            "This has ended the pin of {ended}. To undo that, run \"pin restore {cid}\"."
+        ));
+    }
+    note_versions(&removed, left.is_some(), output);
+
+    let guests = describe(staying.iter().filter(|claim| is_of_token(claim)));
+    if !guests.is_empty() {
+        output.note(&format!(
+            "The content stays pinned for {guests}. To take it down, run \"pin rm {}\".",
+            removed.cid
+        ));
+    }
+
+    match left {
+        Some(left) => output.show(&left),
+        None => finish_write(request, output, &removed, TrackerStatus::UNPINNED).await,
+    }
+}
+
+/// Returns the question to ask before a takedown of `cid`, if it would end the pins of tokens.
+pub(crate) async fn takedown_question(client: &RestClient, cid: Cid) -> Option<String> {
+    // If the pin cannot be read, the removal reports the peer's error.
+    let claims = client.allocation(cid).await.ok()?.claims();
+    let tokens = describe(claims.iter().filter(|claim| is_of_token(claim)));
+    (!tokens.is_empty()).then(|| format!("End the pin of {tokens} on {cid}"))
+}
+
+/// Asks on a terminal. The shell has asked already.
+async fn confirm_takedown(
+    client: &RestClient,
+    path: &str,
+    output: &Output<'_>,
+) -> Result<(), Failure> {
+    let is_interactive = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
+    let cid = path
+        .strip_prefix("/ipfs/")
+        .and_then(|text| parse_cid(text).ok());
+    let Some(cid) = cid.filter(|_| is_interactive && !output.is_shell()) else {
+        return Ok(());
+    };
+    let Some(question) = takedown_question(client, cid).await else {
+        return Ok(());
+    };
+
+    eprint!("{}? [y/N] ", cluster_types::text::one_line(&question));
+    let mut reply = String::new();
+    std::io::stdin()
+        .read_line(&mut reply)
+        .map_err(|cause| Failure::new("reading the reply", cause))?;
+    if matches!(reply.trim().to_lowercase().as_str(), "y" | "yes") {
+        Ok(())
+    } else {
+        Err(Failure::new(
+            "removing the pin",
+            "cancelled; nothing was changed",
+        ))
+    }
+}
+
+async fn remaining(client: &RestClient, cid: Cid) -> Result<Option<Pin>, Failure> {
+    match client.allocation(cid).await {
+        Ok(left) => Ok(Some(left)),
+        Err(error) if error.code == 404 => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn note_versions(removed: &Pin, is_left: bool, output: &mut Output<'_>) {
+    let Some(version) = removed.version_claims().next() else {
+        return;
+    };
+
+    let cid = removed.cid;
+    let number = version.number;
+    let name = version.name;
+    output.note(&if is_left {
+        format!(
+            "The other claims have ended, but {cid} stays pinned as version {number} of {name}."
+        )
+    } else {
+        format!(
+            "This peer does not protect published names, so it has also removed version {number} \
+             of {name}. To undo that, run \"pin restore {cid}\" with a recent Rust peer."
+        )
+    });
+}
+
+fn is_of_token(claim: &Claim) -> bool {
+    matches!(claim.party.kind(), PartyKind::Token | PartyKind::Secret)
+}
+
+fn describe<'a>(claims: impl Iterator<Item = &'a Claim>) -> String {
+    claims
+        .map(Claim::describe)
+        .collect::<Vec<_>>()
+        .join(" and ")
+}

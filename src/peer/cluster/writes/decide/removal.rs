@@ -1,0 +1,137 @@
+//! Decides which claims a request ends. Only a takedown ends the claim of a guest against its will.
+
+use cluster_api::{Error, Result};
+use cluster_types::{
+    Cid, Claim, Party, PartyKind, Pin, PinMode, VersionClaim, larger_factors, later_expiry,
+    peers_of,
+};
+
+use super::super::request::Guests;
+use super::is_users;
+
+/// Returns whether a release by `party` ends a claim. The users also end those of the tokens and
+/// secrets that cannot remove their own.
+fn is_released_by(party: &Party, claim: &Claim) -> bool {
+    claim.party == *party || is_users(party) && claim.party.is_client() && !claim.is_guest
+}
+
+/// Ends the claims that `party` may release.
+///
+/// The claim of a guest ends in two writes, of which the first only marks it as given up. The
+/// other peers could not tell its removal from a takedown otherwise.
+fn end_claims(claims: &mut Vec<Claim>, party: &Party) {
+    let own = claims.iter_mut().find(|claim| claim.party == *party);
+    match own {
+        Some(own) if own.is_guest && !own.is_given_up() => own.give_up(),
+        _ => claims.retain(|claim| !is_released_by(party, claim)),
+    }
+}
+
+pub(super) fn release(claims: &mut Vec<Claim>, party: &Party, existing: &Pin) -> Result<()> {
+    if is_users(party) && !claims.iter().any(|claim| is_released_by(party, claim)) {
+        return refuse_version(existing);
+    }
+
+    end_claims(claims, party);
+    Ok(())
+}
+
+/// Adds the claim of a successor. The claims that `party` may release end now, or with
+/// `keeps_claims` together with the new claim.
+pub(super) fn supersede(
+    claims: &mut Vec<Claim>,
+    party: &Party,
+    successor: Cid,
+    keeps_claims: bool,
+) {
+    let is_replaced = |claim: &&Claim| is_released_by(party, claim) && !claim.is_given_up();
+    let replaced: Vec<Claim> = claims.iter().filter(is_replaced).cloned().collect();
+    if !keeps_claims {
+        end_claims(claims, party);
+    }
+
+    if let Some(mut claim) = successor_claim(successor, party, &replaced) {
+        if keeps_claims {
+            claim.supersedes = replaced.into_iter().map(|old| old.party).collect();
+        }
+        add_successor(claims, claim);
+    }
+}
+
+/// Ends all claims but those of published names and of recent links in MFS. A pin that only such
+/// links keep is removed too, because their peer may be lost.
+pub(super) fn remove(claims: &mut Vec<Claim>, guests: Guests, existing: &Pin) -> Result<()> {
+    let n_claims = claims.len();
+    claims.retain(|claim| {
+        let is_kept_link = claim.party.kind() == PartyKind::MfsLink && !existing.is_internal();
+        let is_version = VersionClaim::of(&claim.party, &existing.cid).is_some();
+        is_kept_link || is_version || claim.is_guest && guests == Guests::Spared
+    });
+    if claims.len() < n_claims {
+        return Ok(());
+    }
+
+    refuse_version(existing)?;
+    match claims.iter().find(|claim| claim.is_guest) {
+        Some(guest) => Err(Error::bad_request(format!(
+            "{cid} stays pinned for {}, whose holder removes its own pins; to take it down, run \
+             `pin rm {cid}`",
+            guest.describe(),
+            cid = existing.cid
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the claim that keeps what the `replaced` claims ask for, until `successor` is replicated.
+fn successor_claim(successor: Cid, party: &Party, replaced: &[Claim]) -> Option<Claim> {
+    let (first, others) = replaced.split_first()?;
+    let mut claim = Claim::new(Party::successor(successor), first.options.clone());
+    claim.peers = peers_of(replaced);
+    // A restricted party must not get around its size budget this way.
+    if party.is_restricted() {
+        claim.options.metadata = None;
+    }
+
+    for other in others {
+        cover(&mut claim, other);
+    }
+    Some(claim)
+}
+
+/// Makes `claim` keep as much as `other` does, and as long.
+fn cover(claim: &mut Claim, other: &Claim) {
+    let factors = larger_factors(claim.factors(), other.factors());
+    claim.options.set_factors(factors);
+    claim.options.expire_at = later_expiry(claim.options.expire_at, other.options.expire_at);
+    if !other.is_direct() {
+        claim.options.mode = PinMode::Recursive;
+    }
+}
+
+/// Adds the claim of a successor. Parties that name the same successor share one claim, which must
+/// satisfy them all.
+pub(super) fn add_successor(claims: &mut Vec<Claim>, new: Claim) {
+    let Some(shared) = claims.iter_mut().find(|claim| claim.party == new.party) else {
+        claims.push(new);
+        return;
+    };
+
+    cover(shared, &new);
+    shared
+        .supersedes
+        .retain(|party| !new.supersedes.contains(party));
+    shared.supersedes.extend(new.supersedes);
+}
+
+/// Refuses an unpin that ends no claim, if a published name keeps the pin.
+fn refuse_version(pin: &Pin) -> Result<()> {
+    let Some(VersionClaim { name, number, .. }) = pin.version_claims().next() else {
+        return Ok(());
+    };
+    Err(Error::bad_request(format!(
+        "{} is version {number} of the published name {name}; release it with `names rm {name} \
+         {number}`, or remove the whole name with `names rm {name}`",
+        pin.cid
+    )))
+}
