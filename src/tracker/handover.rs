@@ -47,7 +47,7 @@ pub trait ReplicaCheck: Send + Sync + 'static {
     async fn report_loss(&self, pin: &Pin);
 
     /// Brings the pin of a CID up to date, and merges the claims of its concurrent writes.
-    async fn settle(&self, _cid: &Cid) -> Result<(), String> {
+    async fn settle(&self, _cid: &Cid) -> Result<(), state::consensus::Error> {
         Ok(())
     }
 }

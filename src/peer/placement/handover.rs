@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use cluster_types::{Cid, PeerId, Pin, Retention};
 use custody::{Intent, Need, Permit, Possession, Shortfall, Verdict};
 use futures::future::join_all;
+use state::consensus;
 use tokio::time::timeout;
 use tracing::debug;
 use tracker::{Handover, ReplicaCheck};
@@ -47,13 +48,15 @@ impl ReplicaCheck for HandoverCheck {
             .all(|inquiry| inquiry.verdict().is_allowed())
     }
 
-    async fn settle(&self, cid: &Cid) -> Result<(), String> {
-        let context = self.0.upgrade().ok_or("the peer is shutting down")?;
-        let settled = async {
-            context.consensus.refresh_pin(cid).await?;
-            context.consensus.settle(cid).await
+    async fn settle(&self, cid: &Cid) -> Result<(), consensus::Error> {
+        let Some(context) = self.0.upgrade() else {
+            return Err(consensus::Error::Message(
+                "the peer is shutting down".to_owned(),
+            ));
         };
-        settled.await.map_err(|cause| cause.to_string())
+
+        context.consensus.refresh_pin(cid).await?;
+        context.consensus.settle(cid).await
     }
 
     async fn report_loss(&self, pin: &Pin) {

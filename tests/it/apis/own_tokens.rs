@@ -3,9 +3,24 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use test_support::{Members, Peer, eventually};
+use test_support::{Members, Peer, cid, eventually};
 
-use crate::apis::publish::{assert_refused, run};
+use crate::apis::publish::{assert_refused, ctl, run};
+
+/// Creates a token with the scope `own`, and returns the flag with which ctl uses it.
+fn guest_flag(peer: &Peer) -> String {
+    format!(
+        "--token {}",
+        run(peer, "token create --name guest --scope own")
+    )
+}
+
+/// Runs a ctl command that must succeed, and returns what it has written to standard error.
+fn notes(peer: &Peer, args: &str) -> String {
+    let output = ctl(peer, args);
+    assert!(output.status.success(), "{args}: {output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
 
 async fn start() -> Members {
     let mut members = Members::init(1, |_, daemon| Peer::init(daemon, |_| {})).await;
@@ -185,4 +200,122 @@ async fn edit_does_not_change_the_name_or_metadata_of_the_token() {
         listed.contains("mine") && !listed.contains("secret"),
         "{listed}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removal_by_name_spares_the_token_and_removal_by_cid_names_it() {
+    let members = start().await;
+    let peer = &members.peers[0];
+    let guest = guest_flag(peer);
+    let cid = run(peer, "add -Q shared");
+    run(peer, &format!("{guest} add -Q --name hers shared"));
+    // Her name for other content must not take the place of the operator's file name.
+    let other = run(peer, &format!("{guest} add -Q --name shared private"));
+
+    let said = notes(peer, "pin rm --ns shared");
+    assert!(
+        said.contains("stays pinned for the token \"guest\""),
+        "{said}"
+    );
+    assert_eq!(run(peer, &format!("{guest} pin ls")).lines().count(), 2);
+    assert_refused(peer, "pin rm --ns shared", &other);
+    assert_refused(peer, "pin edit --expire-in 1h hers", &cid);
+
+    let said = notes(peer, &format!("pin rm --ns {cid}"));
+    assert!(
+        said.contains("ended the pin of the token \"guest\""),
+        "{said}"
+    );
+    run(peer, &format!("pin restore {cid}"));
+    assert!(run(peer, &format!("{guest} pin ls")).contains("hers"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_reads_only_what_it_has_uploaded() {
+    let mut members = Members::init(1, |_, daemon| Peer::init(daemon, |_| {})).await;
+    members.start_and_wait_for_metrics(&[0]).await;
+    let peer = &members.peers[0];
+    let guest = guest_flag(peer);
+    fs::write(peer.path("thesis"), "my thesis").unwrap();
+    fs::write(peer.path("secret"), "the operator's").unwrap();
+    let secret = run(peer, "add -Q --wait secret");
+    let own = run(peer, &format!("{guest} add -Q --wait thesis"));
+
+    assert_eq!(run(peer, &format!("{guest} cat thesis")), "my thesis");
+    assert_refused(peer, &format!("{guest} cat {secret}"), "404");
+    run(peer, &format!("{guest} pin add --ns {secret}"));
+    assert_refused(peer, &format!("{guest} cat {secret}"), "has uploaded");
+
+    // A CAR file proves nothing about the blocks that it links to.
+    let car = peer
+        .rest("GET", &format!("/content/{secret}?format=car"))
+        .await;
+    fs::write(peer.path("secret.car"), car.body).unwrap();
+    run(peer, &format!("{guest} add -Q --format car secret.car"));
+    assert_refused(peer, &format!("{guest} cat {secret}"), "has uploaded");
+
+    let target = format!("http://peer/content/{own}?format=car&blocks={secret}");
+    let request = peer
+        .client("rest")
+        .get(target)
+        .bearer_auth(&guest["--token ".len()..]);
+    assert_eq!(request.send().await.unwrap().status(), 403);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn options_that_cannot_be_stored_are_refused_on_every_route() {
+    let members = start().await;
+    let peer = &members.peers[0];
+    let pinned = run(peer, "add -Q shared");
+
+    for (option, value) in [
+        (
+            "expire-at=9999-12-31T23:59:59-05:00",
+            "9999-12-31T23:59:59-05:00",
+        ),
+        ("replication-min=1&replication-max=4294967296", "4294967296"),
+    ] {
+        let new = format!("/pins/{}?{option}", cid(1));
+        let existing = format!("/pins/{pinned}?{option}");
+        for (method, target) in [("POST", &new), ("POST", &existing), ("PATCH", &existing)] {
+            let reply = peer.rest(method, target).await;
+            let text = reply.text();
+            assert!(
+                reply.status == 400 && text.contains(value),
+                "{method} {target}: {text}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_is_limited_in_its_metadata_keys_and_in_its_rewrites() {
+    let members = start().await;
+    let peer = &members.peers[0];
+    let token = run(peer, "token create --name guest --scope own");
+    let status_of = async |meta: Value| {
+        let body = json!({ "cid": cid(1).to_string(), "meta": meta });
+        let request = peer
+            .client("pinsvc")
+            .post("http://peer/pins")
+            .bearer_auth(&token);
+        request
+            .body(body.to_string())
+            .send()
+            .await
+            .unwrap()
+            .status()
+            .as_u16()
+    };
+
+    let keys = |n_keys: usize| (0..n_keys).map(|n| (n.to_string(), json!(""))).collect();
+    assert_eq!(status_of(Value::Object(keys(1001))).await, 400);
+    assert_eq!(status_of(Value::Object(keys(1000))).await, 202);
+
+    let mut n_accepted = 0;
+    while status_of(json!({ "note": format!("{n_accepted:.<60000}").repeat(15) })).await == 202 {
+        n_accepted += 1;
+        assert!(n_accepted < 30, "the rewrites are not limited");
+    }
+    assert!(n_accepted >= 16, "{n_accepted}");
 }

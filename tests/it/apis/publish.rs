@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, eventually, with_file};
 
 /// Runs ctl in a peer's directory. The arguments are separated by spaces.
-fn ctl(peer: &Peer, args: &str) -> Output {
+pub(crate) fn ctl(peer: &Peer, args: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
     command.args([
         "--host",

@@ -426,6 +426,17 @@ async fn own_token_still_sees_only_its_pin() {
         let listed = response.text().await.unwrap();
         assert_eq!(names(&listed), ["mine"], "{release}");
 
+        // The stored claim does not say that it is a guest's.
+        let cid = parse(listed.trim())["cid"].as_str().unwrap().to_owned();
+        let removal = peer
+            .rest("DELETE", &format!("/pins/{cid}?spare-guests=true"))
+            .await;
+        assert!(
+            removal.text().contains("stays pinned"),
+            "{}",
+            removal.text()
+        );
+
         write_and_stop(peer).await;
     }
 }

@@ -95,3 +95,35 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
         "second"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guest_opens_and_downloads_her_upload() {
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
+    let ctl = |args: &[&str]| stdout(ctl_at(&demo.peers()[0].rest.to_string(), dir.path(), args));
+    std::fs::write(dir.path().join("thesis.txt"), "chapter one").unwrap();
+    let token = ctl(&["token", "create", "--name", "anna", "--scope", "own"]);
+    let token = token.trim();
+    ctl(&[
+        "--force-http",
+        "--token",
+        token,
+        "add",
+        "--wait",
+        "thesis.txt",
+    ]);
+
+    browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
+    browser.eval(&format!(
+        "sessionStorage.setItem(`ipfs-cluster authorization ${{location.origin}}/`, 'Bearer {token}')"
+    ));
+    browser.call("Page.reload", serde_json::json!({}));
+    browser.wait_after_reload("/Sign out[^]*thesis.txt/.test(document.body.innerText)");
+    browser.eval("document.querySelector('main a[href^=\"#/pin/\"]').click()");
+
+    browser.wait_for("chapter one");
+    assert!(browser.text().contains("Download") && browser.text().contains("thesis.txt"));
+}

@@ -15,7 +15,7 @@ use cluster_compat::testing::samples::peer;
 use cluster_compat::types::{Cid, Party, PartyKind, PeerId, Pin, PinMode, PinOptions};
 
 use self::property::{Actor, FRAIL_PEER, History, Kind, N_PEERS, Role, World};
-use crate::harness::{Content, Sim, mins, simulate};
+use crate::harness::{Content, Sim, mins, secs, simulate};
 
 const KINDS: [Kind; 6] = [
     Kind::Users,
@@ -91,6 +91,7 @@ impl Simulated {
 
 impl World for Simulated {
     const TIMEOUT: Duration = mins(10);
+    const FIRST_PAUSE: Duration = secs(3);
 
     fn peer_id(&self, at: usize) -> PeerId {
         self.sim.ids[at]
@@ -209,6 +210,11 @@ fn no_party_changes_the_pin_of_another() {
                 }
             })
             .await;
+
+            for n in [0, 1] {
+                sim.ipfs
+                    .define_root_block(&Content::new(n), Content::root_block(n));
+            }
 
             let mut world = Simulated {
                 sim,

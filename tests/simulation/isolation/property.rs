@@ -62,6 +62,9 @@ pub(crate) trait World {
     /// How long the cluster may take to reach an expected state.
     const TIMEOUT: Duration;
 
+    /// The pause before the first check of a state.
+    const FIRST_PAUSE: Duration;
+
     fn peer_id(&self, at: usize) -> PeerId;
 
     /// Returns the API of an operator.
@@ -376,7 +379,7 @@ impl<'a, W: World> History<'a, W> {
     ) {
         let began = Instant::now();
         loop {
-            sleep(W::TIMEOUT / 200 + began.elapsed() / 2).await;
+            sleep(W::FIRST_PAUSE + began.elapsed() / 2).await;
             let control = self.observe(self.control).await;
             let shared = self.observe(self.shared).await;
 
@@ -415,9 +418,16 @@ impl<'a, W: World> History<'a, W> {
         daemons.all(|(at, mode)| mode.is_some() || pin.is_remote(&self.world.peer_id(at)))
     }
 
+    /// An upper cluster has an undo list of its own. And a removal by the users starts a new record,
+    /// so that its restore brings back nothing that they have removed before, such as a version.
+    fn compares_undo(&self) -> bool {
+        let kinds = (self.shared.kind, self.other.kind);
+        !matches!(kinds, (Kind::UpperCluster, _) | (Kind::Name, Kind::Users))
+    }
+
     /// Says in which respect the shared pin serves the subject less well than the control does.
     fn weakness(&self, control: &Observation, shared: &Observation) -> Option<&'static str> {
-        if control.is_restorable && !shared.is_restorable {
+        if self.compares_undo() && control.is_restorable && !shared.is_restorable {
             return Some("undo: the subject cannot restore its claim");
         }
         if shared.can_revive_other && self.other.kind == Kind::Guest {
@@ -476,7 +486,7 @@ impl<'a, W: World> History<'a, W> {
         if let Some(weakness) = self.weakness(control, shared) {
             return Some(weakness);
         }
-        if control.is_restorable != shared.is_restorable {
+        if self.compares_undo() && control.is_restorable != shared.is_restorable {
             return Some("undo: the lists differ at the end");
         }
 
@@ -513,6 +523,7 @@ impl<'a, W: World> History<'a, W> {
         let mut options = options.clone();
         options.clear_owners();
         options.user_allocations = None;
+        options.pin_update = None;
         if matches!(self.shared.kind, Kind::Name | Kind::Mfs) {
             options.name.clear();
         }

@@ -7,6 +7,7 @@ mod drains;
 mod evidence;
 mod file_info;
 mod first_sync;
+mod guests;
 mod handover;
 mod hardware;
 mod members;

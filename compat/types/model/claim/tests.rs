@@ -105,6 +105,9 @@ fn random_claims_survive_a_round_trip_and_any_mark_can_be_read() {
                 .set_factors([(-1, -1), (1, 3), (2, 2)][chance.below(3)]);
             claim.options.expire_at =
                 [Time::ZERO, Time::from_unix(9, 0), Time::from_unix(7, 0)][chance.below(3)];
+            claim.options.mode = chance.pick(&[PinMode::Direct, PinMode::Recursive]);
+            let origin = format!("origins=/dns4/n{}/p2p/{}", chance.below(3), peer(1));
+            claim.options.origins = options(&origin).origins.filter(|_| chance.one_in(2));
             claim.options.name = texts[chance.below(texts.len())].to_owned();
             claim.options.metadata =
                 Some([("k".to_owned(), texts[chance.below(texts.len())].to_owned())].into());
@@ -129,4 +132,82 @@ fn random_claims_survive_a_round_trip_and_any_mark_can_be_read() {
         }
         assert_eq!(pin_of(&pin.claims()).claims().len(), claims.len());
     }
+}
+
+/// Returns a pin as an earlier release has stored it.
+fn stored(query: &str, marks: &[(&str, &str)]) -> Pin {
+    let mut pin = Pin::with_options(Cid::default(), options(query));
+    let marks = marks
+        .iter()
+        .map(|(party, value)| (format!("{CLAIM_PREFIX}{party}"), (*value).to_owned()));
+    pin.options.metadata.get_or_insert_default().extend(marks);
+    pin
+}
+
+#[test]
+fn claims_of_earlier_releases_mean_the_same_before_and_after_a_rewrite() {
+    let users = format!(
+        r#"{{"min":2,"max":2,"peers":["{}","{}"]}}"#,
+        peer(1),
+        peer(2)
+    );
+    let token = r#"{"min":-1,"max":-1,"expires":4000000000,"name":"hers","since":9}"#;
+    let everywhere = stored(
+        "name=mine&replication=-1",
+        &[("user", &users), ("token/a", token)],
+    );
+    let small = r#"{"min":1,"max":1}"#;
+    let with_mfs = stored(
+        "name=mine&replication=3",
+        &[("user", small), ("mfs/d/1", "alpha")],
+    );
+    let direct = stored(
+        "name=hers&replication=2&mode=direct",
+        &[("token/a", "true")],
+    );
+
+    for (pin, expected) in [
+        (
+            everywhere,
+            vec![("mine", (2, 2), 2, false), ("hers", (-1, -1), 0, false)],
+        ),
+        (
+            with_mfs,
+            vec![("mine", (1, 1), 0, false), ("mfs/alpha", (3, 3), 0, false)],
+        ),
+        (direct, vec![("hers", (2, 2), 0, true)]),
+    ] {
+        let rewritten = pin.with_only(pin.claims());
+        assert_eq!(rewritten.options.factors(), pin.options.factors());
+
+        for claims in [pin.claims(), rewritten.claims()] {
+            let found: Vec<_> = claims
+                .iter()
+                .map(|claim| {
+                    (
+                        &claim.options.name[..],
+                        claim.factors(),
+                        claim.peers.len(),
+                        claim.is_direct(),
+                    )
+                })
+                .collect();
+            assert_eq!(found, expected);
+        }
+    }
+}
+
+#[test]
+fn pin_for_every_peer_has_the_minimum_that_another_claim_names() {
+    let everywhere = Claim::new(Party::secret("ci"), options("replication=-1"));
+    let two = Claim::new(
+        Party::users(),
+        options("replication-min=2&replication-max=3"),
+    );
+
+    assert_eq!(
+        pin_of(std::slice::from_ref(&everywhere)).min_replicas(),
+        None
+    );
+    assert_eq!(pin_of(&[everywhere, two]).min_replicas(), Some(2));
 }

@@ -511,8 +511,9 @@ Removes a CID, the target of a path, or the one pin with a name from the pinset.
 disappears from \"pin ls\" at once, and the IPFS daemons unpin it soon afterwards.
 
 The pin is removed even if a token, an upper cluster or an MFS needs it; \"why\"
-shows who does. \"pin restore\" restores the pin, but not content that garbage
-collection has deleted in the meantime.
+shows who does. If you give a name, the pins of tokens with the scope own stay.
+\"pin restore\" restores the pin, but not content that garbage collection has
+deleted in the meantime.
 ",
             wait_flags(
                 WAIT_RM,

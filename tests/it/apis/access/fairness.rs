@@ -229,3 +229,27 @@ async fn token_above_its_limits_gets_429_on_every_api() {
             .expect("the client waits until the rate allows its request");
     }
 }
+
+#[tokio::test]
+async fn unfinished_bodies_of_the_pinning_service_wait_for_memory() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = protected_peer(&daemon, |config| {
+        config["cluster"]["memory_limit"] = "64MiB".into();
+    });
+    start(&mut peer).await;
+    let greedy = bearer(&peer, "name=greedy&scope=add").await;
+
+    let mut paused = Vec::new();
+    for _ in 0..10 {
+        let rest = "Content-Length: 1000000\r\n\r\n{";
+        paused.push(send(&peer, "pinsvc", "POST /pins", &greedy, rest).await);
+    }
+
+    let has_closed = async || {
+        peer.log()
+            .contains("stalled connections of token \"greedy\"")
+    };
+    eventually("the peer closes paused requests", has_closed)
+        .await
+        .unwrap();
+}

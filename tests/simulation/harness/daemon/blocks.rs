@@ -21,6 +21,11 @@ impl Content {
         Self::of(consensus_suite::cid(n as u64))
     }
 
+    /// Returns the root block of [`Content::new`], which a direct pin is checked against.
+    pub(crate) fn root_block(n: usize) -> Vec<u8> {
+        (n as u64).to_be_bytes().to_vec()
+    }
+
     pub(crate) fn of(cid: Cid) -> Self {
         Self {
             cid,

@@ -332,7 +332,11 @@ impl Ipfs {
 
     /// Stores all blocks of a DAG without pinning it. Corrupt ones stay corrupt.
     pub(crate) fn put(&self, at: usize, content: &Content) {
-        let blocks = self.shape(content).blocks();
+        self.put_blocks(at, content, self.shape(content).blocks());
+    }
+
+    /// Like [`Ipfs::put`], for only some blocks.
+    pub(crate) fn put_blocks(&self, at: usize, content: &Content, blocks: Blocks) {
         self.with(at, |daemon| daemon.store(&content.text, blocks));
     }
 
@@ -363,7 +367,7 @@ impl Ipfs {
     }
 
     /// Sets what `block/get` returns for a DAG.
-    pub(super) fn define_root_block(&self, content: &Content, block: Vec<u8>) {
+    pub(crate) fn define_root_block(&self, content: &Content, block: Vec<u8>) {
         self.0
             .lock()
             .root_blocks

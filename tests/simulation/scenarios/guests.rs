@@ -1,0 +1,250 @@
+//! What a guest, which is a token with the scope `own`, cannot do to the operator's pins, in the
+//! situations that the isolation property does not generate.
+
+use std::sync::Arc;
+
+use cluster_compat::api::{ClusterApi, Requester};
+use cluster_compat::types::{Party, Pin, PinMode, PinOptions};
+use futures::TryStreamExt as _;
+use tokio::time::sleep;
+
+use crate::harness::{Blocks, Content, Shape, Sim, mins, on, replicas, secs, simulate};
+
+fn guest(sim: &Sim, via: usize) -> Arc<dyn ClusterApi> {
+    sim.peer(via)
+        .limited_to_own_pins(Party::from("token/anna".to_owned()))
+}
+
+async fn pin_as_guest(sim: &Sim, via: usize, content: &Content, options: PinOptions) {
+    let pin = Pin::with_options(content.cid, options);
+    guest(sim, via).pin(pin).await.unwrap();
+}
+
+fn direct(options: PinOptions) -> PinOptions {
+    PinOptions {
+        mode: PinMode::Direct,
+        ..options
+    }
+}
+
+async fn n_removed(sim: &Sim, via: usize) -> usize {
+    let removed: Vec<_> = sim
+        .peer(via)
+        .removed_pins(None)
+        .try_collect()
+        .await
+        .unwrap();
+    removed.len()
+}
+
+#[test]
+fn stalled_and_slow_pins_of_a_guest_do_not_delay_the_operator() {
+    for is_stalled in [true, false] {
+        simulate(0, async {
+            let sim = Sim::started(2).await;
+            for n in 1..=30 {
+                let content = Content::new(n);
+                let shape = Shape {
+                    n_blocks: 30,
+                    copy_time: mins(2),
+                    ..Shape::default()
+                };
+                sim.ipfs.define(&content, shape);
+                if is_stalled {
+                    sim.ipfs.put_blocks(0, &content, Blocks::ROOT);
+                } else {
+                    sim.ipfs.put(0, &content);
+                }
+                pin_as_guest(&sim, 0, &content, on(&[1])).await;
+            }
+            sleep(secs(30)).await;
+
+            let mine = Content::new(0);
+            sim.ipfs.put(0, &mine);
+            sim.pin(0, &mine, on(&[1])).await.unwrap();
+
+            sim.until_on(&[mine], &[1], secs(3)).await;
+        });
+    }
+}
+
+#[test]
+fn pin_with_only_its_root_gives_its_worker_to_another_pin_of_the_same_party() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        for n in 1..=30 {
+            sim.ipfs.put_blocks(0, &Content::new(n), Blocks::ROOT);
+            sim.pin(0, &Content::new(n), on(&[1])).await.unwrap();
+        }
+        sleep(secs(30)).await;
+
+        let whole = Content::new(0);
+        sim.ipfs.put(0, &whole);
+        sim.pin(0, &whole, on(&[1])).await.unwrap();
+
+        sim.until_on(&[whole], &[1], secs(15)).await;
+    });
+}
+
+#[test]
+fn member_that_was_offline_restores_a_takedown_but_not_what_the_guest_gave_up() {
+    simulate(0, async {
+        let mut sim = Sim::started(3).await;
+        let [removed, replaced, successor, taken_down] = [0, 1, 2, 3].map(Content::new);
+        for content in [&removed, &replaced, &successor, &taken_down] {
+            sim.ipfs.put(0, content);
+            pin_as_guest(&sim, 0, content, on(&[0])).await;
+        }
+        sleep(secs(10)).await;
+
+        sim.crash(2).await;
+        let api = guest(&sim, 0);
+        api.unpin(removed.cid).await.unwrap();
+        api.release_pin_for(replaced.cid, successor.cid, Requester::User)
+            .await
+            .unwrap();
+        sim.peer(0).unpin(taken_down.cid).await.unwrap();
+        sleep(mins(1)).await;
+        sim.start_all(&[2]).await;
+        sleep(mins(2)).await;
+
+        for via in 0..3 {
+            assert_eq!(n_removed(&sim, via).await, 1, "through n{via}");
+        }
+        sim.peer(2).restore_pin(taken_down.cid).await.unwrap();
+        guest(&sim, 2).allocation(taken_down.cid).await.unwrap();
+    });
+}
+
+#[test]
+fn removal_that_spares_a_guest_can_be_undone_for_a_secret() {
+    simulate(0, async {
+        let sim = Sim::started(1).await;
+        let content = Content::new(0);
+        let secret = sim.peer(0).acting_for(Party::secret("ci")).unwrap();
+        sim.ipfs.put(0, &content);
+        secret.pin(Pin::new(content.cid)).await.unwrap();
+        pin_as_guest(&sim, 0, &content, on(&[0])).await;
+
+        sim.peer(0)
+            .release_pin(content.cid, Requester::User)
+            .await
+            .unwrap();
+        let restored = sim.peer(0).restore_pin(content.cid).await.unwrap();
+
+        assert_eq!(restored.pin.claims().len(), 2);
+    });
+}
+
+#[test]
+fn direct_pin_is_stored_while_the_recursive_pin_of_a_guest_is_stuck() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        let content = Content::new(0);
+        sim.ipfs.put_blocks(0, &content, Blocks::ROOT);
+        pin_as_guest(&sim, 0, &content, on(&[1])).await;
+        sleep(mins(5)).await;
+
+        sim.pin(0, &content, direct(on(&[1]))).await.unwrap();
+
+        let has_root = async || sim.ipfs.is_recursive(1, &content) == Some(false);
+        sim.until("the root is pinned", mins(5), has_root).await;
+    });
+}
+
+#[test]
+fn pin_on_a_go_peer_stays_recursive_after_the_guest_has_left() {
+    simulate(0, async {
+        let mut sim = Sim::new(2);
+        sim.make_go(1);
+        sim.start_all(&[0, 1]).await;
+        let content = sim.store(0, 0..1, direct(on(&[0, 1]))).await.remove(0);
+        pin_as_guest(&sim, 0, &content, on(&[0, 1])).await;
+        sleep(mins(1)).await;
+
+        guest(&sim, 0).unpin(content.cid).await.unwrap();
+        sleep(mins(1)).await;
+
+        let pin = sim.peer(0).allocation(content.cid).await.unwrap();
+        assert_eq!((pin.max_depth, pin.options.has_marks()), (-1, false));
+    });
+}
+
+#[test]
+fn shards_keep_the_minimum_of_the_operator_while_a_guest_asks_for_every_peer() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        let sharded = sim.shard(&Content::new(0), true);
+        for shard in &sharded.shards {
+            sim.ipfs.put(0, shard);
+        }
+        sharded
+            .pin(&sim, 0, sim.peer(0), &replicas(2, 2))
+            .await
+            .unwrap();
+        sim.until_on(&sharded.shards, &[0, 1], mins(1)).await;
+        let shard = async || sim.peer(0).allocation(sharded.shards[0].cid).await.unwrap();
+
+        pin_as_guest(&sim, 0, &sharded.root, replicas(-1, -1)).await;
+        sleep(mins(1)).await;
+        assert!(shard().await.is_pin_everywhere());
+        assert!(!sim.at_risk(0, 1).await.unwrap().is_empty());
+
+        guest(&sim, 0).unpin(sharded.root.cid).await.unwrap();
+        let options = shard().await.options;
+        assert_eq!((options.factors(), options.has_marks()), ((2, 2), false));
+    });
+}
+
+#[test]
+fn operator_keeps_a_peer_that_a_move_has_chosen_while_the_guest_was_there() {
+    simulate(0, async {
+        let sim = Sim::started(3).await;
+        let content = sim.store(0, 0..1, on(&[0])).await;
+        pin_as_guest(&sim, 0, &content[0], on(&[1])).await;
+        sim.until_on(&content, &[0, 1], mins(1)).await;
+        sim.peer(0)
+            .move_pin(content[0].cid, "n2", Some("n0"))
+            .await
+            .unwrap();
+        sim.until_on(&content, &[1, 2], mins(5)).await;
+
+        guest(&sim, 0).unpin(content[0].cid).await.unwrap();
+
+        sim.until_on(&content, &[2], mins(5)).await;
+    });
+}
+
+#[test]
+fn removal_by_the_operator_is_not_undone_by_a_concurrent_claim_of_a_guest() {
+    for seed in 0..4 {
+        simulate(seed, async {
+            let sim = Sim::started_without_repair(2).await;
+            let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
+            let other = sim
+                .peer(0)
+                .acting_for(Party::upper_cluster(sim.ids[0]))
+                .unwrap();
+            other
+                .pin(Pin::with_options(content.cid, on(&[0])))
+                .await
+                .unwrap();
+            sleep(secs(5)).await;
+
+            sim.partition(&[0]);
+            sim.peer(0)
+                .release_pin(content.cid, Requester::User)
+                .await
+                .unwrap();
+            pin_as_guest(&sim, 1, &content, replicas(-1, -1)).await;
+            sim.partition(&[]);
+            sleep(mins(5)).await;
+            guest(&sim, 1).unpin(content.cid).await.unwrap();
+            sleep(mins(5)).await;
+
+            let pin = sim.peer(1).allocation(content.cid).await.unwrap();
+            assert_eq!((pin.claims().len(), pin.belongs_to_user()), (1, false));
+            assert_eq!(sim.allocations(1, &content), [0]);
+        });
+    }
+}
