@@ -220,12 +220,9 @@ fn with_earlier_claims(
     let mut claims = pin.claims();
     claims.retain(|claim| !claim.party.is_internal() && !has_party_of(lost, claim));
     // A name keeps only its latest removal, or each release would make the record longer.
-    if lost
-        .iter()
-        .any(|claim| claim.party.kind() == PartyKind::Name)
-    {
-        claims.retain(|claim| claim.party.kind() != PartyKind::Name);
-    }
+    let name_of = |claim: &Claim| Some(VersionClaim::of(&claim.party, &pin.cid)?.name);
+    let names: Vec<String> = lost.iter().filter_map(name_of).collect();
+    claims.retain(|claim| name_of(claim).is_none_or(|name| !names.contains(&name)));
     if claims.is_empty() {
         return Ok(Merged::Replaces);
     }

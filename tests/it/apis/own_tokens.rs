@@ -242,7 +242,11 @@ async fn token_reads_only_what_it_has_uploaded() {
     let own = run(peer, &format!("{guest} add -Q --wait thesis"));
 
     assert_eq!(run(peer, &format!("{guest} cat thesis")), "my thesis");
-    assert_refused(peer, &format!("{guest} cat {secret}"), "404");
+    assert_refused(
+        peer,
+        &format!("{guest} cat {secret}"),
+        "not part of the pinset",
+    );
     run(peer, &format!("{guest} pin add --ns {secret}"));
     assert_refused(peer, &format!("{guest} cat {secret}"), "has uploaded");
 
@@ -313,7 +317,7 @@ async fn token_is_limited_in_its_metadata_keys_and_in_its_rewrites() {
     assert_eq!(status_of(Value::Object(keys(1000))).await, 202);
 
     let mut n_accepted = 0;
-    while status_of(json!({ "note": format!("{n_accepted:.<60000}").repeat(15) })).await == 202 {
+    while status_of(json!({ "0": format!("{n_accepted:.<60000}").repeat(15) })).await == 202 {
         n_accepted += 1;
         assert!(n_accepted < 30, "the rewrites are not limited");
     }

@@ -158,7 +158,9 @@ fn pin_on_a_go_peer_stays_recursive_after_the_guest_has_left() {
         let mut sim = Sim::new(2);
         sim.make_go(1);
         sim.start_all(&[0, 1]).await;
-        let content = sim.store(0, 0..1, direct(on(&[0, 1]))).await.remove(0);
+        let content = Content::new(0);
+        sim.ipfs.put(0, &content);
+        sim.pin(0, &content, direct(on(&[0, 1]))).await.unwrap();
         pin_as_guest(&sim, 0, &content, on(&[0, 1])).await;
         sleep(mins(1)).await;
 
