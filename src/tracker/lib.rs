@@ -550,7 +550,7 @@ impl Shared {
 
         // Unpins and failed operations always enter the table.
         let is_spilled = match kind {
-            Kind::Pin => row.failure.is_none() && self.spill_pin_if_full(cid, n_waiting_max),
+            Kind::Pin => row.failure.is_none() && self.spill_pin_if_full(&pin, n_waiting_max),
             Kind::Remote => row.failure.is_none() && self.spill_remote_if_full(cid),
             Kind::Unpin => false,
         };

@@ -7,7 +7,7 @@ use cluster_types::{Pin, PinOptions, TrackerStatus};
 use store::outbox;
 use wire::replicas::Reason;
 
-use super::queue::Slot;
+use super::queue::{PartyKey, Slot};
 use super::retry::Cause;
 
 /// The identifier of an operation. Identifiers increase and are never reused within a process.
@@ -89,6 +89,8 @@ pub(super) struct Operation {
     pub(super) phase: Phase,
     /// The pin to apply. For an unpin, only the CID is set.
     pub(super) pin: Arc<Pin>,
+    /// The party in whose queue the operation waits next.
+    pub(super) party: PartyKey,
     /// Whether [`abridge`] has shortened the pin.
     pub(super) is_abridged: bool,
     /// Number of attempts, including those of earlier operations of the same kind on this CID. An

@@ -179,8 +179,8 @@ impl Ops {
         if let Some(id) = self.by_cid.get(&cid).copied()
             && let Some(operation) = self.by_id.get_mut(&id)
         {
-            let is_covered = operation.kind == kind && operation.covers(noted_by, &pin);
-            if is_covered {
+            if operation.kind == kind && operation.covers(noted_by, &pin) {
+                operation.party = PartyKey::of(kind, &pin);
                 (operation.pin, operation.is_abridged) = abridge(pin);
                 operation.noted_by = noted_by.or(operation.noted_by);
                 return Change {
@@ -311,6 +311,7 @@ impl Ops {
             is_priority: self.is_priority(kind, &pin, n_attempts, now),
             slot: self.queue.slot(priority, party),
             pin,
+            party,
             is_abridged,
             n_attempts,
             changed_at: now,
@@ -342,7 +343,7 @@ impl Ops {
                 && self.is_priority(kind, &operation.pin, operation.n_attempts, now);
             let priority =
                 self.priority(kind, &operation.pin, operation.retry_state.as_deref(), now);
-            let slot = self.queue.slot(priority, operation.slot.party);
+            let slot = self.queue.slot(priority, operation.party);
 
             let is_queued = self.queue.push(slot, id).is_ok();
             let retry = self.limits.retry;
@@ -500,7 +501,7 @@ impl Ops {
         self.queue.switch_end(was);
         let slot = self
             .queue
-            .slot(was.priority.max(Priority::Retries), was.party);
+            .slot(was.priority.max(Priority::Retries), operation.party);
         self.queue.push_unbounded(slot, id);
 
         self.change(id, |operation| {
@@ -691,8 +692,7 @@ impl Ops {
 impl Operation {
     /// Returns whether this operation makes a new one of the same kind redundant. It does if it
     /// handles the same pinset change or will complete soon. A running direct pin never makes a
-    /// recursive pin redundant. A pin that another party has joined starts again, with that party's
-    /// origins and in its turn.
+    /// recursive pin redundant. A queued pin whose party has changed moves to another queue.
     fn covers(&self, noted_by: Option<u64>, pin: &Pin) -> bool {
         let is_known = noted_by.is_some() && self.noted_by == noted_by;
         let is_demoted = matches!(
@@ -700,15 +700,8 @@ impl Operation {
             Priority::Retries | Priority::RetriesExceeded
         ) && noted_by.is_some();
 
-        let has_new_party = self.slot.party != PartyKey::of(self.kind, pin);
-        let known = kubo::origins_to_try(&self.pin);
-        let is_new = |origin| !known.contains(origin);
-        let has_new_origins =
-            pin.options.has_marks() && kubo::origins_to_try(pin).iter().any(is_new);
-
         match self.phase {
-            Phase::Queued if has_new_party => false,
-            Phase::InProgress if self.kind == Kind::Pin && has_new_origins => false,
+            Phase::Queued if self.party != PartyKey::of(self.kind, pin) => false,
             // A running replica removal does not cover later pinset changes, because the IPFS
             // daemon may have pinned the CID after the removal looked it up.
             Phase::InProgress if self.kind == Kind::Remote => is_known,

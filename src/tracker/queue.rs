@@ -118,7 +118,7 @@ pub(super) struct Queue {
     lines: BTreeMap<(PartyKey, Priority), Waiting>,
     /// The number of operations in each priority class.
     lens: [usize; 6],
-    /// Maximum number of operations in each priority class.
+    /// Maximum number of operations in each queue.
     limit: usize,
     n_slots: u64,
     n_turns: usize,
@@ -126,7 +126,7 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Creates empty queues with a capacity of `limit` for each priority class.
+    /// Creates empty queues with a capacity of `limit` each.
     pub(super) const fn new(limit: usize) -> Self {
         Self {
             lines: BTreeMap::new(),
@@ -149,9 +149,9 @@ impl Queue {
         }
     }
 
-    /// Enqueues an operation at its assigned position, unless its priority class is full.
+    /// Enqueues an operation at its assigned position, unless its queue is full.
     pub(super) fn push(&mut self, slot: Slot, id: OpId) -> Result<(), Full> {
-        if self.len(slot.priority) >= self.limit {
+        if self.len_of(slot.party, slot.priority) >= self.limit {
             return Err(Full);
         }
         self.push_unbounded(slot, id);
@@ -232,6 +232,19 @@ impl Queue {
         if waiting.by_number.is_empty() {
             self.lines.remove(&line);
         }
+    }
+
+    /// Returns the number of queued pins of a party.
+    pub(super) fn n_pins_of(&self, party: PartyKey) -> usize {
+        PIN_PRIORITIES
+            .map(|priority| self.len_of(party, priority))
+            .iter()
+            .sum()
+    }
+
+    fn len_of(&self, party: PartyKey, priority: Priority) -> usize {
+        let waiting = self.lines.get(&(party, priority));
+        waiting.map_or(0, |waiting| waiting.by_number.len())
     }
 
     /// Returns the number of operations in a priority class.

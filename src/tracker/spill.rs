@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::Cid;
+use cluster_types::{Cid, Pin};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
@@ -101,9 +101,11 @@ impl Shared {
 
     /// Leaves a pin in the on-disk outbox if `n_waiting_max` pins are queued in memory, and returns
     /// whether it did. This never happens to a CID that already has an operation.
-    pub(super) fn spill_pin_if_full(&self, cid: &Cid, n_waiting_max: usize) -> bool {
+    pub(super) fn spill_pin_if_full(&self, pin: &Pin, n_waiting_max: usize) -> bool {
         let mut state = self.lock();
-        let is_spilled = state.ops.n_queued_pins() >= n_waiting_max && state.ops.get(cid).is_none();
+        let is_spilled = state.ops.n_queued_pins() >= n_waiting_max
+            && state.ops.get(&pin.cid).is_none()
+            && !state.ops.has_reserve_for(pin);
         if is_spilled {
             state.spill = SpillState {
                 has_spilled: true,

@@ -380,7 +380,9 @@ impl Worker {
                 {
                     state.ops.record_first_block_time(run.lasted());
                 }
-                if state.ops.must_make_way(job.id, run.lasted(), activity) {
+                if state.ops.must_make_way(job.id, run.lasted(), activity)
+                    || state.ops.needs_new_origins(job.id, &job.pin, activity)
+                {
                     return;
                 }
                 if activity != Activity::AwaitsFirstBlock {

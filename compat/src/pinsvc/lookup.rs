@@ -57,14 +57,20 @@ impl Lookup {
     }
 
     async fn judge(&self, info: GlobalPinInfo, pin: Pin) -> Found {
-        let status = convert::status_of(&self.api.listed_replica_count(&pin, &info).await);
-
+        let mut count = self.api.listed_replica_count(&pin, &info).await;
         let Pin {
             options,
             timestamp,
             cid,
             ..
         } = self.shown(pin);
+
+        // The replicas are those of the whole pin, but the minimum is that of the client's claim.
+        if let Ok(min @ 1..) = u64::try_from(options.replication_factor_min) {
+            count.minimum = count.minimum.min(min);
+        }
+        let status = convert::status_of(&count);
+
         let info = GlobalPinInfo {
             cid: Some(cid),
             name: options.name,

@@ -12,6 +12,7 @@ mod registry;
 mod set;
 mod sync;
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use cluster_api::{Error, ErrorKind, Result};
 use cluster_types::go::quote::quote;
 use cluster_types::go::time::Time;
 use cluster_types::{
-    CreatedToken, ListedToken, PeerId, Revocation, Token, TokenRequest, token_id_of,
+    CreatedToken, ListedToken, Party, PeerId, Revocation, Token, TokenRequest, token_id_of,
 };
 use net::{Network, Stream};
 use state::consensus::Consensus;
@@ -174,16 +175,24 @@ impl Tokens {
         tokens
     }
 
-    /// Returns whether the newest token with this name has the scope `own`.
-    pub(crate) fn has_scope_own(&self, name: &str) -> bool {
+    /// Returns those of `parties` whose newest token has the scope `own`.
+    pub(crate) fn guests_among(&self, parties: &[Party]) -> Vec<Party> {
         let snapshot = self.registry.snapshot();
-        let named = snapshot
-            .set
-            .records()
-            .filter(|record| record.token.name == name);
-        let newest =
-            named.max_by_key(|record| (record.token.revoked_at.is_none(), record.token.created_at));
-        newest.is_some_and(|record| record.publish == [set::OWN])
+        let names: HashSet<&str> = parties.iter().map(Party::id).collect();
+        let mut records: Vec<&Record> = snapshot.set.records().collect();
+        records.retain(|record| names.contains(record.token.name.as_str()));
+        records.sort_by_key(|record| (record.token.revoked_at.is_none(), record.token.created_at));
+
+        let newest: HashMap<&str, &Record> = records
+            .into_iter()
+            .map(|record| (record.token.name.as_str(), record))
+            .collect();
+        let guests = newest
+            .into_values()
+            .filter(|record| record.publish == [set::OWN]);
+        guests
+            .map(|record| Party::of_token(&record.token))
+            .collect()
     }
 
     /// Revokes the token with this id or secret, or else every token with this name.

@@ -1,10 +1,11 @@
-//! Decides when a running pin gives its worker to a queued one.
+//! Shares the workers and the table among pins and parties.
 
+use cluster_types::Pin;
 use cluster_types::go::time::Duration;
 
 use super::Ops;
-use crate::operation::{OpId, Operation};
-use crate::queue::{PIN_PRIORITIES, Priority};
+use crate::operation::{Kind, OpId, Operation};
+use crate::queue::{PIN_PRIORITIES, PartyKey, Priority};
 
 /// The base time slice of a pin that has received a block: how long it may wait for the next one.
 const NEXT_BLOCK_SLICE: Duration = Duration::from_secs(5);
@@ -12,6 +13,9 @@ const NEXT_BLOCK_SLICE: Duration = Duration::from_secs(5);
 /// How long a pin may keep the only worker of its party while another party has none. It doubles
 /// with each preemption, because a pin that starts again first reads what it has fetched.
 const TURN: Duration = Duration::from_secs(60);
+
+/// How many pins of each party are queued in memory, however many the others have.
+const RESERVED_PINS: usize = 64;
 
 /// What a running pin is doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +38,28 @@ impl Ops {
             }
         };
         is_stalled || self.is_turn_of_other_party(id, operation, ran_for)
+    }
+
+    /// Returns whether another party has given a pin new origins since it has started as `running`.
+    /// A pin that receives blocks does not need them.
+    pub(crate) fn needs_new_origins(&self, id: OpId, running: &Pin, activity: Activity) -> bool {
+        let is_fed =
+            matches!(activity, Activity::Fetching { idle_for } if idle_for < NEXT_BLOCK_SLICE);
+        let Some(operation) = self.by_id.get(&id).filter(|_| !is_fed) else {
+            return false;
+        };
+
+        let tried = kubo::origins_to_try(running);
+        let mut origins = kubo::origins_to_try(&operation.pin).into_iter();
+        operation.pin.options.has_marks() && origins.any(|origin| !tried.contains(&origin))
+    }
+
+    /// Returns whether a party has so few queued pins that another may bypass the memory budget.
+    /// Otherwise one party could fill the table, and the pins of all others would wait on disk.
+    pub(crate) fn has_reserve_for(&self, pin: &Pin) -> bool {
+        let party = PartyKey::of(Kind::Pin, pin);
+        let n_own = self.queue.n_pins_of(party);
+        n_own < RESERVED_PINS && n_own < self.n_queued_pins()
     }
 
     /// Returns whether a pin that has waited `ran_for` for its first block must be preempted.

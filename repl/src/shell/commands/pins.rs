@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_api::ClusterApi;
 use cluster_client::{Items, RestClient, status_filter};
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, FilePin, Metric, Pin, PinEdit, PinQuery, WhyPeer, parse_cid};
+use cluster_types::{Cid, Claim, FilePin, Metric, PinEdit, PinQuery, WhyPeer, parse_cid};
 use futures::{Stream, StreamExt as _, stream};
 
 use crate::answer::{Answer, Sink as _};
@@ -459,20 +459,28 @@ pub(crate) async fn repin(
         );
     }
 
-    for Pin { cid, options, .. } in pins {
+    for pin in pins {
+        let cid = pin.cid;
         if dry_run.is_none() {
             wait_for_metric_expiry(screen, &client, cid).await?;
         }
 
+        // An edit changes the first claim, which must not get the factors of the others.
+        let named = pin
+            .claims()
+            .first()
+            .map(Claim::factors)
+            .filter(|factors| *factors != (0, 0));
+        let (min, max) = named.unwrap_or(pin.options.factors());
         let edit = PinEdit {
-            replication_factor_min: Some(options.replication_factor_min),
-            replication_factor_max: Some(options.replication_factor_max),
+            replication_factor_min: Some(min),
+            replication_factor_max: Some(max),
             ..PinEdit::default()
         };
         let written = if can_edit {
             writer.edit(cid, &edit).await
         } else {
-            writer.pin(cid, &options).await
+            writer.pin(cid, &pin.options).await
         };
 
         match &dry_run {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use base::task::Tasks;
-use cluster_types::{Cid, Event, EventKind, Party, Pin};
+use cluster_types::{Cid, Claim, Event, EventKind, Party, Pin};
 use state::consensus::PinsetEvent;
 use tokio::sync::mpsc;
 use tracing::error;
@@ -114,10 +114,15 @@ impl EventDispatcher {
                 self.names.on_change(pin.cid, Some(&pin));
 
                 let token = self.match_write(pin.cid, Some(&pin));
-                self.feed.record(Event {
-                    token,
-                    ..Event::pinned(&pin)
-                });
+                // The write that gives up a claim is only the first half of its removal.
+                let is_removal =
+                    pin.options.has_marks() && pin.claims().iter().any(Claim::is_given_up);
+                if !is_removal {
+                    self.feed.record(Event {
+                        token,
+                        ..Event::pinned(&pin)
+                    });
+                }
                 self.tracker.sync_written(*pin);
             }
             PinsetEvent::ManyPinned { is_over: false } => {

@@ -321,18 +321,19 @@ impl PinWriter {
     /// earlier releases have written do not say so.
     fn guests_of(&self, request: &Request, pin: Option<&Pin>) -> Vec<Party> {
         let marks = pin.iter().flat_map(|pin| pin.options.owners());
-        let mut parties: Vec<Party> = marks
+        let parties: Vec<Party> = marks
             .map(|(key, _)| Party::from(key[CLAIM_PREFIX.len()..].to_owned()))
             .filter(|party| party.kind() == PartyKind::Token)
             .collect();
 
-        let is_registered = |party: &Party| {
-            let tokens = self.tokens.get();
-            tokens.is_some_and(|tokens| tokens.has_scope_own(party.id()))
-        };
-        parties
-            .retain(|party| request.may_remove && *party == request.party || is_registered(party));
-        parties
+        let tokens = self.tokens.get().filter(|_| !parties.is_empty());
+        let mut guests = tokens
+            .map(|tokens| tokens.guests_among(&parties))
+            .unwrap_or_default();
+        if request.may_remove {
+            guests.push(request.party.clone());
+        }
+        guests
     }
 
     /// Counts the write of a token or a secret against its quota.

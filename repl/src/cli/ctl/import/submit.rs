@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_client::{self as client, RestClient};
 use cluster_types::backoff::Policy;
 use cluster_types::go::time::Time;
-use cluster_types::{PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType};
+use cluster_types::{PartyKind, Pin, PinEdit, PinMode, PinOptions};
 use futures::{StreamExt as _, stream};
 
 use super::Report;
@@ -240,50 +240,32 @@ fn shorten(mut options: PinOptions) -> PinOptions {
 /// Returns the options with which an existing pin must be pinned again, or `None` if it serves the
 /// import as it is.
 fn repin(entry: &Entry, defaults: &PinOptions, existing: &Pin) -> Option<PinOptions> {
-    let is_shallow = existing.pin_type == PinType::Data && existing.options.mode == PinMode::Direct;
-    let mode = if is_shallow {
-        entry.mode
-    } else {
-        PinMode::Recursive
+    // A pin that only others need, such as a token or an MFS, would end with their claims.
+    let lead = existing.claims().into_iter().next();
+    let Some(own) = lead.filter(|lead| lead.party.kind() == PartyKind::Users) else {
+        return Some(shorten(new_pin(entry, defaults)));
     };
-    let lead = existing.claims().into_iter().next()?;
 
-    if lead.party.kind() == PartyKind::Users {
-        // A pin that has expired only awaits its removal.
-        let has_expired = existing.is_expired_at(Time::now());
-        let becomes_recursive = is_shallow && mode == PinMode::Recursive;
-        if !has_expired && !becomes_recursive {
-            return None;
-        }
-
-        let mut renewed = PinOptions {
-            mode,
-            user_allocations: existing.allocations.clone(),
-            pin_update: None,
-            ..lead.options
-        };
-        if has_expired {
-            renewed.expire_at = Time::ZERO;
-        }
-        if renewed.origins.as_ref().is_none_or(Vec::is_empty) {
-            renewed.origins = shorten(new_pin(entry, defaults)).origins;
-        }
-        return Some(renewed);
+    // A claim that has expired only awaits its removal.
+    let has_expired = own.is_expired_at(Time::now());
+    let becomes_recursive = own.is_direct() && entry.mode == PinMode::Recursive;
+    if !has_expired && !becomes_recursive {
+        return None;
     }
 
-    // Only others need the pin, such as a token or an MFS. It would end with their claims, so the
-    // import adds its own, whose name and metadata the pin may show from then on.
-    let mut entry = Entry {
-        mode,
-        ..entry.clone()
+    let mut renewed = PinOptions {
+        user_allocations: Some(own.peers),
+        pin_update: None,
+        ..own.options
     };
-    if !lead.party.is_internal() {
-        entry
-            .metadata
-            .extend(lead.options.metadata.into_iter().flatten());
-        if !lead.options.name.is_empty() {
-            entry.name = lead.options.name;
-        }
+    if becomes_recursive {
+        renewed.mode = PinMode::Recursive;
     }
-    Some(shorten(new_pin(&entry, defaults)))
+    if has_expired {
+        renewed.expire_at = Time::ZERO;
+    }
+    if renewed.origins.as_ref().is_none_or(Vec::is_empty) {
+        renewed.origins = shorten(new_pin(entry, defaults)).origins;
+    }
+    Some(renewed)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration as StdDuration;
 
-use cluster_client::{Wait, parse_path};
+use cluster_client::{RestClient, Wait, parse_path};
 use cluster_types::go::time::Time;
 use cluster_types::values::parse_duration;
 use cluster_types::{Pin, PinEdit, PinMode, PinOptions, PinTypes, TrackerStatus, parse_cid};
@@ -211,7 +211,7 @@ pub(super) async fn finish_write(
         let limit = if flags.is_set("wait-limit") {
             flags.int("wait-limit")
         } else if target == TrackerStatus::PINNED {
-            pin.options.replication_factor_min
+            own_minimum(&request.client, pin).await
         } else {
             0
         };
@@ -245,6 +245,18 @@ pub(super) async fn finish_write(
         }
     };
     request.show(status, output).await
+}
+
+/// Returns the minimum of the caller's claim, so that it does not wait for the replicas of others.
+pub(crate) async fn own_minimum(client: &RestClient, pin: &Pin) -> i64 {
+    let claims = pin.claims();
+    if claims.len() > 1
+        && let Ok(party) = client.party().await
+        && let Some(own) = claims.iter().find(|claim| claim.party == party)
+    {
+        return own.options.replication_factor_min;
+    }
+    pin.options.replication_factor_min
 }
 
 /// Converts an `--expire-in` duration to an expiry time. An empty string gives the zero time, which

@@ -256,8 +256,10 @@ async fn wait_until_pinned(
     let client = &request.client;
     let requested = params.options.replication_factor_min;
     let wait_for = |cid| async move {
-        let stored = client.allocation(cid).await;
-        let limit = stored.map_or(requested, |pin| pin.options.replication_factor_min);
+        let limit = match client.allocation(cid).await {
+            Ok(stored) => pin::own_minimum(client, &stored).await,
+            Err(_) => requested,
+        };
         Wait {
             cid,
             target: TrackerStatus::PINNED,
