@@ -32,8 +32,8 @@ pub use self::import::{Import, import};
 pub use self::pinset::{Cursor, Pinset, Stored};
 pub use self::sort::{Entry, Sorted, Sorter};
 
-/// Updates the index and the records of removed and lowered pins. Call this in the transaction that writes a pin,
-/// with the encoded pin before and after the change.
+/// Updates the index and the records of removed and lowered pins. Call this in the transaction that
+/// writes a pin, with the encoded pin before and after the change.
 pub fn changed(
     t: &mut dyn store::KvWrite,
     key: &[u8],

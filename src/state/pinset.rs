@@ -10,6 +10,7 @@ use cluster_types::{
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use store::kv::read;
 use store::{Reads, Table};
+use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 use wire::{key, pin_pb};
 
@@ -231,7 +232,17 @@ impl Pinset {
     }
 
     /// Like [`Pinset::find`], with conditions on the size, kind and file name.
-    pub fn find_files(&self, mut query: FileQuery) -> Result<Option<Page<Pin>>, Error> {
+    pub fn find_files(&self, query: FileQuery) -> Result<Option<Page<Pin>>, Error> {
+        self.find_files_until(query, &CancellationToken::new())
+    }
+
+    /// Like [`Pinset::find_files`], but starts no further scan once `stop` is cancelled. The page
+    /// is then short, and has a cursor.
+    pub fn find_files_until(
+        &self,
+        mut query: FileQuery,
+        stop: &CancellationToken,
+    ) -> Result<Option<Page<Pin>>, Error> {
         let limit = query.pins.limit.unwrap_or(MAX_PAGE_PINS);
         let mut items = Vec::new();
 
@@ -247,8 +258,9 @@ impl Pinset {
             items.extend(page.items);
             let n_excess_bytes: usize = items.iter().map(Pin::excess_bytes).sum();
             let has_space = items.len() < limit && n_excess_bytes < MAX_PAGE_EXCESS_BYTES;
+            let may_go_on = n_scans < MAX_SCANS && !stop.is_cancelled();
             match page.next {
-                Some(next) if has_space && n_scans < MAX_SCANS => query.pins.cursor = next,
+                Some(next) if has_space && may_go_on => query.pins.cursor = next,
                 next => return Ok(Some(Page { items, next })),
             }
         }

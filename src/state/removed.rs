@@ -2,8 +2,8 @@
 //! also writes the log.
 //!
 //! - A claim is recorded if it belongs to the users, a token, a secret or a published name.
-//! - A claim that its token has given up is not recorded, and is taken out of an earlier record. Nor
-//!   is that of a token or a secret which has expired while another client keeps the pin.
+//! - A claim that its token has given up is not recorded, and is taken out of an earlier record.
+//!   Nor is that of a token or a secret which has expired while another client keeps the pin.
 //! - The pin of an upper cluster is recorded if it is removed and has no record yet.
 //! - Only a removal of the users' claim displaces what other parties can restore.
 

@@ -38,7 +38,8 @@ impl Shared {
         self.ipfs.pin(&root).await
     }
 
-    /// Replaces the daemon's recursive pin with a direct one, if the last recursive claim has ended.
+    /// Replaces the daemon's recursive pin with a direct one, if the last recursive claim has
+    /// ended.
     async fn lower_if_due(&self, cid: &Cid) -> Result<(), kubo::Error> {
         if !kv::read(&*self.kv, |view| state::lowered::is_due(view, cid)).map_err(failure)? {
             return Ok(());

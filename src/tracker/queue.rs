@@ -1,9 +1,9 @@
 //! The priority queues of the operation table.
 //!
-//! The party with the fewest running pins is served first, and equal parties take turns. The pins of
-//! a party wait in four priority classes: new, old, retried, and retried too often. They are served by
-//! weighted round-robin ([`SCHEDULE`]), and an empty class passes its turn to the highest class
-//! that has pins.
+//! The party with the fewest running pins is served first, and equal parties take turns. The pins
+//! of a party wait in four priority classes: new, old, retried, and retried too often. They are
+//! served by weighted round-robin ([`SCHEDULE`]), and an empty class passes its turn to the highest
+//! class that has pins.
 //!
 //! Available pins may be queued behind thousands that have no provider. A queue is therefore served
 //! from its oldest end until a pin from that end is preempted, and then from its newest end until

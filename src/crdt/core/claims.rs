@@ -39,7 +39,8 @@ fn decode(value: &[u8]) -> Option<Pin> {
         .ok()
 }
 
-/// Returns the claims of a pin that are merged. A handover is not, because it follows from the others.
+/// Returns the claims of a pin that are merged. A handover is not, because it follows from the
+/// others.
 fn merged_claims(pin: &Pin) -> Vec<Claim> {
     let mut claims = pin.claims();
     claims.retain(|claim| !claim.party.is_handover());

@@ -545,3 +545,33 @@ fn rare_pins_are_found_in_any_order_without_reading_the_others() {
         }
     }
 }
+
+#[test]
+fn cancelled_query_ends_after_one_scan() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
+    kv::write(&db, |t| {
+        (0..3 * query::MAX_MISSES).try_for_each(|n| {
+            let pin = Pin::new(crdt_pb::node_cid(&n.to_be_bytes()));
+            let key = key::of_cid(&pin.cid);
+            t.put(Table::Values, key.as_bytes(), &pin_pb::encode(&pin))
+        })
+    })
+    .unwrap();
+
+    // Without the index, a scan loads every pin, and none of them matches.
+    let pinset = Pinset::new(Arc::new(db));
+    let query = PinQuery {
+        after: Time::now(),
+        ..PinQuery::default()
+    };
+    let stop = CancellationToken::new();
+    let is_complete = || {
+        let page = pinset.find_files_until(query.clone().into(), &stop);
+        page.unwrap().unwrap().next.is_none()
+    };
+
+    assert!(is_complete());
+    stop.cancel();
+    assert!(!is_complete());
+}

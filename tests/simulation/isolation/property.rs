@@ -418,8 +418,9 @@ impl<'a, W: World> History<'a, W> {
         daemons.all(|(at, mode)| mode.is_some() || pin.is_remote(&self.world.peer_id(at)))
     }
 
-    /// An upper cluster has an undo list of its own. And a removal by the users starts a new record,
-    /// so that its restore brings back nothing that they have removed before, such as a version.
+    /// An upper cluster has an undo list of its own. And a removal by the users starts a new
+    /// record, so that its restore brings back nothing that they have removed before, such as a
+    /// version.
     fn compares_undo(&self) -> bool {
         let kinds = (self.shared.kind, self.other.kind);
         !matches!(kinds, (Kind::UpperCluster, _) | (Kind::Name, Kind::Users))

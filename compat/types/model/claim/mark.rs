@@ -286,7 +286,8 @@ fn read_mfs(party: Party, peername: &str, roots: Option<&Mark>, shown: &PinOptio
     claim
 }
 
-/// Gives the MFS roots the replicas that no other claim explains, because no mark has their options.
+/// Gives the MFS roots the replicas that no other claim explains, because no mark has their
+/// options.
 fn infer_factors_of_roots(claims: &mut [Claim], shown: &PinOptions) {
     let explained = factors_of(claims);
     if explained == shown.factors() || larger_factors(explained, shown.factors()) != shown.factors()

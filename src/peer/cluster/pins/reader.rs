@@ -11,6 +11,7 @@ use cluster_types::{
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use state::Stored;
 use state::consensus::Consensus;
+use tokio_util::sync::CancellationToken;
 
 use crate::cluster::handles::Handles;
 use crate::cluster::{LIST_BYTES, internal_error};
@@ -160,7 +161,11 @@ impl PinReader {
     /// available yet.
     async fn indexed(&self, query: FileQuery) -> Result<Option<Page<Pin>>> {
         let pinset = self.consensus.pinset();
-        let found = base::task::spawn_blocking(move || pinset.find_files(query)).await;
+        // The blocking job outlives this future if the client leaves.
+        let stop = CancellationToken::new();
+        let _guard = stop.clone().drop_guard();
+
+        let found = base::task::spawn_blocking(move || pinset.find_files_until(query, &stop)).await;
         found
             .map_err(|cause| Error::internal(cause.to_string()))?
             .map_err(|cause| match cause {

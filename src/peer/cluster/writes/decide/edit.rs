@@ -14,8 +14,8 @@ pub(super) fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision
     apply(existing, facts.claims(), edit, facts)
 }
 
-/// Applies the edit of a root to a part. If it sets the factors, `minimum` is the number of replicas
-/// that a claim on the root needs, although the root is pinned on every peer.
+/// Applies the edit of a root to a part. If it sets the factors, `minimum` is the number of
+/// replicas that a claim on the root needs, although the root is pinned on every peer.
 pub(super) fn edit_part(
     existing: &Pin,
     edit: &PinEdit,

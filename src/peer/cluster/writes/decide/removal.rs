@@ -83,7 +83,8 @@ pub(super) fn remove(claims: &mut Vec<Claim>, guests: Guests, existing: &Pin) ->
     }
 }
 
-/// Returns the claim that keeps what the `replaced` claims ask for, until `successor` is replicated.
+/// Returns the claim that keeps what the `replaced` claims ask for, until `successor` is
+/// replicated.
 fn successor_claim(successor: Cid, party: &Party, replaced: &[Claim]) -> Option<Claim> {
     let (first, others) = replaced.split_first()?;
     let mut claim = Claim::new(Party::successor(successor), first.options.clone());
