@@ -55,8 +55,9 @@ pub(super) fn on_change(
         return Ok(());
     }
 
-    let had = claims_of(before);
-    let left = now.map(claims_of).unwrap_or_default();
+    let cid = key::to_cid(key).unwrap_or_default();
+    let had = claims_of(cid, before);
+    let left = now.map(|now| claims_of(cid, now)).unwrap_or_default();
     let (given_up, lost): (Vec<Claim>, Vec<Claim>) = had
         .iter()
         .filter(|claim| !claim.party.is_internal() && !has_party_of(&left, claim))
@@ -97,14 +98,17 @@ pub(super) fn on_change(
 
 /// Returns whether an encoded pin has a claim that its party has given up.
 pub fn has_given_up_claim(value: &[u8]) -> bool {
-    pin_pb::may_have_marks(value) && claims_of(value).iter().any(Claim::is_given_up)
+    pin_pb::may_have_marks(value)
+        && claims_of(Cid::default(), value)
+            .iter()
+            .any(Claim::is_given_up)
 }
 
 /// Takes the claims that a write has marked as given up out of the record of its pin.
 ///
 /// A CRDT replica merges newer writes first. So it can learn of a removal before it learns why.
 pub fn on_superseded_write(t: &mut dyn KvWrite, key: &[u8], value: &[u8]) -> Result<(), Error> {
-    let mut given_up = claims_of(value);
+    let mut given_up = claims_of(Cid::default(), value);
     given_up.retain(Claim::is_given_up);
     forget_claims(t, key, &given_up)
 }
@@ -116,8 +120,8 @@ fn with_only(key: &[u8], value: &[u8], claims: Vec<Claim>) -> Option<Vec<u8>> {
 }
 
 /// Returns the claims of an encoded pin, or none if it cannot be decoded.
-fn claims_of(value: &[u8]) -> Vec<Claim> {
-    pin_pb::decode_as(Cid::default(), value)
+fn claims_of(cid: Cid, value: &[u8]) -> Vec<Claim> {
+    pin_pb::decode_as(cid, value)
         .map(|pin| pin.claims())
         .unwrap_or_default()
 }

@@ -109,7 +109,7 @@ impl Claim {
         if has_peername(&self.party) {
             return self.peername == other.peername;
         }
-        Mark::of_request(self) == Mark::of_request(other)
+        self.has_uploaded == other.has_uploaded && Mark::of_request(self) == Mark::of_request(other)
     }
 
     /// Returns the number of bytes that the claim takes in a pin that has another lead claim,
@@ -144,8 +144,8 @@ impl Claim {
             PartyKind::Successor if self.party.is_handover() => {
                 "the cluster, until the peers of the other claims have the content".to_owned()
             }
-            PartyKind::Successor if self.party == Party::sharded_root() => {
-                "the minimum of its sharded pin".to_owned()
+            PartyKind::Successor if self.party.is_sharded_root() => {
+                "further claims on its sharded pin".to_owned()
             }
             PartyKind::Successor => format!("its successor {id}, until that is replicated"),
             PartyKind::Upload => "a sharded upload that has not finished".to_owned(),

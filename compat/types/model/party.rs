@@ -52,6 +52,7 @@ const KINDS: [(&str, PartyKind); 9] = [
 ];
 
 const HANDOVER: &str = "successor/handover";
+const SHARDED_ROOT: &str = "successor/root";
 
 /// Returns whether a text names a party of a known kind.
 pub(super) fn is_known(text: &str) -> bool {
@@ -118,9 +119,16 @@ impl Party {
         self.0 == HANDOVER
     }
 
-    /// Returns the party that gives a shard on every peer the minimum that a claim on its root has.
-    pub fn sharded_root() -> Self {
-        Self("successor/root".to_owned())
+    /// Returns the party that gives a shard the `factors` of further claims on its root. One such
+    /// party stands for all that name numbers, and another for all that ask for every peer.
+    pub fn sharded_root(factors: (i64, i64)) -> Self {
+        let suffix = if factors.1 < 0 { "-everywhere" } else { "" };
+        Self(format!("{SHARDED_ROOT}{suffix}"))
+    }
+
+    /// Returns whether [`Party::sharded_root`] returns this party.
+    pub fn is_sharded_root(&self) -> bool {
+        self.0.starts_with(SHARDED_ROOT)
     }
 
     /// Returns the party of a sharded upload with a random ID.

@@ -13,13 +13,16 @@ use cluster_types::{
     ConnectGraph, ContentEntry, ContentFormat, ContentPath, FetchPercentage, FilePin, FileQuery,
     GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat, MAX_COUNTED_PINS,
     MAX_PAGE_EXCESS_BYTES, Metric, Page, Party, PeerId, Pin, PinInfoShort, PinOptions, PinTypes,
-    Purpose, ReplicaCount, Shortlist, TrackerStatus, Version,
+    Purpose, ReplicaCount, Shortlist, TrackerStatus, Version, parse_cid,
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::Cluster;
 use super::membership::PING;
+
+/// The multihash code of a CID that contains its block.
+const IDENTITY_HASH: u64 = 0;
 
 /// A handle to the cluster for one token.
 #[derive(Clone)]
@@ -189,7 +192,17 @@ impl ClusterApi for OwnView {
     }
 
     async fn resolve(&self, path: &str) -> Result<Cid> {
-        self.0.resolve(path).await
+        let cid = self.0.resolve(path).await?;
+        let is_given = path
+            .split('/')
+            .any(|segment| parse_cid(segment).is_ok_and(|own| own == cid));
+        if cid.hash().code() != IDENTITY_HASH || is_given {
+            return Ok(cid);
+        }
+
+        Err(Error::forbidden(format!(
+            "a token with the scope own cannot resolve {path:?}, because its CID contains its content"
+        )))
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {

@@ -193,6 +193,7 @@ fn shards_keep_the_minimum_of_the_operator_while_a_guest_asks_for_every_peer() {
         assert!(!sim.at_risk(0, 1).await.unwrap().is_empty());
 
         guest(&sim, 0).unpin(sharded.root.cid).await.unwrap();
+        sleep(mins(1)).await;
         let options = shard().await.options;
         assert_eq!((options.factors(), options.has_marks()), ((2, 2), false));
     });
@@ -249,4 +250,93 @@ fn removal_by_the_operator_is_not_undone_by_a_concurrent_claim_of_a_guest() {
             assert_eq!(sim.allocations(1, &content), [0]);
         });
     }
+}
+
+#[test]
+fn shards_stay_on_the_peer_of_the_operator_whatever_a_guest_asks_for() {
+    for hers in [replicas(-1, -1), replicas(3, 3), replicas(1, 2)] {
+        simulate(0, async {
+            let sim = Sim::started(3).await;
+            let sharded = sim.shard(&Content::new(0), true);
+            for shard in &sharded.shards {
+                sim.ipfs.put(0, shard);
+            }
+            sharded.pin(&sim, 0, sim.peer(0), &on(&[2])).await.unwrap();
+            sim.until_on(&sharded.shards, &[2], mins(5)).await;
+
+            pin_as_guest(&sim, 1, &sharded.root, hers).await;
+            sleep(mins(2)).await;
+            for shard in &sharded.shards {
+                assert!(sim.ipfs.holders(shard).len() > 1);
+            }
+            guest(&sim, 1).unpin(sharded.root.cid).await.unwrap();
+
+            sim.until_on(&sharded.shards, &[2], mins(5)).await;
+            for shard in &sharded.shards {
+                let options = sim.peer(1).allocation(shard.cid).await.unwrap().options;
+                assert_eq!((options.factors(), options.has_marks()), ((1, 1), false));
+            }
+        });
+    }
+}
+
+#[test]
+fn pin_of_the_operator_is_not_served_by_the_shards_of_a_guest() {
+    simulate(0, async {
+        let sim = Sim::started(3).await;
+        let sharded = sim.shard(&Content::new(0), true);
+        for content in sharded.shards.iter().chain([&sharded.root]) {
+            sim.ipfs.put(0, content);
+        }
+        let api = guest(&sim, 0);
+        sharded.pin(&sim, 0, &*api, &on(&[2])).await.unwrap();
+
+        sim.pin(0, &sharded.root, on(&[1])).await.unwrap();
+        api.unpin(sharded.root.cid).await.unwrap();
+
+        sim.until_on(&[sharded.root], &[1], mins(5)).await;
+    });
+}
+
+#[test]
+fn shards_of_a_guest_do_not_push_a_pin_of_the_operator_out_of_the_undo_list() {
+    simulate(0, async {
+        let mut sim = Sim::new(1);
+        sim.config(0).undo.value.max_pins = 1;
+        sim.start_all(&[0]).await;
+        let mine = sim.store(0, 1..2, on(&[0])).await.remove(0);
+        sim.peer(0).unpin(mine.cid).await.unwrap();
+
+        let sharded = sim.shard(&Content::new(0), true);
+        let api = guest(&sim, 0);
+        sharded.pin(&sim, 0, &*api, &on(&[0])).await.unwrap();
+        api.unpin(sharded.root.cid).await.unwrap();
+
+        assert_eq!(n_removed(&sim, 0).await, 1);
+        sleep(mins(2)).await;
+        sim.peer(0).restore_pin(mine.cid).await.unwrap();
+    });
+}
+
+#[test]
+fn missing_pins_that_have_replaced_each_other_end_with_the_last_claim() {
+    simulate(0, async {
+        let sim = Sim::started(1).await;
+        let [a, b] = [0, 1].map(Content::new);
+        let api = guest(&sim, 0);
+        pin_as_guest(&sim, 0, &a, on(&[0])).await;
+        for (old, new) in [(&a, &b), (&b, &a)] {
+            pin_as_guest(&sim, 0, new, on(&[0])).await;
+            api.release_pin_for(old.cid, new.cid, Requester::User)
+                .await
+                .unwrap();
+        }
+
+        api.unpin(a.cid).await.unwrap();
+        sleep(mins(2)).await;
+
+        for content in [a, b] {
+            sim.peer(0).allocation(content.cid).await.unwrap_err();
+        }
+    });
 }

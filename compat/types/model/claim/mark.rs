@@ -13,7 +13,7 @@ use super::{
 };
 use crate::go::time::Time;
 use crate::model::{
-    Party, PartyKind, Pin, PinMode, PinOptions, PinType, multiaddr_text, parse_multiaddr,
+    Cid, Party, PartyKind, Pin, PinMode, PinOptions, PinType, multiaddr_text, parse_multiaddr,
     parse_peer_id,
 };
 
@@ -46,8 +46,10 @@ pub(super) struct Mark {
     direct: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     guest: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    uploaded: bool,
+    /// The CID that a guest has uploaded. A Go peer copies marks to the pin of another CID when it
+    /// updates a pin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uploaded: Option<String>,
     /// The lead claim's own value of [`REVIEW_KEY`], which the cluster may need to replace in the
     /// pin.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -74,7 +76,6 @@ impl Mark {
             origins: origins.map(multiaddr_text).collect(),
             supersedes: claim.supersedes.clone(),
             direct: claim.is_direct(),
-            uploaded: claim.has_uploaded,
             ..Self::default()
         }
     }
@@ -87,6 +88,7 @@ impl Mark {
             since: claim.since.map(Time::unix),
             direct: claim.is_direct() && can_be_direct,
             guest: claim.is_guest,
+            uploaded: claim.has_uploaded.then(|| pin.cid.to_string()),
             ..Self::of_request(claim)
         }
     }
@@ -110,7 +112,7 @@ impl Mark {
     }
 
     /// Returns the claim that this mark stores. `shown` are the options of its pin.
-    fn to_claim(&self, party: Party, shown: &PinOptions) -> Claim {
+    fn to_claim(&self, party: Party, cid: &Cid, shown: &PinOptions) -> Claim {
         let time = |seconds| Time::from_unix(seconds, 0);
         // Earlier releases have accepted factors that a pin cannot store.
         let factor = |factor: i64| factor.min(i32::MAX.into());
@@ -137,7 +139,10 @@ impl Mark {
             peers: peers.flatten().collect(),
             since: self.since.map(time),
             is_guest: self.guest,
-            has_uploaded: self.uploaded,
+            has_uploaded: self
+                .uploaded
+                .as_ref()
+                .is_some_and(|own| *own == cid.to_string()),
             ..Claim::new(party, options)
         };
         claim.peers.truncate(claim.max_replicas());
@@ -166,6 +171,9 @@ pub(super) fn write(pin: &mut Pin, claims: &[Claim]) {
 
         let mut mark = Mark::of(claim, pin);
         mark.mfs = root.take().map(|root| Box::new(Mark::of(root, pin)));
+        if has_peername(&lead.party) && pin.options.origins.iter().flatten().next().is_some() {
+            mark.own_origins = Some(0);
+        }
         if claim.party == lead.party {
             mark = mark.into_lead(pin);
         }
@@ -237,7 +245,10 @@ pub(super) fn read(pin: &Pin) -> Vec<Claim> {
     for (party, value, mark) in &marks {
         let (claim, can_lead) = match mark {
             _ if has_peername(party) => (read_mfs(party.clone(), value, roots, &shown), false),
-            Some(mark) => (mark.to_claim(party.clone(), &shown), mark.name.is_none()),
+            Some(mark) => (
+                mark.to_claim(party.clone(), &pin.cid, &shown),
+                mark.name.is_none(),
+            ),
             None => (read_plain(party.clone(), &shown), true),
         };
         let rank = (
@@ -276,7 +287,9 @@ fn read_plain(party: Party, shown: &PinOptions) -> Claim {
 /// Reads the claim of an MFS, whose mark is the name of a peer.
 fn read_mfs(party: Party, peername: &str, roots: Option<&Mark>, shown: &PinOptions) -> Claim {
     let mut claim = match roots {
-        Some(roots) if party.kind() == PartyKind::Mfs => roots.to_claim(party, shown),
+        Some(roots) if party.kind() == PartyKind::Mfs => {
+            roots.to_claim(party, &Cid::default(), shown)
+        }
         _ => Claim::new(party, PinOptions::default()),
     };
 
@@ -307,7 +320,9 @@ fn infer_factors_of_roots(claims: &mut [Claim], shown: &PinOptions) {
 /// A Go peer changes the options of a pin and leaves its marks as they are. If those do not explain
 /// an option, the pin has been written in that way, and the change counts as the lead claim's.
 fn complete_lead(claims: &mut [Claim], mut shown: PinOptions) {
-    let are_factors_derived = factors_of(claims) == shown.factors();
+    // Earlier releases have stored only the low bits of a factor that is too large.
+    let derived = factors_of(claims);
+    let are_factors_derived = derived == shown.factors() || derived.1 == i64::from(i32::MAX);
     let is_expiry_derived = expiry_of(claims).unix() == shown.expire_at.unix();
     let is_mode_derived = !claims.iter().all(Claim::is_direct);
     let Some(lead) = claims.first_mut() else {

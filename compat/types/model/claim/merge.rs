@@ -100,6 +100,10 @@ fn unite_roots(claims: &mut [Claim]) {
 /// Sorts `claims`, the lead claim first, and sets the options and the depth of `pin` from them.
 pub(super) fn derive(pin: &mut Pin, claims: &mut [Claim]) {
     claims.sort_by_key(precedence);
+    // A root of MFS is found by its name, which a guest must not replace.
+    if claims.first().is_some_and(|lead| lead.is_guest) {
+        claims.sort_by_key(|claim| claim.party.kind() != PartyKind::Mfs);
+    }
     unite_roots(claims);
     for claim in claims.iter_mut() {
         claim.peers.truncate(claim.max_replicas());

@@ -211,3 +211,54 @@ fn pin_for_every_peer_has_the_minimum_that_another_claim_names() {
     );
     assert_eq!(pin_of(&[everywhere, two]).min_replicas(), Some(2));
 }
+
+fn guest(query: &str) -> Claim {
+    let mut claim = Claim::new(Party::from("token/a".to_owned()), options(query));
+    claim.is_guest = true;
+    claim
+}
+
+#[test]
+fn upload_is_not_copied_to_the_pin_of_another_cid() {
+    let mut claim = guest("replication=1");
+    claim.has_uploaded = true;
+    let pin = pin_of(&[claim]);
+    let copy = Pin {
+        cid: crate::model::parse_cid("bafkqaaa").unwrap(),
+        ..pin.clone()
+    };
+
+    assert!(pin.claims()[0].has_uploaded);
+    assert!(!copy.claims()[0].has_uploaded);
+}
+
+#[test]
+fn root_of_mfs_keeps_its_name_and_gets_nothing_from_a_guest() {
+    let root = stored("name=mfs/alpha&replication=1", &[("mfs/d/1", "alpha")]);
+    let origin = format!("/ip4/192.0.2.1/tcp/1/p2p/{}", peer(1));
+    let hers = guest(&format!(
+        "name=hers&meta-k=v&replication=3&origins={origin}"
+    ));
+
+    let shared = pin_of(&[root.claims(), vec![hers.clone()]].concat());
+    let claims = shared.claims();
+
+    assert_eq!(shared.options.name, "mfs/alpha");
+    assert!(claims[1].is_same(&hers));
+    let left = pin_of(&claims[..1]).options;
+    assert_eq!(left.factors(), (1, 1));
+    assert_eq!(left.metadata, root.options.metadata);
+    assert_eq!(left.origins.unwrap_or_default(), []);
+}
+
+#[test]
+fn factor_that_an_earlier_release_has_cut_is_not_taken_for_that_of_the_users() {
+    let marks = [
+        ("user", r#"{"min":1,"max":3}"#),
+        ("token/a", r#"{"min":1,"max":4294967296,"name":""}"#),
+    ];
+
+    let pin = stored("replication-min=1", &marks);
+
+    assert_eq!(pin.claims()[0].factors(), (1, 3));
+}

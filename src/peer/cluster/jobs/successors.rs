@@ -30,6 +30,9 @@ const CHECK_BACKOFF: Policy = Policy::new(Duration::from_millis(50), Duration::f
 /// Interval between searches if no pin is waiting and no event says that one is.
 const IDLE_EVERY: Duration = Duration::from_secs(3600);
 
+/// Maximum number of pins that are read to find out whether they wait for each other.
+const MAX_CIRCLE: usize = 64;
+
 /// When a replaced pin is checked next, and the number of pauses so far.
 type Schedule = HashMap<Cid, (Instant, u32)>;
 
@@ -171,10 +174,13 @@ impl Successors {
             reader, replicas, ..
         } = &*self.writer;
         let change = if let Some(pin) = reader.get_submitted(&successor).await? {
-            if !replicas.suffice(&pin, Intent::Supersede, None).await {
+            if replicas.suffice(&pin, Intent::Supersede, None).await {
+                Change::Succeed
+            } else if self.is_abandoned(successor).await? {
+                Change::Release
+            } else {
                 return Ok(());
             }
-            Change::Succeed
         } else {
             // The successor was written before the claim, but can arrive after it.
             let is_removed = self.sync.is_synced()
@@ -187,6 +193,30 @@ impl Successors {
         };
 
         self.apply(cid, party, change).await
+    }
+
+    /// Returns whether a pin only waits for pins that wait in a circle, so that no party needs any
+    /// of them.
+    async fn is_abandoned(&self, cid: Cid) -> Result<bool> {
+        let mut found = vec![cid];
+        let mut n_read = 0;
+
+        while let Some(cid) = found.get(n_read) {
+            let pin = self.writer.reader.get_submitted(cid).await?;
+            let Some(pin) = pin.filter(|_| n_read < MAX_CIRCLE) else {
+                return Ok(false);
+            };
+            n_read += 1;
+
+            for claim in pin.claims() {
+                match claim.party.successor_cid() {
+                    Some(next) if !found.contains(&next) => found.push(next),
+                    None if !claim.party.is_handover() => return Ok(false),
+                    _ => {}
+                }
+            }
+        }
+        Ok(self.sync.is_synced() && self.consensus.is_caught_up().await)
     }
 
     async fn apply(&self, cid: Cid, party: Party, change: Change) -> Result<()> {

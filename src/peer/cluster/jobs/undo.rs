@@ -31,6 +31,9 @@ use crate::placement::Placement;
 /// Number of records that one transaction reads or deletes.
 const PAGE_RECORDS: usize = 256;
 
+/// Number of results of [`class_of`].
+const N_CLASSES: usize = 4;
+
 /// Interval at which the records that exceed the limits are deleted.
 const TRIM_EVERY: Duration = Duration::from_secs(60);
 
@@ -119,8 +122,7 @@ impl Undo {
         Time::from_unix_nanos(Time::now().unix_nanos().saturating_sub(age.0))
     }
 
-    /// Deletes the records that are too old or too many. Tokens and secrets have a limit of their
-    /// own, so that they cannot push out the records of the users.
+    /// Deletes the records that are too old or too many.
     async fn trim(&self) -> Result<()> {
         let horizon = self.horizon(None);
         let max_pins = self.limits.max_pins;
@@ -134,7 +136,7 @@ impl Undo {
         });
         let is_full = n_records.await? > max_pins;
 
-        let mut n_kept = [0_u64; 2];
+        let mut n_kept = [0_u64; N_CLASSES];
         let mut after = None;
         loop {
             let page = self.page(after).await?;
@@ -146,15 +148,18 @@ impl Undo {
                 page.into_iter()
                     .map(|position| {
                         // The kind of a record matters only if one of the limits can be exceeded.
-                        let is_restricted = is_full && has_only_restricted_claims(view, &position)?;
-                        Ok((position, is_restricted))
+                        let record = match position.cid() {
+                            Some(cid) if is_full => removed::get(view, &cid)?,
+                            _ => None,
+                        };
+                        Ok((position, record.map_or(0, |record| class_of(&record.pin))))
                     })
                     .collect::<Result<Vec<_>, store::Error>>()
             });
 
             let mut surplus = classified.await?;
-            surplus.retain(|(position, is_restricted)| {
-                let n_kept = &mut n_kept[usize::from(*is_restricted)];
+            surplus.retain(|(position, class)| {
+                let n_kept = &mut n_kept[*class];
                 *n_kept += 1;
                 *n_kept > max_pins || position.time() <= horizon
             });
@@ -257,12 +262,11 @@ impl Undo {
             }
         });
 
-        let max_records =
-            usize::try_from(self.limits.max_pins.saturating_mul(2)).unwrap_or(usize::MAX);
-        let positions = pages.try_flatten().take(max_records);
-        let recent = positions.try_take_while(move |position: &Position| {
-            future::ready(Ok(position.time() > horizon))
-        });
+        let recent = pages
+            .try_flatten()
+            .try_take_while(move |position: &Position| {
+                future::ready(Ok(position.time() > horizon))
+            });
 
         let records = recent.try_filter_map(move |position| {
             let this = Arc::clone(&this);
@@ -274,7 +278,16 @@ impl Undo {
                 Ok(record.filter(|record| !record.pin.is_internal()))
             }
         });
-        records.boxed()
+
+        // The log can exceed its limits until it is trimmed.
+        let max_pins = self.limits.max_pins;
+        let mut n_listed = [0_u64; N_CLASSES];
+        let limited = records.try_filter(move |record| {
+            let n_listed = &mut n_listed[class_of(&record.pin)];
+            *n_listed += 1;
+            future::ready(*n_listed <= max_pins)
+        });
+        limited.boxed()
     }
 
     /// Restores the pins of clients and published names that were removed within `since`. A pin
@@ -484,22 +497,19 @@ impl Undo {
     }
 }
 
-/// Returns whether only restricted parties have claimed the removed pin at `position`.
-fn has_only_restricted_claims(
-    view: &dyn KvRead,
-    position: &Position,
-) -> Result<bool, store::Error> {
-    let Some(cid) = position.cid() else {
-        return Ok(false);
-    };
-    let Some(record) = removed::get(view, &cid)? else {
-        return Ok(false);
-    };
-    Ok(record
-        .pin
-        .claims()
-        .iter()
-        .all(|claim| claim.party.is_restricted()))
+/// Returns which limit a record counts against. Parts, guests and other restricted parties each have
+/// their own, so that they cannot push out the records of others.
+fn class_of(pin: &Pin) -> usize {
+    let claims = pin.claims();
+    if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) {
+        1
+    } else if claims.iter().all(|claim| claim.is_guest) {
+        2
+    } else if claims.iter().all(|claim| claim.party.is_restricted()) {
+        3
+    } else {
+        0
+    }
 }
 
 /// Returns whether one of the `claims` on `cid` is the version `wanted` of a published name.

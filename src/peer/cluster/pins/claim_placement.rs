@@ -150,11 +150,12 @@ impl Placing<'_> {
         }
         if chosen.len() < claim.max_replicas() {
             // An upload must not depend on a peer that has failed to get the content before.
+            let mut offered = self.shared_peers(wish.uploaded_to.is_some()).await;
             extend(
-                &mut chosen,
-                &self.shared_peers(wish.uploaded_to.is_some()).await,
+                &mut offered,
+                wish.uploaded_to.as_deref().unwrap_or_default(),
             );
-            extend(&mut chosen, wish.uploaded_to.as_deref().unwrap_or_default());
+            self.extend_if_spread(&mut chosen, &offered);
         }
 
         match self.complete(claim, chosen) {
@@ -167,6 +168,21 @@ impl Placing<'_> {
                 Ok(())
             }
             Ok(()) => Ok(()),
+        }
+    }
+
+    /// Appends those of the `offered` peers for which no peer in another failure domain would be
+    /// better. Another party may have named peers that fail together.
+    fn extend_if_spread(&self, chosen: &mut Vec<PeerId>, offered: &[PeerId]) {
+        let view = self.allocator.placement.view();
+        let is_spread = |peers: &[PeerId]| view.better_spread(&self.existing.cid, peers).is_none();
+
+        for peer in offered {
+            let mut more = chosen.clone();
+            extend(&mut more, &[*peer]);
+            if is_spread(&more) || !is_spread(chosen) {
+                *chosen = more;
+            }
         }
     }
 

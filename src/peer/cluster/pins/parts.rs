@@ -5,10 +5,74 @@
 //! needs it.
 
 use cluster_api::{ErrorKind, Result};
-use cluster_types::{Cid, Party, Pin, PinEdit, PinOptions, PinType, is_mark, larger_factors};
+use cluster_types::go::time::Time;
+use cluster_types::{
+    Cid, Claim, Party, Pin, PinEdit, PinOptions, PinType, is_mark, larger_factors,
+};
 use tracing::{info, warn};
 
-use crate::cluster::writes::{Change, PinWriter, Request};
+use crate::cluster::writes::{Change, PinWriter, Request, covers};
+
+/// The replication factors that the claims of a root need of its shards.
+#[derive(Clone, PartialEq, Eq)]
+struct Replication {
+    lead: (i64, i64),
+    /// Those of the claims that the lead claim does not cover, one for each
+    /// [`Party::sharded_root`].
+    further: Vec<(i64, i64)>,
+}
+
+impl Replication {
+    /// Reads the replication of a root, or of a shard.
+    fn of(pin: &Pin) -> Self {
+        let claims = pin.claims();
+        let mut all = claims.iter().map(Claim::factors).filter(|all| all.1 != 0);
+        let mut replication = Self {
+            lead: all.next().unwrap_or(pin.options.factors()),
+            further: Vec::new(),
+        };
+        replication.extend(all);
+        replication
+    }
+
+    fn extend(&mut self, all: impl IntoIterator<Item = (i64, i64)>) {
+        for factors in all.into_iter().filter(|all| !covers(self.lead, *all)) {
+            let is_alike = |other: &&mut (i64, i64)| (other.1 < 0) == (factors.1 < 0);
+            match self.further.iter_mut().find(is_alike) {
+                Some(other) => *other = larger_factors(*other, factors),
+                None => self.further.push(factors),
+            }
+        }
+        self.further.sort_unstable();
+    }
+
+    /// Returns the replication of a shard that another sharded pin uses too. It can only grow.
+    fn raising(&self, shard: &Pin, root: &Pin) -> Self {
+        let mut raised = Self::of(shard);
+        if lead_of(root).is_some_and(|lead| lead.party.is_restricted()) {
+            raised.extend([self.lead]);
+        } else {
+            raised.lead = larger_factors(raised.lead, self.lead);
+        }
+        raised.extend(self.further.clone());
+        raised
+    }
+
+    /// Returns the party that stands on a shard for the claim of `party` on its root.
+    fn party_for(&self, party: &Party, root: &Pin) -> Option<Party> {
+        let claims = root.claims();
+        let own = claims.iter().find(|claim| claim.party == *party);
+        let factors = own.or(claims.first())?.factors();
+        if factors == self.lead {
+            return Some(Party::users());
+        }
+        (!covers(self.lead, factors)).then(|| Party::sharded_root(factors))
+    }
+}
+
+fn lead_of(root: &Pin) -> Option<Claim> {
+    root.claims().into_iter().next()
+}
 
 /// Prepares the parts of a sharded pin for the change of its root from `before` to `now`. The
 /// request can be repeated after a partial failure.
@@ -16,8 +80,9 @@ pub(crate) async fn prepare(
     writer: &PinWriter,
     before: &Pin,
     now: &Pin,
-    change: &Change,
+    request: &Request,
 ) -> Result<()> {
+    let change = &request.change;
     let mut edit = match change {
         // The pin is no longer sharded, or an upload has written its parts itself.
         _ if now.pin_type != PinType::Meta => return Ok(()),
@@ -25,11 +90,7 @@ pub(crate) async fn prepare(
             return Ok(());
         }
         Change::Edit(edit) => edit.clone(),
-        _ if replication_of(now) == replication_of(before) => PinEdit::default(),
-        _ => PinEdit {
-            replication_factor_min: Some(0),
-            ..PinEdit::default()
-        },
+        _ => edit_for_claims(before, now),
     };
 
     // These writes win over a concurrent unpin of the root, so its parts must win too.
@@ -41,24 +102,67 @@ pub(crate) async fn prepare(
     }
 
     edit.metadata.retain(|key, _| !is_mark(key));
-    edit_parts(writer, before, now, &edit).await
+    let asker = matches!(change, Change::Claim(..) | Change::Edit(_)).then_some(&request.party);
+    edit_parts(writer, before, now, &edit, asker).await
+}
+
+/// Gives the shards of a restored root the claims that neither an archive nor the log of removed
+/// pins has kept.
+pub(crate) async fn complete_restored(writer: &PinWriter, root: &Pin) -> Result<()> {
+    if Replication::of(root).further.is_empty() {
+        return Ok(());
+    }
+    edit_parts(writer, root, root, &edit_of_factors(), None).await
 }
 
 fn is_shared(root: &Pin) -> bool {
     root.options.owners().nth(1).is_some()
 }
 
-fn replication_of(root: &Pin) -> ((i64, i64), Option<usize>) {
-    (root.options.factors(), root.min_replicas())
+fn edit_of_factors() -> PinEdit {
+    PinEdit {
+        replication_factor_min: Some(0),
+        ..PinEdit::default()
+    }
+}
+
+/// Returns what the parts must change because their root has other claims.
+fn edit_for_claims(before: &Pin, now: &Pin) -> PinEdit {
+    let is_same = Replication::of(now) == Replication::of(before);
+    let mut edit = if is_same && now.reference == before.reference {
+        PinEdit::default()
+    } else {
+        edit_of_factors()
+    };
+
+    // The parts must not keep the name, the metadata and the expiry of another party.
+    if let (Some(old), Some(new)) = (lead_of(before), lead_of(now))
+        && old.party != new.party
+        && new.party.is_client()
+    {
+        let keys = old.options.metadata.into_iter().flatten();
+        edit.metadata = keys.map(|(key, _)| (key, None)).collect();
+        edit.name = Some(new.options.name);
+        edit.expire_at = (!old.options.expire_at.is_zero()).then_some(Time::ZERO);
+    }
+    edit
 }
 
 /// Applies the edit of a root to each of its parts. If the edit has any replication factor, the
-/// shards get those of `now`.
-async fn edit_parts(writer: &PinWriter, before: &Pin, now: &Pin, edit: &PinEdit) -> Result<()> {
-    let parts = writer.shards.parts_of(before).await?;
+/// shards get those of `now`, and the claim of the `asker` must get its minimum.
+async fn edit_parts(
+    writer: &PinWriter,
+    before: &Pin,
+    now: &Pin,
+    edit: &PinEdit,
+    asker: Option<&Party>,
+) -> Result<()> {
+    let parts = writer.shards.parts_of(now).await?;
     let shared = writer.shards.used_parts(Some(before.cid)).await?;
     let changes_factors =
         edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
+    let wanted = Replication::of(now);
+    let required = asker.and_then(|party| wanted.party_for(party, now));
 
     for part in read_parts(writer, parts).await? {
         let suffix = part.options.name.strip_prefix(&before.options.name);
@@ -68,27 +172,26 @@ async fn edit_parts(writer: &PinWriter, before: &Pin, now: &Pin, edit: &PinEdit)
             .zip(suffix)
             .map(|(name, suffix)| format!("{name}{suffix}"));
 
-        let (mut factors, mut minimum) = replication_of(now);
+        let mut replication = wanted.clone();
         let mut of_part = PinEdit {
             name,
             ..edit.clone()
         };
         if shared.contains(&part.cid) {
-            // Another sharded pin uses this shard too, so the edit may only raise its replication
-            // factors.
-            factors = larger_factors(factors, part.options.factors());
-            minimum = minimum.max(part.min_replicas());
+            replication = wanted.raising(&part, now);
             of_part = PinEdit::default();
         }
 
         // The cluster DAG keeps its replication factors, because it is pinned on every peer.
-        let factors = (changes_factors && part.pin_type == PinType::Shard).then_some(factors);
-        of_part.replication_factor_min = factors.map(|(min, _)| min);
-        of_part.replication_factor_max = factors.map(|(_, max)| max);
+        let is_changed = changes_factors && part.pin_type == PinType::Shard;
+        let replication = is_changed.then_some(replication);
+        of_part.replication_factor_min = replication.as_ref().map(|all| all.lead.0);
+        of_part.replication_factor_max = replication.as_ref().map(|all| all.lead.1);
 
         let change = Change::EditPart {
             edit: of_part,
-            minimum: minimum.filter(|_| factors == Some((-1, -1))),
+            further: replication.map(|all| all.further).unwrap_or_default(),
+            required: required.clone(),
         };
         let request = Request::new(part.cid, Party::users(), change);
         writer.apply(request).await?;
@@ -124,7 +227,7 @@ fn part_of(root: &Pin, cid: Cid) -> Pin {
     options.set_factors(if is_index {
         (-1, -1)
     } else {
-        root.options.factors()
+        Replication::of(root).lead
     });
 
     let part = Pin {

@@ -29,7 +29,7 @@ use super::request::{Change, Request};
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::membership::members::{MemberClient, REQUEST_TIMEOUT};
-use crate::placement::{Placement, n_closer};
+use crate::placement::{DepthChange, Placement, n_closer};
 
 /// How long a peer waits to receive a version of a pin that another peer already has.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -76,10 +76,28 @@ impl Coordinators {
 
         let all = members.clone();
         members.sort_by_cached_key(|peer| n_closer(cid, peer, &all));
-        members
-            .into_iter()
-            .take_while(|peer| *peer != self.peer)
-            .collect()
+        let closer = members.into_iter().take_while(|peer| *peer != self.peer);
+
+        let mut peers = Vec::new();
+        for peer in closer {
+            if !Box::pin(self.would_lose_fields(request, peer)).await {
+                peers.push(peer);
+            }
+        }
+        peers
+    }
+
+    /// Returns whether a peer is of a release that would drop fields of the marks on the pin.
+    async fn would_lose_fields(&self, request: &Request, peer: PeerId) -> bool {
+        let pin = self.consensus.pinset().get(&request.cid).ok().flatten();
+        // Upper clusters rely on one coordinator, whatever its release.
+        let is_edit = matches!(request.change, Change::Edit(_));
+        let Some(pin) = pin.filter(|pin| is_edit && pin.options.has_marks()) else {
+            return false;
+        };
+
+        // The same release has added the fields and the lowering of depths.
+        self.placement.depth_change(&pin, &[peer]).await == DepthChange::Impossible
     }
 
     /// Sends a request to the first of `peers` that accepts it, and waits until its result is

@@ -3,16 +3,17 @@
 mod budget;
 mod claim;
 mod edit;
+mod part;
 mod removal;
 
 use cluster_api::{Error, Result};
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{
-    Claim, Party, PartyKind, Pin, PinMode, PinOptions, PinType, VersionClaim, is_mark,
-    larger_factors, peers_of,
+    Claim, Party, PartyKind, Pin, PinMode, PinOptions, PinType, VersionClaim, is_mark, peers_of,
 };
 use wire::pin_pb::encode;
 
+pub(crate) use self::part::covers;
 use super::request::{Change, Request, Source, check_size};
 
 /// How long the claim of a sharded upload keeps others from removing a shard, in case its peer has
@@ -92,8 +93,8 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
     let party = &request.party;
     match (&request.change, facts.existing) {
         (Change::Claim(pin, options), _) => claim::claim(request, pin, *options, facts),
-        (Change::ClaimPart(pin, upload), _) => claim_part(party, Pin::clone(pin), upload, facts),
-        (Change::KeepPart(pin), existing) => Ok(keep_part(pin, existing)),
+        (Change::ClaimPart(pin, upload), _) => part::claim(party, Pin::clone(pin), upload, facts),
+        (Change::KeepPart(pin), existing) => Ok(part::keep(pin, existing)),
         (Change::Restore(pin), None) => Ok(restore_pin(pin, request.source, facts.now)),
         (Change::Restore(pin), Some(existing)) => Ok(restore_claims(existing, pin, facts)),
         (_, None) => Err(Error::not_found()),
@@ -102,9 +103,14 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             existing.cid
         ))),
         (Change::Edit(edit), Some(existing)) => edit::edit(existing, edit, facts),
-        (Change::EditPart { edit, minimum }, Some(existing)) => {
-            edit::edit_part(existing, edit, *minimum, facts)
-        }
+        (
+            Change::EditPart {
+                edit,
+                further,
+                required,
+            },
+            Some(existing),
+        ) => edit::edit_part(existing, edit, further, required.is_some(), facts),
         (Change::Refill, Some(existing)) => Ok(refill(existing, facts)),
         (change, Some(existing)) => {
             let claims = claims_after(change, party, existing, facts)?;
@@ -127,33 +133,19 @@ fn refill(existing: &Pin, facts: Facts<'_>) -> (Pin, Action) {
     (existing.clone(), action)
 }
 
-/// Returns whether an ordinary pin has more than one party, before or after it gets these `claims`.
+/// Returns whether several parties have replicas of a pin, before or after it gets these `claims`.
 fn is_shared(existing: &Pin, claims: &[Claim]) -> bool {
     let had_several = existing.options.owners().nth(1).is_some();
-    existing.pin_type == PinType::Data && (had_several || claims.len() > 1)
-}
+    let has_replicas = |claim: &Claim| claim.party.kind() == PartyKind::Successor;
 
-/// Writes a part of a sharded pin again, or writes `part` if the pinset lacks it.
-fn keep_part(part: &Pin, existing: Option<&Pin>) -> (Pin, Action) {
-    if let Some(existing) = existing {
-        let action = if is_part(existing) {
-            Action::Write
-        } else {
-            Action::None
-        };
-        return (existing.clone(), action);
+    match existing.pin_type {
+        PinType::Data => had_several || claims.len() > 1,
+        PinType::Shard => {
+            claims.iter().any(has_replicas)
+                || had_several && existing.claims().iter().any(has_replicas)
+        }
+        _ => false,
     }
-
-    let action = if has_replicas(part) {
-        Action::Allocate { is_required: true }
-    } else {
-        Action::Write
-    };
-    let pin = Pin {
-        allocations: Some(Vec::new()),
-        ..part.clone()
-    };
-    (pin, action)
 }
 
 /// Restores a pin that the pinset lacks.
@@ -254,7 +246,7 @@ fn claims_after(
         Change::Supersede {
             successor,
             keeps_claims,
-        } => removal::supersede(&mut claims, party, *successor, *keeps_claims),
+        } => removal::supersede(&mut claims, party, *successor, *keeps_claims)?,
         Change::Succeed => {
             let own = claims.iter().find(|claim| claim.party == *party);
             let superseded = own.map(|own| own.supersedes.clone()).unwrap_or_default();
@@ -362,68 +354,6 @@ fn with_claims(mut pin: Pin, claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, Acti
         Action::Write
     };
     (pin, action)
-}
-
-/// Writes a part of a sharded pin. Another sharded pin may use the same part, so its options never
-/// get weaker.
-fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> Decision {
-    complete_factors(&mut pin.options, facts.default_factors)?;
-    pin.options.check_expiry().map_err(Error::internal)?;
-
-    let mut claims = facts.existing.map(Pin::claims).unwrap_or_default();
-    if let Some(existing) = facts.existing
-        && let Some(lead) = claims.first()
-    {
-        check_repin(existing, &pin)?;
-        share_part(party, &mut pin, existing, &lead.options);
-    }
-
-    claims.retain(|claim| {
-        !is_users(&claim.party) && claim.party != *upload && !claim.is_expired_at(facts.now)
-    });
-    let lease = PinOptions {
-        expire_at: facts.now.add(UPLOAD_LIFETIME),
-        ..PinOptions::default()
-    };
-    claims.extend([
-        Claim::new(Party::users(), pin.options.clone()),
-        Claim::new(upload.clone(), lease),
-    ]);
-
-    pin.set_claims(claims);
-    pin.timestamp = facts.now;
-    clear_allocations_if_everywhere(&mut pin);
-
-    let needs_peers = has_replicas(&pin) && pin.allocations.as_ref().is_none_or(Vec::is_empty);
-    let action = if needs_peers {
-        Action::Allocate { is_required: true }
-    } else {
-        Action::Write
-    };
-    Ok((pin, action))
-}
-
-/// Makes the new version of a part satisfy the sharded pins that use it already. `shared` are the
-/// options of the existing part.
-fn share_part(party: &Party, pin: &mut Pin, existing: &Pin, shared: &PinOptions) {
-    let wanted = pin.options.factors();
-    let expire_at = pin.options.expire_at;
-    let factors = larger_factors(wanted, shared.factors());
-
-    let has_larger_max = factors.1 != wanted.1;
-    if has_larger_max || party.is_restricted() && factors == shared.factors() {
-        pin.allocations.clone_from(&existing.allocations);
-    }
-    if party.is_restricted() {
-        pin.options = shared.clone();
-    }
-
-    pin.options.set_factors(factors);
-    pin.options.expire_at = if expire_at == shared.expire_at {
-        expire_at
-    } else {
-        Time::ZERO
-    };
 }
 
 fn clear_allocations_if_everywhere(pin: &mut Pin) {

@@ -26,7 +26,7 @@ mod quota;
 mod request;
 mod writer;
 
-pub(super) use self::decide::UPLOAD_LIFETIME;
+pub(super) use self::decide::{UPLOAD_LIFETIME, covers};
 pub(super) use self::request::{
     Change, Guests, Options, Request, Source, check_round_trip, check_size,
 };

@@ -56,6 +56,7 @@ impl WriteQuota {
         n_bytes: u64,
         now: Instant,
     ) -> Result<()> {
+        let n_bytes = n_bytes.min(BURST_BYTES);
         let mut usages = self.0.lock();
         let n_used = usages.get(party).map_or(0, |usage| usage.n_bytes_at(now));
 

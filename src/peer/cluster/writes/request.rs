@@ -39,8 +39,10 @@ pub(crate) enum Change {
     /// Changes some options of a shard or a cluster DAG.
     EditPart {
         edit: PinEdit,
-        /// The minimum that a claim on the root names, if the shard is pinned on every peer.
-        minimum: Option<usize>,
+        /// The factors of the root's further claims, if the edit sets those of its lead claim.
+        further: Vec<(i64, i64)>,
+        /// The claim of the part that must get its minimum, if the request has set its factors.
+        required: Option<Party>,
     },
     /// Gives the pin the peers that its claims ask for, and ends a handover that is complete.
     Refill,

@@ -160,7 +160,7 @@ impl PinWriter {
             let (read, mut pin, action) = self.plan(request).await?;
             let existing = read.as_ref().map(|read| &read.pin);
             self.allocate(request, &mut pin, existing, action).await?;
-            self.charge(request, &pin, existing, action)?;
+            Box::pin(self.charge(request, &pin, existing, action)).await?;
             if let (Change::Restore(removed), None, Action::Allocate { .. }) =
                 (&request.change, existing, action)
             {
@@ -174,8 +174,12 @@ impl PinWriter {
             let sharded_root = existing
                 .filter(|existing| existing.pin_type == PinType::Meta)
                 .cloned();
-            if !is_removal && let Some(root) = &sharded_root {
-                Box::pin(parts::prepare(self, root, &pin, &request.change)).await?;
+            let is_repeated = action == Action::None && request.party.is_restricted();
+            if let Some(root) = sharded_root
+                .as_ref()
+                .filter(|_| !is_removal && !is_repeated)
+            {
+                Box::pin(parts::prepare(self, root, &pin, request)).await?;
             }
 
             let removed = match request.change {
@@ -200,6 +204,9 @@ impl PinWriter {
                 if is_removal || is_resharded {
                     Box::pin(parts::release(self, &root)).await;
                 }
+            } else if pin.pin_type == PinType::Meta && matches!(request.change, Change::Restore(_))
+            {
+                Box::pin(parts::complete_restored(self, &pin)).await?;
             }
             return Ok(removed.unwrap_or(pin));
         }
@@ -337,7 +344,7 @@ impl PinWriter {
     }
 
     /// Counts the write of a token or a secret against its quota.
-    fn charge(
+    async fn charge(
         &self,
         request: &Request,
         pin: &Pin,
@@ -353,7 +360,14 @@ impl PinWriter {
             (Some(_), None) => Write::NewPin,
             (Some(_), Some(_)) => Write::Rewrite,
         };
-        let n_bytes = pin_pb::encode(pin).len() as u64;
+        let mut n_bytes = pin_pb::encode(pin).len() as u64;
+        // A change of a root writes its parts too, which are about as large.
+        if let Some(root) = existing.filter(|existing| existing.pin_type == PinType::Meta) {
+            let n_parts = self.shards.parts_of(root).await.map_or(0, |all| all.len());
+            let n_root_bytes = n_bytes.max(pin_pb::encode(root).len() as u64);
+            n_bytes += n_root_bytes.saturating_mul(2 * n_parts as u64);
+        }
+
         self.quota
             .charge(&request.party, write, n_bytes, tokio::time::Instant::now())
     }
@@ -379,6 +393,13 @@ impl PinWriter {
         match (action, existing) {
             (Action::AllocateClaims { is_required }, Some(existing)) => {
                 let wish = self.wish_of(request, pin, is_required)?;
+                // A pin that replaces shards has no replicas yet.
+                let empty = Pin::new(pin.cid);
+                let existing = if existing.pin_type == pin.pin_type {
+                    existing
+                } else {
+                    &empty
+                };
                 Box::pin(self.allocator.place_claims(pin, existing, wish.as_ref())).await?;
             }
             (Action::Allocate { is_required }, _) => {
@@ -404,8 +425,15 @@ impl PinWriter {
 
     /// Returns where a request wants the replicas of its claim on `pin`, if it is about them.
     fn wish_of(&self, request: &Request, pin: &Pin, is_required: bool) -> Result<Option<Wish>> {
-        let wanted = match &request.change {
-            Change::Claim(wanted, _) => wanted,
+        let (wanted, party) = match &request.change {
+            Change::Claim(wanted, _) => (wanted, request.party.clone()),
+            Change::ClaimPart(wanted, _) if request.party.is_restricted() => {
+                (wanted, Party::sharded_root(wanted.options.factors()))
+            }
+            Change::ClaimPart(wanted, _) => (wanted, Party::users()),
+            Change::EditPart { required, .. } if is_required => {
+                return Ok(required.clone().map(|party| Wish::new(party, is_required)));
+            }
             Change::Edit(_) if is_required => {
                 let lead = pin.claims().into_iter().next();
                 return Ok(lead.map(|lead| Wish::new(lead.party, is_required)));
@@ -429,7 +457,7 @@ impl PinWriter {
         Ok(Some(Wish {
             named,
             uploaded_to: is_upload.then(|| wanted.allocations.clone().unwrap_or_default()),
-            ..Wish::new(request.party.clone(), is_required)
+            ..Wish::new(party, is_required)
         }))
     }
 

@@ -7,5 +7,5 @@
 pub(crate) mod arguments;
 pub(crate) mod labels;
 pub(crate) mod names;
-mod ownership;
+pub(crate) mod ownership;
 pub(crate) mod peer_names;

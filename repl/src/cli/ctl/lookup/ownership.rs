@@ -2,7 +2,7 @@
 //! guests last.
 
 use cluster_client::{self as client, RestClient};
-use cluster_types::{Cid, Claim, FileQuery, Party, Pin, PinQuery};
+use cluster_types::{Cid, Claim, FilePin, FileQuery, Party, Pin, PinQuery};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
 use super::names::{ERROR_CONTEXT, Lookup, MAX_CANDIDATES};
@@ -60,6 +60,14 @@ impl Candidate {
             (false, false, true) => Some(Fit::OwnRenamedFile),
             (false, false, false) => Some(Fit::RenamedFile),
         }
+    }
+}
+
+/// Keeps those of the removed pins that `name` fits best. Only the users restore pins.
+pub(crate) fn retain_best(found: &mut Vec<FilePin>, name: &str) {
+    let fit = |found: &FilePin| Candidate::of(&found.pin, name).fit(&Party::users(), Lookup::Pin);
+    if let Some(best) = found.iter().filter_map(fit).min() {
+        found.retain(|found| fit(found) == Some(best));
     }
 }
 

@@ -8,8 +8,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::file_info::all_names;
 use crate::answer::{Cell, Rows, essence};
-use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::lookup::names::{MAX_CANDIDATES, ambiguous};
+use crate::cli::ctl::lookup::{labels, ownership};
 use crate::cli::ctl::output::format::{Lines, Text, date_and_time, put, put_line};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::{Request, cid};
@@ -247,32 +247,26 @@ async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>
         let mut listed = request.client.removed_files(None);
         while let Some(record) = listed.try_next().await? {
             for (text, found) in &mut sought {
-                if found.len() >= MAX_CANDIDATES || !is_meant(&record, text) {
+                let is_new = found.iter().all(|known| known.pin.cid != record.pin.cid);
+                if !is_new || !is_meant(&record, text) {
                     continue;
                 }
-                if found.iter().all(|known| known.pin.cid != record.pin.cid) {
-                    found.push(labels::of_removed(record.clone()));
+
+                found.push(labels::of_removed(record.clone()));
+                // An abbreviated CID must stay ambiguous.
+                if !text.contains('…') {
+                    ownership::retain_best(found, text);
                 }
+                found.truncate(MAX_CANDIDATES);
             }
         }
     }
 
     let resolve = |text: &String| match sought.iter().find(|(name, _)| name == text) {
-        Some((_, found)) => only_match(text, &best_matches(text, found), output),
+        Some((_, found)) => only_match(text, found, output),
         None => cid(text),
     };
     texts.iter().map(resolve).collect()
-}
-
-/// Returns the pins that have the name `text` or, if there are none, all that were `found`.
-fn best_matches(text: &str, found: &[FilePin]) -> Vec<FilePin> {
-    let mut named = found.to_vec();
-    named.retain(|found| found.pin.options.name == text);
-    if named.is_empty() {
-        found.to_vec()
-    } else {
-        named
-    }
 }
 
 /// Returns the CID of the one removed pin that was `found` for `text`, or explains why there is

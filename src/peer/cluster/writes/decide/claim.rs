@@ -116,9 +116,16 @@ pub(super) fn claim(
     });
 
     let Some(existing) = kept else {
+        let replaces_shards = existing.is_some_and(|existing| existing.pin_type == PinType::Meta);
+        let has_others = claims.len() > 1;
         pin.set_claims(claims);
         pin.timestamp = facts.now;
         budget::check(party, &before, &pin)?;
+
+        if replaces_shards && has_others && pin.pin_type == PinType::Data {
+            pin.allocations = Some(Vec::new());
+            return Ok((pin, Action::AllocateClaims { is_required: true }));
+        }
         let action = allocation(claiming, &mut pin, factors, is_placed);
         return Ok((pin, action));
     };
@@ -262,19 +269,24 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
     };
 
     let may_reshape = is_users(party) && !existing.options.has_marks();
+    let has_only_guests = claiming.claims.iter().all(|claim| claim.is_guest);
     let is_served = match existing.pin_type {
         // An update asks for the options of another pin, not for another way of storing this one.
         PinType::Meta if facts.updated.is_some() => true,
         PinType::Meta => {
             !may_reshape || !claiming.replaces() && pin.max_depth != 0 && source != Source::Upload
         }
+        PinType::Data if pin.pin_type == PinType::Meta => party.is_restricted() || has_only_guests,
         _ if may_reshape || existing.max_depth == 0 => false,
-        PinType::Data if pin.pin_type == PinType::Meta => party.is_restricted(),
         pin_type => pin_type == pin.pin_type,
     };
 
     let has_content = matches!(source, Source::Upload | Source::LocalDag);
+    // The users' pin gets the shape that it would have without the guests.
+    let is_direct = pin.pin_type == PinType::Data && pin.max_depth == 0;
+    let takes_over = existing.pin_type == PinType::Meta && has_only_guests && is_users(party);
     let needs_own_content = match facts.shards {
+        _ if takes_over && !is_direct => true,
         ShardState::Stored => false,
         ShardState::Unavailable => has_content,
         ShardState::Incomplete => true,
@@ -296,7 +308,13 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
         return Ok(pin);
     }
 
-    if is_served {
+    if is_served && existing.pin_type == PinType::Data && existing.max_depth == 0 {
+        // The shards of an upload stand for the whole DAG.
+        pin.pin_type = PinType::Data;
+        pin.reference = None;
+        pin.max_depth = -1;
+        pin.options.mode = PinMode::Recursive;
+    } else if is_served {
         pin.pin_type = existing.pin_type;
         pin.reference = existing.reference;
         pin.max_depth = existing.max_depth;

@@ -14,28 +14,42 @@ pub(super) fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision
     apply(existing, facts.claims(), edit, facts)
 }
 
-/// Applies the edit of a root to a part. If it sets the factors, `minimum` is the number of
-/// replicas that a claim on the root needs, although the root is pinned on every peer.
+/// Applies the edit of a root to a part. If it sets the factors, the part gets claims for the
+/// `further` ones.
 pub(super) fn edit_part(
     existing: &Pin,
     edit: &PinEdit,
-    minimum: Option<usize>,
+    further: &[(i64, i64)],
+    is_required: bool,
     facts: Facts<'_>,
 ) -> Decision {
     let mut claims = facts.claims();
     if sets_factors(edit) {
-        claims.retain(|claim| claim.party != Party::sharded_root());
+        let parties: Vec<Party> = further.iter().copied().map(Party::sharded_root).collect();
+        claims.retain(|claim| !claim.party.is_sharded_root() || parties.contains(&claim.party));
+    }
+    for factors in further {
+        set_further_claim(&mut claims, *factors);
     }
 
-    if let Some(minimum) = minimum.and_then(|minimum| i64::try_from(minimum).ok()) {
-        let mut options = PinOptions {
-            expire_at: existing.options.expire_at,
-            ..PinOptions::default()
-        };
-        options.set_factors((minimum, minimum));
-        claims.push(Claim::new(Party::sharded_root(), options));
+    let (pin, action) = apply(existing, claims, edit, facts)?;
+    match action {
+        Action::Allocate { .. } => Ok((pin, Action::Allocate { is_required })),
+        action => Ok((pin, action)),
     }
-    apply(existing, claims, edit, facts)
+}
+
+/// Gives a shard a claim with the factors of further claims on its root.
+pub(super) fn set_further_claim(claims: &mut Vec<Claim>, factors: (i64, i64)) {
+    let party = Party::sharded_root(factors);
+    if let Some(claim) = claims.iter_mut().find(|claim| claim.party == party) {
+        claim.options.set_factors(factors);
+        return;
+    }
+
+    let mut options = PinOptions::default();
+    options.set_factors(factors);
+    claims.push(Claim::new(party, options));
 }
 
 fn apply(existing: &Pin, mut claims: Vec<Claim>, edit: &PinEdit, facts: Facts<'_>) -> Decision {

@@ -9,6 +9,12 @@ use cluster_types::{
 use super::super::request::Guests;
 use super::is_users;
 
+/// A token or a secret cannot replace a pin that is waiting for this many successors.
+const MAX_SUCCESSORS: usize = 256;
+
+/// How much of the name of a token's or a secret's claim the claim of its successor keeps.
+const MAX_SUCCESSOR_NAME_BYTES: usize = 255;
+
 /// Returns whether a release by `party` ends a claim. The users also end those of the tokens and
 /// secrets that cannot remove their own.
 fn is_released_by(party: &Party, claim: &Claim) -> bool {
@@ -43,7 +49,20 @@ pub(super) fn supersede(
     party: &Party,
     successor: Cid,
     keeps_claims: bool,
-) {
+) -> Result<()> {
+    let is_other = |claim: &&Claim| {
+        claim
+            .party
+            .successor_cid()
+            .is_some_and(|cid| cid != successor)
+    };
+    if party.is_restricted() && claims.iter().filter(is_other).count() >= MAX_SUCCESSORS {
+        return Err(Error::too_many_requests(format!(
+            "the pin is waiting for {MAX_SUCCESSORS} pins that have replaced it, which is the limit; \
+             repeat the request when they are stored"
+        )));
+    }
+
     let is_replaced = |claim: &&Claim| is_released_by(party, claim) && !claim.is_given_up();
     let replaced: Vec<Claim> = claims.iter().filter(is_replaced).cloned().collect();
     if !keeps_claims {
@@ -56,6 +75,7 @@ pub(super) fn supersede(
         }
         add_successor(claims, claim);
     }
+    Ok(())
 }
 
 /// Ends all claims but those of published names and of recent links in MFS. A pin that only such
@@ -92,6 +112,13 @@ fn successor_claim(successor: Cid, party: &Party, replaced: &[Claim]) -> Option<
     // A restricted party must not get around its size budget this way.
     if party.is_restricted() {
         claim.options.metadata = None;
+        claim.options.origins = None;
+        claim.options.name.truncate(
+            claim
+                .options
+                .name
+                .floor_char_boundary(MAX_SUCCESSOR_NAME_BYTES),
+        );
     }
 
     for other in others {
