@@ -562,6 +562,7 @@ fn cancelled_query_ends_after_one_scan() {
     // Without the index, a scan loads every pin, and none of them matches.
     let pinset = Pinset::new(Arc::new(db));
     let query = PinQuery {
+        sort: Some(PinSort::Cid),
         after: Time::now(),
         ..PinQuery::default()
     };

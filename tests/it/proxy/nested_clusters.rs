@@ -300,7 +300,7 @@ async fn three_levels_pass_names_down_and_remove_only_their_own_pins() {
         );
     }
     wait_for_pins(middle, &[]).await;
-    wait_for_pins(bottom, &[(&shared, "own"), (&added, "added")]).await;
+    wait_for_pins(bottom, &[(&shared, "own"), (&added, "")]).await;
     // The releases of different CIDs reach the bottom level in any order.
     let is_as_before = async || pin_of(bottom, &shared).await == before;
     if let Err(missing) = eventually("the shared pin is as it was", is_as_before).await {

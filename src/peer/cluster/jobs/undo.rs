@@ -497,8 +497,8 @@ impl Undo {
     }
 }
 
-/// Returns which limit a record counts against. Parts, guests and other restricted parties each have
-/// their own, so that they cannot push out the records of others.
+/// Returns which limit a record counts against. Parts, guests and other restricted parties each
+/// have their own, so that they cannot push out the records of others.
 fn class_of(pin: &Pin) -> usize {
     let claims = pin.claims();
     if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) {

@@ -14,6 +14,7 @@ use cluster_types::{
     AddParams, Cid, FileInfo, Format, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId,
     Pin, PinOptions, PinType,
 };
+use custody::Intent;
 use futures::{StreamExt as _, stream};
 use ipld::adder;
 use ipld::adder::{Batch, Error, Host, import_with};
@@ -420,12 +421,16 @@ impl UploadHost {
         let claim = Change::Claim(Box::new(meta.clone()), self.client.options);
         let pin = writer.apply(self.request(meta.cid, claim)).await?;
 
+        // If the pin has kept its old shards or is not sharded, the new parts are removed when the
+        // upload ends. But they may be the only source of a pin that is not stored yet.
+        let are_parts_needed = pin.reference == meta.reference
+            || pin.pin_type == PinType::Data
+                && !writer.replicas.suffice(&pin, Intent::Supersede, None).await;
+
         let cleanup = async {
             writer.reader.get_submitted(&meta.cid).await?;
             for cid in writer.shards.parts_of(&meta).await? {
-                // If the pin has kept its old shards, the new ones are removed when the upload
-                // ends.
-                if pin.reference == meta.reference && self.parts.lock().contains(&cid) {
+                if are_parts_needed && self.parts.lock().contains(&cid) {
                     writer
                         .apply(Request::new(cid, self.party.clone(), Change::Release))
                         .await?;
