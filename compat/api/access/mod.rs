@@ -141,7 +141,7 @@ impl Caller {
                     Ok(())
                 } else {
                     Err(Refusal::Forbidden(format!(
-                        "the token {:?} has the scope own, and can only add, list, read and \
+                        "the token {:?} has the scope own, and can only add, list and \
                          remove its own pins",
                         token.name
                     )))

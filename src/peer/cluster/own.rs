@@ -30,7 +30,7 @@ struct OwnView(Cluster);
 
 fn refused<T>() -> Result<T> {
     Err(Error::forbidden(
-        "a token with the scope own can only add, list, read and remove its own pins",
+        "a token with the scope own can only add, list and remove its own pins",
     ))
 }
 
