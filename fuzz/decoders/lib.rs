@@ -88,7 +88,7 @@ pub const TARGETS: &[Target] = &[
         name: "pin-protobuf",
         run: pin_protobuf,
         seeds: pins_as_protobuf,
-        max_growth: 120,
+        max_growth: 128,
     },
     Target {
         name: "pin-msgpack",
@@ -379,9 +379,10 @@ fn pin_protobuf(data: &[u8]) {
         assert_eq!(pin_pb::encode(&read), written);
         let mut rewritten = pin.clone();
         let claims = pin.claims();
-        rewritten.set_claims(claims.clone());
+        let n_claims = claims.len();
+        rewritten.set_claims(claims);
         assert!(
-            rewritten.claims().len() >= claims.len(),
+            rewritten.claims().len() >= n_claims,
             "no claim is lost when a pin is written again"
         );
         let _ = pin_pb::claim_versions(data);

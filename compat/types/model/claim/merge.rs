@@ -48,9 +48,8 @@ pub(super) fn expiry_of(claims: &[Claim]) -> Time {
     all.reduce(later_expiry).unwrap_or(Time::ZERO)
 }
 
-/// Returns the origins of the lead claim, followed by those of the others.
-fn origins_of(lead: &Claim, others: &[Claim]) -> Option<Vec<Multiaddr>> {
-    let mut origins = lead.options.origins.clone();
+/// Appends the origins of the `others` to those of the lead claim.
+fn add_origins(origins: &mut Option<Vec<Multiaddr>>, others: &[Claim]) {
     let further = others.iter().flat_map(|claim| {
         let own = claim.options.origins.iter().flatten();
         own.take(MAX_ORIGINS_PER_CLAIM)
@@ -62,7 +61,6 @@ fn origins_of(lead: &Claim, others: &[Claim]) -> Option<Vec<Multiaddr>> {
             origins.push(origin.clone());
         }
     }
-    origins
 }
 
 /// Orders claims by their right to name the pin. The first is the lead claim.
@@ -119,10 +117,10 @@ pub(super) fn derive(pin: &mut Pin, claims: &mut [Claim]) {
     pin.options = PinOptions {
         mode: pin.options.mode,
         expire_at: expiry_of(claims),
-        origins: origins_of(lead, others),
         ..lead.options.clone()
     };
     pin.options.set_factors(factors);
+    add_origins(&mut pin.options.origins, others);
 
     let mode = if claims.iter().all(Claim::is_direct) {
         PinMode::Direct

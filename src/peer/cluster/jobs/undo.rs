@@ -230,10 +230,10 @@ impl Undo {
             let is_replaced = present
                 .iter()
                 .any(|other| !other.is_guest || claim.is_guest);
-            !claim.party.is_internal()
-                && !claim.is_given_up()
-                && present.iter().all(|other| other.party != claim.party)
-                && !(is_replaced && claim.is_expired_at(record.removed_at))
+            let has_ended =
+                claim.is_given_up() || is_replaced && claim.is_expired_at(record.removed_at);
+            let is_lacking = present.iter().all(|other| other.party != claim.party);
+            is_lacking && !has_ended && !claim.party.is_internal()
         });
 
         let is_restorable = !claims.is_empty();
