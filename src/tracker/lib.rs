@@ -208,6 +208,9 @@ struct Shared {
     pins_drained: Notify,
     /// Notified when a pin is queued, so that a running pin can make way for it at once.
     pin_queued: Notify,
+    /// Notified when a pin is queued while another party has workers. Unlike `pin_queued`, it also
+    /// wakes pins that have just started.
+    turn_wanted: Notify,
     /// Notified to start a background search of the pinset for pins that the daemon has lost.
     reconcile_requested: Notify,
     /// Notified to start the next scrub early.
@@ -403,6 +406,7 @@ impl Shared {
             pins_spilled: Notify::new(),
             pins_drained: Notify::new(),
             pin_queued: Notify::new(),
+            turn_wanted: Notify::new(),
             reconcile_requested: Notify::new(),
             scrub_requested: Notify::new(),
             roots_suspected: Notify::new(),
@@ -645,6 +649,9 @@ impl Shared {
             Outcome::Queued(lane) => {
                 self.waiters(lane).notify_one();
                 self.pin_queued.notify_waiters();
+                if state.ops.waits_for_other_party(&cid) {
+                    self.turn_wanted.notify_waiters();
+                }
             }
             Outcome::Absorbed => {}
             Outcome::Refused => {

@@ -367,8 +367,12 @@ impl Worker {
             return std::future::pending().await;
         }
 
+        // Most pins end within their first time slice, in which only another party can preempt
+        // them.
+        let turn_wanted = shared.turn_wanted.notified();
         let mut time_slice = shared.lock().ops.time_slice().to_std();
-        tokio::time::sleep(time_slice).await;
+        let _ = tokio::time::timeout(time_slice, turn_wanted).await;
+
         let mut watch = ProgressWatch::new(run);
         loop {
             let queued = shared.pin_queued.notified();

@@ -1,7 +1,7 @@
 //! Shares the workers and the table among pins and parties.
 
-use cluster_types::Pin;
 use cluster_types::go::time::Duration;
+use cluster_types::{Cid, Pin};
 
 use super::Ops;
 use crate::operation::{Kind, OpId, Operation};
@@ -54,6 +54,18 @@ impl Ops {
         operation.pin.options.has_marks() && origins.any(|origin| !tried.contains(&origin))
     }
 
+    /// Returns whether pins of another party are running while the operation for `cid` is queued.
+    pub(crate) fn waits_for_other_party(&self, cid: &Cid) -> bool {
+        self.get(cid).is_some_and(|operation| {
+            self.index.running_of(operation.slot.party).len() < self.n_running_pins()
+        })
+    }
+
+    fn n_running_pins(&self) -> usize {
+        let n_by_priority = PIN_PRIORITIES.map(|priority| self.index.n_running(priority));
+        n_by_priority.iter().sum()
+    }
+
     /// Returns whether a party has so few queued pins that another may bypass the memory budget.
     /// Otherwise one party could fill the table, and the pins of all others would wait on disk.
     pub(crate) fn has_reserve_for(&self, pin: &Pin) -> bool {
@@ -98,11 +110,7 @@ impl Ops {
     fn is_turn_of_other_party(&self, id: OpId, operation: &Operation, ran_for: Duration) -> bool {
         let party = operation.slot.party;
         let running = self.index.running_of(party);
-        let n_running: usize = PIN_PRIORITIES
-            .map(|priority| self.index.n_running(priority))
-            .iter()
-            .sum();
-        if running.last() != Some(&id) || n_running < self.limits.n_pin_workers {
+        if running.last() != Some(&id) || self.n_running_pins() < self.limits.n_pin_workers {
             return false;
         }
 

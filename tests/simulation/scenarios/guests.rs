@@ -2,6 +2,7 @@
 //! situations that the isolation property does not generate.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_compat::api::{ClusterApi, Requester};
 use cluster_compat::types::{Party, Pin, PinMode, PinOptions};
@@ -59,11 +60,13 @@ fn stalled_and_slow_pins_of_a_guest_do_not_delay_the_operator() {
             }
             sleep(secs(30)).await;
 
-            let mine = Content::new(0);
-            sim.ipfs.put(0, &mine);
-            sim.pin(0, &mine, on(&[1])).await.unwrap();
-
-            sim.until_on(&[mine], &[1], secs(3)).await;
+            // The guest gets the worker back after each pin, and must give it up again at once.
+            for mine in (100..110).map(Content::new) {
+                sim.ipfs.put(0, &mine);
+                sim.pin(0, &mine, on(&[1])).await.unwrap();
+                sim.until_on(&[mine], &[1], Duration::from_millis(400))
+                    .await;
+            }
         });
     }
 }
