@@ -231,6 +231,23 @@ async fn removal_by_name_spares_the_token_and_removal_by_cid_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn restore_by_name_means_the_own_pin_of_the_operator() {
+    let members = start().await;
+    let peer = &members.peers[0];
+    let guest = guest_flag(peer);
+    let his = run(peer, "add -Q shared");
+    let hers = run(peer, &format!("{guest} add -Q --name shared private"));
+    for cid in [&his, &hers] {
+        run(peer, &format!("pin rm --ns {cid}"));
+    }
+
+    run(peer, "pin restore shared");
+
+    let pins = run(peer, "pin ls");
+    assert!(pins.contains(&his) && !pins.contains(&hers), "{pins}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn token_reads_only_what_it_has_uploaded() {
     let mut members = Members::init(1, |_, daemon| Peer::init(daemon, |_| {})).await;
     members.start_and_wait_for_metrics(&[0]).await;

@@ -343,3 +343,24 @@ fn missing_pins_that_have_replaced_each_other_end_with_the_last_claim() {
         }
     });
 }
+
+#[test]
+fn guest_does_not_choose_the_failure_domains_of_the_operator() {
+    simulate(0, async {
+        let sim = Sim::started_with(3, |at, config| {
+            let tags = &mut config.tags.value.tags;
+            tags.insert("group".into(), ["a", "a", "b"][at].into());
+        })
+        .await;
+        let content = Content::new(0);
+        sim.ipfs.put(0, &content);
+        pin_as_guest(&sim, 0, &content, on(&[0, 1])).await;
+
+        sim.pin(0, &content, replicas(2, 2)).await.unwrap();
+        guest(&sim, 0).unpin(content.cid).await.unwrap();
+        sleep(mins(2)).await;
+
+        let allocations = sim.allocations(0, &content);
+        assert!(matches!(allocations[..], [0 | 1, 2]), "{allocations:?}");
+    });
+}

@@ -163,3 +163,28 @@ fn refuse_version(pin: &Pin) -> Result<()> {
         pin.cid
     )))
 }
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::PinOptions;
+
+    use super::*;
+
+    #[test]
+    fn token_cannot_replace_one_pin_without_bound() {
+        let token = Party::from("token/anna".to_owned());
+        let mut claims = Vec::new();
+        let mut replace = |n: usize| {
+            claims.push(Claim::new(token.clone(), PinOptions::default()));
+            let successor = wire::crdt_pb::node_cid(&n.to_be_bytes());
+            supersede(&mut claims, &token, successor, false)
+        };
+
+        for n in 0..MAX_SUCCESSORS {
+            replace(n).unwrap();
+        }
+
+        let refusal = replace(MAX_SUCCESSORS).unwrap_err();
+        assert!(refusal.message.contains("256 pins"), "{refusal}");
+    }
+}
