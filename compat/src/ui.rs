@@ -36,7 +36,7 @@ macro_rules! assets {
     };
 }
 
-const ASSETS: [Asset; 36] = assets! {
+const ASSETS: [Asset; 37] = assets! {
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
@@ -63,6 +63,7 @@ const ASSETS: [Asset; 36] = assets! {
     "peers.js": "text/javascript; charset=utf-8",
     "pin.js": "text/javascript; charset=utf-8",
     "preview.js": "text/javascript; charset=utf-8",
+    "privacy.js": "text/javascript; charset=utf-8",
     "remedy.js": "text/javascript; charset=utf-8",
     "removed.js": "text/javascript; charset=utf-8",
     "replicas.js": "text/javascript; charset=utf-8",

@@ -5,6 +5,7 @@ import { isReadOnly, may } from './about.js';
 import { Refused, get, request } from './api.js';
 import { cidLink, el, errorText, fill, set, sure } from './dom.js';
 import { lastSearch } from './files.js';
+import { uploadPrivacy } from './privacy.js';
 import { cidVersion, setCidVersion, upload } from './upload.js';
 import { acceptDrops, picker, uploadReport } from './upload-controls.js';
 
@@ -28,7 +29,7 @@ export function add({ root, signal }) {
     el('p', { class: 'actions' }, picker('Choose files', false, begin, 'primary'), picker('Choose a folder', true, begin)));
   acceptDrops(drop, begin, signal);
   root.append(uploadReport(signal), el('div', { class: 'columns' },
-    el('section', { class: 'card' }, el('h2', {}, 'Upload'), drop,
+    el('section', { class: 'card' }, el('h2', {}, 'Upload'), uploadPrivacy(), drop,
       el('p', {}, el('label', {}, 'Pin name (default: the file name)', name)),
       el('p', {}, el('label', { class: 'check' }, wrap, 'Put them into one folder')),
       importOptions()),

@@ -14,6 +14,7 @@ import { overview } from './overview.js';
 import { peer } from './peer.js';
 import { peers } from './peers.js';
 import { pin } from './pin.js';
+import { renewPrivacy, showPrivacy, watchPrivacy } from './privacy.js';
 import { removed } from './removed.js';
 import { replicas } from './replicas.js';
 import { tokens } from './tokens.js';
@@ -124,6 +125,7 @@ whenUnauthorized((reason, wantsToken) => {
 /** @param {import('./types.js').About} about */
 function introduce(about) {
   setAbout(about);
+  showPrivacy(about.privacy);
   seesOnlyOwnFiles = about.own ?? false;
   const name = document.getElementById('peername');
   if (name) name.textContent = about.peername || 'IPFS Cluster';
@@ -148,6 +150,7 @@ function showLive(isLive) {
   if (live.textContent !== text) live.textContent = text;
   live.classList.toggle('on', isLive);
   if (isLive === wasLive) return;
+  renewPrivacy();
   const until = wasLive ? ` The data shown is from ${new Date().toLocaleTimeString()}.` : '';
   lost.textContent = isLive ? '' : `The peer does not respond.${until} Reconnecting automatically.`;
   // The cluster may have changed while disconnected, so the views must reload.
@@ -162,6 +165,7 @@ async function start() {
   const mayOnlyPublish = failure instanceof Refused && failure.code === 403;
   isLimited = mayOnlyPublish || seesOnlyOwnFiles;
   if (failure && !mayOnlyPublish) note(errorText(failure));
+  if (!mayOnlyPublish) watchPrivacy();
   if (seesOnlyOwnFiles) {
     for (const link of document.querySelectorAll('nav a')) link.toggleAttribute('hidden', link.getAttribute('href') !== '#/files');
     if (!/^#\/(files|add|pin|browse)/.test(location.hash)) history.replaceState(null, '', '#/files');

@@ -9,6 +9,7 @@ import { filesOf, labelOf, percentages } from './file-info.js';
 import { health } from './health.js';
 import { icon } from './icons.js';
 import { MAX_LISTED, PAGE_ROWS, isPair, pages, sortsStates, states } from './listing.js';
+import { uploadPrivacy } from './privacy.js';
 import { upload } from './upload.js';
 import { acceptDrops, picker, uploadReport } from './upload-controls.js';
 import { size } from './values.js';
@@ -95,6 +96,7 @@ export function files(view) {
     el('div', { class: 'title' }, el('h1', {}, 'Files'), may('add') && el('p', { class: 'actions' },
       el('span', { class: 'soft wide' }, 'Drop files anywhere, or'), picker('Upload', false, send, 'primary'), picker('Upload a folder', true, send, 'wide'),
       el('a', { class: 'button', href: '#/add' }, 'More options'))),
+    may('add') && uploadPrivacy(),
     uploadReport(signal, true),
     el('form', { class: 'filters', role: 'search', onsubmit: (/** @type {Event} */ event) => { event.preventDefault(); begin(); } },
       el('label', { class: 'grow' }, el('span', { class: 'hidden' }, 'Search'), text), el('button', {}, 'Search'),

@@ -174,7 +174,7 @@
 
 /** @typedef {{ cluster_links: Record<string, string[] | null> | null }} Graph */
 
-/** @typedef {{ peername: string, read_only: boolean, gateways: string[], build?: string, own?: boolean, scope?: string, public_gateways?: string[], sites?: Record<string, string> }} About */
+/** @typedef {{ peername: string, read_only: boolean, gateways: string[], privacy?: string, build?: string, own?: boolean, scope?: string, public_gateways?: string[], sites?: Record<string, string> }} About */
 
 /** @typedef {{ name: string, cid: string | null, size?: number }} Added */
 

@@ -122,6 +122,8 @@ async fn guest_opens_and_downloads_her_upload() {
     ));
     browser.call("Page.reload", serde_json::json!({}));
     browser.wait_after_reload("/Sign out[^]*thesis.txt/.test(document.body.innerText)");
+    browser.wait("document.querySelector('#privacy:not([data-privacy=unknown])')");
+    browser.wait("document.querySelector('.upload-privacy:not([data-privacy=unknown])')");
     browser.eval("document.querySelector('main a[href^=\"#/pin/\"]').click()");
 
     browser.wait_for("chapter one");

@@ -21,7 +21,7 @@ const PAGE: &str = "<script>document.title = 'taken'</script><h1>Hello</h1>";
 const DRAWING: &str = r#"<svg xmlns="http://www.w3.org/2000/svg" width="40" height="30" onload="top.document.title = 'taken'"/>"#;
 
 /// Checks the current view with axe-core on a wide, light screen and on a narrow, dark one.
-fn check_view(browser: &mut Browser, view: &str) {
+pub(super) fn check_view(browser: &mut Browser, view: &str) {
     for (width, height, is_dark) in [(360, 640, true), (1280, 800, false)] {
         browser.set_screen(width, height, is_dark);
         check_width(browser, view);

@@ -6,3 +6,4 @@ pub(crate) mod basics;
 mod faults;
 mod files;
 pub(crate) mod peers;
+mod privacy;
