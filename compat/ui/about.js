@@ -49,27 +49,44 @@ export function siteAddress({ name, current }) {
   return host.endsWith('.localhost') ? `http://${host}:${known.gateways[0]?.split('/')[4] ?? 80}/` : `https://${host}/`;
 }
 
+/**
+ * Returns the link with which content is shared: on the gateway, or else in this web UI. It never has a path, because
+ * the CID at the start of a path would give the recipient the whole directory.
+ * @param {string} cid The content's own CID.
+ * @param {string} filename The name from which the gateway takes a file's media type, or empty for none.
+ * @returns {{ href: string, isGateway: boolean }}
+ */
+export function shareLink(cid, filename) {
+  // Mail and chat programs end a link at some of the characters that `encodeURIComponent` keeps.
+  const encoded = encodeURIComponent(filename).replace(/[!'()*]/g, (one) => `%${one.charCodeAt(0).toString(16).toUpperCase()}`);
+  const query = filename ? `?filename=${encoded}` : '';
+
+  const gateway = fileAddress(cid);
+  if (gateway) return { href: gateway + query, isGateway: true };
+  return { href: `${location.origin}${location.pathname}#/browse/${cid}${query}`, isGateway: false };
+}
+
 /** @param {string} host */
 function isLoopback(host) {
   return host === 'localhost' || host === '[::1]' || host === '::1' || host.startsWith('127.');
 }
 
 /**
- * Returns the URL of a CID or a path below it on the embedded node's gateway, under its public host name if it has one.
+ * Returns the URL of a CID on the embedded node's gateway, under its public host name if it has one.
  * Returns null if this browser cannot reach a gateway.
- * @param {string} path
+ * @param {string} cid
  * @returns {string | null}
  */
-export function fileAddress(path) {
+function fileAddress(cid) {
   const [publicHost] = known.public_gateways ?? [];
-  if (publicHost) return `https://${publicHost}/ipfs/${path}`;
+  if (publicHost) return `https://${publicHost}/ipfs/${cid}`;
   for (const gateway of known.gateways) {
     const [, kind = '', host = '', , port] = gateway.split('/');
     if (!port) continue;
     const isEverywhere = host === '0.0.0.0' || host === '::';
     if (isLoopback(host) && !isLoopback(location.hostname)) continue;
     const name = isEverywhere ? location.hostname : kind === 'ip6' ? `[${host}]` : host;
-    return `http://${name}:${port}/ipfs/${path}`;
+    return `http://${name}:${port}/ipfs/${cid}`;
   }
   return null;
 }

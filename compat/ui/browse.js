@@ -17,12 +17,16 @@ export function browse({ root, signal }) {
   const [cid] = segments;
   if (!cid || !segments.every(isSegment)) return fill(root, el('h1', {}, 'Browse'), el('p', {}, 'This is not a valid path.'));
   const names = segments.map((segment, n) => (n ? visibleText(decode(segment)) : short(cid)));
-  const name = names.at(-1) ?? '';
+  // A shared link has a file's own CID, and its name as a parameter.
+  const query = new URLSearchParams(location.hash.replace(/^[^?]*/, ''));
+  const linkedName = segments.length === 1 ? visibleText(query.get('filename') ?? '') : '';
+  const name = linkedName || (names.at(-1) ?? '');
+  const isNamedByUrl = segments.length > 1 || Boolean(linkedName);
   const top = el('a', { href: `#/pin/${cid}` }, short(cid));
   const parents = names.slice(1, -1).flatMap((one, n) => [' / ', el('a', { href: `#/browse/${segments.slice(0, n + 2).join('/')}` }, named(one))]);
   const title = el('h1', { class: 'entry' }, named(name));
   const facts = el('dl', { class: 'facts card', hidden: true });
-  const { node, buttons, load } = content(segments.join('/'), signal);
+  const { node, buttons, load } = content(segments.join('/'), signal, linkedName);
   root.append(el('nav', { class: 'crumbs', 'aria-label': 'Path' }, el('a', { href: lastSearch() }, 'All files'), ' / ', top, parents),
     title, el('p', { class: 'actions' }, buttons), el('div', { class: 'details' }, node, facts));
   const label = filesOf([cid], signal).then((pins) => labelOf(pins.get(cid)), (error) => {
@@ -31,9 +35,9 @@ export function browse({ root, signal }) {
   });
   label.then((text) => {
     fill(top, named(text || short(cid)));
-    if (text && segments.length === 1) fill(title, named(text));
+    if (text && !isNamedByUrl) fill(title, named(text));
   });
-  (segments.length > 1 ? load(name) : label.then(load)).then((entry) => {
+  (isNamedByUrl ? load(name) : label.then(load)).then((entry) => {
     if (!entry) return;
     title.prepend(icon(entry.kind, name));
     facts.hidden = false;

@@ -1,7 +1,7 @@
 // @ts-check
 // The content at a CID or at a path below it: a directory's entries or a file's preview, and the buttons to get it.
 
-import { fileAddress } from './about.js';
+import { shareLink } from './about.js';
 import { collect, get, isAbort } from './api.js';
 import { action, copy, el, errorText, fill, named, number, short, table } from './dom.js';
 import { download } from './download.js';
@@ -27,20 +27,19 @@ export function isSegment(segment) {
  * Creates the parts of a view that show content. They stay empty until `load` is called.
  * @param {string} path A CID, and optionally percent-encoded names below it.
  * @param {AbortSignal} signal
+ * @param {string} [linkedName] The file name in the link that led to this CID.
  */
-export function content(path, signal) {
+export function content(path, signal, linkedName = '') {
   const route = `/content/${path}`;
   const node = el('section', { class: 'content', 'aria-label': 'Content' });
   /** @type {{ entry: Entry, name: string } | null} */
   let found = null;
   const save = action('Download', null, async () => found ? saveEntry(route, found.entry, found.name) : undefined, 'primary');
   save.hidden = true;
-  const gateway = fileAddress(path);
-  const link = el('button', {
-    onclick: () => (gateway ? copy(gateway, 'The link to the gateway is in the clipboard.')
-      : copy(location.origin + location.pathname + location.hash, 'The link to this page is in the clipboard. It works for people who can use this web UI.')),
-  }, 'Copy link');
-  const open = gateway && el('a', { class: 'button', href: gateway, target: '_blank', rel: 'noopener noreferrer' }, 'Open at the gateway');
+
+  // The CID of a directory's entry is known only after `load`, so until then the entry has no link.
+  const isEntry = path.includes('/');
+  const sharing = el('span', { class: 'sharing' }, !isEntry && shareButtons(path, linkedName));
 
   /** @param {string} name @returns {Promise<Entry | null>} The entry, or null if it could not be read. */
   async function load(name) {
@@ -51,6 +50,7 @@ export function content(path, signal) {
       found = { entry, name: name || entry.cid };
       save.textContent = entry.kind === 'file' ? 'Download' : entry.kind === 'directory' ? 'Download as tar' : 'Download as CAR';
       save.hidden = false;
+      if (isEntry) sharing.replaceChildren(...shareButtons(entry.cid, entry.kind === 'file' ? name : ''));
       if (entry.kind === 'directory') fill(node, await directory(path, signal));
       else if (entry.kind === 'file') fill(node, await preview(route, found.name, entry.size, signal));
       else fill(node, el('p', { class: 'empty' }, entry.target ? `A symbolic link to ${entry.target}` : 'This is neither a file nor a folder.'));
@@ -60,7 +60,19 @@ export function content(path, signal) {
       return null;
     }
   }
-  return { node, buttons: [save, link, open], load };
+  return { node, buttons: [save, sharing], load };
+}
+
+/** Renders the buttons that copy and open the link to a CID. @param {string} cid @param {string} filename */
+function shareButtons(cid, filename) {
+  const { href, isGateway } = shareLink(cid, filename);
+  const message = isGateway
+    ? 'The link to the gateway is in the clipboard.'
+    : 'The link is in the clipboard. It works for people who may read all files in this web UI.';
+  const copyLink = el('button', { onclick: () => copy(href, message) }, 'Copy link');
+  if (!isGateway) return [copyLink];
+
+  return [copyLink, el('a', { class: 'button', href, target: '_blank', rel: 'noopener noreferrer' }, 'Open at the gateway')];
 }
 
 /** @param {string} route @param {Entry} entry @param {string} name */

@@ -210,6 +210,75 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     demo.stop().await;
 }
 
+/// Presses "Copy link", and returns the link.
+fn copy_link(browser: &mut Browser) -> String {
+    browser.eval("navigator.clipboard.writeText = async (text) => { window.copied = text; }");
+    browser.press("Copy link");
+    browser.eval("window.copied").as_str().unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn link_to_an_entry_does_not_reveal_its_directory() {
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
+    let name = "café #1? 100% \"a\" & 'b'+.txt";
+    let query = "?filename=caf%C3%A9%20%231%3F%20100%25%20%22a%22%20%26%20%27b%27%2B.txt";
+    let file = write(dir.path(), &format!("papers/holiday/{name}"), "sand");
+    write(dir.path(), "papers/diary.txt", "dear diary");
+
+    let add = |path: &Path| {
+        ctl(
+            &demo,
+            &["add", "-r", "-Q", "--wait", path.to_str().unwrap()],
+        )
+    };
+    let root = add(&dir.path().join("papers"));
+    let holiday_cid = add(&dir.path().join("papers/holiday"));
+    let file_cid = add(&file);
+
+    browser.open(&format!(
+        "{}/ui/#/browse/{root}/holiday",
+        url(&demo.peers()[0].rest)
+    ));
+    browser.wait("document.querySelector('.entries')");
+    let link = copy_link(&mut browser);
+    assert!(link.ends_with(&format!("/ipfs/{holiday_cid}")), "{link}");
+
+    browser.press(name);
+    browser.wait("document.querySelector('pre')");
+    let link = copy_link(&mut browser);
+    assert!(
+        link.ends_with(&format!("/ipfs/{file_cid}{query}")),
+        "{link}"
+    );
+    assert_eq!(
+        browser.eval("document.querySelector('main a[target]').href"),
+        json!(link)
+    );
+    let response = reqwest::get(link.as_str()).await.unwrap();
+    assert_eq!(response.text().await.unwrap(), "sand");
+
+    // Without a gateway, the link leads to the web UI.
+    browser.eval("import('./about.js').then((about) => about.setAbout({ gateways: [] }))");
+    browser.press("holiday");
+    browser.wait("document.querySelector('.entries')");
+    browser.press(name);
+    browser.wait("document.querySelector('pre')");
+    let link = copy_link(&mut browser);
+    let fragment = format!("#/browse/{file_cid}{query}");
+    assert!(link.ends_with(&format!("/ui/{fragment}")), "{link}");
+
+    browser.go(&fragment);
+    browser.wait("document.querySelector('pre').textContent === 'sand'");
+    assert_eq!(browser.eval("document.querySelector('h1').innerText"), name);
+    assert_eq!(browser.errors, Vec::<String>::new());
+    drop(browser);
+    demo.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
     let Some(mut browser) = Browser::start() else {
