@@ -36,7 +36,7 @@ macro_rules! assets {
     };
 }
 
-const ASSETS: [Asset; 37] = assets! {
+const ASSETS: [Asset; 38] = assets! {
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
@@ -55,6 +55,7 @@ const ASSETS: [Asset; 37] = assets! {
     "file-info.js": "text/javascript; charset=utf-8",
     "files.js": "text/javascript; charset=utf-8",
     "health.js": "text/javascript; charset=utf-8",
+    "hidden.js": "text/javascript; charset=utf-8",
     "icons.js": "text/javascript; charset=utf-8",
     "listing.js": "text/javascript; charset=utf-8",
     "names.js": "text/javascript; charset=utf-8",

@@ -20,18 +20,23 @@ export function add({ root, signal }) {
   }
   const name = el('input', { name: 'name', autocomplete: 'off' });
   const wrap = el('input', { name: 'wrap', type: 'checkbox' });
-  /** @param {import('./upload.js').Item[]} items */
-  const begin = (items) => {
-    upload(items, name.value.trim(), wrap.checked);
-    name.value = '';
+  const hidden = el('input', { name: 'include-hidden', type: 'checkbox' });
+  /** @type {import('./upload-controls.js').Uploader} */
+  const uploader = {
+    begin: (selection) => {
+      upload(selection, name.value.trim(), wrap.checked);
+      name.value = '';
+    },
+    includesHidden: () => hidden.checked,
   };
   const drop = el('div', { class: 'drop' }, el('p', {}, 'Drop files or folders here'),
-    el('p', { class: 'actions' }, picker('Choose files', false, begin, 'primary'), picker('Choose a folder', true, begin)));
-  acceptDrops(drop, begin, signal);
+    el('p', { class: 'actions' }, picker('Choose files', false, uploader, 'primary'), picker('Choose a folder', true, uploader)));
+  acceptDrops(drop, uploader, signal);
   root.append(uploadReport(signal), el('div', { class: 'columns' },
     el('section', { class: 'card' }, el('h2', {}, 'Upload'), uploadPrivacy(), drop,
       el('p', {}, el('label', {}, 'Pin name (default: the file name)', name)),
       el('p', {}, el('label', { class: 'check' }, wrap, 'Put them into one folder')),
+      el('p', {}, el('label', { class: 'check' }, hidden, 'Include hidden files, whose names start with a dot')),
       importOptions()),
     el('section', { class: 'card' }, el('h2', {}, 'Content that is already in IPFS'), byCid(signal))));
 }
@@ -46,7 +51,7 @@ function importOptions() {
     option('1', 'CID version 1 (baf…)', 'ipfs-cluster-ctl add --cid-version 1'),
     option('0', 'CID version 0 (Qm…)', 'ipfs-cluster-ctl add'),
     el('p', { class: 'soft' }, 'The same file gets a different CID with each option, so it would be stored twice. ',
-      'Folders include their hidden files, as with ', el('code', {}, '--hidden'), ', but no symbolic links or empty folders.'));
+      'Browsers leave out symbolic links and empty folders.'));
 }
 
 /** Asks for confirmation if the CID is pinned already. @param {string} target @param {AbortSignal} signal */

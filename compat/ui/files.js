@@ -89,12 +89,12 @@ export function files(view) {
   const pager = el('nav', { class: 'actions', 'aria-label': 'Pages of the list', hidden: true }, back, next, place);
   const list = table('Files', ['Name', 'Size', 'Added', 'Replicas', 'CID'], (/** @type {Row} */ row) => row.cid, cells);
   list.node.classList.add('files');
-  /** @type {import('./upload-controls.js').Begin} */
-  const send = (items) => upload(items, '', false);
-  if (may('add')) acceptDrops(list.node, send, signal);
+  /** @type {import('./upload-controls.js').Uploader} */
+  const uploader = { begin: (selection) => upload(selection, '', false), includesHidden: () => false };
+  if (may('add')) acceptDrops(list.node, uploader, signal);
   fill(root,
     el('div', { class: 'title' }, el('h1', {}, 'Files'), may('add') && el('p', { class: 'actions' },
-      el('span', { class: 'soft wide' }, 'Drop files anywhere, or'), picker('Upload', false, send, 'primary'), picker('Upload a folder', true, send, 'wide'),
+      el('span', { class: 'soft wide' }, 'Drop files anywhere, or'), picker('Upload', false, uploader, 'primary'), picker('Upload a folder', true, uploader, 'wide'),
       el('a', { class: 'button', href: '#/add' }, 'More options'))),
     may('add') && uploadPrivacy(),
     uploadReport(signal, true),

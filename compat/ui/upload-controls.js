@@ -2,19 +2,23 @@
 // The controls that start uploads and show their progress, in the Files and Add views.
 
 import { cidLink, el, errorText, fill, named, note } from './dom.js';
-import { cidVersion, clearUploads, dropped, stopUploads, uploads, watchUploads } from './upload.js';
+import { skippedText } from './hidden.js';
+import { chosen, cidVersion, clearUploads, dropped, stopUploads, uploads, watchUploads } from './upload.js';
 
-/** @typedef {(items: import('./upload.js').Item[]) => void} Begin */
+/**
+ * @typedef {object} Uploader
+ * @property {(selection: import('./upload.js').Selection) => void} begin Starts the upload.
+ * @property {() => boolean} includesHidden Returns whether the hidden files of directories are uploaded too.
+ */
 
 /**
  * Renders a button that opens the browser's file chooser, and the hidden input behind it.
- * @param {string} text @param {boolean} isFolder @param {Begin} begin @param {string} [kind] The button's class.
+ * @param {string} text @param {boolean} isFolder @param {Uploader} uploader @param {string} [kind] The button's class.
  */
-export function picker(text, isFolder, begin, kind) {
+export function picker(text, isFolder, { begin, includesHidden }, kind) {
   const input = el('input', { type: 'file', multiple: true, webkitdirectory: isFolder, hidden: true, 'aria-label': text });
   input.addEventListener('change', () => {
-    // Chromium turns a backslash into a slash in the path, but not in the name.
-    begin([...(input.files ?? [])].map((file) => ({ path: file.webkitRelativePath.slice(0, -file.name.length) + file.name, file })));
+    begin(chosen([...(input.files ?? [])], includesHidden()));
     input.value = '';
   });
   return [el('button', { type: 'button', class: kind, onclick: () => input.click() }, text), input];
@@ -22,9 +26,9 @@ export function picker(text, isFolder, begin, kind) {
 
 /**
  * Accepts files that are dropped anywhere in the window, and gives `zone` the class `over` while they are dragged.
- * @param {HTMLElement} zone @param {Begin} begin @param {AbortSignal} signal
+ * @param {HTMLElement} zone @param {Uploader} uploader @param {AbortSignal} signal
  */
-export function acceptDrops(zone, begin, signal) {
+export function acceptDrops(zone, { begin, includesHidden }, signal) {
   /** @param {boolean} isOver */
   const mark = (isOver) => zone.classList.toggle('over', isOver);
   document.addEventListener('dragover', (event) => mark(Boolean(event.dataTransfer?.types.includes('Files'))), { signal });
@@ -32,7 +36,7 @@ export function acceptDrops(zone, begin, signal) {
   document.addEventListener('drop', async (event) => {
     mark(false);
     try {
-      if (event.dataTransfer?.types.includes('Files')) begin(await dropped(event.dataTransfer));
+      if (event.dataTransfer?.types.includes('Files')) begin(await dropped(event.dataTransfer, includesHidden()));
     } catch (error) {
       note(errorText(error));
     }
@@ -55,14 +59,19 @@ export function uploadReport(signal, isBrief) {
     el('code', {}, 'ipfs-cluster-ctl add'), '. ', el('a', { href: '#/add' }, 'Change the import options'));
   // A page cannot see what the browser omits. Chromium's file chooser even skips a directory if it meets a link to it first.
   const omitted = el('p', {}, el('strong', {}, 'An uploaded folder may be incomplete. '),
-    'Browsers leave out empty folders and symbolic links, and sometimes the folder that a link points to. To store everything, use ',
-    el('code', {}, 'ipfs-cluster-ctl add -r --hidden'), '.');
-  const node = el('div', { class: 'card uploads' }, el('p', { class: 'actions' }, status, stop, clear), bar, omitted, done, hint);
+    'Browsers leave out empty folders and symbolic links, and sometimes the folder that a link points to. To store them, use ',
+    el('code', {}, 'ipfs-cluster-ctl add -r'), '.');
+  const skippedNames = el('span');
+  const skipped = el('p', { role: 'status' }, skippedNames, ' To upload hidden files, select “Include hidden files”',
+    isBrief && [' under ', el('a', { href: '#/add' }, 'More options')], '.');
+  const node = el('div', { class: 'card uploads' }, el('p', { class: 'actions' }, status, stop, clear), bar, skipped, omitted, done, hint);
   const draw = () => {
     node.hidden = !uploads.text;
     bar.hidden = stop.hidden = uploads.part === null;
     clear.hidden = !stop.hidden;
     omitted.hidden = !uploads.outcomes.some(({ cid, hasFolder }) => cid && hasFolder);
+    skipped.hidden = !uploads.skipped.count;
+    fill(skippedNames, uploads.skipped.count > 0 && skippedText(uploads.skipped));
     bar.value = uploads.part ?? 0;
     if (status.textContent !== uploads.text) status.textContent = uploads.text;
     fill(done, uploads.outcomes.filter(({ error }) => error || !isBrief).map(({ title, cid, error }) => el('li', {},

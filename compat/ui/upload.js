@@ -3,12 +3,15 @@
 
 import { Unreachable, address, authorization, isAbort, parse, request, signedIn, visibleText } from './api.js';
 import { errorText, note, number } from './dom.js';
+import { addSkipped, emptiedDirectories, hiddenEntry } from './hidden.js';
 import { size } from './values.js';
 
 /** @typedef {import('./types.js').Added} Added */
 /** @typedef {{ path: string, file: File }} Item */
 
-/** The files that become one pin. @typedef {{ title: string, isNamed: boolean, isWrapped: boolean, cidVersion: string, items: Item[], bytes: number }} Job */
+/** The files to upload, and the paths of the hidden entries that were skipped. @typedef {{ items: Item[], hidden: string[] }} Selection */
+
+/** The files that become one pin. @typedef {{ title: string, isNamed: boolean, isWrapped: boolean, cidVersion: string, items: Item[], hidden: string[], bytes: number }} Job */
 
 /** @typedef {{ title: string, cid: string | null, error: string, hasFolder: boolean }} Outcome */
 
@@ -19,6 +22,11 @@ export const MAX_FILES = 20000;
 const CID_VERSION_KEY = 'ipfs-cluster cid-version';
 
 const STOPPED = 'Stopped; it is not pinned.';
+
+const ONLY_HIDDEN = 'Nothing was uploaded, because the folder has only hidden files.';
+
+/** @type {import('./hidden.js').Skipped} */
+const NONE_SKIPPED = { count: 0, paths: [] };
 
 const MAY_BE_PINNED = 'Everything was sent, so it may be pinned. Check the list of files.';
 
@@ -41,6 +49,8 @@ export const uploads = {
   text: '',
   /** @type {Outcome[]} */
   outcomes: [],
+  /** The hidden entries that were skipped since the queue was last idle. */
+  skipped: NONE_SKIPPED,
 };
 
 /** @type {Set<() => void>} */
@@ -74,7 +84,7 @@ export function setCidVersion(version) {
 
 /** Forgets the uploads that have finished. */
 export function clearUploads() {
-  show({ text: '', outcomes: [] });
+  show({ text: '', outcomes: [], skipped: NONE_SKIPPED });
 }
 
 /** Aborts the running upload and clears the queue. */
@@ -85,25 +95,34 @@ export function stopUploads() {
 
 /**
  * Queues files for upload. Each top-level entry becomes its own pin, unless `isWrapped` puts all into one directory.
- * @param {Item[]} items
+ * @param {Selection} selection
  * @param {string} name
  * @param {boolean} isWrapped
  */
-export function upload(items, name, isWrapped) {
-  if (!items.length) return note('The selection contains no files.');
+export function upload({ items, hidden }, name, isWrapped) {
+  if (!items.length && !hidden.length) return note('The selection contains no files.');
   if (items.length > MAX_FILES) {
     return note(`The web UI uploads at most ${number(MAX_FILES)} files at once. For more, use ipfs-cluster-ctl add -r.`);
   }
+
   /** @type {Map<string, Job>} */
   const jobs = new Map();
-  for (const item of items) {
-    const top = isWrapped ? '' : item.path.split('/')[0] ?? '';
-    const job = jobs.get(top) ?? { title: name || top, isNamed: Boolean(name), isWrapped, cidVersion: cidVersion(), items: [], bytes: 0 };
+  /** @param {string} path */
+  const jobOf = (path) => {
+    const top = isWrapped ? '' : path.split('/')[0] ?? '';
+    const job = jobs.get(top) ?? { title: name || top, isNamed: Boolean(name), isWrapped, cidVersion: cidVersion(), items: [], hidden: [], bytes: 0 };
     jobs.set(top, job);
+    return job;
+  };
+  for (const item of items) {
+    const job = jobOf(item.path);
     job.items.push(item);
     job.bytes += item.file.size;
     total += item.file.size;
   }
+  for (const path of hidden) jobOf(path).hidden.push(path);
+
+  show({ skipped: addSkipped(isRunning ? uploads.skipped : NONE_SKIPPED, hidden) });
   waiting.push(...jobs.values());
   if (!isRunning) work();
 }
@@ -119,6 +138,7 @@ async function work() {
     /** @type {Outcome} */
     const outcome = { title, cid: null, error: '', hasFolder: job.items.some(({ path }) => path.includes('/')) };
     try {
+      if (!job.items.length) throw new Error(ONLY_HIDDEN);
       const added = await send(job, (now) => {
         const all = Math.min(sent + Math.min(now, bytes), total);
         const more = waiting.length ? `, ${number(waiting.length)} more to come` : '';
@@ -152,19 +172,35 @@ function ask(event) {
 }
 
 /**
+ * Returns the parts of an upload's request: its files, and the directories that had only hidden entries.
+ * @param {Item[]} items
+ * @param {string[]} hidden
+ * @returns {Item[]}
+ */
+function partsOf(items, hidden) {
+  const emptied = emptiedDirectories(items.map(({ path }) => path), hidden);
+  if (!emptied.length) return items;
+
+  const file = new File([], '', { type: 'application/x-directory' });
+  const parts = [...items, ...emptied.map((path) => ({ path, file }))];
+  // Sorting keeps the entries of each directory together, as the peer expects.
+  return parts.sort((a, b) => (a.path < b.path ? -1 : 1));
+}
+
+/**
  * Sends one upload. It uses XMLHttpRequest, because fetch does not report upload progress.
  * @param {Job} job
  * @param {(bytes: number) => void} onProgress
  * @returns {Promise<Added[]>}
  */
-async function send({ title, isNamed, isWrapped, cidVersion, items }, onProgress) {
+async function send({ title, isNamed, isWrapped, cidVersion, items, hidden }, onProgress) {
   const query = new URLSearchParams({ 'stream-channels': 'false', 'cid-version': cidVersion, 'raw-leaves': String(cidVersion === '1'), name: title });
   // If the content is already pinned, the pin keeps its options. Only a name that the user has typed replaces its name.
   query.set('existing', isNamed ? 'merge' : 'keep');
   if (isWrapped) query.set('wrap-with-directory', 'true');
   const form = new FormData();
   // The peer expects URL-encoded file names.
-  for (const { path, file } of items) form.append('file', file, path.split('/').map(encodeURIComponent).join('/'));
+  for (const { path, file } of partsOf(items, hidden)) form.append('file', file, path.split('/').map(encodeURIComponent).join('/'));
   const { signal } = stopped;
   onProgress(0);
   // Check the credentials with a small request first, so that a large upload does not end in a 401.
@@ -199,16 +235,48 @@ async function send({ title, isNamed, isWrapped, cidVersion, items }, onProgress
   }
 }
 
-/** Collects the dropped files, recursing into directories. @param {DataTransfer} transfer @returns {Promise<Item[]>} */
-export async function dropped(transfer) {
+/**
+ * Collects the files from the browser's file chooser.
+ * @param {File[]} files
+ * @param {boolean} includesHidden
+ * @returns {Selection}
+ */
+export function chosen(files, includesHidden) {
   /** @type {Item[]} */
   const items = [];
+  /** @type {Set<string>} */
+  const hidden = new Set();
+  for (const file of files) {
+    // Chromium turns a backslash into a slash in the path, but not in the name.
+    const path = file.webkitRelativePath.slice(0, -file.name.length) + file.name;
+    const skipped = includesHidden ? null : hiddenEntry(path);
+    if (skipped) hidden.add(skipped);
+    else items.push({ path, file });
+  }
+  return { items, hidden: [...hidden] };
+}
+
+/**
+ * Collects the dropped files, recursing into directories.
+ * @param {DataTransfer} transfer
+ * @param {boolean} includesHidden
+ * @returns {Promise<Selection>}
+ */
+export async function dropped(transfer, includesHidden) {
+  /** @type {Item[]} */
+  const items = [];
+  /** @type {string[]} */
+  const hidden = [];
   // The entries must be read synchronously, because they become invalid once the drop listener returns.
   const entries = [...transfer.items].map((item) => item.webkitGetAsEntry());
   /** @param {FileSystemEntry | null} entry */
   const take = async (entry) => {
     if (!entry || items.length > MAX_FILES) return;
     const path = entry.fullPath.replace(/^\//, '');
+    if (!includesHidden && hiddenEntry(path)) {
+      hidden.push(path);
+      return;
+    }
     if (entry.isFile) {
       const { file } = /** @type {FileSystemFileEntry} */ (entry);
       items.push({ path, file: await new Promise((resolve, reject) => file.call(entry, resolve, reject)) });
@@ -224,11 +292,11 @@ export async function dropped(transfer) {
   };
   const empty = [];
   for (const entry of entries) {
-    const before = items.length;
+    const before = items.length + hidden.length;
     await take(entry);
-    if (entry && items.length === before) empty.push(`“${visibleText(entry.name)}”`);
+    if (entry && items.length + hidden.length === before) empty.push(`“${visibleText(entry.name)}”`);
   }
   // If nothing is uploaded at all, `upload` says why.
-  if (empty.length && items.length && items.length <= MAX_FILES) note(`Folders without files were left out: ${empty.join(', ')}.`);
-  return items;
+  if (empty.length && (items.length || hidden.length) && items.length <= MAX_FILES) note(`Folders without files were left out: ${empty.join(', ')}.`);
+  return { items, hidden };
 }

@@ -395,6 +395,80 @@ async fn uploads_and_searches_say_what_they_leave_out() {
     demo.stop().await;
 }
 
+/// Waits until the Add view reports an upload with the CID that ctl gives `path` with `flags`.
+fn wait_for_upload(browser: &mut Browser, demo: &Demo, path: &Path, flags: &[&str]) {
+    let mut args = vec!["add", "-r", "-Q", "--no-pin", "--cid-version", "1"];
+    args.extend_from_slice(flags);
+    args.push(path.to_str().unwrap());
+    let cid = ctl(demo, &args);
+
+    browser.wait_for("Added and pinned.");
+    assert_eq!(
+        browser.eval("document.querySelector('.uploads a.cid').title"),
+        json!(cid)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directory_upload_skips_hidden_files_like_ctl() {
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
+    let is_reported = "!document.querySelector('.uploads').hidden";
+    browser.set_screen(1280, 800, false);
+    browser.open(&format!("{}/ui/#/add", url(&demo.peers()[0].rest)));
+    browser.wait_for("Drop files or folders here");
+
+    // The chosen directory is uploaded although its own name starts with a dot.
+    let site = dir.path().join(".site");
+    for name in [
+        "index.html",
+        ".env",
+        ".git/HEAD",
+        ".git/config",
+        ".well-known/security.txt",
+        "logs/.keep",
+    ] {
+        write(&site, name, name);
+    }
+    let skipped = "Skipped 4 hidden files or folders: “.site/.well-known”, ";
+    browser.choose("input[webkitdirectory]", std::slice::from_ref(&site));
+    wait_for_upload(&mut browser, &demo, &site, &[]);
+    browser.wait_for(skipped);
+    check_view(&mut browser, "add");
+    browser.press("Dismiss");
+
+    browser.drop_on(".drop", std::slice::from_ref(&site), is_reported);
+    wait_for_upload(&mut browser, &demo, &site, &[]);
+    browser.wait_for(skipped);
+    browser.press("Dismiss");
+
+    let secrets = dir.path().join("secrets");
+    for n in 0..12 {
+        write(&secrets, &format!(".key{n}"), "secret");
+    }
+    browser.choose("input[webkitdirectory]", std::slice::from_ref(&secrets));
+    browser.wait_for("Nothing was uploaded, because the folder has only hidden files.");
+    browser.wait_for("1 failed.");
+    browser.wait_for("and 2 more.");
+    browser.press("Dismiss");
+
+    let file = site.join(".env");
+    browser.drop_on(".drop", std::slice::from_ref(&file), is_reported);
+    wait_for_upload(&mut browser, &demo, &file, &[]);
+    browser.press("Dismiss");
+
+    browser.eval("document.querySelector('[name=include-hidden]').click()");
+    browser.choose("input[webkitdirectory]", std::slice::from_ref(&site));
+    wait_for_upload(&mut browser, &demo, &site, &["--hidden"]);
+    assert!(!browser.text().contains("Skipped"));
+    assert_eq!(browser.errors, Vec::<String>::new());
+    drop(browser);
+    demo.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn published_name_is_rolled_back_with_a_token_for_publishing() {
     let Some(mut browser) = Browser::start() else {
