@@ -11,13 +11,15 @@ use super::Error;
 /// fails and is restarted is better than one that hangs silently at startup.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
+const REDACTED: &str = "REDACTED";
+
 /// Fetches the text of a configuration, following redirects.
 pub(super) async fn fetch(url: &str) -> Result<String, Error> {
     let shown = display_source(url);
     tracing::info!(target: "config", "loading configuration from {shown}");
 
     let unreachable = |reason: reqwest::Error| {
-        tracing::error!(target: "config", "{reason}");
+        tracing::error!(target: "config", "{} for {shown}", reason.without_url());
         Error::Fetch(url.to_owned())
     };
     let client = reqwest::Client::builder()
@@ -43,20 +45,31 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
     let body = cluster_types::text::decode(body, &shown);
     let status = response.status().as_u16();
     if status >= 300 {
+        // An error page may repeat the query.
+        let body = if url.contains('?') {
+            REDACTED.to_owned()
+        } else {
+            body
+        };
         return Err(Error::FetchStatus { status, body });
     }
     Ok(body)
 }
 
-/// Returns the URL of a remote configuration without its user name and password, for logs and error
-/// messages. An `@` in the path, as in `/repo@main/service.json`, is kept.
+/// Returns the URL of a remote configuration without its user name, password and query, for logs
+/// and error messages. An `@` in the path, as in `/repo@main/service.json`, is kept.
 pub fn display_source(url: &str) -> String {
+    let (url, query) = match url.split_once('?') {
+        Some((url, _)) => (url, format!("?{REDACTED}")),
+        None => (url, String::new()),
+    };
+
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let host = authority
         .rsplit_once('@')
         .map_or(authority, |(_, host)| host);
-    format!("{scheme}{host}{path}")
+    format!("{scheme}{host}{path}{query}")
 }
 
 /// Prepends `http://` to a URL that has no scheme, such as `127.0.0.1:8080/ipns/…`.

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use cluster_compat::config::{Config, Consensus, Engine, Error, IpfsHttp, go_error};
+use cluster_compat::config::{
+    Config, Consensus, Engine, Error, IpfsHttp, display_source, go_error,
+};
 use cluster_compat::text::one_line;
 use cluster_compat::types::{Cid, PinInfoShort};
 use futures::StreamExt as _;
@@ -76,7 +78,7 @@ pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
         Ok((config, _)) => {
             let source = format!(
                 "Available ({})",
-                config.source.as_deref().unwrap_or_default()
+                display_source(config.source.as_deref().unwrap_or_default())
             );
             (source, daemon_of(follower, &config))
         }
@@ -85,7 +87,10 @@ pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
             let daemon =
                 IpfsHttp::from_env(&follower.env).map_err(|cause| failure(cause, operation))?;
             (
-                format!("failed retrieving configuration source ({url})"),
+                format!(
+                    "failed retrieving configuration source ({})",
+                    display_source(&url)
+                ),
                 daemon,
             )
         }
