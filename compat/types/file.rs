@@ -112,6 +112,24 @@ pub fn open_private(options: &mut OpenOptions, path: &Path) -> io::Result<File> 
     Ok(file)
 }
 
+/// Leaves only its owner's permissions to a file or directory that is open to all users. Performs
+/// blocking I/O.
+pub fn close_to_others(path: &Path) -> io::Result<()> {
+    let found = fs::metadata(path)?;
+    if !is_open_to_all(&found) {
+        return Ok(());
+    }
+
+    fs::set_permissions(
+        path,
+        Permissions::from_mode(found.permissions().mode() & !0o077),
+    )?;
+    if is_open_to_all(&fs::metadata(path)?) {
+        return Err(io::Error::other("the file system ignores permissions"));
+    }
+    Ok(())
+}
+
 fn is_open_to_all(file: &fs::Metadata) -> bool {
     file.permissions().mode() & 0o007 != 0
 }

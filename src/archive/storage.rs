@@ -1,13 +1,16 @@
 //! The files of an archive, in a directory or an S3 bucket. A file appears completely or not at
 //! all.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_types::file::{close_to_others, sync_directory};
 use futures::TryStreamExt as _;
 use object_store::buffered::BufWriter;
 use object_store::client::{HttpConnector, ReqwestConnector};
@@ -64,6 +67,8 @@ pub(crate) const LOCK: Kind = Kind {
     suffix: "",
 };
 
+type Warn = Rc<dyn Fn(&str)>;
+
 impl Kind {
     pub(crate) fn file(self, name: &str) -> String {
         format!("{}/{name}{}", self.directory, self.suffix)
@@ -107,6 +112,8 @@ pub struct Archive {
     requests: Requests,
     location: String,
     dir: Option<PathBuf>,
+    /// Tells the user that other users can read the archive. It is called at most once.
+    warn_of_modes: Cell<Option<Warn>>,
     secrets: Vec<String>,
 }
 
@@ -158,6 +165,7 @@ impl Archive {
             requests: Requests::new(Arc::new(PrefixStore::new(bucket, prefix))),
             location: location.to_owned(),
             dir: None,
+            warn_of_modes: Cell::default(),
             secrets,
         })
     }
@@ -184,6 +192,7 @@ impl Archive {
             requests: Requests::new(Arc::new(store)),
             location: location.to_owned(),
             dir: Some(dir),
+            warn_of_modes: Cell::default(),
             secrets: Vec::new(),
         })
     }
@@ -191,6 +200,9 @@ impl Archive {
     /// Sets the function that tells the user why a command waits for the storage.
     #[must_use]
     pub fn warn_with(mut self, warn: impl Fn(&str) + 'static) -> Self {
+        let warn: Warn = Rc::new(warn);
+        self.warn_of_modes.set(Some(Rc::clone(&warn)));
+
         let secrets = self.secrets.clone();
         self.requests.warn =
             Box::new(move |cause| warn(&requests::waiting(&redact(&cause.to_string(), &secrets))));
@@ -361,17 +373,22 @@ impl Archive {
     ) -> Result<()> {
         let path = kind.path(name);
         let content = content.into();
+        self.prepare_directory(kind)?;
+
         let written = self.requests.run(None, async |_| {
             self.requests.store.put(&path, content.clone()).await
         });
         written
             .await
-            .map(drop)
-            .map_err(|failure| self.failed("write", &kind.file(name), failure))
+            .map_err(|failure| self.failed("write", &kind.file(name), failure))?;
+        self.close_to_others(&kind.file(name));
+        Ok(())
     }
 
     /// Writes a file of any size.
     pub(crate) async fn upload(&self, kind: Kind, name: &str, content: &Scratch) -> Result<()> {
+        self.prepare_directory(kind)?;
+
         let written = self.requests.run(None, async |_| {
             let store = Arc::clone(&self.requests.store);
             let mut writer = BufWriter::new(store, kind.path(name)).with_max_concurrency(2);
@@ -397,7 +414,36 @@ impl Archive {
         let scratch_result = written
             .await
             .map_err(|failure| self.failed("write", &kind.file(name), failure))?;
+        self.close_to_others(&kind.file(name));
         scratch_result.map_err(Error::Scratch)
+    }
+
+    /// Closes the directory of a kind of file to other users before anything is written there.
+    /// Performs blocking I/O.
+    fn prepare_directory(&self, kind: Kind) -> Result<()> {
+        let Some(dir) = &self.dir else { return Ok(()) };
+
+        let subdir = dir.join(kind.directory);
+        if !subdir.is_dir() {
+            let created = std::fs::DirBuilder::new().recursive(true).create(&subdir);
+            created
+                .and_then(|()| sync_directory(dir))
+                .map_err(|cause| Error::Storage(self.describe("create", kind.directory, &cause)))?;
+        }
+        self.close_to_others(kind.directory);
+        Ok(())
+    }
+
+    /// Makes a local file or directory private if all users can open it. One that is shared only
+    /// with a group stays so. Performs blocking I/O.
+    fn close_to_others(&self, file: &str) {
+        let Some(dir) = &self.dir else { return };
+
+        if let Err(cause) = close_to_others(&dir.join(file))
+            && let Some(warn) = self.warn_of_modes.take()
+        {
+            warn(&self.describe("keep other users out of", file, &cause));
+        }
     }
 
     /// Deletes a file if it exists.

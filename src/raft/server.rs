@@ -203,7 +203,13 @@ async fn receive_snapshot(
     let header = read_snapshot_frame(&mut stream, MAX_FRAME_BYTES, limit).await?;
     let header = decode_snapshot_header(&header).map_err(io::Error::other)?;
 
-    let mut pins = tokio::fs::File::create(file.path()).await?;
+    let mut pins = tokio::fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(file.path())
+        .await?;
     loop {
         let chunk = read_snapshot_frame(&mut stream, CHUNK_BYTES, limit).await?;
         if chunk.is_empty() {

@@ -210,7 +210,11 @@ fn export_pins(view: &dyn KvRead, directory: &Path) -> Result<TempFile, Error> {
     let failed = |cause: std::io::Error| {
         Error::Message(format!("writing {}: {cause}", file.path().display()))
     };
-    let mut out = BufWriter::with_capacity(CHUNK_BYTES, File::create(file.path()).map_err(failed)?);
+    let mut out = BufWriter::with_capacity(
+        CHUNK_BYTES,
+        cluster_types::file::open_private(File::options().write(true).truncate(true), file.path())
+            .map_err(failed)?,
+    );
 
     let mut outcome = Ok(());
     let mut n_rows = 0;
