@@ -539,6 +539,11 @@ pub trait ClusterApi: Send + Sync + 'static {
         Ok(About::default())
     }
 
+    /// Returns whether strangers can fetch the content of this peer's IPFS daemon.
+    fn privacy(&self) -> cluster_types::Privacy {
+        cluster_types::Privacy::Unknown
+    }
+
     /// Lists the peers whose IPFS daemons [`ClusterApi::query_daemon`] can ask: first this peer,
     /// and then the trusted peers that are online.
     fn daemon_peers(&self) -> Vec<PeerId> {

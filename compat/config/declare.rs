@@ -96,6 +96,27 @@ impl<T: Value + Default + Clone + fmt::Debug + PartialEq> Codec<T> for IfPresent
     }
 }
 
+/// A codec for a key that may be left without a value.
+pub(super) struct IfSet;
+
+impl<T: Value + Default + Clone + fmt::Debug + PartialEq> Codec<Option<T>> for IfSet {
+    type Stored = Optional<T>;
+
+    fn store(&self, value: &Option<T>, _include_defaults: bool) -> Optional<T> {
+        Optional(value.clone())
+    }
+
+    fn apply(
+        &self,
+        stored: Optional<T>,
+        value: &mut Option<T>,
+        _at: KeyLocation<'_>,
+    ) -> Result<(), String> {
+        *value = stored.0;
+        Ok(())
+    }
+}
+
 macro_rules! identity_codecs {
     ($($type:ty),*) => {
         $(

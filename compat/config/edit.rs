@@ -23,13 +23,19 @@ pub fn with_storage_limit(text: &str, bytes: u64) -> Option<String> {
 /// text `value`. A missing component is added. Returns `None` if the configuration comes from a
 /// `source` URL.
 pub fn with_connector_value(text: &str, component: &str, key: &str, value: &str) -> Option<String> {
+    with_value(text, &[CONNECTOR, component, key], value)
+}
+
+/// Like [`with_connector_value`], for the key at any `path`, such as `["api", "ipfsproxy",
+/// "mode"]`.
+pub fn with_value(text: &str, path: &[&str], value: &str) -> Option<String> {
     let json = json::parse(text).ok()?;
     let document = Document::new(&json).ok()?;
     if !document.source.is_empty() {
         return None;
     }
 
-    let (old, new) = replacement(&json, &[CONNECTOR, component, key], value)?;
+    let (old, new) = replacement(&json, path, value)?;
     // `old` is a slice of `text`.
     let start = old.as_ptr().addr().checked_sub(text.as_ptr().addr())?;
     Some([text.get(..start)?, &new, text.get(start + old.len()..)?].concat())

@@ -34,6 +34,7 @@ pub mod flat;
 mod gateways;
 pub mod hosts;
 mod identity;
+mod import;
 mod informer;
 mod ipfs;
 mod json;
@@ -76,11 +77,12 @@ pub use self::crdt::{Batching, Compaction, Crdt};
 pub use self::datastore::{Badger, Badger3, Datastore, Leveldb, Lmdb, Pebble};
 use self::declare::TableMapping as _;
 pub use self::disk::{make_folder, read_text, write_private};
-pub use self::edit::{with_connector_value, with_storage_limit};
+pub use self::edit::{with_connector_value, with_storage_limit, with_value};
 pub use self::embedded::Embedded;
 use self::file::{Document, SECTIONS};
 pub use self::gateways::{PublicGateway, PublicGateways};
 pub use self::identity::Identity;
+pub use self::import::Import;
 pub use self::informer::{Disk, DiskMetric, PinQueue, Tags};
 pub use self::ipfs::{ApiAuth, IpfsHttp};
 use self::json::{Json, Writer};
@@ -206,6 +208,8 @@ pub struct Config {
     pub blockstore: Section<Blockstore>,
     /// Settings of the embedded IPFS node's role in the IPFS network (`ipfs_connector.network`).
     pub network: Section<NodeNetwork>,
+    /// The defaults with which the embedded IPFS node adds files (`ipfs_connector.import`).
+    pub import: Section<Import>,
     /// The host names and IPNS keys of published names (`ipfs_connector.names`).
     pub names: Section<Names>,
     /// Settings of the client for an external IPFS daemon (`ipfs_connector.ipfshttp`).
@@ -379,6 +383,7 @@ impl Config {
         config.embedded.present = false;
         config.blockstore.present = false;
         config.network.present = false;
+        config.import.present = false;
         config.names.present = false;
         config.verify.present = false;
         config.undo.present = false;
@@ -521,6 +526,7 @@ impl Config {
             embedded: Section::default(),
             blockstore: Section::default(),
             network: Section::default(),
+            import: Section::default(),
             names: Section::default(),
             ipfshttp: Section::default(),
             stateless: Section::default(),
@@ -577,6 +583,7 @@ impl Config {
             (1, &mut self.restapi),
             (2, &mut self.blockstore),
             (2, &mut self.embedded),
+            (2, &mut self.import),
             (2, &mut self.ipfshttp),
             (2, &mut self.names),
             (2, &mut self.network),

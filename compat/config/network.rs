@@ -1,6 +1,6 @@
 //! The `ipfs_connector.network` section: what the embedded node dials, announces and serves to the
-//! public. The section does not select an IPFS connector, and has no effect with an external
-//! daemon.
+//! public. The section does not select an IPFS connector. With an external daemon, only `private`
+//! has an effect.
 
 use std::path::{Path, PathBuf};
 
@@ -43,12 +43,20 @@ section! {
     /// Configuration of the embedded IPFS node's role in the IPFS network.
     #[non_exhaustive]
     NodeNetwork, NodeNetworkTable = "network.jsonConfig" {
+        /// Whether the cluster's IPFS network is private. The embedded node then needs a
+        /// `swarm.key`, and public members get no content. Default false.
+        pub private: bool = false => "Private" IfPresent unless_default;
         /// Ranges such as `/ip4/10.0.0.0/ipcidr/8` that the node does not dial, or the preset
         /// `server`. Default empty.
         pub address_filters: Vec<String> = Vec::new() => "AddressFilters" IfPresent unless_default;
         /// Addresses that the node announces in addition to the others. Default empty.
         pub append_announce_multiaddress: Vec<Multiaddr> = Vec::new()
             => "AppendAnnounceMultiaddress" AddrList("error parsing network.append_announce_multiaddress") unless_default;
+        /// Addresses and ranges that the node does not announce. Default empty.
+        pub no_announce_multiaddress: Vec<Multiaddr> = Vec::new()
+            => "NoAnnounceMultiaddress" AddrList("error parsing network.no_announce_multiaddress") unless_default;
+        /// Whether the node asks the router to forward its ports, by UPnP. Default true.
+        pub port_mapping: bool = true => "PortMapping" IfPresent unless_default;
         /// The certificate chain for secure WebSocket listeners, in PEM format. Default empty.
         pub ssl_cert_file: String = String::new() => "SSLCertFile" Plain omit_empty;
         /// The private key of that certificate, in PEM format. Default empty.

@@ -44,7 +44,7 @@ const OBSOLETE_KEYS: [&str; 26] = [
 
 /// Keys that restrict access, and that restrict nothing if they are empty. An empty `trusted_peers`
 /// trusts nobody.
-const ACCESS_KEYS: [&str; 14] = [
+const ACCESS_KEYS: [&str; 15] = [
     "address_filters",
     "allowed_hosts",
     "api_token",
@@ -55,6 +55,7 @@ const ACCESS_KEYS: [&str; 14] = [
     "denylists",
     "gateway_allowed_hosts",
     "gateway_allowed_origins",
+    "private",
     "require_token",
     "secret",
     "ssl_cert_file",

@@ -2008,6 +2008,7 @@ components:
         own: { type: boolean, description: "Present if the token of the request has the scope `own`" }
         party: { type: string, description: "The party of the request's claims, if its token has the scope `add` or `own`" }
         scope: { type: string, enum: [read, add, write, admin], description: The scope of the request's token if it has one }
+        privacy: { type: string, enum: [public, private], description: "Whether the IPFS daemon has a swarm key; absent if that is unknown" }
         public_gateways: { type: array, items: { type: string }, description: The public host names of the gateway }
         sites: { type: object, additionalProperties: { type: string }, description: The published name of each host name }
         read_only: { type: boolean }

@@ -51,6 +51,8 @@ struct AboutResponse {
     /// The party of the caller's claims, unless that is the users.
     #[serde(skip_serializing_if = "Option::is_none")]
     party: Option<cluster_types::Party>,
+    #[serde(skip_serializing_if = "cluster_types::Privacy::is_unknown")]
+    privacy: cluster_types::Privacy,
     #[serde(flatten)]
     hosts: PublicHosts,
 }
@@ -75,6 +77,7 @@ pub(super) async fn about(call: Call) -> Answer {
         scope,
         party,
         hosts,
+        privacy: call.api.privacy(),
         peer: call.api.about().await?,
         build: cluster_types::build(),
         own: call.api.is_limited_to_own_pins(),

@@ -3,10 +3,10 @@
 pub use cluster_config::{
     ApiAuth, Authorizations, Badger, Badger3, Balanced, Batching, BlockDirectory, Blockstore,
     Cluster, Compaction, Config, ConnectionManager, Consensus, Crdt, Datastore, Disk, DiskMetric,
-    Embedded, Engine, Env, Error, HttpApi, Identity, IpfsHttp, Leveldb, Limits, Lmdb, Metrics,
-    Names, NodeNetwork, Pebble, PinQueue, ProvideStrategy, Proxy, PublicGateway, PublicGateways,
-    Pubsub, Pubsubmon, Raft, Repair, ResourceManager, Section, Stateless, Tags, TokenLimits,
-    Tracing, Undo, Verify, display_source, go_error, is_domain, make_folder, parse_secret,
-    read_text, with_connector_value, with_storage_limit, write_private,
+    Embedded, Engine, Env, Error, HttpApi, Identity, Import, IpfsHttp, Leveldb, Limits, Lmdb,
+    Metrics, Names, NodeNetwork, Pebble, PinQueue, ProvideStrategy, Proxy, PublicGateway,
+    PublicGateways, Pubsub, Pubsubmon, Raft, Repair, ResourceManager, Section, Stateless, Tags,
+    TokenLimits, Tracing, Undo, Verify, display_source, go_error, is_domain, make_folder,
+    parse_secret, read_text, with_connector_value, with_storage_limit, with_value, write_private,
 };
 pub use cluster_config::{flat, peerstore};

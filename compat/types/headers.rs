@@ -6,6 +6,9 @@ use http::HeaderName;
 /// peer's ID. Earlier releases send `true`.
 pub const FROM_CLUSTER: HeaderName = HeaderName::from_static("x-from-cluster");
 
+/// The request header in which a peer gives its embedded IPFS node the key of its own requests.
+pub const PEER_KEY: HeaderName = HeaderName::from_static("x-cluster-peer-key");
+
 /// The response header of `pin/ls?cluster-status=true`. It tells an upper cluster that `pin/add`
 /// records it as an owner of the pin and does not reset the options of an existing pin.
 pub const MERGES_PINS: HeaderName = HeaderName::from_static("x-cluster-merges-pins");

@@ -132,6 +132,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
 
     let ipfs = kubo::Client::new(&config.ipfshttp)
         .map_err(Error::step("creating IPFS Connector component"))?;
+    if let Some(node) = &node {
+        ipfs.set_peer_key(&node.peer_keys().own);
+    }
     let daemon_rules = daemon_rules(config, &ipfs, node.is_some());
     ipfs.load_temp_pins(Arc::new(db.clone()))
         .map_err(Error::step("creating IPFS Connector component"))?;
@@ -155,7 +158,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
 
     let tracker_tasks = Tasks::new();
     let queue_bytes = config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR;
-    let daemon_seen = DaemonSeen::default();
+    let privacy = super::privacy::of(config, node.as_ref());
+    let daemon_seen = DaemonSeen::with_privacy(privacy);
     let seen = daemon_seen.clone();
     let tracker = Tracker::start(TrackerArgs {
         config: config.stateless.value.clone(),
@@ -232,12 +236,13 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
 
     cluster.set_admission(admission);
-    cluster.set_settings(super::settings::of(config, node.is_some()));
+    cluster.set_settings(super::settings::of(config, privacy));
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
-        connect_node(config, &cluster, node);
+        connect_node(config, &cluster, node)?;
     }
 
+    cluster.watch_adopted_pins(config.folder.join(super::ADOPTED_PINS));
     super::embedded::report_denylists(config, &cluster, node.as_ref());
     super::names::start(config, &cluster, node.as_ref());
     let addresses = browser_addresses(&args, &sockets.rest, node.as_ref());
@@ -287,10 +292,15 @@ fn token_domain(config: &Config, consensus: &dyn Consensus) -> String {
 }
 
 /// Gives the peer and its embedded IPFS node access to each other.
-fn connect_node(config: &Config, cluster: &Cluster, node: &Node) {
+fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), Error> {
     let has_gateway = !node.gateways().is_empty();
     cluster.set_public_hosts(super::settings::public_hosts(config, has_gateway));
     cluster.set_embedded_content(node.stored_blocks(), node.denylist());
+
+    let relay = kubo::Client::new(&config.ipfshttp)
+        .map_err(Error::step("creating IPFS Connector component"))?;
+    relay.set_peer_key(&node.peer_keys().relayed);
+    node.set_member_blocks(cluster.relay_reads_through(relay));
 
     node.set_holders(Box::new(cluster.holders()));
     node.set_cluster(super::embedded::cluster_view(cluster));
@@ -302,6 +312,7 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) {
     cluster.set_store_probe(move || store.probe());
     let connectivity = node.connectivity();
     cluster.set_network_fault(move || connectivity.status().fault().to_owned());
+    Ok(())
 }
 
 /// Returns the URLs of the REST API, the web UI and the embedded node's gateways.

@@ -39,6 +39,10 @@ pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
     let node = Node::start_with(node_args, options).await;
     let node = node.map_err(Error::step("starting the embedded IPFS node"))?;
 
+    if node.has_swarm_key() {
+        super::privacy::record(config);
+    }
+
     warn_of_other_daemons(config);
     config.ipfshttp.node_multiaddress = node.socket().clone();
     config.ipfsproxy.node_multiaddress = node.socket().clone();

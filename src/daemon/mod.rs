@@ -29,6 +29,7 @@ mod peerstore;
 pub mod notify;
 pub mod offline;
 mod ports;
+mod privacy;
 mod process;
 mod settings;
 pub mod signals;
@@ -49,6 +50,9 @@ use tracing::error;
 
 pub(crate) use self::data::path as database_path;
 pub(crate) use self::ports::check as check_ports;
+
+/// The file in the configuration directory in which `adopt` lists Kubo's pins for `pin import`.
+pub(crate) const ADOPTED_PINS: &str = "kubo-pins.json";
 
 /// The reason why a peer failed to start or stopped with an error.
 #[derive(Debug, thiserror::Error)]

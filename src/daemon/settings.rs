@@ -3,17 +3,15 @@
 
 use cluster_compat::api::PublicHosts;
 use cluster_compat::config::Config;
-use cluster_compat::types::ClusterSettings;
+use cluster_compat::types::{ClusterSettings, Privacy};
 
-/// Returns the settings of a peer, without any secret. Performs blocking I/O.
-pub(super) fn of(config: &Config, is_embedded: bool) -> ClusterSettings {
+/// Returns the settings of a peer, without any secret.
+pub(super) fn of(config: &Config, privacy: Privacy) -> ClusterSettings {
     let node = &config.embedded;
     let proxy = &config.ipfsproxy;
     let mut settings = ClusterSettings::default();
-    if is_embedded {
-        settings.private = node::swarm_key::find(node, &config.folder)
-            .ok()
-            .map(|key| key.is_some());
+    if !privacy.is_unknown() {
+        settings.private = Some(privacy == Privacy::Private);
     }
 
     let gateways = node

@@ -378,6 +378,13 @@ impl Client {
         }
     }
 
+    /// Sets the key by which the embedded IPFS node recognises the requests of its peer.
+    pub fn set_peer_key(&self, key: &str) {
+        if let Ok(key) = http::HeaderValue::try_from(key) {
+            let _ = self.inner.daemon.peer_key.set(key);
+        }
+    }
+
     /// Polls the daemon's `id` command until it succeeds. Returns false if `stop` is cancelled
     /// first.
     pub async fn wait_ready(&self, stop: &CancellationToken) -> bool {

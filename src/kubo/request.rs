@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use cluster_config::ApiAuth;
 use cluster_http::client::{self, Client};
 use cluster_http::dial::Endpoint;
-use cluster_types::headers::{CLUSTER_ID, FROM_CLUSTER, MERGES_PINS};
+use cluster_types::headers::{CLUSTER_ID, FROM_CLUSTER, MERGES_PINS, PEER_KEY};
 use futures::future::BoxFuture;
 use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, LOCATION,
@@ -112,6 +112,8 @@ pub(super) struct Daemon {
     is_kubo: AtomicBool,
     /// The ID of this peer, by which a lower cluster tells its claims from those of others.
     pub(super) identity: OnceLock<HeaderValue>,
+    /// The key by which the embedded node recognises this peer.
+    pub(super) peer_key: OnceLock<HeaderValue>,
 }
 
 /// A guard that reports a failure to the rate limiter if its request ends without a response.
@@ -204,6 +206,7 @@ impl Daemon {
             merges_pins: AtomicBool::new(false),
             is_kubo: AtomicBool::new(false),
             identity: OnceLock::new(),
+            peer_key: OnceLock::new(),
         })
     }
 
@@ -500,6 +503,9 @@ impl Daemon {
 
         // Credentials are sent only to the daemon, never to a host that a redirect names.
         let is_for_daemon = target.other_host.is_none();
+        if is_for_daemon && let Some(key) = self.peer_key.get() {
+            headers.insert(PEER_KEY, key.clone());
+        }
         if is_for_daemon && let Some(authorization) = &self.authorization {
             headers.insert(AUTHORIZATION, authorization.clone());
         }

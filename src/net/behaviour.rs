@@ -90,11 +90,8 @@ impl Behaviour {
         });
 
         // UPnP port mapping is useless for a peer that listens only on loopback.
-        let opens_ports = plan
-            .settings
-            .listen
-            .iter()
-            .any(|addr| !addrs::is_loopback(addr));
+        let is_reachable = !plan.settings.listen.iter().all(addrs::is_loopback);
+        let opens_ports = is_reachable && !plan.settings.options.skips_port_mapping;
 
         let gossip = |settings: &GossipSettings| gossip::behaviour(keypair, settings);
         let dht = |scope| {

@@ -74,6 +74,10 @@ pub struct OpenOptions {
     pub announce: Vec<Multiaddr>,
     /// Addresses that are announced in addition.
     pub append_announce: Vec<Multiaddr>,
+    /// Addresses and ranges that are not announced, unless they are in `append_announce`.
+    pub no_announce: Vec<Multiaddr>,
+    /// Whether the router is not asked to forward ports.
+    pub skips_port_mapping: bool,
     /// The ranges that are not dialled.
     pub filter: AddressFilter,
     /// The certificate of the secure WebSocket listeners.
@@ -125,7 +129,6 @@ pub(super) struct Settings {
     /// Whether the swarm is that of an IPFS node, and not that of a cluster peer.
     pub(super) is_ipfs_node: bool,
     pub(super) options: OpenOptions,
-    pub(super) no_announce: Vec<Multiaddr>,
     pub(super) marks: Watermarks,
     /// Interval between checks of the number of connections.
     pub(super) maintenance_every: Duration,
@@ -194,7 +197,6 @@ impl Plan {
             has_quic: args.secret.is_none(),
             is_ipfs_node: true,
             options: OpenOptions::default(),
-            no_announce: Vec::new(),
             marks: NODE_MARKS,
             maintenance_every: MAINTENANCE_EVERY,
             has_peer_addresses: !args.bootstrap.is_empty(),
@@ -270,9 +272,9 @@ impl From<&config::Cluster> for Settings {
             is_ipfs_node: false,
             options: OpenOptions {
                 announce: config.announce_multiaddress.clone(),
+                no_announce: config.no_announce_multiaddress.clone(),
                 ..OpenOptions::default()
             },
-            no_announce: config.no_announce_multiaddress.clone(),
             marks: Watermarks {
                 high: usize::try_from(manager.high_water).unwrap_or(usize::MAX),
                 low: usize::try_from(manager.low_water).unwrap_or(0),

@@ -47,7 +47,7 @@ mod testing;
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use base::task::{GRACE, Tasks};
 use blockstore::blocks::Coverage;
@@ -58,7 +58,7 @@ use cluster_http::conn::{self, ConnOptions};
 use cluster_http::listen::Listener;
 use cluster_types::{Block, Cid, Multiaddr};
 use futures::future::BoxFuture;
-use ipld::read::{BlockSource, NewFilter};
+use ipld::read::{BlockSource, NewBlockSource, NewFilter};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use tokio::sync::Semaphore;
@@ -70,7 +70,7 @@ pub use self::cluster::{ClusterView, Member};
 pub use self::content::collection_gate::CollectionCheck;
 use self::content::collection_gate::CollectionGate;
 use self::content::denylist::{Denylist, ServedBlocks};
-pub use self::content::denylist::{check_denylists, unread_denylists};
+pub use self::content::denylist::{check_denylists, denylists_in, unread_denylists};
 use self::content::heal;
 use self::content::mfs::Mfs;
 pub use self::content::monitor::{StoreMonitor, StoreStatus, rebuild_index};
@@ -87,13 +87,15 @@ pub use self::network::connectivity::{
 use self::network::fetch::{Fetcher, Searcher};
 pub use self::network::fetch::{Holders, router_lists};
 use self::network::peer_lists::PeerLists;
+pub use self::network::peer_lists::adopt_peering;
 use self::network::peering::Peering;
 use self::network::swarm::{Swarm, SwarmArgs};
 pub use self::network::swarm_key;
 use self::network::{connectivity, listen, provide_strategy, swarm_options};
 pub use self::released::Error;
-use self::rpc::Access;
+pub use self::rpc::PeerKeys;
 pub use self::rpc::rpc_signatures;
+use self::rpc::{Access, ImportSettings};
 
 /// File name of the RPC's Unix socket in the configuration directory.
 const SOCKET: &str = "node-socket";
@@ -130,6 +132,8 @@ pub struct NodeOptions {
     pub blockstore: Blockstore,
     /// The `ipfs_connector.network` section.
     pub network: NodeNetwork,
+    /// The `ipfs_connector.import` section.
+    pub import: cluster_config::Import,
     /// `ipfs_connector.names.hosts`: the published name that each host stands for.
     pub published_hosts: BTreeMap<String, String>,
     /// `ipfs_connector.names.listen_multiaddress`: the listeners that serve only these hosts.
@@ -146,6 +150,7 @@ impl From<&Config> for NodeOptions {
         Self {
             blockstore: config.blockstore.value.clone(),
             network: config.network.value.clone(),
+            import: config.import.value.clone(),
             published_hosts: config.names.hosts.clone(),
             site_listeners: config.names.listen_multiaddress.clone(),
             memory_limit: config.cluster.memory_limit,
@@ -158,6 +163,10 @@ impl From<&Config> for NodeOptions {
 struct Core {
     config: Embedded,
     network: NodeNetwork,
+    has_swarm_key: bool,
+    import: ImportSettings,
+    peer_keys: PeerKeys,
+    member_blocks: OnceLock<NewBlockSource>,
     denylist: Option<Arc<Denylist>>,
     gateway_budget: gateway::Budget,
     repo: Repo,
@@ -192,12 +201,6 @@ impl Core {
             (!is_offline).then(|| self.fetcher.session().for_reading()),
             is_offline,
         )
-    }
-
-    /// Like [`Self::reading_source`], but it refuses what the denylists deny.
-    fn filtered_source(&self, is_offline: bool) -> Source {
-        self.reading_source(is_offline)
-            .filtered(self.denylist.as_ref().map(Denylist::filter))
     }
 
     /// Returns a block source for a gateway request. If the node has no connected peers, the source
@@ -281,6 +284,7 @@ impl Node {
         let NodeOptions {
             blockstore,
             network,
+            import,
             published_hosts,
             site_listeners,
             memory_limit,
@@ -293,6 +297,8 @@ impl Node {
             is_alone,
         } = args;
 
+        let import = ImportSettings::new(&import).map_err(error::Error::Start)?;
+
         let node_dir = config.path(&dir);
         cluster_config::make_folder(&node_dir).map_err(error::Error::Start)?;
         check_adoption_finished(&node_dir)?;
@@ -301,7 +307,7 @@ impl Node {
             Some(keypair) => keypair,
             None => identity(&node_dir)?,
         };
-        let secret = swarm_key::load(&[&node_dir, &dir])?;
+        let secret = swarm_key::load(&[&node_dir, &dir], network.private)?;
         let denylist = Denylist::open(&dir, &network.denylists).await?;
 
         let scrub_interval = blockstore.scrub_interval.to_std();
@@ -375,6 +381,10 @@ impl Node {
         let core = Arc::new(Core {
             config,
             network,
+            has_swarm_key: secret.is_some(),
+            import,
+            peer_keys: PeerKeys::generate(),
+            member_blocks: OnceLock::new(),
             denylist,
             gateway_budget: gateway::Budget::new(memory_limit),
             repo,
@@ -428,6 +438,22 @@ impl Node {
     /// Returns a source of the stored blocks. It fetches nothing, and does not keep the store open.
     pub fn stored_blocks(&self) -> Box<dyn BlockSource> {
         Box::new(StoredBlocks(self.core.repo.downgrade()))
+    }
+
+    /// Returns the keys that the cluster peer sends with its requests.
+    pub fn peer_keys(&self) -> &PeerKeys {
+        &self.core.peer_keys
+    }
+
+    /// Sets the function that supplies the members' blocks to a request that the cluster peer
+    /// passes on. Only the first call has an effect.
+    pub fn set_member_blocks(&self, blocks: NewBlockSource) {
+        let _ = self.core.member_blocks.set(blocks);
+    }
+
+    /// Returns whether the node is limited to a private network.
+    pub fn has_swarm_key(&self) -> bool {
+        self.core.has_swarm_key
     }
 
     /// Returns the function that applies the node's denylists to a request, if it has any.

@@ -8,8 +8,8 @@ use super::Error;
 use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 
-const KEYS: [&str; 17] = [
-    "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l",
+const KEYS: [&str; 18] = [
+    "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a",
 ];
 
 /// Maximum number of failing operations in a report.
@@ -64,6 +64,17 @@ pub struct Report {
     pub ipns_fault: String,
     /// Which parts of the peer's denylists are not in force, and why. Empty if all are.
     pub denylist_fault: String,
+    pub adopted: Adopted,
+}
+
+/// The pins that a peer has adopted from a Kubo, and that are not in the pinset.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Adopted {
+    pub n_pins: u64,
+    /// Up to [`MAX_LISTED`] of them.
+    pub examples: Vec<Cid>,
+    /// The path of the file that lists them, on the peer's machine.
+    pub list: String,
 }
 
 /// Damage and faults in the block store of an embedded IPFS node.
@@ -158,6 +169,9 @@ pub fn encode(report: &Report) -> Vec<u8> {
         if report.store != StoreReport::default() {
             write_store(record.field("k"), &report.store);
         }
+        if report.adopted.n_pins > 0 {
+            write_adopted(record.field("a"), &report.adopted);
+        }
         write_cids(record.field("f"), &report.failing);
 
         if let Some(unconfirmed) = &report.unconfirmed {
@@ -189,6 +203,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "m" => report.mfs_gaps = read_text(r)?,
             "i" => report.ipns_fault = read_fault_text(r)?,
             "l" => report.denylist_fault = read_fault_text(r)?,
+            "a" => report.adopted = read_adopted(r)?,
             "k" => report.store = read_store(r)?,
             "w" => report.network_fault = read_fault_text(r)?,
             _ => r.skip()?,
@@ -221,6 +236,27 @@ fn write_unconfirmed(out: &mut Writer, unconfirmed: &[Unconfirmed]) {
         out.uint(number_of(pin.replica));
         out.bool(pin.has_failed);
     }
+}
+
+fn write_adopted(out: &mut Writer, adopted: &Adopted) {
+    let mut record = out.record();
+    record.uint("n", adopted.n_pins);
+    record.text("l", &adopted.list);
+    write_cids(record.field("c"), &adopted.examples);
+    record.end();
+}
+
+fn read_adopted(reader: &mut Reader<'_>) -> Result<Adopted, Error> {
+    let mut adopted = Adopted::default();
+    reader.record(&["n", "l", "c"], |r, index| {
+        match index {
+            0 => adopted.n_pins = r.uint()?,
+            1 => adopted.list = read_fault_text(r)?,
+            _ => adopted.examples = read_cids(r, MAX_LISTED)?,
+        }
+        Ok(())
+    })?;
+    Ok(adopted)
 }
 
 fn write_store(out: &mut Writer, store: &StoreReport) {
@@ -361,6 +397,11 @@ mod tests {
             is_database_full: true,
             mfs_gaps: "/a".into(),
             denylist_fault: "a.deny:1".into(),
+            adopted: Adopted {
+                n_pins: 2,
+                examples: vec![cid],
+                list: "/a/kubo-pins.json".into(),
+            },
             ipns_fault: "docs: no key".into(),
             network_fault: "No bootstrap node responds.".into(),
             store: StoreReport {

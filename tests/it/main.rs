@@ -5,6 +5,7 @@
 mod apis;
 mod deployment;
 mod drivers;
+mod exposure;
 mod go;
 mod network;
 mod node;

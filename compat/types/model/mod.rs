@@ -43,6 +43,7 @@ pub(crate) mod page_size;
 mod party;
 mod peer;
 mod pin;
+mod privacy;
 pub(crate) mod query;
 mod raft;
 mod removed;
@@ -104,6 +105,7 @@ pub use self::page_size::{MAX_PAGE_EXCESS_BYTES, USUAL_PIN_BYTES};
 pub use self::party::{Party, PartyKind};
 pub use self::peer::{PeerId, parse_peer_id};
 pub use self::pin::{Pin, PinDepth, PinType, PinTypes};
+pub use self::privacy::Privacy;
 pub use self::query::{
     MAX_PAGE_PINS, NameMatch, Page, PinQuery, PinSort, Shortlist, cid_begins, expires, is_cut,
     place, sorted_text, sorted_time,

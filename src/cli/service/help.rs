@@ -130,6 +130,9 @@ blocks of a stopped Kubo, and switches the stopped peer to its embedded IPFS nod
 If there is no peer, it creates one as \"up\" does. The default directory is
 Kubo's own default. Its datastore must be flatfs with LevelDB.
 
+It translates Kubo's settings, or names them with their effect. If the node would
+lack a restriction that Kubo has, the command lists those and changes nothing.
+
 Kubo's data stays unchanged, unless you pass --delete-blocks. You can interrupt
 the command and repeat it. It ends with a list of what it did not take over. The
 exit code is 4 if that includes data.

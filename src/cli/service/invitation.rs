@@ -17,6 +17,13 @@ pub(super) const PREFIX: &str = "join1_";
 /// Maximum size of an invitation. It leaves space for about 800 trusted peers.
 pub(super) const MAX_BYTES: usize = 64 << 10;
 
+/// What to do with an invitation that does not say whether the cluster is private.
+pub(super) const CHOOSE_DAEMON: &str = "\
+The inviting peer's IPFS daemon may be private, so choose the daemon of the new peer:
+  - For Kubo, append --kubo /ip4/127.0.0.1/tcp/5001.
+  - For a private embedded node, first copy the cluster's swarm.key into the peer's directory.
+  - For an embedded node from which anyone can fetch the cluster's content, append --private=false.";
+
 /// What a new peer needs to know in order to join a cluster.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Invitation {
@@ -33,6 +40,8 @@ pub(super) struct Invitation {
     pub(super) replication: (i64, i64),
     /// The key of the private IPFS network, if the cluster has one.
     pub(super) swarm_key: Option<[u8; 32]>,
+    /// Whether the inviting peer cannot tell if its daemon has a swarm key.
+    pub(super) is_privacy_unknown: bool,
 }
 
 /// The JSON form of an [`Invitation`]. Keys are in hexadecimal.
@@ -46,7 +55,24 @@ struct Encoded {
     name: String,
     trusted: Option<Vec<String>>,
     replication: (i64, i64),
-    swarm_key: Option<String>,
+    /// Null for the public network, and absent if the network is unknown.
+    #[serde(default, skip_serializing_if = "EncodedKey::is_absent")]
+    swarm_key: EncodedKey,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(untagged)]
+enum EncodedKey {
+    Stated(Option<String>),
+    #[default]
+    #[serde(skip)]
+    Absent,
+}
+
+impl EncodedKey {
+    const fn is_absent(&self) -> bool {
+        matches!(self, Self::Absent)
+    }
 }
 
 impl Invitation {
@@ -80,7 +106,11 @@ impl Invitation {
                 .as_ref()
                 .map(|peers| peers.iter().map(PeerId::to_string).collect()),
             replication: self.replication,
-            swarm_key: self.swarm_key.map(hex::encode),
+            swarm_key: if self.is_privacy_unknown {
+                EncodedKey::Absent
+            } else {
+                EncodedKey::Stated(self.swarm_key.map(hex::encode))
+            },
         };
 
         let json = serde_json::to_vec(&encoded).map_err(|cause| cause.to_string())?;
@@ -145,7 +175,11 @@ impl Invitation {
             cluster_name: encoded.name,
             trusted_peers: encoded.trusted.map(peers).transpose().ok()?,
             replication: encoded.replication,
-            swarm_key: encoded.swarm_key.map(key).transpose().ok()?,
+            is_privacy_unknown: encoded.swarm_key.is_absent(),
+            swarm_key: match encoded.swarm_key {
+                EncodedKey::Stated(text) => text.map(key).transpose().ok()?,
+                EncodedKey::Absent => None,
+            },
         })
     }
 }
@@ -198,6 +232,7 @@ mod tests {
                 "/ip6/2001:db8::1/tcp/1/ws",
                 "/dns/a.example/tcp/2",
             ];
+            let has_key = self.below(2) > 0;
             Invitation {
                 peer: self.peer(),
                 addrs: addrs[self.below(3)..]
@@ -211,7 +246,8 @@ mod tests {
                 trusted_peers: (self.below(2) > 0)
                     .then(|| (0..self.below(4)).map(|_| self.peer()).collect()),
                 replication: [(-1, -1), (1, 3), (2, i64::MAX)][self.below(3)],
-                swarm_key: (self.below(2) > 0).then(|| self.key()),
+                swarm_key: has_key.then(|| self.key()),
+                is_privacy_unknown: !has_key && self.below(2) > 0,
             }
         }
     }

@@ -4,15 +4,18 @@
 //! It takes no lock and does not contact the peer, so it works whether or not the peer runs.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use cluster_compat::config::{self, Config, Consensus};
 use cluster_compat::http::listen::is_local;
-use cluster_compat::types::{Multiaddr, PeerId, parse_multiaddr};
+use cluster_compat::types::{Multiaddr, PeerId, Privacy, parse_multiaddr};
 use libp2p::multiaddr::Protocol;
 use net::ports::port;
 use node::swarm_key;
+use serde_json::Value;
+use tokio::time::timeout;
 
-use super::invitation::Invitation;
+use super::invitation::{CHOOSE_DAEMON, Invitation};
 use super::run::check_sections;
 use super::{Context, NAME};
 use crate::cli::exit::{Failure, failed, print, print_error};
@@ -23,6 +26,8 @@ const OPERATION: &str = "creating the invitation";
 /// Maximum number of detected addresses in an invitation. The new peer may have to try each of
 /// them.
 const MAX_ADDRS: usize = 8;
+
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     if !run.args.is_empty() {
@@ -44,6 +49,8 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
 
     let addrs = own_addrs(run, &config.cluster, identity.id).map_err(failed(OPERATION))?;
     let consensus = config.consensus().unwrap_or(Consensus::Crdt);
+    let swarm_key = swarm_key::of_peer(&config).map_err(failed(OPERATION))?;
+    let is_known = swarm_key.is_some() || config.embedded.present || has_public_kubo(&config).await;
     let invitation = Invitation {
         peer: identity.id,
         addrs,
@@ -55,13 +62,34 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
             config.cluster.replication_factor_min,
             config.cluster.replication_factor_max,
         ),
-        swarm_key: swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?,
+        swarm_key,
+        is_privacy_unknown: !is_known,
     };
 
     let token = invitation.to_token().map_err(failed(OPERATION))?;
     print_error(&notes(&invitation, !config.embedded.present));
     print(&format!("{NAME} up --join {token}\n"));
     Ok(())
+}
+
+/// Returns whether the peer's daemon proves that it has no swarm key, and joins the public network.
+async fn has_public_kubo(config: &Config) -> bool {
+    let asked = async {
+        let daemon = kubo::Client::new(&config.ipfshttp).ok()?;
+        let addrs = daemon.id().await.ok()?.addresses?;
+        if Privacy::of_addresses(addrs.iter().map(Multiaddr::to_string)) != Privacy::Public {
+            return None;
+        }
+
+        let bootstrap: Value = daemon.call("bootstrap/list").await.ok()?;
+        let mut nodes = bootstrap["Peers"]
+            .as_array()?
+            .iter()
+            .filter_map(Value::as_str);
+        Some(nodes.any(|node| node == "auto" || node.contains("/bootstrap.libp2p.io")))
+    };
+
+    !config.network.private && timeout(DAEMON_TIMEOUT, asked).await == Ok(Some(true))
 }
 
 /// Returns the addresses of `--address`, or else the detected ones, without the ID of this `peer`.
@@ -102,7 +130,9 @@ fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
     if invitation.addrs.iter().all(is_local) {
         notes.push_str("Warning: other machines cannot reach a loopback address.\n");
     }
-    if invitation.swarm_key.is_none() {
+    if invitation.is_privacy_unknown {
+        notes.push_str(&format!("{CHOOSE_DAEMON}\n"));
+    } else if invitation.swarm_key.is_none() {
         notes.push_str("Its embedded IPFS node will join the public IPFS network.\n");
         if uses_kubo {
             notes.push_str("To use Kubo like this peer, append --kubo /ip4/127.0.0.1/tcp/5001.\n");

@@ -59,9 +59,10 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
         create(context, request)?;
     }
 
-    let (mut config, identity) = context.load_to_run().await?;
+    let loaded = context.load_to_run().await;
+    let (mut config, identity) = loaded.map_err(|cause| name_missing_identity(context, cause))?;
     check_sections(&config)?;
-    let key = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
+    let key = swarm_key::of_peer(&config).map_err(failed(OPERATION))?;
     request.check(&config, key, &conflict_advice(context, request))?;
 
     if !is_new && let Some(limit) = request.storage {
@@ -100,6 +101,22 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
         line: cause.to_string(),
         code: 1,
     })
+}
+
+/// Replaces the Go implementation's error for a missing `identity.json`, which does not name it.
+fn name_missing_identity(context: &Context, failure: Failure) -> Failure {
+    let path = context.identity_json();
+    if path.exists() {
+        return failure;
+    }
+
+    let cause = format!(
+        "{} is missing. Restore it from a backup, and in a private cluster swarm.key too. To make \
+         a new identity, run `{NAME} --config DIRECTORY init` for an empty directory, and copy the \
+         file from there",
+        path.display()
+    );
+    Failure::new(OPERATION, cause)
 }
 
 /// Returns what to do if the request contradicts the saved configuration.
@@ -191,6 +208,8 @@ fn recommend(config: &mut Config, hosts: &[String]) {
 
 /// Adapts the settings that still have their defaults to a private IPFS network.
 fn make_private(config: &mut Config, hosts: Vec<String>) {
+    config.network.private |= config.embedded.present;
+
     let defaults = Embedded::default();
     if config.embedded.bootstrap == defaults.bootstrap {
         config.embedded.bootstrap.clear();
@@ -294,10 +313,16 @@ impl Request {
 
     /// Returns the swarm key for a peer that has none yet, or `None` if its node is public.
     fn new_swarm_key(&self, config: &Config) -> Result<Option<[u8; 32]>, Failure> {
-        if let Some(invitation) = &self.invitation
-            && invitation.swarm_key.is_some()
-        {
-            return Ok(invitation.swarm_key);
+        if let Some(invitation) = &self.invitation {
+            if invitation.swarm_key.is_some() {
+                return Ok(invitation.swarm_key);
+            }
+
+            let has_chosen = self.kubo.is_some() || self.is_private == Some(false);
+            if invitation.is_privacy_unknown && !has_chosen {
+                let cause = format!("nothing was set up.\n{}", invitation::CHOOSE_DAEMON);
+                return Err(Failure::new(OPERATION, cause));
+            }
         }
         if self.is_private != Some(true) {
             return Ok(None);
@@ -444,7 +469,7 @@ fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32
         (Some(_), None) => {
             Some("the invitation is for a private IPFS network, but the peer has no swarm.key")
         }
-        (None, Some(_)) => {
+        (None, Some(_)) if !invitation.is_privacy_unknown => {
             Some("the invitation is for the public IPFS network, but the peer's node is private")
         }
         (Some(wanted), Some(actual)) if wanted != actual => {

@@ -30,6 +30,11 @@ pub(super) enum Chunker {
     Unsplit,
 }
 
+/// Fails unless `text` is a valid value of the `chunker` parameter.
+pub fn check_chunker(text: &str) -> Result<(), Error> {
+    Chunker::parse(text).map(drop)
+}
+
 impl Chunker {
     /// Parses the `chunker` parameter, with the same error messages as Go. Go: boxo
     /// `chunker/parse.go`.

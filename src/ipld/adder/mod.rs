@@ -53,6 +53,7 @@ mod tree;
 use cluster_types::api::phrases::NO_FILE_PARTS;
 use cluster_types::api::{self, NO_DESTINATION};
 
+pub use self::chunker::check_chunker;
 pub use self::completeness::Completeness;
 pub use self::directory::{DirectoryEntry, directory_of};
 pub use self::host::{Batch, Guard, Hold, Host};

@@ -15,6 +15,13 @@ use crate::car::{MAX_LENGTH_BYTES, header, put_section};
 use crate::pb::{self, PbLink};
 use crate::unixfs::{Kind, UnixFs};
 
+/// Maximum size of the directories that an export reads again, to check their entries under
+/// another path. A small DAG can have billions of paths.
+const MAX_REREAD_BYTES: usize = 64 << 20;
+
+/// What such a read counts as at least, which limits their number.
+const MIN_REREAD_BYTES: usize = 512;
+
 /// How much of the DAG below a block is exported.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum ExportScope {
@@ -57,6 +64,9 @@ pub struct Export {
     /// The blocks whose links have already been followed. A block has one entry for each byte range
     /// that was exported from it.
     followed: Visited,
+    /// The directories among them. They are recorded only if the source has a filter.
+    directories: Visited,
+    n_reread_bytes: usize,
     /// The path of the latest directory entry below the root. It is tracked only if the source has
     /// a filter.
     path: Vec<u8>,
@@ -81,6 +91,8 @@ impl Export {
             starts,
             seen: Visited::with_limit(spec.max_blocks),
             followed: Visited::with_limit(spec.max_blocks),
+            directories: Visited::with_limit(spec.max_blocks),
+            n_reread_bytes: 0,
             path: Vec::new(),
             entries: Vec::new(),
             spec,
@@ -136,7 +148,7 @@ impl Export {
     /// reads blocks until they add up to `n_bytes`, and skips those that are missing.
     pub async fn check_ahead(&mut self, n_cids: usize, mut n_bytes: usize) -> Result<(), Error> {
         /// What a read counts as at least, which limits the number of reads.
-        const MIN_READ_BYTES: usize = 4096;
+        const MIN_CHECK_BYTES: usize = 4096;
 
         for _ in 0..n_cids {
             let Some((cid, scope, _)) = self.pop().await? else {
@@ -150,7 +162,7 @@ impl Export {
 
             let block = self.walk.source.block(cid).await.ok();
             let n_read = block.as_ref().map_or(0, Bytes::len);
-            n_bytes = n_bytes.saturating_sub(n_read.max(MIN_READ_BYTES));
+            n_bytes = n_bytes.saturating_sub(n_read.max(MIN_CHECK_BYTES));
             if let Some(block) = block {
                 self.follow(cid, block, scope).await?;
             }
@@ -187,7 +199,10 @@ impl Export {
                 && scope != ExportScope::Block;
             let must_follow =
                 tracks_links && self.followed.insert(fingerprint(&cid, &scope), ())?;
-            if is_new || must_follow {
+            // Under this path, the filter may deny an entry that it has allowed under another.
+            let must_check =
+                self.has_rules() && self.directories.get(Fingerprint::of(&cid)).is_some();
+            if is_new || must_follow || must_check {
                 return Ok(Some((cid, scope, is_new)));
             }
         }
@@ -227,15 +242,47 @@ impl Export {
     /// Pushes the links of a block that are in scope onto the traversal stack.
     async fn follow(&mut self, cid: Cid, block: Bytes, scope: ExportScope) -> Result<(), Error> {
         let has_filter = self.walk.source.filter().is_some();
-        let open = move |block: Bytes| match scope {
-            ExportScope::Block => Ok(LinkList::new()),
-            ExportScope::All if has_filter => with_entry_names(cid, &block),
-            ExportScope::All => LinkList::of_block(&cid, &block, ExportScope::All),
-            ExportScope::Entity(range) => entity(cid, &block, &range).map_err(Error::message),
+        let n_bytes = block.len();
+        let open = move |block: Bytes| {
+            let links = match scope {
+                ExportScope::Block => LinkList::new(),
+                ExportScope::All if has_filter => return with_entry_names(cid, &block),
+                ExportScope::All => LinkList::of_block(&cid, &block, ExportScope::All)?,
+                ExportScope::Entity(range) => {
+                    entity(cid, &block, &range).map_err(Error::message)?
+                }
+            };
+            Ok((false, links))
         };
+
+        let is_directory = self.walk.expand(cid, block, open).await?;
+        if is_directory && !self.spec.allows_duplicates {
+            self.record_directory(&cid, n_bytes)?;
+        }
+        Ok(())
+    }
+
+    fn record_directory(&mut self, cid: &Cid, n_bytes: usize) -> Result<(), Error> {
+        if self.directories.insert(Fingerprint::of(cid), ())? {
+            return Ok(());
+        }
+
+        self.walk.source.record_progress();
+        self.n_reread_bytes += n_bytes.max(MIN_REREAD_BYTES);
+        if self.n_reread_bytes > MAX_REREAD_BYTES {
+            return Err(Error::Message(format!(
+                "the DAG links to {cid} and other directories too often to check all their paths \
+                 against the denylists"
+            )));
+        }
+        Ok(())
+    }
+
+    fn has_rules(&self) -> bool {
         self.walk
-            .expand(cid, block, |block| Ok(((), open(block)?)))
-            .await
+            .source
+            .filter()
+            .is_some_and(|filter| filter.has_rules())
     }
 }
 
@@ -250,8 +297,9 @@ fn fingerprint(cid: &Cid, scope: &ExportScope) -> Fingerprint {
     Fingerprint::from_hasher(hasher)
 }
 
-/// Returns all links of a block. Only those that are entries of a UnixFS directory have a name.
-fn with_entry_names(cid: Cid, block: &[u8]) -> Result<LinkList<ExportScope>, Error> {
+/// Returns whether a block is part of a UnixFS directory, and all its links. Only the entries of a
+/// directory have a name.
+fn with_entry_names(cid: Cid, block: &[u8]) -> Result<(bool, LinkList<ExportScope>), Error> {
     let data = if cid.codec() == crate::DAG_PB {
         pb::read(block, |_| Ok(())).ok().flatten()
     } else {
@@ -262,7 +310,7 @@ fn with_entry_names(cid: Cid, block: &[u8]) -> Result<LinkList<ExportScope>, Err
         Some(Ok((unixfs, _))) if unixfs.kind == Kind::Hamt => {
             crate::hamt::prefix_len(unixfs.fanout)
         }
-        _ => return LinkList::of_block(&cid, block, ExportScope::All),
+        _ => return Ok((false, LinkList::of_block(&cid, block, ExportScope::All)?)),
     };
 
     let mut links = LinkList::new();
@@ -271,7 +319,7 @@ fn with_entry_names(cid: Cid, block: &[u8]) -> Result<LinkList<ExportScope>, Err
         links.push(&link, ExportScope::All)
     });
     visited.map_err(Error::message)?;
-    Ok(links)
+    Ok((true, links))
 }
 
 /// Returns the links of a block that lead to other parts of the same UnixFS file or directory. A

@@ -37,6 +37,11 @@ pub trait BlockSource: Send + Sync {
 
 /// A denylist as one request sees it. Its methods fail with [`Error::Denied`].
 pub trait Filter: Send + Sync {
+    /// Returns whether the filter can deny anything at present.
+    fn has_rules(&self) -> bool {
+        true
+    }
+
     fn check_block(&self, cid: &Cid) -> Result<(), Error>;
 
     /// Checks a path, and records that it leads to the requested content.
@@ -54,6 +59,9 @@ pub trait Filter: Send + Sync {
 
 /// Creates the filter of a request.
 pub type NewFilter = Box<dyn Fn() -> Arc<dyn Filter> + Send + Sync>;
+
+/// Creates the supplier of a request's blocks, unless its owner has stopped.
+pub type NewBlockSource = Box<dyn Fn() -> Option<Arc<dyn BlockSource>> + Send + Sync>;
 
 /// Runs CPU work on an input of `n_bytes`, on a blocking thread unless the input is small.
 pub async fn compute<R: Send + 'static>(

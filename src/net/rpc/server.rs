@@ -93,6 +93,10 @@ pub trait Handler: Send + Sync + 'static {
     async fn call(&self, call: Call, argument: Bytes) -> Outcome;
     /// Runs a streaming method.
     fn stream(&self, call: Call, arguments: Arguments) -> Outcomes;
+    /// Like [`Handler::stream`], for a handler that needs to know the caller.
+    fn stream_for(&self, _caller: PeerId, call: Call, arguments: Arguments) -> Outcomes {
+        self.stream(call, arguments)
+    }
 }
 
 /// Serves RPC calls from other peers.
@@ -292,7 +296,7 @@ where
     let answered = async {
         match method.kind {
             Kind::Unary { zero } => unary(incoming, outgoing, service, method, zero, handler).await,
-            Kind::Streaming => streaming(incoming, outgoing, service, method, handler).await,
+            Kind::Streaming => streaming(incoming, outgoing, service, method, peer, handler).await,
         }
     };
 
@@ -397,6 +401,7 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
     mut outgoing: Outgoing<S>,
     service: ServiceId,
     method: &Method,
+    caller: PeerId,
     handler: &dyn Handler,
 ) -> Result<(), codec::Error> {
     let max = method.max_bytes;
@@ -415,7 +420,7 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
         }
     });
 
-    let mut outcomes = handler.stream(method.call, arguments.boxed());
+    let mut outcomes = handler.stream_for(caller, method.call, arguments.boxed());
     let success = Response {
         service: service.clone(),
         ..Response::default()

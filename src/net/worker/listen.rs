@@ -192,10 +192,11 @@ impl Worker {
         let OpenOptions {
             announce,
             append_announce,
+            no_announce,
             ..
         } = &self.config.options;
 
-        let mut announced = addrs::announced(detected, announce, &self.config.no_announce);
+        let mut announced = addrs::announced(detected, announce, no_announce);
         announced.retain(|addr| !append_announce.contains(addr));
         announced.extend_from_slice(append_announce);
 

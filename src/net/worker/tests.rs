@@ -67,7 +67,7 @@ fn full_addr(peer: &TestPeer) -> Multiaddr {
 }
 
 fn keep_direct_addresses(worker: &mut Worker) {
-    worker.config.no_announce = worker.listening.iter().cloned().collect();
+    worker.config.options.no_announce = worker.listening.iter().cloned().collect();
     worker.announce();
 }
 

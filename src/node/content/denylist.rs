@@ -1,19 +1,20 @@
-//! The denylist: content that the gateway and Bitswap do not serve to the public.
+//! The denylist: content that the node does not serve to its clients or to the public.
 //!
 //! ```text
-//!   files ─ format ─▶ rules ─┬─▶ filter: the names, paths and blocks of a gateway request
+//!   files ─ format ─▶ lists ─┬─▶ filter: the names, paths and blocks that a request reads
 //!                            └─▶ ServedBlocks: the blocks that Bitswap sends
 //! ```
 //!
 //! Invariants:
 //! - Pins are kept and replicated whatever the lists say. Fetching, Bitswap to members and the
-//!   RPC's block commands are not filtered.
-//! - The rules are replaced only if all lists can be read. An invalid line is reported, and affects
-//!   no other line.
+//!   blocks that the cluster peer reads for itself are not filtered.
+//! - A list loses all its rules only if it is deleted. An invalid line is reported, and affects no
+//!   other line.
 
 mod files;
 mod filter;
 mod format;
+mod lists;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -28,7 +29,8 @@ use parking_lot::RwLock;
 
 pub(crate) use self::filter::Filter;
 use self::format::Root;
-use self::rules::{Rules, Verdict};
+use self::lists::Lists;
+use self::rules::Verdict;
 use crate::blocking;
 use crate::error::Error;
 use crate::network::swarm::Members;
@@ -36,9 +38,7 @@ use crate::network::swarm::Members;
 /// The current rules of the configured lists.
 pub(crate) struct Denylist {
     /// The lock is never held across an await.
-    rules: RwLock<Arc<Rules>>,
-    /// Which parts of the lists are not in force. The lock is never held across an await.
-    fault: RwLock<String>,
+    lists: RwLock<Arc<Lists>>,
     members: OnceLock<Members>,
     paths: Arc<[PathBuf]>,
     /// The files as they were at the start.
@@ -58,11 +58,14 @@ impl Denylist {
 
         let paths: Arc<[PathBuf]> = paths.iter().map(|path| config_dir.join(path)).collect();
         let opened = blocking(move || {
-            let first_snapshot = files::scan(&paths)?;
-            let (rules, fault) = files::load(&first_snapshot)?;
+            let first_snapshot = files::scan(&paths);
+            let lists = Lists::load(&first_snapshot, &Lists::default());
+            if let Some(cause) = lists.unreadable_list(&paths) {
+                return Err(Error::message(cause));
+            }
+
             Ok(Some(Arc::new(Self {
-                rules: RwLock::new(Arc::new(rules)),
-                fault: RwLock::new(fault),
+                lists: RwLock::new(Arc::new(lists)),
                 members: OnceLock::new(),
                 paths,
                 first_snapshot,
@@ -90,19 +93,27 @@ impl Denylist {
         let _ = self.members.set(members);
     }
 
-    /// Returns a filter for one gateway request.
+    /// Returns a filter for one request.
     pub(crate) fn filter(self: &Arc<Self>) -> Arc<Filter> {
         Arc::new(Filter::new(Arc::clone(self)))
     }
 
     /// Says which parts of the lists are not in force. Empty if all are.
     pub(crate) fn fault(&self) -> String {
-        self.fault.read().clone()
+        self.lists().fault.clone()
+    }
+
+    /// Returns whether any rule is in force.
+    pub(crate) fn has_rules(&self) -> bool {
+        self.lists().has_rules()
+    }
+
+    fn lists(&self) -> Arc<Lists> {
+        Arc::clone(&self.lists.read())
     }
 
     fn verdict(&self, root: &Root, path: &[u8]) -> Verdict {
-        let rules = Arc::clone(&self.rules.read());
-        rules.verdict(root, path)
+        self.lists().rules.verdict(root, path)
     }
 
     fn is_member(&self, peer: &PeerId) -> bool {
@@ -127,17 +138,32 @@ pub async fn check_denylists(config_dir: &Path, paths: &[String]) -> Result<(), 
     }
 }
 
+/// Returns the lists in and below `directory`, in the order in which they apply. A directory that
+/// does not exist has none. Performs blocking I/O.
+pub fn denylists_in(directory: &Path) -> Result<Vec<PathBuf>, String> {
+    if directory.try_exists().is_ok_and(|exists| !exists) {
+        return Ok(Vec::new());
+    }
+
+    let mut lists = Vec::new();
+    for (path, found) in files::scan(&[directory.to_owned()]) {
+        match found {
+            files::Found::File(_) => lists.push(path),
+            files::Found::Deleted(cause) | files::Found::Unreadable(cause) => return Err(cause),
+        }
+    }
+    Ok(lists)
+}
+
 /// Returns the lists in `directory` that `paths` do not include. Performs blocking I/O.
 pub fn unread_denylists(config_dir: &Path, paths: &[String], directory: &Path) -> Vec<PathBuf> {
-    let scanned = paths
-        .iter()
-        .filter_map(|path| files::scan(&[config_dir.join(path)]).ok());
-    let read: Vec<PathBuf> = scanned
-        .flatten()
+    let paths: Vec<PathBuf> = paths.iter().map(|path| config_dir.join(path)).collect();
+    let read: Vec<PathBuf> = files::scan(&paths)
+        .into_iter()
         .filter_map(|(file, _)| file.canonicalize().ok())
         .collect();
 
-    let mut lists = files::lists_in(directory).unwrap_or_default();
+    let mut lists = denylists_in(directory).unwrap_or_default();
     lists.retain(|list| list.canonicalize().is_ok_and(|list| !read.contains(&list)));
     lists
 }

@@ -56,6 +56,7 @@ impl Source {
             repo,
             session: session.map(Arc::new),
             scope: None,
+            elsewhere: None,
         });
         Self {
             reader: read::Source::new(Arc::clone(&blocks) as _),
@@ -89,6 +90,15 @@ impl Source {
     pub(crate) fn local(&self) -> Self {
         self.reading_from(Blocks {
             session: None,
+            ..Blocks::clone(&self.blocks)
+        })
+    }
+
+    /// Makes the source read the blocks that the repository lacks from `other`, without storing
+    /// them.
+    pub(crate) fn or_from(self, other: Arc<dyn BlockSource>) -> Self {
+        self.reading_from(Blocks {
+            elsewhere: Some(other),
             ..Blocks::clone(&self.blocks)
         })
     }
@@ -226,6 +236,8 @@ struct Blocks {
     session: Option<Arc<Session>>,
     /// Confines the request to the cluster's content.
     scope: Option<Arc<Scope>>,
+    /// Supplies the missing blocks in place of the session.
+    elsewhere: Option<Arc<dyn BlockSource>>,
 }
 
 #[async_trait::async_trait]
@@ -238,7 +250,10 @@ impl BlockSource for Blocks {
 
         let block = match self.stored(cid).await? {
             Some(block) => block,
-            None => Box::pin(self.fetch(cid)).await?,
+            None => match &self.elsewhere {
+                Some(other) => other.block(cid).await?,
+                None => Box::pin(self.fetch(cid)).await?,
+            },
         };
 
         if let Some(scope) = &self.scope {
@@ -256,6 +271,12 @@ impl BlockSource for Blocks {
         match blocking(move || Ok(repo.size(&cid)?)).await? {
             Some(size) => Ok(size),
             None => Ok(self.block(cid).await?.len() as u64),
+        }
+    }
+
+    fn prefetch(&self, cids: &mut dyn Iterator<Item = Cid>) {
+        if let Some(other) = &self.elsewhere {
+            other.prefetch(&mut cids.filter(|cid| self.repo.peek_size(cid).is_none()));
         }
     }
 }

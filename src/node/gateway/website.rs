@@ -177,7 +177,7 @@ async fn error_page(
 ) -> Result<Response, GatewayError> {
     let refused = |cause: Error| GatewayError::unresolved(&path.to_string(), &cause);
     denied::enter_target(source, path, request).map_err(refused)?;
-    let found = source.resolve(path).await.map_err(refused)?;
+    let found = source.open(path).await.map_err(refused)?;
     let entry = unixfs::stat(source, found.cid)
         .await
         .map_err(|cause| refused(cause.into()))?;

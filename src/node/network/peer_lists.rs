@@ -7,7 +7,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cluster_config::{read_text, write_private};
+use cluster_config::{Embedded, read_text, write_private};
 use cluster_types::Multiaddr;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -128,6 +128,30 @@ impl PeerLists {
 
         Ok(result)
     }
+}
+
+/// Adds the peers of Kubo's `Peering.Peers` to the lists of a stopped node. Performs blocking I/O.
+pub fn adopt_peering(
+    config: &Embedded,
+    config_dir: &Path,
+    addrs: &[Multiaddr],
+) -> Result<(), String> {
+    let opened = PeerLists::open(&config.path(config_dir), &config.bootstrap);
+    let opened = opened.map_err(|cause| cause.to_string())?;
+
+    let mut lists = opened.get();
+    for addr in addrs {
+        if !lists.peering.contains(addr) {
+            lists.peering.push(addr.clone());
+        }
+    }
+
+    if lists.peering.len() > MAX_ADDRS || contacts(&lists.peering).len() > MAX_PEERS {
+        return Err(format!(
+            "the node keeps at most {MAX_PEERS} peers with {MAX_ADDRS} addresses"
+        ));
+    }
+    save(&opened.path, &lists)
 }
 
 fn save(path: &Path, lists: &Lists) -> Result<(), String> {

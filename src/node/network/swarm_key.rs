@@ -5,7 +5,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use cluster_config::{Embedded, write_private};
+use cluster_config::{Config, Embedded, write_private};
 use cluster_types::text;
 use libp2p::pnet::PreSharedKey;
 use multihash_codetable::{Code, MultihashDigest as _};
@@ -20,9 +20,20 @@ const HEADER: &str = "/key/swarm/psk/1.0.0/";
 /// Maximum size of a `swarm.key` file.
 const MAX_BYTES: usize = 4096;
 
-/// Returns the key that a node with this configuration would use. Performs blocking I/O.
+/// Returns the key in the directories of a node, whatever its peer's configuration requires.
+/// Performs blocking I/O.
 pub fn find(config: &Embedded, config_dir: &Path) -> Result<Option<[u8; 32]>, Error> {
-    read(&[&config.path(config_dir), config_dir])
+    read(&[&config.path(config_dir), config_dir], false)
+}
+
+/// Returns the key that a peer's embedded node would use. Fails if the node is private and lacks
+/// it. Performs blocking I/O.
+pub fn of_peer(config: &Config) -> Result<Option<[u8; 32]>, Error> {
+    let is_required = config.network.private && config.embedded.present;
+    read(
+        &[&config.embedded.path(&config.folder), &config.folder],
+        is_required,
+    )
 }
 
 /// Derives a key from a cluster secret. The key does not reveal the secret, so it can be given to
@@ -52,8 +63,8 @@ pub fn require(dir: &Path) -> Result<(), String> {
 }
 
 /// Like [`read`], and logs the key's fingerprint.
-pub(crate) fn load(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
-    let key = read(dirs)?;
+pub(crate) fn load(dirs: &[&Path], is_required: bool) -> Result<Option<[u8; 32]>, Error> {
+    let key = read(dirs, is_required)?;
     if let Some(key) = key {
         info!(target: "node", "Swarm is limited to private network of peers with the swarm key");
         info!(target: "node", "Swarm key fingerprint: {}", PreSharedKey::new(key).fingerprint());
@@ -63,7 +74,7 @@ pub(crate) fn load(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
 
 /// Reads `swarm.key` from the first directory that has it. `None` means that the node joins the
 /// public network.
-fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
+fn read(dirs: &[&Path], is_required: bool) -> Result<Option<[u8; 32]>, Error> {
     for path in dirs.iter().map(|dir| dir.join(FILE)) {
         let failed = |cause: &str| {
             Error::Start(format!(
@@ -80,18 +91,25 @@ fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
         return parse(&bytes).map(Some).map_err(|cause| failed(&cause));
     }
 
-    match dirs
-        .iter()
-        .map(|dir| dir.join(MARKER))
-        .find(|marker| marker.exists())
-    {
-        Some(marker) => Err(Error::Start(format!(
-            "the IPFS node is private, but its {FILE} is missing. Copy it from a member, or \
-             delete {} to publish the node's content on the public IPFS network",
-            marker.display()
-        ))),
-        None => Ok(None),
+    let markers = dirs.iter().map(|dir| dir.join(MARKER));
+    let mut steps: Vec<String> = markers
+        .filter(|marker| marker.exists())
+        .map(|marker| format!("delete {}", marker.display()))
+        .collect();
+    if is_required {
+        steps.push("set ipfs_connector.network.private to false".to_owned());
     }
+    if steps.is_empty() {
+        return Ok(None);
+    }
+
+    let path = dirs.last().map(|dir| dir.join(FILE)).unwrap_or_default();
+    Err(Error::Start(format!(
+        "the IPFS node is private, but its {FILE} is missing. Copy it from a member or a backup to \
+         {}, or {} to publish the node's content on the public IPFS network",
+        path.display(),
+        steps.join(" and ")
+    )))
 }
 
 /// Splits off the first line, and returns it without its terminator, together with the remaining
@@ -234,16 +252,17 @@ mod tests {
     #[test]
     fn missing_key_is_an_error_only_if_it_is_required() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(load(&[dir.path()]).unwrap(), None);
+        assert_eq!(load(&[dir.path()], false).unwrap(), None);
+        assert!(load(&[dir.path()], true).is_err());
         require(dir.path()).unwrap();
         assert!(
-            load(&[dir.path()])
+            load(&[dir.path()], false)
                 .unwrap_err()
                 .to_string()
                 .contains("swarm.key is missing")
         );
         save(dir.path(), &[7; 32]).unwrap();
-        assert_eq!(load(&[dir.path()]).unwrap(), Some([7; 32]));
+        assert_eq!(load(&[dir.path()], false).unwrap(), Some([7; 32]));
     }
 
     #[test]
@@ -253,7 +272,7 @@ mod tests {
         let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.into_bytes(), wide] {
             std::fs::write(dir.path().join(FILE), bytes).unwrap();
-            assert_eq!(load(&[dir.path()]).unwrap(), Some([0x0f; 32]));
+            assert_eq!(load(&[dir.path()], false).unwrap(), Some([0x0f; 32]));
         }
     }
 }

@@ -29,6 +29,10 @@ pub(crate) async fn load(
             addr.pop();
         }
     }
+    options
+        .no_announce
+        .clone_from(&network.no_announce_multiaddress);
+    options.skips_port_mapping = !network.port_mapping;
     options.filter = AddressFilter::new(network.filtered_ranges().map_err(Error::Start)?);
 
     if let Some((chain, key)) = network.tls_paths(dir) {

@@ -9,12 +9,63 @@ use cluster_types::AddParams;
 use cluster_types::rpc::Failure;
 use futures::{StreamExt as _, future, stream};
 use ipld::adder::import_with;
+use ipld::names;
 use parking_lot::Mutex;
+use serde_json::Value;
 
 use super::host::NodeHost;
 use super::mfs;
 use super::options::Announcement;
 use crate::Core;
+use crate::content::mfs::CidFormat;
+
+/// The `ipfs_connector.import` section, in the forms in which the commands need it.
+pub(crate) struct ImportSettings {
+    /// Kubo's `Import` section.
+    pub(super) section: Value,
+    defaults: ImportDefaults,
+}
+
+impl ImportSettings {
+    pub(crate) fn new(config: &cluster_config::Import) -> Result<Self, String> {
+        let section = config.to_kubo_section()?;
+        let invalid = |cause: String| format!("ipfs_connector.import: {cause}");
+        let defaults = ImportDefaults::parse(&section).map_err(invalid)?;
+
+        let settings = Self { section, defaults };
+        let hash = settings.hash_name().to_lowercase();
+        if !names::hash_code(&hash).is_some_and(names::is_allowed) {
+            return Err(invalid(format!(
+                "the hash function {hash:?} is not supported"
+            )));
+        }
+        if let Some(chunker) = &config.chunker {
+            ipld::adder::check_chunker(chunker).map_err(|cause| invalid(cause.to_string()))?;
+        }
+        Ok(settings)
+    }
+
+    /// Returns the name of the default hash function.
+    pub(super) fn hash_name(&self) -> &str {
+        self.section["HashFunction"].as_str().unwrap_or("sha2-256")
+    }
+
+    /// Returns the format of new files and directories in the MFS, if the settings choose one.
+    pub(super) fn cid_format(&self) -> Option<CidFormat> {
+        let version = self.section["CidVersion"].as_i64();
+        if version.is_none() && self.section["HashFunction"].is_null() {
+            return None;
+        }
+
+        let hash = self.hash_name().to_lowercase();
+        let version = if hash == "sha2-256" {
+            version.unwrap_or(0)
+        } else {
+            1
+        };
+        Some(CidFormat { version, hash })
+    }
+}
 
 /// Handles the `add` endpoint.
 pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
@@ -24,7 +75,7 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         pin_name,
         to_files,
         output,
-    } = AddRequest::parse(&call, &ImportDefaults::default(), AddParams::default())?;
+    } = AddRequest::parse(&call, &core.import.defaults, AddParams::default())?;
     let announcement = Announcement::of(&call)?;
     let waits = announcement.waits && !import.only_hash;
     let host = NodeHost::new(Arc::clone(&core), pin_name.unwrap_or_default());

@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::options::first_arg;
 use super::pin::root_of;
+use super::reads::{Returns, guarded};
 use crate::content::pins::{self, Progress};
 use crate::content::source::{Source, compute};
 use crate::error::Error;
@@ -47,10 +48,15 @@ struct Stat {
 
 /// Handles the `block/get` endpoint.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let source = core.source(call.is_offline());
+    let source = guarded(
+        &core,
+        &call,
+        Returns::Blocks,
+        core.source(call.is_offline()),
+    );
     let arg = first_arg(&mut call).await?;
 
-    let cid = root_of(&source, &arg).await?;
+    let cid = source.open(&ipld::read::path::parse_arg(&arg)?).await?.cid;
     let block = source.block(cid).await?;
 
     Ok(Reply::Bytes(
@@ -86,9 +92,9 @@ struct CidOptions {
 }
 
 impl CidOptions {
-    fn of(call: &Call) -> Result<Self, Failure> {
+    fn of(core: &Core, call: &Call) -> Result<Self, Failure> {
         let hash_name = match call.text("mhtype") {
-            "" => "sha2-256",
+            "" => core.import.hash_name(),
             name => name,
         };
         let hash = names::hash_code(hash_name)
@@ -184,7 +190,7 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     // that the blocks it links to are already stored.
     let n_writing = if pins { 1 } else { MAX_WRITING };
     let put = Arc::new(Put {
-        cid_options: CidOptions::of(&call)?,
+        cid_options: CidOptions::of(&core, &call)?,
         encoder: call.encoder()?,
         pins,
         _lease: core.repo.leases().acquire(None),

@@ -22,7 +22,7 @@ use serde::Serialize;
 use super::block::check_size;
 use super::options::Announcement;
 use super::options::first_arg;
-use super::pin::root_of;
+use super::reads::{Returns, guarded};
 use super::refs::async_rows;
 use crate::content::pins::{self, Progress};
 use crate::content::source::{Source, compute};
@@ -52,7 +52,9 @@ pub(super) async fn export(core: Arc<Core>, mut call: Call) -> Result<Reply, Fai
     }
 
     let source = core.reading_source(call.is_offline() || is_local);
-    let root = root_of(&source, &first_arg(&mut call).await?).await?;
+    let source = guarded(&core, &call, Returns::Blocks, source);
+    let path = ipld::read::path::parse_arg(&first_arg(&mut call).await?)?;
+    let root = source.open(&path).await?.cid;
     // A missing root is reported before the response begins.
     source.block(root).await?;
 

@@ -149,6 +149,10 @@ fn configuration(core: &Core, lists: &Lists) -> Value {
             .fold(&mut all, |section, name| &mut section[name]);
         *slot = value;
     }
+
+    for (key, value) in core.import.section.as_object().into_iter().flatten() {
+        all["Import"][key] = value.clone();
+    }
     all
 }
 

@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::block::{HARD_LIMIT, check_size, next_file};
 use super::options::first_arg;
+use super::reads::{Returns, guarded};
 use super::refs::async_rows;
 use crate::content::pins::{self, Progress};
 use crate::content::source::compute;
@@ -41,10 +42,15 @@ fn codec(text: &str) -> Result<u64, Failure> {
 /// Handles the `dag/get` endpoint.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let codec = codec(call.text("output-codec"))?;
-    let source = core.source(call.is_offline());
+    let source = guarded(
+        &core,
+        &call,
+        Returns::Blocks,
+        core.source(call.is_offline()),
+    );
     let arg = first_arg(&mut call).await?;
 
-    let resolved = source.resolve(&path::parse_arg(&arg)?).await?;
+    let resolved = source.open(&path::parse_arg(&arg)?).await?;
     let encoded = source.decode(resolved.cid, move |block| {
         let mut value = ipld::value(&resolved.cid, &block).map_err(read::Error::Message)?;
         if resolved.cid.codec() == ipld::DAG_PB && codec != ipld::DAG_PB {
@@ -104,7 +110,7 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let input = codec(call.text("input-codec"))?;
     let store = codec(call.text("store-codec"))?;
     let hash_name = match call.text("hash") {
-        "" => "sha2-256",
+        "" => core.import.hash_name(),
         name => name,
     };
     let hash = multicodec(hash_name, names::hash_code)?;

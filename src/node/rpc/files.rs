@@ -28,6 +28,7 @@ use ipld::{DAG_PB, RAW};
 use serde::Serialize;
 
 use super::options::first_arg;
+use super::reads::{Returns, guarded};
 use crate::Core;
 use crate::content::source::Source;
 
@@ -51,7 +52,12 @@ async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
 
 /// Handles the `cat` endpoint.
 pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let source = core.filtered_source(call.is_offline());
+    let source = guarded(
+        &core,
+        &call,
+        Returns::Files,
+        core.reading_source(call.is_offline()),
+    );
     let offset = call.number("offset").unwrap_or(0);
     if offset < 0 {
         return Err(Failure::new("cannot specify negative offset"));
@@ -112,7 +118,12 @@ async fn link_target(source: Source, cid: Cid, range: Range<u64>) -> Result<Byte
 
 /// Handles `get`, which returns a tar archive, a gzipped tar archive, or a single gzipped file.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let source = core.filtered_source(call.is_offline());
+    let source = guarded(
+        &core,
+        &call,
+        Returns::Files,
+        core.reading_source(call.is_offline()),
+    );
     let archives = call.flag("archive");
     let compresses = call.flag("compress");
     let level = call
@@ -231,7 +242,12 @@ struct LsLink {
 
 /// Handles the `ls` endpoint.
 pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let source = core.reading_source(call.is_offline());
+    let source = guarded(
+        &core,
+        &call,
+        Returns::Blocks,
+        core.reading_source(call.is_offline()),
+    );
     let resolves = call.flag("resolve-type") || call.flag("size");
     let encoder = call.encoder()?;
     let streams = call.flag("stream");
@@ -281,8 +297,8 @@ fn rows_of(
 ) -> BoxStream<'static, Result<LsLink, Failure>> {
     let entries = async move {
         let links = links_of(&source, &path, sorts).await?;
-        // As in Kubo, only dag-pb blocks are read.
-        Ok::<_, Error>(with_entries(source, links, move |cid| {
+        // As in Kubo, only dag-pb blocks are read. A denied entry is listed like any other.
+        Ok::<_, Error>(with_entries(source.filtered(None), links, move |cid| {
             resolves && cid.codec() == DAG_PB
         }))
     };
@@ -297,7 +313,7 @@ pub(super) type Links = BoxStream<'static, Result<PbLink, Error>>;
 
 /// Streams the entries of a directory, or the links of any other DAG node.
 async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Error> {
-    let cid = source.resolve(&path::parse_arg(text)?).await?.cid;
+    let cid = source.open(&path::parse_arg(text)?).await?.cid;
     let directory = if cid.codec() == DAG_PB {
         Entries::open(source, cid).await?
     } else {

@@ -24,6 +24,7 @@ use ipld::{DAG_PB, RAW, names};
 use serde::Serialize;
 
 use super::files::with_entries;
+use super::reads::{Returns, guarded};
 use crate::Core;
 use crate::content::mfs::{self, CidFormat, Edit, WriteArgs, parent_dir};
 use crate::content::source::Source;
@@ -308,6 +309,15 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
         .await
         .map_err(|cause| Failure::new(format!("{text}: {cause}")))?;
 
+    // The path through the MFS may contain a denied one.
+    let source = guarded(&core, &call, Returns::Files, source);
+    if source.filter().is_some() {
+        let root = mfs::lookup(&source.clone().filtered(None), "/").await?;
+        source
+            .open(&path::parse(&format!("/ipfs/{root}{text}"))?)
+            .await?;
+    }
+
     let entry = unixfs::stat(&source, cid).await?;
     if matches!(entry.kind, EntryKind::Symlink(_)) {
         return Err(Failure::new("symlinks not yet supported"));
@@ -338,7 +348,7 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
 /// Handles the `files/mkdir` endpoint.
 pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let text = normalize_path(&call.args[0])?;
-    let cid_format = cid_format(&call)?;
+    let cid_format = cid_format(&call)?.or_else(|| core.import.cid_format());
 
     let edit = core
         .files
@@ -351,7 +361,7 @@ pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
 /// Handles the `files/cp` endpoint.
 pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let cid_format = cid_format(&call)?;
+    let cid_format = cid_format(&call)?.or_else(|| core.import.cid_format());
     let from = normalize_path(&from_uri(&call.args[0]))?;
     let from = from.trim_end_matches('/');
     let mut to = normalize_path(&call.args[1])?;
@@ -612,7 +622,7 @@ pub(super) async fn touch(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
 pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let path = normalize_path(&call.args[0])?;
-    let cid_format = cid_format(&call)?;
+    let cid_format = cid_format(&call)?.or_else(|| core.import.cid_format());
     let Ok(offset) = u64::try_from(call.number("offset").unwrap_or(0)) else {
         return Err(Failure::new("cannot have negative write offset"));
     };
@@ -626,7 +636,9 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
         create: call.flag("create"),
         parents: call.flag("parents"),
         truncate: call.flag("truncate"),
-        raw_leaves: call.optional_flag("raw-leaves"),
+        raw_leaves: call
+            .optional_flag("raw-leaves")
+            .or(core.import.section["UnixFSRawLeaves"].as_bool()),
         cid_format,
     };
 

@@ -24,6 +24,7 @@ mod options;
 mod peers;
 mod pin;
 mod provide;
+mod reads;
 mod refs;
 mod remote_pins;
 mod repo;
@@ -37,6 +38,8 @@ mod webui;
 
 use std::sync::Arc;
 
+pub(super) use self::add::ImportSettings;
+pub use self::reads::PeerKeys;
 use cluster_api::access::{Guard, Secret, rpc_permission, rpc_refusal};
 use cluster_api::rpc::call::Call;
 use cluster_api::rpc::reply::{self, Reply, plain};

@@ -272,6 +272,10 @@ impl ClusterApi for Cluster {
         self.inner.undo.forget(cid).await
     }
 
+    fn privacy(&self) -> cluster_types::Privacy {
+        self.inner.placement.privacy().of(&self.inner.peer)
+    }
+
     fn daemon_peers(&self) -> Vec<PeerId> {
         self.inner.daemons.peers()
     }
@@ -280,7 +284,7 @@ impl ClusterApi for Cluster {
         if !self.inner.daemons.peers().contains(&peer) {
             return Err(Error::internal(format!("{peer} is offline or not trusted")));
         }
-        self.inner.daemons.query(peer, command).await
+        self.inner.content.query_for_client(peer, command).await
     }
 
     async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {
@@ -601,7 +605,10 @@ impl ClusterApi for Cluster {
     }
 
     fn safe_to_stop(&self, peer: String) -> Items<PinAtRisk> {
-        self.list(move |cluster| cluster.inner.auditor.safe_to_stop(peer))
+        self.list(move |cluster| {
+            let in_pinset = cluster.inner.auditor.safe_to_stop(peer.clone());
+            in_pinset.chain(cluster.adopted_pins_at_risk(peer)).boxed()
+        })
     }
 
     fn last_replicas(&self, peer: String) -> Items<PinAtRisk> {

@@ -70,7 +70,7 @@ use base::task::Tasks;
 use cluster_api::{Error, Items};
 use cluster_config as config;
 use cluster_http::admission::Admission;
-use cluster_types::{Alert, Cid, Multiaddr, Party, PeerId, Pin, Token};
+use cluster_types::{Alert, Cid, Multiaddr, Party, PeerId, Pin, Privacy, Token};
 use net::monitor::Monitor;
 use net::rpc::RpcStream;
 use net::{Network, SharedNetwork, rpc};
@@ -173,9 +173,18 @@ pub struct DaemonSeen {
     /// The daemon's id and addresses. The ping job writes them, and the lock is held only to copy
     /// them.
     seen: Arc<Mutex<(Option<PeerId>, Vec<Multiaddr>)>>,
+    privacy: Privacy,
 }
 
 impl DaemonSeen {
+    /// Creates the record of a daemon whose privacy is known from the configuration.
+    pub fn with_privacy(privacy: Privacy) -> Self {
+        Self {
+            privacy,
+            ..Self::default()
+        }
+    }
+
     /// Returns the daemon's id and announced addresses. Both are empty until the daemon has
     /// responded once.
     pub fn get(&self) -> (Option<PeerId>, Vec<Multiaddr>) {
@@ -295,6 +304,32 @@ impl Cluster {
         denylist: Option<ipld::read::NewFilter>,
     ) {
         self.inner.content.set_embedded_node(blocks, denylist);
+    }
+
+    /// Has the embedded node serve the reads that the proxy would pass to another member, so that
+    /// its denylists apply. Returns the supplier of the members' blocks for those reads, which does
+    /// not keep the peer alive. Only the first call has an effect.
+    pub fn relay_reads_through(&self, node: kubo::Client) -> ipld::read::NewBlockSource {
+        self.inner.content.relay_through(node)
+    }
+
+    /// Lists the pins outside the pinset that a member has adopted. An unknown member has none.
+    fn adopted_pins_at_risk(&self, peer: String) -> cluster_api::Items<cluster_types::PinAtRisk> {
+        let inner = Arc::clone(&self.inner);
+        let listed = async move {
+            let rows = match inner.placement.peers().known_member(&peer).await {
+                Ok(peer) => inner.health.adopted_by(peer).await,
+                Err(_) => Vec::new(),
+            };
+            futures::stream::iter(rows.into_iter().map(Ok))
+        };
+        Box::pin(futures::FutureExt::flatten_stream(listed))
+    }
+
+    /// Makes the health summary warn while pins of a list that `adopt` has written are not in the
+    /// pinset.
+    pub fn watch_adopted_pins(&self, list: std::path::PathBuf) {
+        self.inner.health.watch_adopted_pins(list);
     }
 
     /// Sets the settings of this peer's configuration that an archive names. Only the first call

@@ -182,6 +182,10 @@ impl ClusterApi for OwnView {
         self.0.about().await
     }
 
+    fn privacy(&self) -> cluster_types::Privacy {
+        self.0.privacy()
+    }
+
     /// The pinning service reads the addresses of its delegates from the pings.
     async fn metrics(&self, name: &str) -> Result<Vec<Metric>> {
         if name == PING {

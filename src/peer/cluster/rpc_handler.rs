@@ -210,6 +210,19 @@ impl Handler for RpcHandler {
         }
     }
 
+    fn stream_for(&self, caller: PeerId, call: Call, arguments: Arguments) -> Outcomes {
+        if call != Call::Query {
+            return self.stream(call, arguments);
+        }
+
+        let daemons = Arc::clone(&self.daemons);
+        let command = first_argument(arguments, wire::daemon::decode_bytes);
+        let output = command.map_ok(move |command| {
+            daemons.serve(caller, String::from_utf8_lossy(&command).into_owned())
+        });
+        output.try_flatten_stream().boxed()
+    }
+
     fn stream(&self, call: Call, arguments: Arguments) -> Outcomes {
         let this = self.clone();
         match call {
@@ -236,20 +249,15 @@ impl Handler for RpcHandler {
                 });
                 listed.try_flatten_stream().boxed()
             }
-            Call::Query => {
-                let command = first_argument(arguments, wire::daemon::decode_bytes);
-                let output = command.map_ok(|command| {
-                    this.daemons
-                        .serve(String::from_utf8_lossy(&command).into_owned())
-                });
-                output.try_flatten_stream().boxed()
-            }
             Call::FetchAndPin => this
                 .on_fetch_and_pin(arguments)
                 .try_flatten_stream()
                 .boxed(),
             Call::BlockStream => {
                 let stored = async move {
+                    if let Err(refusal) = this.placement.privacy().check_own_daemon().await {
+                        return Some(Err(method(refusal)));
+                    }
                     store_blocks(&this.ipfs, &this.tasks, arguments)
                         .await
                         .err()

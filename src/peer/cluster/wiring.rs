@@ -144,6 +144,7 @@ impl Components {
             sync: Arc::clone(&sync),
             ipfs: args.ipfs.clone(),
             tracker: args.tracker.clone(),
+            privacy: args.daemon_seen.privacy,
             events: Arc::new(move |event| events.record(event)),
             tasks: args.tasks.clone(),
         });

@@ -25,6 +25,7 @@ use super::directives::Directives;
 use super::exchange::Introductions;
 use super::membership::Membership;
 use super::moves::Moves;
+use super::privacy::MemberPrivacy;
 use super::probe::{BATCH_TIMEOUT, Probe, STATUS_TIMEOUT};
 use super::reports::Reports;
 use super::sizes::{Failure, SizeError, query_json};
@@ -61,6 +62,7 @@ pub(super) struct Context {
     pub(super) ipfs: kubo::Client,
     pub(super) tracker: Tracker,
     pub(super) membership: Arc<Membership>,
+    pub(super) privacy: MemberPrivacy,
     pub(super) probe: Probe,
     pub(super) directives: Directives,
     pub(super) statements: Statements,
@@ -99,8 +101,12 @@ impl Context {
         !self.config.disable_repinning && !self.config.follower_mode
     }
 
-    /// Returns whether the configuration allows pins on a peer.
+    /// Returns whether the configuration and the cluster's privacy allow pins on a peer.
     pub(super) fn is_eligible(&self, peer: &PeerId) -> bool {
+        if self.privacy.is_exposed(peer) {
+            return false;
+        }
+
         let is_trusted = || self.consensus.is_trusted(peer);
         let needs_trusted = self.config.pin_only_on_trusted_peers;
         let needs_untrusted = self.config.pin_only_on_untrusted_peers;

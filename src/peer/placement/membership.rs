@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
-use cluster_types::{Event, EventKind, MissingPeer, PeerId, excerpt, parse_peer_id};
+use cluster_types::{Event, EventKind, MissingPeer, PeerId, Privacy, excerpt, parse_peer_id};
 use net::monitor::{Monitor, PING};
 use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
@@ -37,9 +37,19 @@ pub(super) struct Ping {
     ipfs_id: String,
     lower_cluster: String,
     storage_failed_ms: Option<u64>,
+    ipfs_addresses: Option<Vec<String>>,
+    privacy: Privacy,
 }
 
 impl Ping {
+    /// The daemon's addresses can prove that it is public, whatever its peer says.
+    pub(super) fn privacy(&self) -> Privacy {
+        match Privacy::of_addresses(self.ipfs_addresses.iter().flatten()) {
+            Privacy::Public => Privacy::Public,
+            _ => self.privacy,
+        }
+    }
+
     pub(super) fn daemon_id(&self) -> Option<PeerId> {
         self.ipfs_id.parse().ok()
     }

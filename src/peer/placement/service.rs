@@ -21,6 +21,7 @@ use store::Kv;
 use tokio::sync::{Notify, watch};
 use tracker::Tracker;
 
+use super::MemberPrivacy;
 use super::conditions::Conditions;
 use super::context::Context;
 use super::controller::{Controller, Lane};
@@ -77,6 +78,8 @@ pub struct PlacementArgs {
     pub ipfs: kubo::Client,
     /// The pin tracker, which knows the status of this peer's replicas.
     pub tracker: Tracker,
+    /// The privacy of this peer's IPFS daemon, as far as its configuration tells.
+    pub privacy: cluster_types::Privacy,
     /// Receives an event when a member comes online or goes offline.
     pub events: EventSink,
     /// The task group in which the placement service's background tasks run.
@@ -110,6 +113,7 @@ impl Placement {
             sync,
             ipfs,
             tracker,
+            privacy,
             events,
             tasks,
         } = args;
@@ -137,6 +141,12 @@ impl Placement {
             lower_go_cluster: Mutex::default(),
             last_view: Mutex::default(),
             report_due: Notify::new(),
+            privacy: MemberPrivacy::new(
+                privacy,
+                Arc::clone(&consensus),
+                monitor.clone(),
+                Arc::clone(&network),
+            ),
             config,
             allocate_by,
             peer,
@@ -189,6 +199,10 @@ impl Placement {
                 .read(&*placement.context.consensus);
         });
         placement
+    }
+
+    pub(crate) fn privacy(&self) -> &MemberPrivacy {
+        &self.context.privacy
     }
 
     /// Starts repair, drains and moves. Called once the peer is ready.

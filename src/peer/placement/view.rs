@@ -24,7 +24,7 @@ pub(super) struct PeerView {
     /// Whether a replica on this peer may replace a replica on a trusted peer. True for trusted
     /// peers, and for every peer if the operator has opted in.
     pub(super) is_trusted: bool,
-    /// Whether the configuration allows pins on the peer.
+    /// Whether the configuration and the cluster's privacy allow pins on the peer.
     pub(super) is_eligible: bool,
     /// Whether the peer's IPFS daemon works but has no free space.
     pub(super) is_full: bool,

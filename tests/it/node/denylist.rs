@@ -140,7 +140,7 @@ async fn denied_block_is_gone_by_every_route() {
     for path in [Cid::new_v1(0x55, *bad.hash()).to_string(), large.to_owned()] {
         assert_status(&node, "127.0.0.1", &format!("/ipfs/{path}"), 410).await;
     }
-    for command in ["cat", "get"] {
+    for command in ["cat", "get", "block/get"] {
         let refusal = node
             .rpc
             .call_raw(command, &[("arg", &bad.to_string())])
@@ -148,12 +148,6 @@ async fn denied_block_is_gone_by_every_route() {
             .unwrap_err();
         assert!(refusal.contains("denylist"), "{command}: {refusal}");
     }
-    assert!(
-        node.rpc
-            .call_raw("block/get", &[("arg", &bad.to_string())])
-            .await
-            .is_ok()
-    );
 }
 
 #[tokio::test]
@@ -375,6 +369,30 @@ async fn path_rule_of_a_subdirectory_holds_in_an_archive_of_its_parent() {
             .unwrap(),
         b"1"
     );
+}
+
+#[tokio::test]
+async fn path_rule_holds_in_a_twice_linked_directory_and_for_an_error_page() {
+    let node = isolated().await;
+    let files: [(&str, &[u8]); 4] = [
+        ("_redirects", b"/lost /pages/404.html 404\n"),
+        ("a/deep/file", b"same"),
+        ("b/deep/file", b"same"),
+        ("pages/404.html", b"page"),
+    ];
+    let root = node.add_directory(&files).await;
+    let pages = cid_at(&node, &format!("{root}/pages")).await;
+    let car = format!("/ipfs/{root}?format=car");
+    let links = [("site.example", format!("/ipfs/{root}"))];
+
+    let node = restart(node, &format!("/ipfs/{root}/b/deep/file"), &links).await;
+    assert_status(&node, "127.0.0.1", &car, 410).await;
+
+    let node = restart(node, &format!("/ipfs/{pages}/404.html"), &links).await;
+    assert_status(&node, "site.example", "/lost", 410).await;
+
+    let node = restart(node, &format!("/ipfs/{root}/c"), &links).await;
+    assert_status(&node, "127.0.0.1", &car, 200).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

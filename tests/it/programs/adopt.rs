@@ -9,9 +9,11 @@ use std::time::Duration;
 use cluster_compat::testing::chance::Chance;
 use serde_json::Value;
 use test_support::kubo::{self, Kubo};
-use test_support::service;
+use test_support::{Members, Peer, eventually, service};
 
+use crate::apis::publish::{ctl, run};
 use crate::drivers::local_node::LocalNode;
+use crate::proxy::cluster::add;
 
 /// A stopped Kubo's repository, and the directory of the peer that adopts it.
 struct Lab {
@@ -96,7 +98,10 @@ impl Lab {
     }
 
     fn command(&self, flags: &[&str]) -> Command {
-        let mut command = service(self.peer.path(), &[&["adopt"], flags].concat());
+        let mut command = service(
+            self.peer.path(),
+            &[&["adopt", "--accept-lost-restrictions"], flags].concat(),
+        );
         command
             .arg(self.repo())
             .env("XDG_CONFIG_HOME", self.home.path());
@@ -304,4 +309,65 @@ fn existing_peer_is_switched_and_damage_is_reported_and_kept() {
         "/ipns/example.com\n"
     );
     assert!(read("swarm.key") == key && !read("service.json.kubo").contains("embedded"));
+}
+
+#[test]
+fn lost_restrictions_stop_the_adoption_before_anything_is_written() {
+    let Some(lab) = Lab::new("ed25519") else {
+        return;
+    };
+
+    let mut command = service(lab.peer.path(), &["adopt"]);
+    let refused = command.arg(lab.repo()).output().unwrap();
+
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(1), "{said}");
+    for name in [
+        "Routing.Type",
+        "Provide.Enabled",
+        "Swarm.RelayClient.Enabled",
+    ] {
+        assert!(said.contains(name), "{name}: {said}");
+    }
+    assert!(files_below(lab.peer.path()).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_keeps_the_import_profile_and_warns_until_its_pins_are_imported() {
+    let Some(mut lab) = Lab::new("ed25519") else {
+        return;
+    };
+    lab.ipfs(&["config", "profile", "apply", "unixfs-v1-2025"]);
+    let cid = lab.add("large", 3_000_001, &["--pin=false"]);
+
+    let mut members = Members::init(1, |_, daemon| {
+        Peer::init(daemon, |config| {
+            config["api"]["ipfsproxy"]["mode"] = "kubo".into()
+        })
+    })
+    .await;
+    let repo = lab.repo().display().to_string();
+    let adopted = members.peers[0].service(&["adopt", "--accept-lost-restrictions", &repo]);
+    assert!(adopted.status.success(), "{adopted:?}");
+    members.start_and_wait_for_metrics(&[0]).await;
+    let peer = &members.peers[0];
+
+    assert_eq!(add(peer, "", &lab.files[&cid]).await, cid);
+    let is_warned = async || {
+        peer.rest("GET", "/health/summary")
+            .await
+            .text()
+            .contains("adopted")
+    };
+    assert!(is_warned().await);
+    let verdict = ctl(peer, &format!("peers safe-to-stop {}", peer.id()));
+    assert!(
+        String::from_utf8_lossy(&verdict.stdout).contains("adopted"),
+        "{verdict:?}"
+    );
+
+    run(peer, "pin import kubo-pins.json");
+    eventually("the warning ends", async || !is_warned().await)
+        .await
+        .unwrap();
 }

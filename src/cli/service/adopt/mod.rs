@@ -11,13 +11,17 @@
 //! - The node refuses to start until the last step, so it cannot collect blocks whose pins are
 //!   still to come.
 //! - Every step can be repeated.
+//! - Nothing is written if a restriction of Kubo would be lost, unless the user has accepted that.
 
 mod blocks;
 mod datastore;
+mod denylists;
 mod identity;
+mod kubo_config;
 mod repository;
 mod roots;
 mod settings;
+mod translate;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -29,14 +33,17 @@ use ::node::UNFINISHED_ADOPTION;
 use cluster_compat::config::{Config, make_folder, write_private};
 use cluster_compat::go::size;
 
+use self::denylists::Denylists;
 use self::repository::Repository;
 use super::{Context, NAME, help, owner, release_lock, up};
 use crate::cli::exit::{Failure, failed, print, print_error};
 use crate::cli::paths;
-use crate::cli::table::{Command, Flag, Run};
+use crate::cli::table::{Command, Flag, Run, Values};
 use crate::daemon::allow_open_files;
 
 const OPERATION: &str = "adopting Kubo's repository";
+
+const ACCEPTS_LOSS: &str = "accept-lost-restrictions";
 
 /// Exit code if data was not taken over. `pin import` uses the same code.
 const INCOMPLETE: u8 = 4;
@@ -57,10 +64,16 @@ pub(super) fn command() -> Command {
                 node",
         args_usage: "[kubo-directory]",
         description: help::ADOPT,
-        flags: vec![Flag::bool(
-            "delete-blocks",
-            "delete each of Kubo's block files once it is safely copied",
-        )],
+        flags: vec![
+            Flag::bool(
+                "delete-blocks",
+                "delete each of Kubo's block files once it is safely copied",
+            ),
+            Flag::bool(
+                ACCEPTS_LOSS,
+                "continue although the node would lack restrictions that Kubo has",
+            ),
+        ],
         ..Command::default()
     }
 }
@@ -146,12 +159,12 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
         .map_err(failed(OPERATION))?;
 
     let lock = context.lock()?;
-    let result = adopt(context, &dir, run.flags.bool("delete-blocks")).await;
+    let result = adopt(context, &dir, &run.flags).await;
     release_lock(lock, result)
 }
 
 /// It performs blocking I/O, because no other task runs.
-async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failure> {
+async fn adopt(context: &Context, dir: &Path, flags: &Values) -> Result<(), Failure> {
     let fail = |cause: String| Failure::new(OPERATION, cause);
     allow_open_files();
     let config = settings::load(context).await?;
@@ -160,17 +173,34 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     let kubo = as_caller(|| Repository::open(dir, &context.folder, &mut left)).map_err(fail)?;
     let node_dir = config.embedded.path(&context.folder);
     identity::check(&kubo, &config).map_err(fail)?;
-    let has_denylists = settings::copy_denylists(&kubo, &context.folder)
-        .await
-        .map_err(fail)?;
 
-    make_folder(&node_dir).map_err(fail)?;
     let marker = node_dir.join(UNFINISHED_ADOPTION);
     let earlier = std::fs::read_to_string(&marker).ok();
     let is_new = !context.service_json().exists() || earlier.as_deref() == Some(NEW_PEER);
 
+    let denylists = as_caller(|| Denylists::read(dir)).map_err(fail)?;
+    let translation = settings::plan(&kubo, &config, is_new)?;
+    let lost = [&translation.lost_restrictions[..], &denylists.unsearched].concat();
+    if !lost.is_empty() && !flags.bool(ACCEPTS_LOSS) {
+        return Err(fail(refusal(&lost)));
+    }
+    left.remarks.extend(lost);
+    left.remarks.extend_from_slice(&translation.remarks);
+
+    denylists.copy_to(&context.folder).await.map_err(fail)?;
+    let has_denylists = !denylists.lists.is_empty();
+    if has_denylists {
+        let copies = context.folder.join(denylists::DIRECTORY);
+        let remark = format!(
+            "later changes of Kubo's denylists; the node reads {}",
+            copies.display()
+        );
+        left.remarks.push(remark);
+    }
+
+    make_folder(&node_dir).map_err(fail)?;
     let repo = open_store(&kubo, &config).map_err(fail)?;
-    let plan = blocks::Plan::new(&kubo, &repo, deletes).map_err(fail)?;
+    let plan = blocks::Plan::new(&kubo, &repo, flags.bool("delete-blocks")).map_err(fail)?;
     write_private(&marker, if is_new { NEW_PEER } else { "" }).map_err(fail)?;
 
     let unfinished = |cause: String| {
@@ -192,7 +222,15 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     if is_new && !(context.service_json().exists() && context.identity_json().exists()) {
         up::create_default(context)?;
     }
-    settings::switch(context, &kubo, stat.n_bytes, has_denylists, &mut left).await?;
+    settings::switch(
+        context,
+        &kubo,
+        &translation,
+        stat.n_bytes,
+        has_denylists,
+        &mut left,
+    )
+    .await?;
     let advice = roots::offer_to_cluster(context, &kubo, is_new).await?;
     std::fs::remove_file(&marker)
         .map_err(in_file(&marker))
@@ -206,6 +244,13 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
         size::bytes(stat.n_bytes),
         kubo.data.pins.len(),
     ));
+    if !translation.taken.is_empty() {
+        print(&format!(
+            "Settings taken over: {}\n",
+            translation.taken.join(", ")
+        ));
+    }
+    left.remarks.push("Kubo's other settings".to_owned());
     left.print();
 
     match left.n_losses {
@@ -216,6 +261,19 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
         ))
         .with_code(INCOMPLETE)),
     }
+}
+
+/// Explains that the adoption would lose restrictions.
+fn refusal(lost: &[String]) -> String {
+    let lines: Vec<String> = lost
+        .iter()
+        .map(|line| line.replace(char::is_control, " "))
+        .collect();
+    format!(
+        "the embedded node would lack these restrictions of Kubo:\n  - {}\nNothing was changed. \
+         Keep using Kubo, or repeat the command with --{ACCEPTS_LOSS}",
+        lines.join("\n  - ")
+    )
 }
 
 /// Opens the node's block store without its limit, which is raised afterwards, and without garbage

@@ -11,6 +11,7 @@ use rustix::fs::Access;
 use serde_json::{Value, json};
 
 use super::datastore::Datastore;
+use super::kubo_config::KuboConfig;
 use super::{Leftovers, as_caller, in_file};
 use crate::daemon::lock::Lock;
 
@@ -24,7 +25,7 @@ pub(super) struct Repository {
     pub(super) dir: PathBuf,
     /// The directory of the flatfs datastore.
     pub(super) blocks_dir: PathBuf,
-    pub(super) config: Value,
+    pub(super) config: KuboConfig,
     pub(super) identity: Identity,
     pub(super) keys: Vec<(String, PrivateKey)>,
     pub(super) swarm_key: Option<[u8; 32]>,
@@ -105,7 +106,7 @@ impl Repository {
         Ok(Self {
             dir: dir.to_owned(),
             blocks_dir: dir.join(blocks),
-            config,
+            config: KuboConfig(config),
             identity,
             keys,
             swarm_key,

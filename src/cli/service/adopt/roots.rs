@@ -13,13 +13,10 @@ use super::super::Context;
 use super::repository::Repository;
 use super::{Leftovers, OPERATION, on_threads};
 use crate::cli::exit::{Failure, failed};
-use crate::daemon::offline;
+use crate::daemon::{ADOPTED_PINS, offline};
 
 /// Number of threads that write pins, whose writes then share one sync.
 const N_WRITERS: usize = 64;
-
-/// The file in the configuration directory that lists the pins for `pin import`.
-const PIN_LIST: &str = "kubo-pins.json";
 
 fn is_empty_directory(cid: &Cid) -> bool {
     ipld::hash::verify(cid, ::node::EMPTY_DIRECTORY).is_ok()
@@ -144,7 +141,7 @@ pub(super) async fn offer_to_cluster(
 
     if !is_new || offline::has_database(&config) {
         let list: String = pins.map(|(cid, pin)| list_line(cid, pin)).collect();
-        let path = context.folder.join(PIN_LIST);
+        let path = context.folder.join(ADOPTED_PINS);
         write_private(&path, &list).map_err(failed(OPERATION))?;
         return Ok(format!(
             "The node keeps Kubo's pins. To add those that the cluster lacks to its pinset, run \

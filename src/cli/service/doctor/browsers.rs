@@ -85,10 +85,7 @@ pub(super) fn check(config: &Config) -> Vec<Finding> {
     }
 
     // A missing or damaged key is reported by the check of the network.
-    let is_private = !matches!(
-        node::swarm_key::find(&config.embedded, &config.folder),
-        Ok(None)
-    );
+    let is_private = !matches!(node::swarm_key::of_peer(config), Ok(None));
     if is_private && has_tcp(&config.embedded.gateway_listen_multiaddress) {
         let network = &config.network;
         let server = "the private gateway";

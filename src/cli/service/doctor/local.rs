@@ -217,7 +217,7 @@ pub(super) fn privacy(config: &Config, is_running: bool) -> Finding {
         );
     }
 
-    let text = match node::swarm_key::find(&config.embedded, &config.folder) {
+    let text = match node::swarm_key::of_peer(config) {
         Ok(Some(_)) => "the IPFS node is private, because it has a swarm.key",
         Ok(None) => {
             "the IPFS node is public, because it has no swarm.key: anyone can fetch its content"

@@ -1,6 +1,7 @@
-//! Finds the files of the denylists, loads them, and loads them again when they change.
+//! Finds the files of the denylists, and notices when they change.
 
-use std::fs::{self, File};
+use std::collections::HashSet;
+use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -8,12 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{info, warn};
-
-use super::rules::{Builder, Rules};
-use super::{Denylist, format};
+use super::Denylist;
+use super::lists::Lists;
 use crate::blocking;
-use crate::error::Error;
 
 /// Interval at which the files are checked for changes.
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -22,8 +20,19 @@ const MAX_UNSTABLE_POLLS: u32 = 5;
 /// Number of polls after which unchanged files that failed to load are tried again.
 const POLLS_PER_RETRY: u32 = 60;
 
-/// The files of the lists in order, each with the metadata that shows a change.
-pub(super) type Snapshot = Vec<(PathBuf, Stamp)>;
+/// The lists in order, and the paths that hide lists because they cannot be read.
+pub(super) type Snapshot = Vec<(PathBuf, Found)>;
+
+/// What is at a path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Found {
+    /// A list, with the metadata that shows a change.
+    File(Stamp),
+    /// A configured path is not in its directory.
+    Deleted(String),
+    /// A file or a directory cannot be read, for this reason.
+    Unreadable(String),
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Stamp {
@@ -33,106 +42,115 @@ pub(super) struct Stamp {
     changed_at: (i64, i64),
 }
 
-fn unreadable(path: &Path, cause: &io::Error) -> Error {
-    Error::message(format!(
-        "cannot read the denylist {}: {cause}",
-        path.display()
-    ))
+pub(super) fn unreadable(path: &Path, cause: &dyn std::fmt::Display) -> String {
+    format!("cannot read the denylist {}: {cause}", path.display())
 }
 
-/// Lists the files that `paths` name. A directory stands for its `*.deny` files in name order.
-/// Performs blocking I/O.
-pub(super) fn scan(paths: &[PathBuf]) -> Result<Snapshot, Error> {
+/// Lists the files that `paths` name. A directory stands for the `*.deny` files in and below it, in
+/// name order. Performs blocking I/O.
+pub(super) fn scan(paths: &[PathBuf]) -> Snapshot {
     let mut snapshot = Vec::new();
     for path in paths {
-        let files = if path.is_dir() {
-            lists_in(path)
-        } else {
-            Ok(vec![path.clone()])
-        };
-
-        for file in files.map_err(|cause| unreadable(path, &cause))? {
-            let meta = fs::metadata(&file).map_err(|cause| unreadable(&file, &cause))?;
-            if !meta.is_file() {
-                return Err(unreadable(
-                    &file,
-                    &io::Error::other("it is not a regular file"),
-                ));
+        match fs::symlink_metadata(path) {
+            Err(cause) if is_deleted(path, &cause) => {
+                snapshot.push((path.clone(), Found::Deleted(unreadable(path, &cause))));
             }
-
-            let stamp = Stamp {
-                inode: meta.ino(),
-                len: meta.len(),
-                changed_at: (meta.ctime(), meta.ctime_nsec()),
-            };
-            snapshot.push((file, stamp));
+            _ if path.is_dir() => scan_directory(path, &mut snapshot),
+            _ => snapshot.push((path.clone(), examine(path))),
         }
     }
-
-    Ok(snapshot)
+    snapshot
 }
 
-/// Hidden files are skipped, because editors keep their locks in them.
-pub(super) fn lists_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
+/// A file whose directory is gone too has not been deleted by itself. Its disk may be missing.
+fn is_deleted(path: &Path, cause: &io::Error) -> bool {
+    cause.kind() == io::ErrorKind::NotFound && path.parent().is_some_and(Path::is_dir)
+}
+
+fn examine(file: &Path) -> Found {
+    match fs::metadata(file) {
+        Ok(meta) if meta.is_file() => Found::File(Stamp {
+            inode: meta.ino(),
+            len: meta.len(),
+            changed_at: (meta.ctime(), meta.ctime_nsec()),
+        }),
+        Ok(_) => Found::Unreadable(unreadable(file, &"it is not a regular file")),
+        Err(cause) => Found::Unreadable(unreadable(file, &cause)),
+    }
+}
+
+fn scan_directory(top: &Path, snapshot: &mut Snapshot) {
+    // Links can lead to a directory twice.
+    let mut visited = HashSet::new();
+    let mut pending = vec![top.to_owned()];
+
+    while let Some(path) = pending.pop() {
+        if !path.is_dir() {
+            if path.as_os_str().as_bytes().ends_with(b".deny") {
+                let found = examine(&path);
+                snapshot.push((path, found));
+            }
+            continue;
+        }
+
+        match entries_of(&path, &mut visited) {
+            Ok(entries) => pending.extend(entries.into_iter().rev()),
+            Err(cause) => {
+                let found = Found::Unreadable(unreadable(&path, &cause));
+                snapshot.push((path, found));
+            }
+        }
+    }
+}
+
+/// Returns the entries of a directory in name order, or none if it has been visited.
+fn entries_of(dir: &Path, visited: &mut HashSet<PathBuf>) -> io::Result<Vec<PathBuf>> {
+    if !visited.insert(dir.canonicalize()?) {
+        return Ok(Vec::new());
+    }
+
+    let mut entries = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
-        if name.as_bytes().ends_with(b".deny") && !name.as_bytes().starts_with(b".") {
-            files.push(dir.join(name));
+        if !belongs_to_a_tool(name.as_bytes()) {
+            entries.push(dir.join(name));
         }
     }
 
-    files.sort();
-    Ok(files)
+    entries.sort();
+    Ok(entries)
 }
 
-/// Reads the rules of all files. Returns them with a description of the invalid lines, which is
-/// empty if there are none. Performs blocking I/O.
-pub(super) fn load(snapshot: &Snapshot) -> Result<(Rules, String), Error> {
-    let mut builder = Builder::default();
-    let mut first_invalid = None;
-    let mut n_invalid = 0_u64;
-    for (path, _) in snapshot {
-        let report = |(line, why): format::LineError| {
-            n_invalid += 1;
-            first_invalid.get_or_insert_with(|| format!("{}:{line}: {why}", path.display()));
-        };
-        let file = File::open(path).map_err(|cause| unreadable(path, &cause))?;
-        format::parse(file, |rule| builder.add(rule), report)
-            .map_err(|cause| unreadable(path, &cause))?;
-    }
-
-    let rules = builder.finish();
-    info!(target: "node", "Denylist: {} rules from {} files", rules.n_rules(), snapshot.len());
-
-    let Some(first) = first_invalid else {
-        return Ok((rules, String::new()));
-    };
-    let fault =
-        format!("invalid denylist line {first} ({n_invalid} in all); the other rules are in force");
-    warn!(target: "node", "{fault}");
-    Ok((rules, fault))
+/// Recognises the locks of Emacs, the attributes of macOS, the versions of a Kubernetes volume, and
+/// the directories of Git and fsck.
+fn belongs_to_a_tool(name: &[u8]) -> bool {
+    matches!(
+        name,
+        [b'.', b'#' | b'_' | b'.', ..] | b".git" | b"lost+found"
+    )
 }
 
 /// Replaces the rules whenever the files change. `loaded` describes the files from which the
 /// current rules came.
 pub(super) async fn watch(denylist: Arc<Denylist>, paths: Arc<[PathBuf]>, loaded: Snapshot) {
-    let mut tried = Ok(loaded.clone());
-    let mut previous = Ok(loaded);
+    let mut tried = loaded.clone();
+    let mut previous = loaded;
     let mut n_unstable = 0;
-    let mut polls_until_retry = None::<u32>;
+    let mut n_polls_since_load = 0_u32;
 
     loop {
         tokio::time::sleep(POLL_EVERY).await;
         let paths = Arc::clone(&paths);
-        let current = blocking(move || scan(&paths))
-            .await
-            .map_err(|cause| cause.to_string());
+        let Ok(current) = blocking(move || Ok(scan(&paths))).await else {
+            return;
+        };
         let is_stable = current == previous;
-        previous = current.clone();
+        previous.clone_from(&current);
 
-        polls_until_retry = polls_until_retry.map(|n_polls| n_polls.saturating_sub(1));
-        if current == tried && polls_until_retry != Some(0) {
+        let lists = denylist.lists();
+        n_polls_since_load = n_polls_since_load.saturating_add(1);
+        let is_retry_due = lists.first_failure().is_some() && n_polls_since_load >= POLLS_PER_RETRY;
+        if current == tried && !is_retry_due {
             continue;
         }
 
@@ -142,21 +160,13 @@ pub(super) async fn watch(denylist: Arc<Denylist>, paths: Arc<[PathBuf]>, loaded
             continue;
         }
 
-        tried = current.clone();
+        tried.clone_from(&current);
         n_unstable = 0;
-        polls_until_retry = None;
+        n_polls_since_load = 0;
 
-        match blocking(move || load(&current.map_err(Error::Message)?)).await {
-            Ok((rules, fault)) => {
-                *denylist.rules.write() = Arc::new(rules);
-                *denylist.fault.write() = fault;
-            }
-            Err(cause) => {
-                let fault = format!("{cause}; the previous rules stay in force");
-                warn!(target: "node", "{fault}");
-                *denylist.fault.write() = fault;
-                polls_until_retry = Some(POLLS_PER_RETRY);
-            }
-        }
+        let Ok(reloaded) = blocking(move || Ok(Lists::load(&current, &lists))).await else {
+            return;
+        };
+        *denylist.lists.write() = Arc::new(reloaded);
     }
 }

@@ -1,4 +1,4 @@
-//! Applies the denylist to the names, paths and blocks that one gateway request reads.
+//! Applies the denylist to the names, paths and blocks that one request reads.
 
 use std::sync::Arc;
 
@@ -47,6 +47,10 @@ impl Filter {
 }
 
 impl ipld::read::Filter for Filter {
+    fn has_rules(&self) -> bool {
+        self.denylist.has_rules()
+    }
+
     fn check_block(&self, cid: &Cid) -> Result<(), Error> {
         let root = Root::Block(*cid.hash());
         if self.excepted.lock().contains(&root) {

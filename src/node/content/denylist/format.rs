@@ -18,6 +18,9 @@ const MAX_LINE_BYTES: usize = 2 << 20;
 /// Minimum digest length of a double hash. A shorter digest would match unrelated content.
 const MIN_DIGEST_BYTES: u8 = 16;
 
+const RULES_BEFORE_HEADER: &str =
+    "the lines before --- must be a YAML header; rules belong after it";
+
 /// What a content path starts with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Root {
@@ -134,6 +137,12 @@ fn skip_header(start: &[u8]) -> Result<(usize, &[u8]), LineError> {
 
 /// Checks the YAML before the `---` in line `end`. No field but `version` has an effect.
 fn check_header(header: &[u8], end: usize) -> Result<(), LineError> {
+    // A rule with a remark such as `reason: spam` is valid YAML.
+    let mut lines = header.split(|byte| b"\r\n".contains(byte));
+    if lines.any(|line| line.starts_with(b"/") || looks_like_rule(line.trim_ascii_start())) {
+        return Err((end, RULES_BEFORE_HEADER.to_owned()));
+    }
+
     let fields = serde_norway::from_slice(header).map_err(|cause| {
         (
             cause.location().map_or(1, |at| at.line()).clamp(1, end),
@@ -144,12 +153,7 @@ fn check_header(header: &[u8], end: usize) -> Result<(), LineError> {
     let version = match &fields {
         Value::Null => None,
         Value::Mapping(fields) => fields.get("version"),
-        _ => {
-            return Err((
-                end,
-                "the lines before --- must be a YAML header; rules belong after it".to_owned(),
-            ));
-        }
+        _ => return Err((end, RULES_BEFORE_HEADER.to_owned())),
     };
 
     if version.is_none_or(|version| version.as_u64() == Some(1) || version.as_str() == Some("1")) {
@@ -183,6 +187,10 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
     let invalid = |why| format!("invalid rule {:?}: {why}", excerpt(item));
     let pattern = parse_pattern(text).map_err(invalid)?;
     let has_path = matches!(&pattern, Pattern::Exact(_, path) if !path.is_empty());
+    let has_root = !matches!(
+        &pattern,
+        Pattern::Exact(Root::Any, _) | Pattern::Prefix(Root::Any, _)
+    );
     add(Rule { pattern, allows })?;
 
     // Kubo reads a plus sign in a path as a space, and the specification does not, so the rule
@@ -192,10 +200,18 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
         add(Rule { pattern, allows })?;
     }
 
-    if let Some(why) = likely_mistake(text) {
+    if let Some(why) = likely_mistake(text, has_root) {
         return Err(format!(
             "the rule {:?} applies literally: {why}",
             excerpt(item)
+        ));
+    }
+
+    let mut remark = words.clone().take_while(|word| !word.starts_with(b"#"));
+    if let Some(word) = remark.find(|word| looks_like_rule(word)) {
+        return Err(format!(
+            "{:?} does not apply; write each rule on its own line, or # before a remark",
+            excerpt(&String::from_utf8_lossy(word))
         ));
     }
 
@@ -213,6 +229,17 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
     Ok(())
 }
 
+fn looks_like_rule(text: &[u8]) -> bool {
+    let text = text.strip_prefix(b"!").unwrap_or(text);
+    let is_hash = text.strip_prefix(b"//").is_some_and(|hash| {
+        hash.iter()
+            .take_while(|byte| byte.is_ascii_alphanumeric())
+            .count()
+            > MIN_DIGEST_BYTES.into()
+    });
+    is_hash || text.starts_with(b"/ipfs/") || text.starts_with(b"/ipns/")
+}
+
 fn parse_pattern(text: &str) -> Result<Pattern, String> {
     match text.strip_prefix("//") {
         Some(hash) => parse_hash(hash),
@@ -221,20 +248,36 @@ fn parse_pattern(text: &str) -> Result<Pattern, String> {
 }
 
 /// Explains why a valid rule probably misses its target.
-fn likely_mistake(text: &str) -> Option<&'static str> {
-    let first = text.split('/').nth(1).unwrap_or_default();
-    let is_miswritten =
-        |namespace: &str| first != namespace && first.eq_ignore_ascii_case(namespace);
+fn likely_mistake(text: &str, has_root: bool) -> Option<&'static str> {
+    let is_invisible = |c: char| {
+        c.is_control() || c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{feff}')
+    };
 
-    if text.contains(['?', '#']) {
+    if text.contains(is_invisible) {
+        Some("it has an invisible character; remove that, or percent-encode it")
+    } else if text.contains(['?', '#']) {
         Some("remove the query or fragment of a URL, or write ? as %3F and # as %23")
     } else if text.strip_suffix('*').unwrap_or(text).contains('*') {
         Some("only a final * is a wildcard; write one in a name as %2A")
-    } else if is_miswritten("ipfs") || is_miswritten("ipns") || parse_cid(first).is_ok() {
+    } else if !has_root && seems_to_name_root(text) {
         Some("it is a path below any root; start it with /ipfs/ or /ipns/ in lower case")
     } else {
         None
     }
+}
+
+/// Returns whether a path is probably a URL, or has a CID or a namespace in the wrong place.
+fn seems_to_name_root(path: &str) -> bool {
+    let first = path.split('/').next().unwrap_or_default();
+    let starts_with_host =
+        path.contains('/') && first.contains([':', '.']) && !first.starts_with('.');
+
+    let is_namespace =
+        |name: &str| name.eq_ignore_ascii_case("ipfs") || name.eq_ignore_ascii_case("ipns");
+    let mut words = path.split(|c: char| !c.is_ascii_alphanumeric());
+    starts_with_host
+        || path.split(['/', '\\']).any(is_namespace)
+        || words.any(|word| parse_cid(word).is_ok())
 }
 
 fn parse_hash(text: &str) -> Result<Pattern, String> {

@@ -6,6 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use cluster_types::Cid;
@@ -78,7 +79,8 @@ pub(super) struct Builder {
 /// A searchable set of rules.
 #[derive(Default)]
 pub(super) struct Rules {
-    /// Sorted by fingerprint, with the last rule for each.
+    /// Sorted by fingerprint, and then with the last rule first. Overridden rules are kept, because
+    /// a reload may keep the rules of one list and drop those of a later one.
     entries: Vec<(Fingerprint, Rank)>,
     prefix_lengths: BTreeSet<usize>,
     /// The multihash codes and digest lengths of the double hashes.
@@ -89,7 +91,7 @@ pub(super) struct Rules {
 
 impl Builder {
     pub(super) fn add(&mut self, rule: Rule) -> Result<(), String> {
-        if self.n_added == MAX_RULES {
+        if self.n_added >= MAX_RULES {
             return Err(format!("the lists have more than {MAX_RULES} rules"));
         }
 
@@ -107,7 +109,7 @@ impl Builder {
             }
             Pattern::DoubleHash(hash) => {
                 let function = (hash.code(), hash.size());
-                if rules.hash_functions.len() == MAX_HASH_FUNCTIONS
+                if rules.hash_functions.len() >= MAX_HASH_FUNCTIONS
                     && !rules.hash_functions.contains(&function)
                 {
                     return Err(format!(
@@ -129,12 +131,33 @@ impl Builder {
         Ok(())
     }
 
+    /// Returns the position that the next rule gets.
+    pub(super) const fn position(&self) -> u32 {
+        self.n_added
+    }
+
+    /// Adds the rules that have some `positions` among `earlier` rules.
+    pub(super) fn keep(&mut self, earlier: &Rules, positions: Range<u32>) {
+        let rules = &mut self.rules;
+        for (fingerprint, rank) in &earlier.entries {
+            if positions.contains(&(rank.0 / 2)) {
+                let rank = Rank(rank.0 - positions.start * 2 + self.n_added * 2);
+                rules.entries.push((*fingerprint, rank));
+            }
+        }
+        self.n_added += positions.end - positions.start;
+
+        rules.prefix_lengths.extend(&earlier.prefix_lengths);
+        rules.hash_functions.extend(&earlier.hash_functions);
+        rules.has_legacy_hashes |= earlier.has_legacy_hashes;
+        rules.has_rootless_paths |= earlier.has_rootless_paths;
+    }
+
     pub(super) fn finish(self) -> Rules {
         let mut rules = self.rules;
         rules
             .entries
             .sort_unstable_by_key(|(fingerprint, rank)| (*fingerprint, Reverse(*rank)));
-        rules.entries.dedup_by_key(|(fingerprint, _)| *fingerprint);
         rules.entries.shrink_to_fit();
         rules
     }
@@ -142,8 +165,8 @@ impl Builder {
 
 impl Rules {
     /// Returns the number of distinct patterns.
-    pub(super) const fn n_rules(&self) -> usize {
-        self.entries.len()
+    pub(super) fn n_rules(&self) -> usize {
+        self.entries.chunk_by(|a, b| a.0 == b.0).count()
     }
 
     /// Judges a path below `root`. A denied root denies every path below it, unless a later rule
@@ -237,11 +260,9 @@ impl Rules {
 
     fn find(&self, hasher: Sha256) -> Option<Rank> {
         let wanted = fingerprint(hasher);
-        let at = self
-            .entries
-            .binary_search_by_key(&wanted, |(fingerprint, _)| *fingerprint)
-            .ok()?;
-        Some(self.entries[at].1)
+        let at = self.entries.partition_point(|(known, _)| *known < wanted);
+        let (found, rank) = self.entries.get(at)?;
+        (*found == wanted).then_some(*rank)
     }
 }
 

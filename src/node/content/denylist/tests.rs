@@ -170,6 +170,50 @@ fn rules_that_kubo_enforces_apply_beside_invalid_lines() {
 }
 
 #[test]
+fn line_that_names_a_cid_applies_or_is_reported() {
+    const CID: &str = "bafybeihvvulpp4evxj7x7armbqcyg6uezzuig6jp3lktpbovlqfkuqeuoq";
+    let starts = [
+        "",
+        "/",
+        "/ipfs/",
+        "/IPFS/",
+        "ipfs/",
+        "ipfs://",
+        "https://a.example/ipfs/",
+        "\\ipfs\\",
+    ];
+    let ends = [
+        "",
+        "/",
+        "/*",
+        "*",
+        ",",
+        "\u{a0}",
+        "/\u{200b}",
+        " reason: spam\nversion: 1\n---",
+    ];
+
+    for before in [
+        "",
+        "- ",
+        "\"",
+        "#\n\u{feff}",
+        "/ipns/a.example ",
+        "name: a\n  ",
+    ] {
+        for (start, end) in starts.iter().flat_map(|start| ends.map(|end| (start, end))) {
+            let list = format!("{before}{start}{CID}{end}\n");
+            let (rules, errors) = load_leniently(&list);
+
+            // Words after a rule or in a header are remarks, unless they look like a rule.
+            let is_remark = *start != "/ipfs/" && (before.ends_with(' ') || end.ends_with("---"));
+            let applies = is_denied(&rules, &format!("/ipfs/{CID}"));
+            assert!(applies || !errors.is_empty() || is_remark, "{list:?}");
+        }
+    }
+}
+
+#[test]
 fn lists_in_utf16_or_with_carriage_returns_apply() {
     let list = "# reported\r\n/ipns/a.example\r\n/ipns/b.example\r\n";
     let utf16: Vec<u8> = format!("\u{feff}{list}")

@@ -47,6 +47,10 @@ pub(super) struct Member {
     /// Whether the member has announced that one of its disks has failed.
     pub(super) has_failed_disk: bool,
     pub(super) is_in_maintenance: bool,
+    /// Whether the member's daemon is public although the cluster is private.
+    pub(super) is_exposed: bool,
+    /// Whether the member's daemon is private although the cluster is not.
+    pub(super) is_isolated: bool,
     pub(super) drain: Option<Drain>,
     /// Identifies the storage behind the member: its IPFS daemon, or its lower cluster.
     pub(super) daemon: Option<PeerId>,

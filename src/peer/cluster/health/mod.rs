@@ -10,6 +10,7 @@
 //! `census`, `replicas` and `assess` are pure. Nothing is counted or requested until somebody asks
 //! for the summary. `docs/reference/health.md` and `docs/design/placement.md` describe the rules.
 
+mod adopted;
 mod assess;
 mod census;
 mod counter;
@@ -25,7 +26,7 @@ use std::time::Duration;
 
 use cluster_api::Result;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, HealthSummary, PeerId};
+use cluster_types::{Cid, HealthSummary, PeerId, PinAtRisk};
 use net::monitor::Monitor;
 use state::consensus::Consensus;
 use store::Storage;
@@ -110,6 +111,27 @@ impl Health {
     /// Sets the source of the block store's state. Only the first call has an effect.
     pub(super) fn set_store(&self, store: StoreReporter) {
         let _ = self.reports.store.set(store);
+    }
+
+    pub(super) fn watch_adopted_pins(&self, list: std::path::PathBuf) {
+        self.reports.adopted.watch(list);
+    }
+
+    /// Lists the first pins that a member has adopted from a Kubo, and that are not in the pinset.
+    /// Only a member that responds can tell.
+    pub(super) async fn adopted_by(&self, peer: PeerId) -> Vec<PinAtRisk> {
+        if !self.peers_to_ask().contains(&peer) {
+            return Vec::new();
+        }
+
+        let at_risk = |cid| PinAtRisk {
+            cid,
+            name: "adopted from Kubo, but not in the pinset".to_owned(),
+            min: 1,
+            remaining: 0,
+        };
+        let adopted = self.reports.adopted_by(peer).await;
+        adopted.examples.into_iter().map(at_risk).collect()
     }
 
     /// Returns this peer's report for another member's summary, whose pinset has the given heads.
@@ -201,6 +223,8 @@ impl Health {
                 has_failed_daemon_check: !membership.is_online(&id) && !membership.is_missing(&id),
                 has_failed_disk: membership.has_failed_disk(&id),
                 is_in_maintenance: conditions.is_in_maintenance(&id),
+                is_exposed: self.placement.privacy().is_exposed(&id),
+                is_isolated: self.placement.privacy().is_isolated(&id),
                 drain: drains.iter().find(|drain| drain.id == id).cloned(),
                 daemon: view.daemon_of(&id),
                 has_lower_cluster: view.has_lower_cluster(&id),

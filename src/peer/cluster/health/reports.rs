@@ -19,9 +19,10 @@ use store::Storage;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracker::{FailureCursor, Tracker};
-use wire::health::{MAX_LISTED, MAX_UNCONFIRMED, Report, StoreReport, Unconfirmed};
+use wire::health::{Adopted, MAX_LISTED, MAX_UNCONFIRMED, Report, StoreReport, Unconfirmed};
 use wire::replicas::{Position, encode_position};
 
+use super::adopted::AdoptedPins;
 use super::census::Allocation;
 use super::{COLD_WAIT, WARM_WAIT};
 use crate::cluster::handles::Handles;
@@ -107,6 +108,7 @@ pub(super) struct Reports {
     /// Unset if the peer has no embedded IPFS node.
     pub(super) network_fault: OnceLock<FaultReporter>,
     pub(super) denylist_fault: OnceLock<FaultReporter>,
+    pub(super) adopted: Arc<AdoptedPins>,
     tasks: Tasks,
     /// The lock is never held across an await.
     slots: Mutex<HashMap<PeerId, Slot>>,
@@ -138,6 +140,11 @@ impl Reports {
             store: OnceLock::new(),
             network_fault: OnceLock::new(),
             denylist_fault: OnceLock::new(),
+            adopted: AdoptedPins::new(
+                handles.consensus.pinset(),
+                handles.ipfs.clone(),
+                handles.tasks.clone(),
+            ),
             tasks: handles.tasks.clone(),
             slots: Mutex::default(),
             written_at: Mutex::default(),
@@ -156,6 +163,7 @@ impl Reports {
         let mut report = Report {
             name: self.name.clone(),
             build: cluster_types::build().to_owned(),
+            adopted: self.adopted.missing(),
             ..Report::default()
         };
         if let Some(fault) = self.tracker.storage_fault() {
@@ -331,6 +339,23 @@ impl Reports {
             Some((at, outcome)) if outcome.is_err() || at.elapsed() < MAX_AGE => outcome.clone(),
             _ => Err("no response yet".to_owned()),
         }
+    }
+
+    /// Asks a member which of its adopted pins are not in the pinset.
+    pub(super) async fn adopted_by(&self, peer: PeerId) -> Adopted {
+        if peer == self.peer {
+            return self.adopted.missing();
+        }
+
+        let position = encode_position(&Position::default());
+        let asked = self
+            .members
+            .request(peer, Call::Health, &position, Some(REPORT_TIMEOUT));
+        let report = asked
+            .await
+            .ok()
+            .and_then(|reply| wire::health::decode(&reply).ok());
+        report.unwrap_or_default().adopted
     }
 
     async fn request(&self, peer: PeerId) -> Outcome {

@@ -54,6 +54,8 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
         has_failed_daemon_check: false,
         has_failed_disk: false,
         is_in_maintenance: false,
+        is_exposed: false,
+        is_isolated: false,
         drain: None,
         daemon: None,
         has_lower_cluster: false,

@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_api::{Error, Items, Result};
-use cluster_types::{ContentEntry, ContentFormat, ContentPath, Pin, PinType, Scope, Token};
-use ipld::read::{BlockSource, NewFilter};
+use cluster_api::{DaemonResponse, Error, Items, Result};
+use cluster_types::{ContentEntry, ContentFormat, ContentPath, PeerId, Pin, PinType, Scope, Token};
+use ipld::read::{BlockSource, NewBlockSource, NewFilter};
 
-use super::daemons::Daemons;
+use super::daemons::{Daemons, returns_content, run_on};
 use super::holders::{Fetchable, Holders};
 use super::reader::Reader;
 use crate::cluster::handles::Handles;
@@ -25,6 +25,8 @@ const READ_BYTES: u64 = 8 << 20;
 pub(crate) struct Content {
     /// The denylists of the embedded IPFS node.
     denylist: OnceLock<NewFilter>,
+    /// The client with which that node serves the reads of the proxy's clients.
+    relay: OnceLock<kubo::Client>,
     is_follower: bool,
     pins: Arc<PinReader>,
     daemons: Arc<Daemons>,
@@ -36,6 +38,7 @@ impl Content {
     pub(crate) fn new(handles: &Handles, pins: &Arc<PinReader>, daemons: &Arc<Daemons>) -> Self {
         Self {
             denylist: OnceLock::new(),
+            relay: OnceLock::new(),
             is_follower: handles.config.follower_mode,
             pins: Arc::clone(pins),
             daemons: Arc::clone(daemons),
@@ -53,6 +56,49 @@ impl Content {
         if let Some(denylist) = denylist {
             let _ = self.denylist.set(denylist);
         }
+    }
+
+    pub(crate) fn relay_through(&self, node: kubo::Client) -> NewBlockSource {
+        let _ = self.relay.set(node);
+
+        let daemons = Arc::downgrade(&self.daemons);
+        let tasks = self.tasks.clone();
+        Box::new(move || {
+            let daemons = daemons.upgrade()?;
+            let peers = daemons.peers();
+            let holders = Holders::new(Arc::new(daemons), peers, Fetchable::Nothing, tasks.clone());
+            Some(Arc::new(holders))
+        })
+    }
+
+    /// Runs a command on the daemon of `peer` for a client. That daemon does not know this peer's
+    /// denylists. So while they have rules, the embedded node serves content in its place.
+    pub(crate) async fn query_for_client(
+        &self,
+        peer: PeerId,
+        command: &str,
+    ) -> Result<DaemonResponse> {
+        let has_rules = || {
+            self.denylist
+                .get()
+                .is_some_and(|filter| filter().has_rules())
+        };
+        let Some(node) = self
+            .relay
+            .get()
+            .filter(|_| returns_content(command) && has_rules())
+        else {
+            return self.daemons.query(peer, command).await;
+        };
+
+        let memory = self.memory.take(READ_BYTES).await;
+        Ok(match run_on(node, command).await? {
+            DaemonResponse::Output { headers, body } => DaemonResponse::Output {
+                headers,
+                body: holding(memory, body),
+            },
+            failure @ DaemonResponse::Failure(_) => failure,
+        })
     }
 
     pub(crate) async fn stat(

@@ -28,7 +28,7 @@ use crate::cluster::membership::PING;
 use crate::cluster::membership::members::MemberClient;
 use crate::cluster::transfers::{Transfer, Transfers, holding};
 use crate::memory::{Memory, Share};
-use crate::placement::{MFS_ROOT_QUERY, Placement};
+use crate::placement::{MFS_ROOT_QUERY, PRIVACY_QUERY, Placement};
 
 /// The commands that a trusted peer may run on this peer's daemon with any options. None of them
 /// changes anything.
@@ -128,7 +128,10 @@ impl Daemons {
             .into_iter()
             .filter_map(|ping| ping.peer);
         let others = online.filter(|peer| {
-            *peer != self.peer && self.consensus.is_trusted(peer) && !self.config.follower_mode
+            *peer != self.peer
+                && self.consensus.is_trusted(peer)
+                && !self.config.follower_mode
+                && !self.placement.privacy().is_closed_to_us(peer)
         });
         std::iter::once(self.peer).chain(others).collect()
     }
@@ -220,6 +223,11 @@ impl Daemons {
             });
         }
 
+        if command == PRIVACY_QUERY {
+            let privacy = self.placement.privacy().of(&self.peer);
+            return Ok(json_output(serde_json::json!(privacy).to_string()));
+        }
+
         if let Some(query) = Query::parse(command) {
             return self.serve_custody(query).await.map(json_output);
         }
@@ -240,26 +248,7 @@ impl Daemons {
             )));
         }
 
-        match self.ipfs.run(command).await {
-            Ok(kubo::Output { headers, body }) => {
-                let header =
-                    |name| Some((HeaderName::from_static(name), headers.get(name)?.clone()));
-                let headers: HeaderMap = HEADERS.into_iter().filter_map(header).collect();
-                Ok(DaemonResponse::Output {
-                    headers,
-                    body: body.map_err(daemon_error).boxed(),
-                })
-            }
-            Err(kubo::Error::Daemon {
-                message,
-                status: 400 | 500,
-                ..
-            }) => Ok(DaemonResponse::Failure(message)),
-            Err(kubo::Error::Refused {
-                body, status: 400, ..
-            }) => Ok(DaemonResponse::Failure(body.trim_end().to_owned())),
-            Err(cause) => Err(internal_error(cause)),
-        }
+        run_on(&self.ipfs, command).await
     }
 
     /// Responds to a question about this peer's copies.
@@ -282,8 +271,14 @@ impl Daemons {
     }
 
     /// Runs a command for another peer, and returns the replies of its `IPFSConnector.Query` call.
-    pub(crate) fn serve(self: Arc<Self>, command: String) -> Outcomes {
+    pub(crate) fn serve(self: Arc<Self>, caller: PeerId, command: String) -> Outcomes {
         let replies = async move {
+            if command != PRIVACY_QUERY && self.placement.privacy().is_exposed(&caller) {
+                return Err(Error::forbidden(
+                    "the cluster is private, but the IPFS daemon of the asking peer is public",
+                ));
+            }
+
             let (head, body) = match self.query_own(&command).await? {
                 DaemonResponse::Failure(message) => (Err(message), stream::empty().boxed()),
                 DaemonResponse::Output { headers, body } => {
@@ -386,6 +381,35 @@ impl BlockReader for Arc<Daemons> {
             block.extend_from_slice(&piece);
         }
         Ok(block.into())
+    }
+}
+
+/// Returns whether a command's output has content, and not only CIDs and sizes.
+pub(super) fn returns_content(command: &str) -> bool {
+    let name = command.split_once('?').map_or(command, |(name, _)| name);
+    name != "refs" && DOWNLOADS.contains(&name)
+}
+
+/// Runs a command on a daemon, and streams its output.
+pub(super) async fn run_on(daemon: &kubo::Client, command: &str) -> Result<DaemonResponse> {
+    match daemon.run(command).await {
+        Ok(kubo::Output { headers, body }) => {
+            let header = |name| Some((HeaderName::from_static(name), headers.get(name)?.clone()));
+            let headers: HeaderMap = HEADERS.into_iter().filter_map(header).collect();
+            Ok(DaemonResponse::Output {
+                headers,
+                body: body.map_err(daemon_error).boxed(),
+            })
+        }
+        Err(kubo::Error::Daemon {
+            message,
+            status: 400 | 500,
+            ..
+        }) => Ok(DaemonResponse::Failure(message)),
+        Err(kubo::Error::Refused {
+            body, status: 400, ..
+        }) => Ok(DaemonResponse::Failure(body.trim_end().to_owned())),
+        Err(cause) => Err(internal_error(cause)),
     }
 }
 

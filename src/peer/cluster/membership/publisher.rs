@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_config as config;
 use cluster_types::go::time::Time;
-use cluster_types::{Metric, Multiaddr, PeerId};
+use cluster_types::{Metric, Multiaddr, PeerId, Privacy};
 use libp2p::multiaddr::Protocol;
 use net::monitor::Monitor;
 use serde::Serialize;
@@ -105,6 +105,7 @@ impl MetricPublisher {
                 .lower_cluster()
                 .as_ref()
                 .map(PeerId::to_string),
+            privacy: self.placement.privacy().configured(),
             storage_failed_ms: self
                 .tracker
                 .storage_fault()
@@ -282,6 +283,8 @@ struct PingValue<'a> {
     /// Identifies the cluster whose proxy is the daemon. Go peers ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
     lower_cluster: Option<String>,
+    #[serde(skip_serializing_if = "Privacy::is_unknown")]
+    privacy: Privacy,
     /// How long ago the peer's disks were last known to work, while one of them has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     storage_failed_ms: Option<u64>,

@@ -270,7 +270,8 @@ impl PinAllocator {
                 .into_iter()
                 .filter_map(|metric| metric.peer)
                 .collect();
-            live.retain(|peer| !excluded.contains(peer));
+            let privacy = self.placement.privacy();
+            live.retain(|peer| !excluded.contains(peer) && !privacy.is_exposed(peer));
             if live.is_empty() {
                 live.push(self.peer);
             }

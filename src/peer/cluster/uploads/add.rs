@@ -473,8 +473,10 @@ impl Host for UploadHost {
             peer,
             allocator,
             connect_daemons,
+            placement,
             ..
         } = &*self.uploads;
+        placement.privacy().check_own_daemon().await?;
 
         let sent = self.sent.lock().clone();
         let without_self = match self.client.local {

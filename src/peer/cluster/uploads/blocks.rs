@@ -27,6 +27,7 @@ use tracing::error;
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
 use crate::cluster::transfers::{Transfer, Transfers};
+use crate::placement::Placement;
 
 /// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
 const QUEUE_BATCHES: usize = 2;
@@ -130,6 +131,7 @@ pub(crate) struct BlockSender {
     ipfs: kubo::Client,
     tasks: Tasks,
     members: Arc<MemberClient>,
+    placement: Placement,
     transfers: Arc<Transfers>,
 }
 
@@ -143,6 +145,7 @@ impl BlockSender {
             ipfs: handles.ipfs.clone(),
             tasks: handles.tasks.clone(),
             members: Arc::clone(members),
+            placement: handles.placement.clone(),
             transfers: Arc::clone(&handles.transfers),
         })
     }
@@ -387,6 +390,11 @@ impl BlockSender {
         peer: PeerId,
         blocks: mpsc::Receiver<Vec<Bytes>>,
     ) -> Result<(), DestinationError> {
+        let checked = self.placement.privacy().check_destination(peer).await;
+        checked
+            .map_err(DestinationError::Peer)
+            .inspect_err(|cause| log_failure(&peer, cause))?;
+
         let batches = stream::unfold(blocks, |mut blocks| async move {
             Some((blocks.recv().await?, blocks))
         });

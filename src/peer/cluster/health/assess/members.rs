@@ -3,7 +3,7 @@
 use cluster_api::SpaceRemedy;
 use cluster_types::go::{size, time};
 use cluster_types::{Cid, Drain, HealthProblem, MAX_HEALTH_EXAMPLES, ProblemKind, Severity};
-use wire::health::{Report, StoreReport};
+use wire::health::{Adopted, Report, StoreReport};
 
 use super::words::{counted, disk_problem, doctor_problem, problem, why_command};
 use crate::cluster::health::facts::Member;
@@ -17,10 +17,12 @@ pub(super) fn member_problems(
 ) -> Vec<HealthProblem> {
     let name = member.label();
     let mut problems = Vec::from_iter(outage_problem(&name, member, pins));
+    problems.extend(privacy_problem(&name, member));
 
     if let Some(report) = member.report() {
         problems.extend(failing_problem(&name, report));
         problems.extend(mfs_problem(&name, report));
+        problems.extend(adoption_problem(&name, &report.adopted));
         problems.extend(store_problems(&name, &report.store));
         problems.extend(node_problems(&name, report));
         if let (Some(used), Some(total)) = member.disk()
@@ -98,6 +100,30 @@ fn outage_problem(name: &str, member: &Member, pins: Option<u64>) -> Option<Heal
     })
 }
 
+/// Returns a problem if a member is public and its cluster is private, or the reverse.
+fn privacy_problem(name: &str, member: &Member) -> Option<HealthProblem> {
+    let message = if member.is_exposed {
+        format!(
+            "The IPFS daemon of {name} is public, but the cluster is private. It gets no content, \
+             and anyone can fetch what it has already. Give it the cluster's swarm.key and restart \
+             it, or remove the peer."
+        )
+    } else if member.is_isolated {
+        format!(
+            "The IPFS daemon of {name} is private, but most members are public, and anyone can \
+             fetch what is added through them. Give all members the same swarm.key, or none."
+        )
+    } else {
+        return None;
+    };
+    Some(problem(
+        ProblemKind::Other,
+        Severity::Warning,
+        message,
+        "peers ls",
+    ))
+}
+
 /// Returns a problem if pins or unpins are failing on the member `name`.
 fn failing_problem(name: &str, report: &Report) -> Option<HealthProblem> {
     if report.n_failing == 0 {
@@ -127,6 +153,29 @@ fn failing_problem(name: &str, report: &Report) -> Option<HealthProblem> {
             message,
             &command,
         )
+    })
+}
+
+/// Returns a problem if the member `name` has adopted pins that are not in the pinset.
+fn adoption_problem(name: &str, adopted: &Adopted) -> Option<HealthProblem> {
+    if adopted.n_pins == 0 {
+        return None;
+    }
+
+    let subject = counted(adopted.n_pins, "pin", "pins");
+    let message = format!(
+        "The pinset lacks {subject} that {name} has adopted from Kubo, so no other peer has a \
+         replica. Import the list on that machine, or delete it to keep the content only there."
+    );
+    let command = format!("pin import {}", adopted.list);
+    Some(HealthProblem {
+        examples: adopted
+            .examples
+            .iter()
+            .take(MAX_HEALTH_EXAMPLES)
+            .copied()
+            .collect(),
+        ..problem(ProblemKind::Other, Severity::Warning, message, &command)
     })
 }
 

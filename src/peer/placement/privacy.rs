@@ -1,0 +1,212 @@
+//! Decides which members must not get the content of a private cluster.
+//!
+//! Each ping says whether its sender's IPFS daemon is private. A private peer always regards its
+//! cluster as private. Any other peer does so if at least as many trusted members are private as
+//! are public, so that one stray swarm key cannot stop a public cluster. A public member of a
+//! private cluster is *exposed*. A member whose state is unknown never is.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::{Error, Result};
+use cluster_types::{PeerId, Privacy};
+use futures::future::join_all;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use net::monitor::{Monitor, PING};
+use net::rpc::Call;
+use net::{SharedNetwork, rpc};
+use parking_lot::Mutex;
+use state::consensus::Consensus;
+use tokio::time::{Instant, timeout};
+
+use super::membership::Ping;
+
+/// The command of `IPFSConnector.Query` whose response is the peer's [`Privacy`] in JSON.
+pub(crate) const PRIVACY_QUERY: &str = "privacy";
+
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long the count of private and public members is reused.
+const COUNT_LIFETIME: Duration = Duration::from_millis(200);
+
+/// How long after its start a peer may lack the pings of members that it is connected to.
+const STARTUP: Duration = Duration::from_secs(30);
+
+/// What this peer knows about the privacy of the members.
+pub(crate) struct MemberPrivacy {
+    peer: PeerId,
+    /// The privacy of this peer's daemon by its configuration.
+    configured: Privacy,
+    consensus: Arc<dyn Consensus>,
+    monitor: Monitor,
+    network: SharedNetwork,
+    started_at: Instant,
+    /// Whether the cluster was private at the last count. The lock is never held across an await.
+    counted: Mutex<Option<(Instant, bool)>>,
+}
+
+impl MemberPrivacy {
+    pub(super) fn new(
+        configured: Privacy,
+        consensus: Arc<dyn Consensus>,
+        monitor: Monitor,
+        network: SharedNetwork,
+    ) -> Self {
+        Self {
+            peer: network.local_peer(),
+            configured,
+            consensus,
+            monitor,
+            network,
+            started_at: Instant::now(),
+            counted: Mutex::default(),
+        }
+    }
+
+    /// Returns the value for this peer's pings.
+    pub(crate) const fn configured(&self) -> Privacy {
+        self.configured
+    }
+
+    /// Returns the privacy of a member's daemon by its last ping, even if that has expired.
+    pub(crate) fn of(&self, peer: &PeerId) -> Privacy {
+        match self.pinged_by(peer) {
+            Some(privacy) => privacy,
+            None if *peer == self.peer => self.configured,
+            None => Privacy::Unknown,
+        }
+    }
+
+    fn pinged_by(&self, peer: &PeerId) -> Option<Privacy> {
+        let ping = self.monitor.latest_of(PING, peer)?;
+        let ping: Ping = serde_json::from_str(&ping.value).unwrap_or_default();
+        Some(ping.privacy())
+    }
+
+    /// Returns whether a member is known to be public although the cluster is private.
+    pub(crate) fn is_exposed(&self, peer: &PeerId) -> bool {
+        self.is_cluster_private() && self.of(peer) == Privacy::Public
+    }
+
+    /// Returns whether a member is private although most members are public.
+    pub(crate) fn is_isolated(&self, peer: &PeerId) -> bool {
+        !self.is_cluster_private() && self.of(peer) == Privacy::Private
+    }
+
+    /// Returns whether this peer must not ask a member for content. That member may not have its
+    /// ping yet, and would respond.
+    pub(crate) fn is_closed_to_us(&self, peer: &PeerId) -> bool {
+        self.configured == Privacy::Public && self.of(peer) == Privacy::Private
+    }
+
+    fn is_cluster_private(&self) -> bool {
+        if self.configured == Privacy::Private {
+            return true;
+        }
+
+        let counted = *self.counted.lock();
+        if let Some((at, is_private)) = counted
+            && at.elapsed() < COUNT_LIFETIME
+        {
+            return is_private;
+        }
+
+        let is_private = has_private_majority(&self.of_trusted_members());
+        *self.counted.lock() = Some((Instant::now(), is_private));
+        is_private
+    }
+
+    fn of_trusted_members(&self) -> Vec<Privacy> {
+        let pinged = self.monitor.last_received(PING).into_iter();
+        let others = pinged
+            .map(|(peer, _)| peer)
+            .filter(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
+
+        others
+            .chain([self.peer])
+            .map(|peer| self.of(&peer))
+            .collect()
+    }
+
+    /// Fails if this peer must not store an upload, because it is exposed.
+    pub(crate) async fn check_own_daemon(&self) -> Result<()> {
+        let is_starting = self.configured == Privacy::Public && self.started_at.elapsed() < STARTUP;
+        let is_exposed = if is_starting {
+            Box::pin(self.ask_whether_cluster_is_private()).await
+        } else {
+            self.is_exposed(&self.peer)
+        };
+
+        if is_exposed {
+            return Err(Error::forbidden(
+                "the cluster is private, but the IPFS daemon of this peer is public, so it would \
+                 publish the content; give it the cluster's swarm.key, and restart it",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Counts the members, and asks those whose first ping has not arrived yet.
+    async fn ask_whether_cluster_is_private(&self) -> bool {
+        let mut all = self.of_trusted_members();
+        let mut silent = self.network.connected_peers();
+        silent.retain(|peer| {
+            self.consensus.is_trusted(peer)
+                && self.network.speaks(peer, wire::tokens::PROTOCOL)
+                && self.pinged_by(peer).is_none()
+        });
+
+        let responses = join_all(silent.into_iter().map(|peer| self.ask(peer))).await;
+        all.extend(responses.into_iter().flatten());
+        has_private_majority(&all)
+    }
+
+    /// Fails if another member must not get the blocks of an upload. A member that was private is
+    /// asked again, because it may have restarted without its key since its last ping.
+    pub(crate) async fn check_destination(&self, peer: PeerId) -> Result<(), rpc::Error> {
+        if !self.is_cluster_private() {
+            return Ok(());
+        }
+
+        let privacy = match self.pinged_by(&peer) {
+            Some(Privacy::Private) | None => Box::pin(self.ask(peer)).await?,
+            Some(privacy) => privacy,
+        };
+        if privacy == Privacy::Public {
+            let refusal = "its IPFS daemon is public, but the cluster is private";
+            return Err(rpc::Error::Method(refusal.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Asks a member for its privacy. A member that refuses the question is of unknown privacy.
+    async fn ask(&self, peer: PeerId) -> Result<Privacy, rpc::Error> {
+        let command = wire::daemon::encode_bytes(PRIVACY_QUERY.as_bytes());
+        let replies = rpc::Client::on(Arc::clone(&self.network)).stream(
+            peer,
+            Call::Query,
+            stream::iter([command.into()]).boxed(),
+        );
+
+        // The first reply has the headers.
+        let body = replies.take(2).try_collect::<Vec<_>>();
+        match timeout(QUERY_TIMEOUT, body).await {
+            Ok(Ok(replies)) => {
+                let json = replies.get(1).map(|body| wire::daemon::decode_bytes(body));
+                let json = json.transpose()?.unwrap_or_default();
+                Ok(serde_json::from_slice(&json).unwrap_or_default())
+            }
+            Ok(Err(
+                rpc::Error::Method(_) | rpc::Error::Server(_) | rpc::Error::Authorization(_),
+            )) => Ok(Privacy::Unknown),
+            Ok(Err(cause)) => Err(cause),
+            Err(_elapsed) => Err(rpc::Error::Deadline(QUERY_TIMEOUT)),
+        }
+    }
+}
+
+/// Returns whether a member is private, and no more members are public. A tie counts as private.
+fn has_private_majority(members: &[Privacy]) -> bool {
+    let count = |wanted| members.iter().filter(|privacy| **privacy == wanted).count();
+    count(Privacy::Private) >= count(Privacy::Public).max(1)
+}

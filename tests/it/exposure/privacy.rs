@@ -1,0 +1,204 @@
+//! Tests that a stranger gets no block of a private cluster, whatever one of its members has lost.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+use test_support::kubo::{self, Kubo, Rpc};
+use test_support::{Members, Peer, eventually, send};
+
+use super::init_members;
+use crate::apis::publish::{assert_refused, run};
+use crate::proxy::cluster::{add, command};
+
+/// Starts members of which the first `n_private` have a swarm key, as if it were copied by hand.
+async fn start(n: usize, n_private: usize) -> Members {
+    let mut members = init_members(n, |_, _| {}).await;
+    let key = format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", "ab".repeat(32));
+    for peer in &members.peers[..n_private] {
+        fs::write(peer.path("swarm.key"), &key).unwrap();
+    }
+
+    members
+        .start_and_wait_for_metrics(&Vec::from_iter(0..n))
+        .await;
+    members
+}
+
+async fn has_block(peer: &Peer, cid: &str) -> bool {
+    let line = format!("block/stat?offline=true&arg={cid}");
+    command(peer, "node-socket", &line, None).await.status == 200
+}
+
+/// Starts a peer, and returns whether it has become ready instead of exiting.
+async fn try_start(peer: &mut Peer) -> bool {
+    peer.spawn(&[]);
+    let client = peer.client("rest");
+    let is_settled = async || {
+        let reply = send(&client, "GET", "/health/ready").await;
+        reply.is_ok_and(|reply| reply.status == 204) || !peer.is_running()
+    };
+
+    eventually("the peer is ready or has exited", is_settled)
+        .await
+        .unwrap();
+    peer.is_running()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_records_its_privacy_and_does_not_start_without_its_key() {
+    let mut members = start(1, 1).await;
+    let peer = &mut members.peers[0];
+    assert_eq!(
+        peer.rest("GET", "/about").await.documents()[0]["privacy"],
+        "private"
+    );
+    peer.stop().await;
+
+    for name in ["swarm.key", "swarm.key.required"] {
+        fs::remove_file(peer.path(name)).unwrap();
+    }
+
+    assert!(!try_start(peer).await);
+    let path = peer.path("swarm.key").display().to_string();
+    assert!(peer.log().contains(&path), "{}", peer.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn public_member_of_a_private_cluster_gets_no_content_and_is_reported() {
+    let members = start(3, 2).await;
+    let [private, _, public] = &members.peers[..] else {
+        unreachable!()
+    };
+
+    let everywhere = add(private, "", b"diary").await;
+    let chosen = format!("replication=1&user-allocations={}", public.id());
+    let single = add(private, &chosen, b"payroll").await;
+
+    assert!(!has_block(public, &everywhere).await && !has_block(public, &single).await);
+    let pin = private.rest("GET", &format!("/allocations/{single}")).await;
+    assert_ne!(pin.documents()[0]["allocations"], json!([public.id()]));
+    let read = public
+        .rest("GET", &format!("/content/{single}?format=raw"))
+        .await;
+    assert!(!read.text().contains("payroll"));
+
+    fs::write(public.path("letter"), "letter").unwrap();
+    assert_refused(public, "add letter", "the cluster is private");
+    for peer in [private, public] {
+        let health = peer.rest("GET", "/health/summary").await.text();
+        assert!(
+            health.contains("peer2 is public, but the cluster is private"),
+            "{health}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_private_member_does_not_stop_a_public_cluster() {
+    let members = start(3, 1).await;
+    let public = &members.peers[1];
+    fs::write(public.path("site"), "site").unwrap();
+
+    run(public, "add site");
+
+    let health = public.rest("GET", "/health/summary").await.text();
+    assert!(
+        health.contains("peer0 is private, but most members are public"),
+        "{health}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invitation_of_a_peer_with_kubo_needs_a_choice_of_daemon() {
+    let members = Members::init(1, |_, daemon| Peer::init(daemon, |_| {})).await;
+    let invited = members.peers[0].service(&["invite", "--address", "192.0.2.1:9096"]);
+    let line = String::from_utf8(invited.stdout).unwrap();
+    let joiner = Peer::unconfigured();
+
+    let refused = joiner.service(&["up", "--join", &line]);
+
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        !refused.status.success() && said.contains("--private=false"),
+        "{said}"
+    );
+    assert!(!joiner.path("service.json").exists());
+}
+
+fn files_below(dir: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+        let kind = entry.file_type().unwrap();
+        if kind.is_dir() {
+            files.extend(files_below(&entry.path()));
+        } else if kind.is_file() {
+            files.push(entry.path());
+        }
+    }
+    files
+}
+
+/// Replaces the content of a directory with that of another.
+fn copy_directory(from: &Path, to: &Path) {
+    fs::remove_dir_all(to).unwrap();
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.unwrap().success());
+}
+
+/// Returns whether a stranger gets a block from the node of `peer`.
+async fn is_readable_by(stranger: &Rpc, peer: &Peer, cid: &str) -> bool {
+    let id: Value = command(peer, "node-socket", "id", None)
+        .await
+        .documents()
+        .remove(0);
+    let addr = id["Addresses"][0].as_str().unwrap();
+
+    // A private node does not complete the handshake.
+    let _ = stranger
+        .call_raw("swarm/connect", &[("arg", addr), ("timeout", "1s")])
+        .await;
+    stranger
+        .call_raw("block/get", &[("arg", cid), ("timeout", "1s")])
+        .await
+        .is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stranger_gets_no_block_whichever_file_a_member_loses() {
+    let Some(program) = kubo::program_on_request() else {
+        return;
+    };
+    let stranger = Kubo::start(&program, "127.0.0.1", |_| {}).await;
+
+    let control = start(1, 0).await;
+    let cid = add(&control.peers[0], "", b"public").await;
+    assert!(is_readable_by(&stranger.rpc, &control.peers[0], &cid).await);
+
+    let mut members = start(3, 3).await;
+    let (others, [peer]) = members.peers.split_at_mut(2) else {
+        unreachable!()
+    };
+    add(peer, "", b"before").await;
+    peer.stop().await;
+    let dir = peer.path("");
+    let saved = tempfile::tempdir().unwrap();
+    copy_directory(&dir, saved.path());
+
+    for file in files_below(&dir) {
+        fs::remove_file(&file).unwrap();
+        if try_start(peer).await {
+            let content = file.display().to_string();
+            command(peer, "proxy", "add", Some(content.as_bytes())).await;
+            let cid = add(&others[0], "", content.as_bytes()).await;
+            assert!(
+                !is_readable_by(&stranger.rpc, peer, &cid).await,
+                "without {content}"
+            );
+        }
+
+        peer.kill();
+        copy_directory(saved.path(), &dir);
+    }
+}
