@@ -544,6 +544,12 @@ pub trait ClusterApi: Send + Sync + 'static {
         cluster_types::Privacy::Unknown
     }
 
+    /// Fails if this peer's IPFS daemon must not get content, because it is public and the cluster
+    /// is private.
+    async fn check_privacy(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Lists the peers whose IPFS daemons [`ClusterApi::query_daemon`] can ask: first this peer,
     /// and then the trusted peers that are online.
     fn daemon_peers(&self) -> Vec<PeerId> {

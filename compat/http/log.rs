@@ -263,12 +263,15 @@ mod tests {
 
     #[tokio::test]
     async fn completed_response_is_logged() {
-        let line = logged(request("/version?a=%22"), || Body::whole("12345"), false).await;
+        let line = logged(request("/version?name=%22"), || Body::whole("12345"), false).await;
         let start = line.split_once('[').unwrap().0;
         let end = line.split_once("] ").unwrap().1;
         assert_eq!(
             (start, end),
-            ("127.0.0.1 - - ", "\"GET /version?a=%22 HTTP/1.1\" 200 5\n")
+            (
+                "127.0.0.1 - - ",
+                "\"GET /version?name=%22 HTTP/1.1\" 200 5\n"
+            )
         );
         let line = logged(request("http://me:pw@host/x"), Body::empty, false).await;
         assert!(

@@ -191,7 +191,7 @@ mod tests {
                 "/api/v0/dag/../config?arg=REDACTED",
             ),
             (
-                "/pins?name=a&access_token=b&c",
+                "/pins?name=a&access_token=b&secret",
                 "/pins?name=a&access_token=REDACTED&REDACTED",
             ),
             (

@@ -85,6 +85,9 @@ const PATHS: [(&str, Target); 14] = [
     ("/api/v0/dag/import", Target::Put(Put::Import)),
 ];
 
+/// The commands whose body goes straight to this peer's daemon, which stores it.
+const UPLOADS: [&str; 4] = ["block/put", "dag/import", "dag/put", "files/write"];
+
 /// The commands under `files/` that do not change MFS.
 const MFS_READS: [&str; 3] = ["ls", "read", "stat"];
 
@@ -170,7 +173,8 @@ impl Dispatcher {
         uri_args::rewrite(&mut request);
 
         let shared = Arc::clone(&self.shared);
-        match self.route(&request) {
+        let is_upload = is_upload_to_daemon(&request);
+        let handled = match self.route(&request) {
             Handling::Intercept(matched) => self.intercept(matched, request, peer),
             Handling::Read(path) => {
                 admission::download(boxed(reads::read(shared, path, request, peer)))
@@ -179,7 +183,18 @@ impl Dispatcher {
             Handling::Version => boxed(reads::version(shared, request, peer)),
             Handling::WriteMfs => boxed(write_mfs(shared, request, peer)),
             Handling::Forward => forward(shared, request, peer),
+        };
+        if !is_upload {
+            return handled;
         }
+
+        let api = Arc::clone(&self.shared.api);
+        boxed(async move {
+            match api.check_privacy().await {
+                Ok(()) => handled.await,
+                Err(refusal) => super::error::from_api(&refusal),
+            }
+        })
     }
 
     /// Decides how to handle a request, and tells the cluster if the request uses content or MFS.
@@ -296,6 +311,14 @@ impl Dispatcher {
             }
         }
     }
+}
+
+fn is_upload_to_daemon(request: &Request) -> bool {
+    let path = mux::decoded_path(request.uri());
+    let command = path.strip_prefix(b"/api/v0/").unwrap_or_default();
+    UPLOADS
+        .iter()
+        .any(|upload| command.starts_with(upload.as_bytes()))
 }
 
 /// Matches a command that pins and has one more path segment. Kubo runs such a request, so it must

@@ -18,11 +18,12 @@ pub enum Privacy {
 }
 
 impl Privacy {
-    /// Returns what a daemon's addresses prove. Only a WebTransport or WebRTC listener has the hash
-    /// of a certificate, and a daemon with a swarm key has neither.
+    /// Returns what a daemon's addresses show. A daemon with a swarm key listens neither for QUIC
+    /// nor for WebRTC.
     pub fn of_addresses<A: AsRef<str>>(addrs: impl IntoIterator<Item = A>) -> Self {
         let is_own_listener = |addr: A| {
-            addr.as_ref().contains("/certhash/") && !addr.as_ref().contains("/p2p-circuit")
+            let has = |names: &[&str]| addr.as_ref().split('/').any(|part| names.contains(&part));
+            has(&["quic-v1", "webrtc-direct"]) && !has(&["p2p-circuit"])
         };
 
         if addrs.into_iter().any(is_own_listener) {

@@ -149,6 +149,7 @@ pub fn denylists_in(directory: &Path) -> Result<Vec<PathBuf>, String> {
     for (path, found) in files::scan(&[directory.to_owned()]) {
         match found {
             files::Found::File(_) => lists.push(path),
+            files::Found::Directory(_) | files::Found::EmptyDirectory(_) => {}
             files::Found::Deleted(cause) | files::Found::Unreadable(cause) => return Err(cause),
         }
     }

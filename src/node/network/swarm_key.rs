@@ -122,6 +122,12 @@ fn split_line(bytes: &[u8], terminator: u8) -> Result<(&[u8], &[u8]), String> {
     Ok((bytes[..end].trim_ascii_end(), &bytes[end + 1..]))
 }
 
+/// Returns a line for an error message, unless it is long enough to contain the key.
+fn quoted(line: &[u8]) -> &str {
+    let text = str::from_utf8(line).ok().filter(|text| text.len() < 32);
+    text.unwrap_or("a line that may contain the key")
+}
+
 fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
     if bytes.len() > MAX_BYTES {
         return Err(format!(
@@ -145,7 +151,7 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
     if header != HEADER.as_bytes() {
         return Err(format!(
             "expected file header {HEADER}, got: {}",
-            String::from_utf8_lossy(header)
+            quoted(header)
         ));
     }
 
@@ -165,10 +171,7 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
             STANDARD.decode(digits).map_err(|cause| cause.to_string())?
         }
         other => {
-            return Err(format!(
-                "unknown encoding: {}",
-                String::from_utf8_lossy(other)
-            ));
+            return Err(format!("unknown encoding: {}", quoted(other)));
         }
     };
 
@@ -210,6 +213,10 @@ mod tests {
             (
                 parse(b"hello\n"),
                 "expected file header /key/swarm/psk/1.0.0/, got: hello",
+            ),
+            (
+                parse(format!("{}\n", hex::encode(key)).as_bytes()),
+                "got: a line that may",
             ),
             (parse(b""), "EOF"),
         ] {

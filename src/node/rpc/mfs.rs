@@ -64,6 +64,24 @@ fn normalize_path(path: &str) -> Result<String, Failure> {
     ))
 }
 
+/// Fails if the source's filter denies what is at a path of the MFS or at a content path. The
+/// command itself reports any other fault of the path.
+async fn refuse_denied(source: &Source, text: &str) -> Result<(), Error> {
+    if source.filter().is_none() {
+        return Ok(());
+    }
+
+    let root = mfs::lookup(&source.clone().filtered(None), "/").await?;
+    for text in [text.to_owned(), format!("/ipfs/{root}{text}")] {
+        if let Ok(path) = path::parse(&text)
+            && let Err(denial @ Error::Denied) = source.open(&path).await
+        {
+            return Err(denial);
+        }
+    }
+    Ok(())
+}
+
 /// Returns the response of a command that has no output.
 fn no_output() -> Reply {
     Reply::Many(stream::empty().boxed())
@@ -309,14 +327,8 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
         .await
         .map_err(|cause| Failure::new(format!("{text}: {cause}")))?;
 
-    // The path through the MFS may contain a denied one.
     let source = guarded(&core, &call, Returns::Files, source);
-    if source.filter().is_some() {
-        let root = mfs::lookup(&source.clone().filtered(None), "/").await?;
-        source
-            .open(&path::parse(&format!("/ipfs/{root}{text}"))?)
-            .await?;
-    }
+    refuse_denied(&source, &text).await?;
 
     let entry = unixfs::stat(&source, cid).await?;
     if matches!(entry.kind, EntryKind::Symlink(_)) {
@@ -369,6 +381,11 @@ pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         to.push_str(from.rsplit('/').next().unwrap_or_default());
     }
 
+    refuse_denied(
+        &guarded(&core, &call, Returns::Blocks, source.clone()),
+        from,
+    )
+    .await?;
     let cid = node_at(&source, from).await;
     let cid = cid
         .map_err(|cause| Failure::new(format!("cp: cannot get node from path {from}: {cause}")))?;
@@ -471,10 +488,14 @@ pub(super) async fn put_added(
 pub(super) async fn mv(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let from = normalize_path(&call.args[0])?;
     let to = normalize_path(&call.args[1])?;
-    let edit = core
-        .files
-        .edit(core.source(call.is_offline()), None)
-        .await?;
+    let source = core.source(call.is_offline());
+    refuse_denied(
+        &guarded(&core, &call, Returns::Blocks, source.clone()),
+        &from,
+    )
+    .await?;
+
+    let edit = core.files.edit(source, None).await?;
     edit.rename(from.trim_end_matches('/'), &to).await?;
     Ok(no_output())
 }
@@ -641,6 +662,14 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
             .or(core.import.section["UnixFSRawLeaves"].as_bool()),
         cid_format,
     };
+
+    // An edit copies the old content into new blocks, which no rule would match.
+    let source = if args.truncate {
+        source
+    } else {
+        guarded(&core, &call, Returns::Blocks, source)
+    };
+    refuse_denied(&source, &args.path).await?;
 
     let data = stream::once(first_file(call.files()?))
         .map_ok(|files| content(files, count))

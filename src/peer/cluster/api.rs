@@ -276,6 +276,10 @@ impl ClusterApi for Cluster {
         self.inner.placement.privacy().of(&self.inner.peer)
     }
 
+    async fn check_privacy(&self) -> Result<()> {
+        self.inner.placement.privacy().check_own_daemon().await
+    }
+
     fn daemon_peers(&self) -> Vec<PeerId> {
         self.inner.daemons.peers()
     }

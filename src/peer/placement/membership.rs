@@ -42,11 +42,12 @@ pub(super) struct Ping {
 }
 
 impl Ping {
-    /// The daemon's addresses can prove that it is public, whatever its peer says.
+    /// Returns what the peer says about its daemon, or else what the announced addresses show.
     pub(super) fn privacy(&self) -> Privacy {
-        match Privacy::of_addresses(self.ipfs_addresses.iter().flatten()) {
-            Privacy::Public => Privacy::Public,
-            _ => self.privacy,
+        if self.privacy.is_unknown() {
+            Privacy::of_addresses(self.ipfs_addresses.iter().flatten())
+        } else {
+            self.privacy
         }
     }
 

@@ -1,9 +1,10 @@
 //! Decides which members must not get the content of a private cluster.
 //!
-//! Each ping says whether its sender's IPFS daemon is private. A private peer always regards its
-//! cluster as private. Any other peer does so if at least as many trusted members are private as
-//! are public, so that one stray swarm key cannot stop a public cluster. A public member of a
-//! private cluster is *exposed*. A member whose state is unknown never is.
+//! Each ping says whether its sender's IPFS daemon is private, or its addresses show that. A
+//! private peer always regards its cluster as private. Any other peer does so if at least as many
+//! trusted members are private as are public, so that one stray swarm key cannot stop a public
+//! cluster. A public member of a private cluster is *exposed*. A member whose state is unknown
+//! never is.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,17 +27,28 @@ pub(crate) const PRIVACY_QUERY: &str = "privacy";
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// Timeout for the daemon to list its listeners. It delays a ping.
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// How long the count of private and public members is reused.
 const COUNT_LIFETIME: Duration = Duration::from_millis(200);
 
 /// How long after its start a peer may lack the pings of members that it is connected to.
 const STARTUP: Duration = Duration::from_secs(30);
 
+/// The response of `swarm/addrs/listen`.
+#[derive(serde::Deserialize)]
+struct Listeners {
+    #[serde(rename = "Strings")]
+    addrs: Option<Vec<String>>,
+}
+
 /// What this peer knows about the privacy of the members.
 pub(crate) struct MemberPrivacy {
     peer: PeerId,
     /// The privacy of this peer's daemon by its configuration.
     configured: Privacy,
+    ipfs: kubo::Client,
     consensus: Arc<dyn Consensus>,
     monitor: Monitor,
     network: SharedNetwork,
@@ -48,6 +60,7 @@ pub(crate) struct MemberPrivacy {
 impl MemberPrivacy {
     pub(super) fn new(
         configured: Privacy,
+        ipfs: kubo::Client,
         consensus: Arc<dyn Consensus>,
         monitor: Monitor,
         network: SharedNetwork,
@@ -55,6 +68,7 @@ impl MemberPrivacy {
         Self {
             peer: network.local_peer(),
             configured,
+            ipfs,
             consensus,
             monitor,
             network,
@@ -63,9 +77,32 @@ impl MemberPrivacy {
         }
     }
 
-    /// Returns the value for this peer's pings.
-    pub(crate) const fn configured(&self) -> Privacy {
-        self.configured
+    /// Returns the value for this peer's next ping. The daemon is examined only in a private
+    /// cluster.
+    pub(crate) async fn to_announce(&self) -> Privacy {
+        if self.is_cluster_private() {
+            Box::pin(self.examine_own()).await
+        } else {
+            self.configured
+        }
+    }
+
+    /// Returns the privacy of this peer's daemon now. Its listeners can show that it is public,
+    /// whatever the configuration says. An external daemon can lose its key at any restart.
+    pub(crate) async fn examine_own(&self) -> Privacy {
+        if self.configured == Privacy::Public {
+            return Privacy::Public;
+        }
+
+        let asked = self.ipfs.call::<Listeners>("swarm/addrs/listen");
+        match timeout(DAEMON_TIMEOUT, asked).await {
+            Ok(Ok(listeners)) => match Privacy::of_addresses(listeners.addrs.iter().flatten()) {
+                Privacy::Public => Privacy::Public,
+                _ => self.configured,
+            },
+            // The last result stands while the daemon does not respond.
+            _ => self.of(&self.peer),
+        }
     }
 
     /// Returns the privacy of a member's daemon by its last ping, even if that has expired.
@@ -134,7 +171,7 @@ impl MemberPrivacy {
         let is_exposed = if is_starting {
             Box::pin(self.ask_whether_cluster_is_private()).await
         } else {
-            self.is_exposed(&self.peer)
+            self.is_cluster_private() && Box::pin(self.examine_own()).await == Privacy::Public
         };
 
         if is_exposed {
@@ -161,18 +198,14 @@ impl MemberPrivacy {
         has_private_majority(&all)
     }
 
-    /// Fails if another member must not get the blocks of an upload. A member that was private is
-    /// asked again, because it may have restarted without its key since its last ping.
+    /// Fails if another member must not get the blocks of an upload. The member is asked, because
+    /// its daemon may have restarted without its key since its last ping.
     pub(crate) async fn check_destination(&self, peer: PeerId) -> Result<(), rpc::Error> {
         if !self.is_cluster_private() {
             return Ok(());
         }
 
-        let privacy = match self.pinged_by(&peer) {
-            Some(Privacy::Private) | None => Box::pin(self.ask(peer)).await?,
-            Some(privacy) => privacy,
-        };
-        if privacy == Privacy::Public {
+        if self.of(&peer) == Privacy::Public || Box::pin(self.ask(peer)).await? == Privacy::Public {
             let refusal = "its IPFS daemon is public, but the cluster is private";
             return Err(rpc::Error::Method(refusal.to_owned()));
         }

@@ -143,6 +143,7 @@ impl Placement {
             report_due: Notify::new(),
             privacy: MemberPrivacy::new(
                 privacy,
+                ipfs.clone(),
                 Arc::clone(&consensus),
                 monitor.clone(),
                 Arc::clone(&network),

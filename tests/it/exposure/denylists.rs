@@ -186,6 +186,18 @@ async fn no_route_or_command_returns_denied_content() {
         assert_eq!(serving(peer, &token, denied, None).await, BTreeSet::new());
     }
 
+    for line in [
+        format!("cp?arg=/ipfs/{here}&arg=/copy"),
+        format!("write?arg=/{here}&offset=1"),
+    ] {
+        let edited = command(peer, "proxy", &format!("files/{line}"), Some(b"x")).await;
+        assert!(
+            edited.text().contains("denylist"),
+            "{line}: {}",
+            edited.text()
+        );
+    }
+
     let archived = peer
         .rest("GET", &format!("/content/{here}?format=car"))
         .await;
@@ -221,4 +233,9 @@ async fn list_keeps_its_rules_until_it_is_deleted() {
 
     fs::remove_file(&list).unwrap();
     wait_for_denial(peer, &first, false).await;
+
+    fs::rename(peer.path("lists"), peer.path("unmounted")).unwrap();
+    fs::create_dir(peer.path("lists")).unwrap();
+    wait_for_health(peer, "as after an unmount").await;
+    wait_for_denial(peer, &second, true).await;
 }

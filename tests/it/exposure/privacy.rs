@@ -86,6 +86,13 @@ async fn public_member_of_a_private_cluster_gets_no_content_and_is_reported() {
 
     fs::write(public.path("letter"), "letter").unwrap();
     assert_refused(public, "add letter", "the cluster is private");
+    for line in ["block/put", "dag/import", "files/write?arg=/a&create=true"] {
+        let refusal = command(public, "proxy", line, Some(b"letter")).await.text();
+        assert!(
+            refusal.contains("the cluster is private"),
+            "{line}: {refusal}"
+        );
+    }
     for peer in [private, public] {
         let health = peer.rest("GET", "/health/summary").await.text();
         assert!(

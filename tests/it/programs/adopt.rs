@@ -342,7 +342,7 @@ async fn member_keeps_the_import_profile_and_warns_until_its_pins_are_imported()
 
     let mut members = Members::init(1, |_, daemon| {
         Peer::init(daemon, |config| {
-            config["api"]["ipfsproxy"]["mode"] = "kubo".into()
+            config["api"]["ipfsproxy"]["mode"] = "kubo".into();
         })
     })
     .await;

@@ -4,12 +4,14 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use cluster_compat::config::{make_folder, read_text, write_private};
+use cluster_compat::config::{Env, make_folder, read_text, write_private};
 
 use crate::cli::paths;
 
 /// The directory of the copies, in the configuration directory.
 pub(super) const DIRECTORY: &str = "kubo-denylists";
+
+const VARIABLE: &str = "CLUSTER_NETWORK_DENYLISTS";
 
 /// The lists of a Kubo.
 #[derive(Default)]
@@ -57,6 +59,18 @@ impl Denylists {
         Ok(())
     }
 
+    /// Says so if an environment variable would keep the node from reading the copies.
+    pub(super) fn override_by(&self, env: &Env) -> Option<String> {
+        let paths = env.get(VARIABLE)?;
+        let is_read = paths.split(',').any(|path| path.ends_with(DIRECTORY));
+        if is_read || self.lists.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "Kubo's denylists: the node reads only {VARIABLE}; add {DIRECTORY} to it"
+        ))
+    }
+
     /// Writes the copies into a configuration directory, and checks them.
     pub(super) async fn copy_to(&self, folder: &Path) -> Result<(), String> {
         if self.lists.is_empty() {
@@ -64,14 +78,18 @@ impl Denylists {
         }
 
         let copies = folder.join(DIRECTORY);
+        let is_new = !copies.exists();
         make_folder(&copies)?;
         for (name, text) in &self.lists {
             write_private(&copies.join(name), text)?;
         }
 
-        ::node::check_denylists(folder, &[DIRECTORY.to_owned()])
-            .await
-            .map_err(|cause| format!("{cause}; correct Kubo's list"))
+        let checked = ::node::check_denylists(folder, &[DIRECTORY.to_owned()]).await;
+        if checked.is_err() && is_new {
+            // Nothing reads these copies, so they do no harm if they stay.
+            let _ = fs::remove_dir_all(&copies);
+        }
+        checked.map_err(|cause| format!("{cause}; correct Kubo's list"))
     }
 }
 

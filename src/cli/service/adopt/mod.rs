@@ -180,7 +180,8 @@ async fn adopt(context: &Context, dir: &Path, flags: &Values) -> Result<(), Fail
 
     let denylists = as_caller(|| Denylists::read(dir)).map_err(fail)?;
     let translation = settings::plan(&kubo, &config, is_new)?;
-    let lost = [&translation.lost_restrictions[..], &denylists.unsearched].concat();
+    let mut lost = [&translation.lost_restrictions[..], &denylists.unsearched].concat();
+    lost.extend(denylists.override_by(&context.env));
     if !lost.is_empty() && !flags.bool(ACCEPTS_LOSS) {
         return Err(fail(refusal(&lost)));
     }

@@ -93,9 +93,16 @@ pub(super) async fn switch(
         }
     }
 
+    if (1..limit.max(config.embedded.storage_max_bytes)).contains(&wanted) {
+        let remark = "Datastore.StorageMax: the node has the higher embedded.storage_max_bytes";
+        left.remarks.push(remark.to_owned());
+    }
+
     let mut lists = config.network.denylists.clone();
     if has_denylists && !lists.iter().any(|path| path == denylists::DIRECTORY) {
-        lists.push(denylists::DIRECTORY.to_owned());
+        // A later list overrides an earlier one, and Kubo's exceptions must not lift the peer's
+        // rules.
+        lists.insert(0, denylists::DIRECTORY.to_owned());
         changes.push((network("denylists"), json!(lists)));
     }
 

@@ -2,9 +2,12 @@
 //!
 //! A value that the peer's operator has changed is kept. No line quotes a secret.
 
-use cluster_compat::config::{Config, Consensus, Embedded, Engine, Env, Import, with_value};
+use cluster_compat::config::{
+    Config, Consensus, Embedded, Engine, Env, Import, NodeNetwork, with_value,
+};
 use cluster_compat::go::time::Duration;
 use cluster_compat::types::{Multiaddr, parse_multiaddr};
+use libp2p::multiaddr::Protocol;
 use serde_json::{Value, json};
 
 use super::kubo_config::{Handling, KuboConfig, field};
@@ -97,6 +100,29 @@ fn to_value(mut config: Config) -> Value {
     config.network.present = true;
     config.import.present = true;
     serde_json::from_str(&config.to_json()).unwrap_or_default()
+}
+
+/// Returns whether a range such as `/ip4/10.0.0.0/ipcidr/8` has no address of the internet.
+fn is_internal(range: &str) -> bool {
+    let Ok(range) = parse_multiaddr(range) else {
+        return false;
+    };
+
+    let mut server = NodeNetwork::default();
+    server.address_filters = vec!["server".to_owned()];
+    if server
+        .filtered_ranges()
+        .is_ok_and(|ranges| ranges.contains(&range))
+    {
+        return true;
+    }
+
+    match range.iter().collect::<Vec<_>>()[..] {
+        [Protocol::Ip4(_), Protocol::Ipcidr(8..)] => !net::is_public(&range),
+        // The internet is 2000::/3.
+        [Protocol::Ip6(ip), Protocol::Ipcidr(3..)] => ip.segments()[0] >> 13 != 1,
+        _ => false,
+    }
 }
 
 fn value_at(config: &Value, path: KeyPath) -> &Value {
@@ -213,6 +239,17 @@ impl Translator<'_> {
             }
         }
 
+        let name = "Addresses.Announce";
+        let is_taken = self.result.taken.iter().any(|taken| taken == name);
+        let has_own = !self.peer.config.embedded.announce_multiaddress.is_empty();
+        if !self.kubo.strings(name).is_empty() && !is_taken && !has_own {
+            self.drop(
+                Kind::Restriction,
+                name,
+                "the node announces the addresses of its machine",
+            );
+        }
+
         let name = "Addresses.NoAnnounce";
         let hidden = self.kubo.strings(name);
         if !hidden.is_empty() {
@@ -289,6 +326,13 @@ impl Translator<'_> {
         let name = "Swarm.AddrFilters";
         let ranges = self.kubo.strings(name);
         if !ranges.is_empty() {
+            // Kubo's profile `server` is meant to keep a node from scanning its own network.
+            let kind = if ranges.iter().all(|range| is_internal(range)) {
+                Kind::Preference
+            } else {
+                Kind::Restriction
+            };
+
             // Filters only add up.
             let mut all = self.peer.config.network.address_filters.clone();
             all.retain(|own| !ranges.contains(&own.as_str()));
@@ -302,7 +346,7 @@ impl Translator<'_> {
                 true,
             );
             let effect = "the node does not dial these ranges, but accepts connections from them";
-            self.drop(Kind::Preference, name, effect);
+            self.drop(kind, name, effect);
         }
     }
 
@@ -554,8 +598,8 @@ impl Translator<'_> {
         }
 
         if self.result.taken.len() > n_taken {
-            let remark = "of Import, for `ipfs files write`: the chunker and the limits of \
-                directories, so its CIDs can differ";
+            let remark = "of Import: `ipfs add` through the proxy gives the same CIDs in kubo mode, \
+                but ctl and the web UI keep their defaults, and the MFS its chunker";
             self.result.remarks.push(remark.to_owned());
         }
     }

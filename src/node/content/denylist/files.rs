@@ -28,11 +28,18 @@ pub(super) type Snapshot = Vec<(PathBuf, Found)>;
 pub(super) enum Found {
     /// A list, with the metadata that shows a change.
     File(Stamp),
+    /// A configured directory without any list.
+    EmptyDirectory(DirectoryId),
+    /// A configured directory, whose lists follow.
+    Directory(DirectoryId),
     /// A configured path is not in its directory.
     Deleted(String),
     /// A file or a directory cannot be read, for this reason.
     Unreadable(String),
 }
+
+/// The device and inode of a directory. They change when its file system is unmounted.
+pub(super) type DirectoryId = Option<(u64, u64)>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Stamp {
@@ -55,7 +62,17 @@ pub(super) fn scan(paths: &[PathBuf]) -> Snapshot {
             Err(cause) if is_deleted(path, &cause) => {
                 snapshot.push((path.clone(), Found::Deleted(unreadable(path, &cause))));
             }
-            _ if path.is_dir() => scan_directory(path, &mut snapshot),
+            _ if path.is_dir() => {
+                let id = fs::metadata(path).ok().map(|dir| (dir.dev(), dir.ino()));
+                let lists = scan_directory(path);
+                let found = if lists.is_empty() {
+                    Found::EmptyDirectory(id)
+                } else {
+                    Found::Directory(id)
+                };
+                snapshot.push((path.clone(), found));
+                snapshot.extend(lists);
+            }
             _ => snapshot.push((path.clone(), examine(path))),
         }
     }
@@ -79,7 +96,8 @@ fn examine(file: &Path) -> Found {
     }
 }
 
-fn scan_directory(top: &Path, snapshot: &mut Snapshot) {
+fn scan_directory(top: &Path) -> Snapshot {
+    let mut snapshot = Vec::new();
     // Links can lead to a directory twice.
     let mut visited = HashSet::new();
     let mut pending = vec![top.to_owned()];
@@ -101,6 +119,7 @@ fn scan_directory(top: &Path, snapshot: &mut Snapshot) {
             }
         }
     }
+    snapshot
 }
 
 /// Returns the entries of a directory in name order, or none if it has been visited.

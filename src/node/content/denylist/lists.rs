@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tracing::{info, warn};
 
-use super::files::{Found, Snapshot, unreadable};
+use super::files::{DirectoryId, Found, Snapshot, unreadable};
 use super::format;
 use super::rules::{Builder, Rules};
 
@@ -19,6 +19,8 @@ pub(super) struct Lists {
     pub(super) rules: Rules,
     /// The positions of each file's rules, if it has any.
     positions: Vec<(PathBuf, Range<u32>)>,
+    /// The configured directories that could be read.
+    directories: Vec<(PathBuf, DirectoryId)>,
     /// The paths that could not be read, each with the reason.
     failures: Vec<(PathBuf, String)>,
     /// Which parts of the lists are not in force. Empty if all are.
@@ -50,6 +52,13 @@ impl Lists {
         for (path, found) in snapshot {
             match found {
                 Found::File(_) => loader.read(path),
+                Found::EmptyDirectory(id) if earlier.is_replaced(path, *id) => {
+                    let cause = "an empty directory has taken its place, as after an unmount";
+                    loader.fail(path, &unreadable(path, &cause));
+                }
+                Found::Directory(id) | Found::EmptyDirectory(id) => {
+                    loader.loaded.directories.push((path.clone(), *id));
+                }
                 Found::Deleted(cause) if !earlier.has_lists_below(path) => {
                     loader
                         .faults
@@ -62,7 +71,10 @@ impl Lists {
 
         let lists = loader.finish();
         let n_rules = lists.rules.n_rules();
-        info!(target: "node", "Denylist: {n_rules} rules from {} files", snapshot.len());
+        let files = snapshot
+            .iter()
+            .filter(|(_, found)| matches!(found, Found::File(_)));
+        info!(target: "node", "Denylist: {n_rules} rules from {} files", files.count());
         if !lists.fault.is_empty() {
             warn!(target: "node", "{}", lists.fault);
         }
@@ -84,6 +96,11 @@ impl Lists {
 
     pub(super) fn has_rules(&self) -> bool {
         !self.positions.is_empty()
+    }
+
+    /// Returns whether the lists of a directory are gone because it is another directory now.
+    fn is_replaced(&self, dir: &Path, id: DirectoryId) -> bool {
+        self.has_lists_below(dir) && !self.directories.contains(&(dir.to_owned(), id))
     }
 
     fn has_lists_below(&self, dir: &Path) -> bool {

@@ -224,7 +224,7 @@ impl Daemons {
         }
 
         if command == PRIVACY_QUERY {
-            let privacy = self.placement.privacy().of(&self.peer);
+            let privacy = self.placement.privacy().examine_own().await;
             return Ok(json_output(serde_json::json!(privacy).to_string()));
         }
 

@@ -95,6 +95,7 @@ impl MetricPublisher {
             self.daemon_seen.set(id, shown);
         }
 
+        let privacy = self.placement.privacy().to_announce().await;
         let (ipfs_id, ipfs_addresses) = self.daemon_seen.get();
         let value = PingValue {
             peer_name: &self.config.peername,
@@ -105,7 +106,7 @@ impl MetricPublisher {
                 .lower_cluster()
                 .as_ref()
                 .map(PeerId::to_string),
-            privacy: self.placement.privacy().configured(),
+            privacy,
             storage_failed_ms: self
                 .tracker
                 .storage_fault()

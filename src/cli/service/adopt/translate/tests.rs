@@ -9,6 +9,15 @@ const KEYS: &str = include_str!("../../../../../fixtures/kubo/config-keys.txt");
 
 const PEER: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
 
+/// The address filters of Kubo's profile `server`.
+const SERVER_PROFILE: &str = "\
+    /ip4/10.0.0.0/ipcidr/8 /ip4/100.64.0.0/ipcidr/10 /ip4/127.0.0.0/ipcidr/8 \
+    /ip4/169.254.0.0/ipcidr/16 /ip4/172.16.0.0/ipcidr/12 /ip4/192.0.0.0/ipcidr/24 \
+    /ip4/192.0.2.0/ipcidr/24 /ip4/192.168.0.0/ipcidr/16 /ip4/198.18.0.0/ipcidr/15 \
+    /ip4/198.51.100.0/ipcidr/24 /ip4/203.0.113.0/ipcidr/24 /ip4/240.0.0.0/ipcidr/4 \
+    /ip6/::/ipcidr/3 /ip6/::1/ipcidr/128 /ip6/100::/ipcidr/64 /ip6/2001:2::/ipcidr/48 \
+    /ip6/2001:db8::/ipcidr/32 /ip6/fc00::/ipcidr/7 /ip6/fe80::/ipcidr/10";
+
 /// Translates Kubo's default configuration with some changes, for a new public peer.
 fn translated(changes: &[(&str, Value)]) -> Translation {
     let mut kubo = json!({
@@ -86,6 +95,18 @@ fn restrictions_are_translated_or_count_as_lost() {
             false,
         ),
         ("Swarm.AddrFilters", json!(["nonsense"]), true),
+        (
+            "Swarm.AddrFilters",
+            json!(SERVER_PROFILE.split(' ').collect::<Vec<_>>()),
+            false,
+        ),
+        ("Swarm.AddrFilters", json!(["/ip4/11.0.0.0/ipcidr/8"]), true),
+        ("Swarm.AddrFilters", json!(["/ip4/0.0.0.0/ipcidr/0"]), true),
+        (
+            "Addresses.Announce",
+            json!(["/dns4/a.example/tcp/443/wss"]),
+            true,
+        ),
         ("Routing.Type", json!("none"), true),
         ("provide.enabled", json!(false), true),
         ("Provide.DHT.Interval", json!("0"), true),
