@@ -92,6 +92,8 @@ pub const LOWER_PINS_ADOPTED: &[u8] = b"lower/adopted";
 /// Tracker: where this database's own history begins. Value: the time of its first start in Unix
 /// seconds (`i64`). It is written when the first synchronisation ends.
 pub const TRACKER_HISTORY_START: &[u8] = b"tracker history";
+/// Placement: present, with an empty value, if the cluster was private at the last count.
+pub const PRIVATE_CLUSTER: &[u8] = b"private cluster";
 /// Tracker: a number (`u64`) that grows whenever replicas are confirmed. It is the time of the last
 /// confirmation, unless the clock has gone back.
 pub const TRACKER_PROGRESS: &[u8] = b"tracker progress";

@@ -5,8 +5,12 @@
 //! trusted members are private as are public, so that one stray swarm key cannot stop a public
 //! cluster. A public member of a private cluster is *exposed*. A member whose state is unknown
 //! never is.
+//!
+//! The verdict is stored. If it was "private", a member that has sent no ping since this peer
+//! started counts as private.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster_api::{Error, Result};
@@ -18,9 +22,12 @@ use net::rpc::Call;
 use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
+use store::{Kv, Table, kv, meta};
 use tokio::time::{Instant, timeout};
+use tracing::warn;
 
-use super::membership::Ping;
+use super::membership::{Membership, Ping};
+use super::write_store;
 
 /// The command of `IPFSConnector.Query` whose response is the peer's [`Privacy`] in JSON.
 pub(crate) const PRIVACY_QUERY: &str = "privacy";
@@ -52,19 +59,33 @@ pub(crate) struct MemberPrivacy {
     consensus: Arc<dyn Consensus>,
     monitor: Monitor,
     network: SharedNetwork,
+    membership: Arc<Membership>,
+    db: Arc<dyn Kv>,
+    /// The stored verdict.
+    was_private: AtomicBool,
     started_at: Instant,
     /// Whether the cluster was private at the last count. The lock is never held across an await.
     counted: Mutex<Option<(Instant, bool)>>,
 }
 
 impl MemberPrivacy {
+    /// Performs blocking I/O.
     pub(super) fn new(
         configured: Privacy,
         ipfs: kubo::Client,
         consensus: Arc<dyn Consensus>,
         monitor: Monitor,
         network: SharedNetwork,
+        membership: Arc<Membership>,
+        db: Arc<dyn Kv>,
     ) -> Self {
+        let stored = kv::read(&*db, |view| {
+            Ok::<_, store::Error>(view.get(Table::Meta, meta::PRIVATE_CLUSTER)?.is_some())
+        });
+        if let Err(cause) = &stored {
+            warn!(target: "cluster", "cannot read whether the cluster is private: {cause}");
+        }
+
         Self {
             peer: network.local_peer(),
             configured,
@@ -72,6 +93,9 @@ impl MemberPrivacy {
             consensus,
             monitor,
             network,
+            membership,
+            db,
+            was_private: AtomicBool::new(matches!(stored, Ok(true))),
             started_at: Instant::now(),
             counted: Mutex::default(),
         }
@@ -80,10 +104,33 @@ impl MemberPrivacy {
     /// Returns the value for this peer's next ping. The daemon is examined only in a private
     /// cluster.
     pub(crate) async fn to_announce(&self) -> Privacy {
-        if self.is_cluster_private() {
+        let is_private = self.is_cluster_private();
+        if is_private != self.was_private.load(Ordering::Relaxed) {
+            Box::pin(self.store_verdict(is_private)).await;
+        }
+
+        if is_private {
             Box::pin(self.examine_own()).await
         } else {
             self.configured
+        }
+    }
+
+    /// A failed write is repeated with the next ping.
+    async fn store_verdict(&self, is_private: bool) {
+        let written = write_store(&self.db, move |tables| {
+            if is_private {
+                tables.put(Table::Meta, meta::PRIVATE_CLUSTER, &[])
+            } else {
+                tables.delete(Table::Meta, meta::PRIVATE_CLUSTER).map(drop)
+            }
+        });
+
+        match written.await {
+            Ok(()) => self.was_private.store(is_private, Ordering::Relaxed),
+            Err(cause) => {
+                warn!(target: "cluster", "cannot store whether the cluster is private: {cause}");
+            }
         }
     }
 
@@ -159,10 +206,17 @@ impl MemberPrivacy {
             .map(|(peer, _)| peer)
             .filter(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
 
-        others
+        let mut all: Vec<Privacy> = others
             .chain([self.peer])
             .map(|peer| self.of(&peer))
-            .collect()
+            .collect();
+
+        if self.was_private.load(Ordering::Relaxed) {
+            let mut silent = self.membership.members();
+            silent.retain(|peer| *peer != self.peer && self.pinged_by(peer).is_none());
+            all.extend(silent.iter().map(|_| Privacy::Private));
+        }
+        all
     }
 
     /// Fails if this peer must not store an upload, because it is exposed.

@@ -103,6 +103,40 @@ async fn public_member_of_a_private_cluster_gets_no_content_and_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn public_member_refuses_uploads_after_a_restart_without_the_others() {
+    let mut members = start(2, 1).await;
+    let [private, public] = &mut members.peers[..] else {
+        unreachable!()
+    };
+    fs::write(public.path("letter"), "letter").unwrap();
+
+    // The verdict is stored before each ping. The first may have been under way already.
+    for _ in 0..2 {
+        let before = own_ping(public).await;
+        eventually("the peer pings", async || own_ping(public).await != before)
+            .await
+            .unwrap();
+    }
+    private.stop().await;
+    public.stop().await;
+    public.start().await;
+
+    assert_refused(public, "add letter", "the cluster is private");
+}
+
+/// Returns the expiry of a peer's last ping.
+async fn own_ping(peer: &Peer) -> Value {
+    let pings = peer
+        .rest("GET", "/monitor/metrics/ping")
+        .await
+        .documents()
+        .remove(0);
+    let mut pings = pings.as_array().unwrap().iter();
+    let own = pings.find(|ping| ping["peer"] == peer.id());
+    own.map(|ping| ping["expire"].clone()).unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_private_member_does_not_stop_a_public_cluster() {
     let members = start(3, 1).await;
     let public = &members.peers[1];
