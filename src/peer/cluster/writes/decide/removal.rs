@@ -9,8 +9,9 @@ use cluster_types::{
 use super::super::request::Guests;
 use super::is_users;
 
-/// A token or a secret cannot replace a pin that is waiting for this many successors.
-const MAX_SUCCESSORS: usize = 256;
+/// A token or a secret cannot replace a pin that is waiting for this many successors. The cost of a
+/// write grows with the square of their number.
+const MAX_SUCCESSORS: usize = 16;
 
 /// How much of the name of a token's or a secret's claim the claim of its successor keeps.
 const MAX_SUCCESSOR_NAME_BYTES: usize = 255;
@@ -185,6 +186,6 @@ mod tests {
         }
 
         let refusal = replace(MAX_SUCCESSORS).unwrap_err();
-        assert!(refusal.message.contains("256 pins"), "{refusal}");
+        assert!(refusal.message.contains("16 pins"), "{refusal}");
     }
 }
