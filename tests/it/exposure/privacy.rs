@@ -142,13 +142,14 @@ async fn one_private_member_does_not_stop_a_public_cluster() {
     let public = &members.peers[1];
     fs::write(public.path("site"), "site").unwrap();
 
-    run(public, "add site");
+    let warning = "peer0 is private, but most members are public";
+    let is_warned = async || {
+        let health = public.rest("GET", "/health/summary").await;
+        health.text().contains(warning)
+    };
+    eventually(warning, is_warned).await.unwrap();
 
-    let health = public.rest("GET", "/health/summary").await.text();
-    assert!(
-        health.contains("peer0 is private, but most members are public"),
-        "{health}"
-    );
+    run(public, "add site");
 }
 
 #[tokio::test(flavor = "multi_thread")]
