@@ -25,31 +25,7 @@ fn find_program() -> Result<PathBuf, String> {
     if let Some(path) = std::env::var_os("INTEROP_PEER") {
         return Ok(path.into());
     }
-    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("interop-peer");
-    let built = Command::new("go")
-        .args(["build", "-buildvcs=false", "-o"])
-        .arg(&path)
-        .arg(".")
-        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop"))
-        // These settings make `go build` fail at once if a module is missing, and keep `go.mod`
-        // unchanged.
-        .envs([
-            ("GOPROXY", "off"),
-            ("GOFLAGS", "-mod=readonly"),
-            ("GOTOOLCHAIN", "local"),
-            ("GOWORK", "off"),
-        ])
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|cause| format!("go cannot be run: {cause}"))?;
-    if built.status.success() {
-        return Ok(path);
-    }
-    let stderr = String::from_utf8_lossy(&built.stderr);
-    Err(format!(
-        "go build fails: {}",
-        stderr.lines().last().unwrap_or_default()
-    ))
+    super::go_build::build(".", "interop-peer")
 }
 
 /// A scripted Go peer process. Dropping it kills the process.
