@@ -29,11 +29,16 @@ const MIN_STRIKES: u32 = 2;
 const BACKOFF: Policy = Policy::new(Duration::from_millis(100), Duration::from_secs(8));
 
 /// The error codes that S3 sends with the status 400 or 200, although a retry can succeed.
-const TRANSIENT_CODES: [&str; 4] = [
+const TRANSIENT_CODES: [&str; 8] = [
     "RequestTimeout",
     "InternalError",
     "SlowDown",
     "OperationAborted",
+    "ServiceUnavailable",
+    // The content was cut off or has changed on its way.
+    "IncompleteBody",
+    "ClientDisconnect",
+    "BadDigest",
 ];
 
 /// What kind of failure a request has had.
