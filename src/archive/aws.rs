@@ -166,7 +166,7 @@ fn read_ca_bundle(path: &str) -> Result<Vec<Certificate>, String> {
 }
 
 /// Returns whether the client takes the value of a variable for `true`.
-fn is_on(value: &str) -> bool {
+pub(crate) fn is_on(value: &str) -> bool {
     ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str())
 }
 

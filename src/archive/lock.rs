@@ -98,7 +98,8 @@ pub(crate) struct Lock<'a> {
 }
 
 impl Context<'_> {
-    /// Runs `work` with a lock, and releases it however the work ends.
+    /// Runs `work` with a lock. However the work ends, its unfinished uploads are aborted and the
+    /// lock is released.
     pub(crate) async fn locked<T>(
         &self,
         access: Access,
@@ -138,6 +139,8 @@ impl Context<'_> {
             .run_until_cancelled(Box::pin(run))
             .await
             .unwrap_or(Err(Error::Interrupted));
+
+        self.archive.abort_uploads(self.progress).await;
 
         // A lock that stays behind becomes stale.
         let _ = tokio::time::timeout(RELEASE_TIMEOUT, lock.end(&lock.name)).await;

@@ -85,8 +85,13 @@ impl Scratch {
 
     /// Returns all bytes, piece by piece.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = io::Result<Vec<u8>>> {
-        (0..self.len).step_by(CHUNK_BYTES as usize).map(|at| {
-            let mut chunk = vec![0; CHUNK_BYTES.min(self.len - at) as usize];
+        self.chunks_of(CHUNK_BYTES)
+    }
+
+    /// Returns all bytes in pieces of `n_bytes`. Only the last may be shorter.
+    pub(crate) fn chunks_of(&self, n_bytes: u64) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+        (0..self.len).step_by(n_bytes as usize).map(move |at| {
+            let mut chunk = vec![0; n_bytes.min(self.len - at) as usize];
             self.read_at(at, &mut chunk).map(|()| chunk)
         })
     }

@@ -12,19 +12,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster_types::file::{close_to_others, sync_directory};
 use futures::TryStreamExt as _;
-use object_store::buffered::BufWriter;
 use object_store::client::{HttpConnector, ReqwestConnector};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{GetOptions, ObjectStoreExt as _, PutPayload};
-use tokio::io::AsyncWriteExt as _;
 
 use crate::aws::{self, Env};
+use crate::multipart::{PART_BYTES, Uploads};
 use crate::requests::{self, Failed, Requests};
 use crate::scratch::Scratch;
-use crate::transport::Transport;
-use crate::{Error, Result};
+use crate::{Error, Progress, Result, signer};
 
 /// Number of pieces in which the rest of an unreadable file is read.
 const SALVAGED_PIECES: u64 = 32;
@@ -110,6 +108,7 @@ impl<T> Found<T> {
 /// The location of an archive.
 pub struct Archive {
     requests: Requests,
+    uploads: Uploads,
     location: String,
     dir: Option<PathBuf>,
     /// Tells the user that other users can read the archive. It is called at most once.
@@ -156,13 +155,12 @@ impl Archive {
         };
 
         let (builder, secrets) = aws::configure(bucket, env).map_err(Error::Invalid)?;
-        let bucket = builder
-            .with_http_connector(Transport(http))
-            .build()
+        let bucket = signer::build_client(builder, http)
             .map_err(|cause| Error::Storage(redact(&cause.to_string(), &secrets)))?;
 
         Ok(Self {
             requests: Requests::new(Arc::new(PrefixStore::new(bucket, prefix))),
+            uploads: Uploads::default(),
             location: location.to_owned(),
             dir: None,
             warn_of_modes: Cell::default(),
@@ -190,6 +188,7 @@ impl Archive {
             .with_fsync(true);
         Ok(Self {
             requests: Requests::new(Arc::new(store)),
+            uploads: Uploads::default(),
             location: location.to_owned(),
             dir: Some(dir),
             warn_of_modes: Cell::default(),
@@ -385,37 +384,40 @@ impl Archive {
         Ok(())
     }
 
-    /// Writes a file of any size.
+    /// Writes a file of any size. [`Self::abort_uploads`] removes what a failure leaves behind.
     pub(crate) async fn upload(&self, kind: Kind, name: &str, content: &Scratch) -> Result<()> {
+        if content.len() <= PART_BYTES {
+            let mut bytes = vec![0; content.len() as usize];
+            content.read_at(0, &mut bytes)?;
+            return self.put(kind, name, bytes).await;
+        }
+
+        let path = kind.path(name);
         self.prepare_directory(kind)?;
 
         let written = self.requests.run(None, async |_| {
-            let store = Arc::clone(&self.requests.store);
-            let mut writer = BufWriter::new(store, kind.path(name)).with_max_concurrency(2);
-            for chunk in content.chunks() {
-                match chunk {
-                    Ok(chunk) => writer.put(chunk.into()).await?,
-                    Err(cause) => return Ok(Err(cause)),
-                }
-            }
-
-            // The writer wraps the error of the storage.
-            let unwrap = |cause: std::io::Error| {
-                cause
-                    .downcast()
-                    .unwrap_or_else(|cause| object_store::Error::Generic {
-                        store: "upload",
-                        source: cause.into(),
-                    })
-            };
-            writer.shutdown().await.map(Ok).map_err(unwrap)
+            self.uploads.write(&self.requests, &path, content).await
         });
-
-        let scratch_result = written
+        written
             .await
-            .map_err(|failure| self.failed("write", &kind.file(name), failure))?;
+            .map_err(|failure| self.failed("write", &kind.file(name), failure))?
+            .map_err(Error::Scratch)?;
         self.close_to_others(&kind.file(name));
-        scratch_result.map_err(Error::Scratch)
+        Ok(())
+    }
+
+    /// Aborts the uploads that have failed or were interrupted, and warns of each one that stays.
+    pub(crate) async fn abort_uploads(&self, progress: &dyn Progress) {
+        let advice = if self.dir.is_some() {
+            "\"archive prune\" deletes what is left of it"
+        } else {
+            "add a lifecycle rule that aborts incomplete multipart uploads"
+        };
+
+        for (path, cause) in self.uploads.abort_all(&self.requests).await {
+            let failure = self.describe("abort an upload of", path.as_ref(), &cause);
+            progress.warn(&format!("{failure}; {advice}"));
+        }
     }
 
     /// Closes the directory of a kind of file to other users before anything is written there.

@@ -6,6 +6,7 @@ mod cluster;
 mod faults;
 mod histories;
 mod lines;
+mod s3;
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;

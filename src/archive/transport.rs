@@ -1,19 +1,16 @@
-//! The HTTP layer below the S3 client. It adds a checksum to uploads, and keeps what
-//! [`crate::retry`] needs to know about a response and what the client would drop.
+//! The HTTP layer below the signer. It keeps what [`crate::retry`] needs to know about a response
+//! and what the client would drop. It never changes a request, which is signed already.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use base64::Engine as _;
 use futures::StreamExt as _;
 use http::header::RETRY_AFTER;
-use http::{HeaderValue, Method, StatusCode};
-use http_body_util::BodyExt as _;
-use md5::{Digest as _, Md5};
+use http::{HeaderValue, StatusCode};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
-    HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 
 /// How much of an error document is read.
@@ -37,10 +34,10 @@ impl Unavailable {
 }
 
 /// Wraps an HTTP client, or the connector that makes one.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Transport<T>(pub(crate) T);
 
-impl<T: HttpConnector> HttpConnector for Transport<T> {
+impl<T: HttpConnector> HttpConnector for Transport<Arc<T>> {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(Transport(self.0.connect(options)?)))
     }
@@ -48,18 +45,7 @@ impl<T: HttpConnector> HttpConnector for Transport<T> {
 
 #[async_trait]
 impl HttpService for Transport<HttpClient> {
-    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // Object Lock requires a checksum. Not every provider knows `x-amz-checksum-*`, but
-        // `Content-MD5` is as old as S3.
-        let has_checksum = request
-            .headers()
-            .keys()
-            .any(|name| name.as_str().starts_with("x-amz-checksum-"));
-        if request.method() == Method::PUT && !has_checksum {
-            let checksum = md5_of(request.body().clone()).await?;
-            request.headers_mut().insert("content-md5", checksum);
-        }
-
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let response = self.0.execute(request).await?;
         let status = response.status();
         // 501 and 507 say that a feature or free space is lacking, which no retry changes.
@@ -87,15 +73,6 @@ impl HttpService for Transport<HttpClient> {
         };
         Err(HttpError::new(HttpErrorKind::Unknown, response))
     }
-}
-
-async fn md5_of(body: HttpRequestBody) -> Result<HeaderValue, HttpError> {
-    let chunks = futures::TryStreamExt::try_collect::<Vec<_>>(body.into_data_stream()).await?;
-    let hash = move || chunks.iter().fold(Md5::new(), Md5::chain_update).finalize();
-    let digest = tokio::task::spawn_blocking(hash).await;
-    let digest = digest.map_err(|cause| HttpError::new(HttpErrorKind::Interrupted, cause))?;
-    HeaderValue::try_from(base64::engine::general_purpose::STANDARD.encode(digest))
-        .map_err(|cause| HttpError::new(HttpErrorKind::InvalidRequest, cause))
 }
 
 /// Parses a number of seconds or a date.
