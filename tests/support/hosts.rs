@@ -268,6 +268,32 @@ impl Host {
         self.lab.command(self.pid, program)
     }
 
+    /// Runs a shell script on this host, and panics if it fails.
+    pub fn run(&self, script: &str) {
+        self.lab.run(self.pid, script);
+    }
+
+    /// Like [`Host::run`], on the host's NAT router. There, `eth0` leads out and `eth1` to the host.
+    pub fn run_on_router(&self, script: &str) {
+        self.lab.run(self.router_pid.unwrap(), script);
+    }
+
+    /// Opens a TCP port of this host, for a server that runs in the test process.
+    #[cfg(target_os = "linux")]
+    pub fn listen(&self) -> std::net::TcpListener {
+        use std::os::fd::AsFd as _;
+
+        let namespace = std::fs::File::open(format!("/proc/{}/ns/net", self.pid)).unwrap();
+        let address = (self.ip.clone(), 0);
+
+        // A socket stays in the namespace of the thread that has created it.
+        let thread = std::thread::spawn(move || {
+            rustix::thread::move_into_link_name_space(namespace.as_fd(), None).unwrap();
+            std::net::TcpListener::bind(address).unwrap()
+        });
+        thread.join().unwrap()
+    }
+
     /// Gives the host another address, such as `10.1.0.2/24`.
     pub fn add_address(&self, address: &str) {
         self.lab

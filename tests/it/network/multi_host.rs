@@ -1,13 +1,18 @@
-//! Tests clusters whose peers run on separate simulated machines: changing addresses, names, NAT
-//! and latency.
+//! Tests clusters whose peers run on separate simulated machines: changing addresses, names, NAT,
+//! latency and the public IPFS network.
 //!
 //! This file has the helpers that the tests share.
 
 mod addresses;
+mod internet;
 mod joining;
 mod latency;
 mod nat;
+mod provider_records;
+mod public_bitswap;
 mod public_dht;
+mod reachability;
+mod side_by_side;
 
 use std::time::Duration;
 
