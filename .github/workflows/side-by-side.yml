@@ -1,0 +1,60 @@
+# Compares the embedded node with Kubo for an hour, on a simulated public network.
+name: Side by side
+
+on:
+  schedule:
+    - cron: "13 3 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  KUBO_IMAGE: ipfs/kubo:v0.42.0
+
+jobs:
+  side-by-side:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    defaults:
+      run:
+        # Naming the shell turns on pipefail.
+        shell: bash
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: tests/interop/go.mod
+          cache-dependency-path: tests/interop/go.sum
+      - name: Install Rust
+        run: |
+          rustup toolchain install 1.95.0 --profile minimal
+          rustup default 1.95.0
+      - name: Install the tools of the test
+        run: |
+          sudo apt-get update -qq
+          sudo apt-get install -qq -y --no-install-recommends iproute2 nftables
+          go -C tests/interop mod download
+          docker cp "$(docker create "$KUBO_IMAGE"):/usr/local/bin/ipfs" "$RUNNER_TEMP/"
+      # The times are compared with an optimised Kubo.
+      - name: Build the node
+        run: cargo build --release --locked --bin ipfs-cluster-service
+      # Namespaces and mounts need root.
+      - name: Run the comparison
+        run: |
+          sudo -E env "PATH=$PATH" "HOME=$HOME" "TMPDIR=$RUNNER_TEMP" SIDE_BY_SIDE_MINUTES=60 \
+            "KUBO_BIN=$RUNNER_TEMP/ipfs" "IPFS_CLUSTER_SERVICE=$PWD/target/release/ipfs-cluster-service" \
+            cargo test --workspace --locked --test it node_keeps_up_with_kubo -- --nocapture | tee "$RUNNER_TEMP/test.log"
+      - name: Show the tables, and fail if the test was skipped
+        if: ${{ !cancelled() }}
+        run: |
+          grep -q '^| operation' "$RUNNER_TEMP/test.log"
+          grep -E '^(\||$)' "$RUNNER_TEMP/test.log" >>"$GITHUB_STEP_SUMMARY"
+      - name: Make the daemons' logs readable
+        if: failure()
+        run: sudo chmod -R a+rX "$RUNNER_TEMP"/internet-logs-*
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs
+          path: ${{ runner.temp }}/internet-logs-*
