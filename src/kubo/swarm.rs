@@ -1,5 +1,7 @@
 //! The `id` and `swarm` commands.
 
+use std::collections::HashMap;
+
 use cluster_types::go::query::escape;
 use cluster_types::{IpfsId, Multiaddr, PeerId, parse_multiaddr, parse_peer_id};
 use tracing::{debug, error, warn};
@@ -20,6 +22,7 @@ json::object! {
     /// One peer in a `swarm/peers` response.
     SwarmPeer {
         peer: Text<'a> = "Peer",
+        addr: Text<'a> = "Addr",
     }
 }
 
@@ -28,6 +31,15 @@ json::object! {
     SwarmPeersReply {
         peers: Vec<SwarmPeer<'a>> = "Peers",
     }
+}
+
+/// How the daemon is connected to a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// All connections lead through a relay.
+    Relayed,
+    /// At least one connection does not.
+    Direct,
 }
 
 impl Client {
@@ -67,6 +79,23 @@ impl Client {
             .await?;
 
         parse_peers(&body).inspect_err(|cause| error!(target: "ipfshttp", "{cause}"))
+    }
+
+    /// Returns how the daemon is connected to each of its peers.
+    pub async fn swarm_routes(&self) -> Result<HashMap<PeerId, Route>, Error> {
+        let daemon = &self.inner.daemon;
+        let body = daemon.call("swarm/peers", self.request_limit()).await?;
+        let reply: SwarmPeersReply<'_> = json::document(&body).map_err(Error::Reply)?;
+
+        let mut routes = HashMap::new();
+        for connection in &reply.peers {
+            let peer = parse_peer_id(&connection.peer.0).map_err(Error::Reply)?;
+            let route = routes.entry(peer).or_insert(Route::Relayed);
+            if !connection.addr.0.contains("/p2p-circuit") {
+                *route = Route::Direct;
+            }
+        }
+        Ok(routes)
     }
 
     /// Asks the daemon to connect to a peer.

@@ -90,6 +90,39 @@ fn pin_types_are_parsed() {
     }
 }
 
+#[tokio::test]
+async fn ping_is_broken_only_if_it_was_sent_and_has_failed() {
+    let (kubo, client) = fake().await;
+    let daemon = PEER_ID.parse().unwrap();
+    let after_start = |line: &str| format!(r#"{{"Success":true,"Text":"PING x."}}{line}"#);
+
+    for (body, link) in [
+        (
+            after_start(r#"{"Success":true,"Time":1,"Text":""}"#),
+            Link::Works,
+        ),
+        (after_start(""), Link::Broken(LinkFault::NoResponse)),
+        (
+            after_start(r#"{"Text":"Ping error: stream reset"}"#),
+            Link::Broken(LinkFault::Closed),
+        ),
+        (
+            after_start(r#"{"Text":"Ping error: stream reset by peer: error 4098"}"#),
+            Link::Unknown,
+        ),
+        (
+            r#"{"Success":true,"Text":"Looking up peer x"}"#.to_owned(),
+            Link::Unknown,
+        ),
+    ] {
+        kubo.set_rules(vec![Rule::reply("ping", "200 OK", &body)]);
+        assert_eq!(client.ping(&daemon).await, link, "{body}");
+    }
+
+    kubo.set_rules(vec![Rule::reply("ping", "403 Forbidden", "denied")]);
+    assert_eq!(client.ping(&daemon).await, Link::Works);
+}
+
 // The following tests check the bytes of requests.
 
 #[tokio::test]

@@ -6,14 +6,17 @@ use cluster_compat::client::RestClient;
 use cluster_compat::config::Config;
 use cluster_compat::types::{Id, Multiaddr, PeerId};
 use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
+use kubo::Link;
 use tokio::time::{sleep, timeout};
 
 use super::members::{MAX_ADDRS, MAX_CONCURRENT_MEMBERS};
 use super::{Finding, local};
 
-/// Timeout for the list of members, and for each request to the IPFS daemon.
+/// Timeout for the list of members.
 const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Timeout for the test of one connection. It covers a dial and a ping.
+const LINK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a finding for each other member that responds and has a working daemon.
 pub(super) async fn check(config: &Config, own_id: PeerId, client: &RestClient) -> Vec<Finding> {
@@ -39,7 +42,8 @@ pub(super) async fn check(config: &Config, own_id: PeerId, client: &RestClient) 
         )];
     }
 
-    let checks = others.iter().filter_map(|member| {
+    let has_other_daemon = |member: &&Id| own.iter().all(|own| own.ipfs.id != member.ipfs.id);
+    let checks = others.iter().filter(has_other_daemon).filter_map(|member| {
         let addrs = member.ipfs.addresses.as_deref().unwrap_or_default();
         Some(connection(&ipfs, member.id?, member.ipfs.id?, addrs))
     });
@@ -56,40 +60,23 @@ async fn connection(
     daemon: PeerId,
     addrs: &[Multiaddr],
 ) -> Finding {
-    let is_reached = is_connected(ipfs, daemon).await
-        || dial(ipfs, addrs).await
-        || is_connected(ipfs, daemon).await;
-    if is_reached {
-        return Finding::ok(
+    let addrs = &addrs[..addrs.len().min(MAX_ADDRS)];
+    match timeout(LINK_TIMEOUT, ipfs.test_link(&daemon, addrs)).await {
+        Ok(Link::Works) => Finding::ok(
             "network",
             format!("the IPFS node is connected to that of {peer}"),
-        );
-    }
-
-    Finding::failure(
-        "network",
-        format!(
-            "the IPFS node cannot connect to that of {peer}\n\
-             Either the IPFS port is blocked, or one node is private and the other is public or \
-             has another key."
         ),
-        "Open the IPFS port (4001 by default) between the machines, and run doctor on both. In a \
-         private cluster, give every member the same swarm.key and restart it: a public node \
-         serves the content to anyone.",
-    )
-}
-
-async fn is_connected(ipfs: &kubo::Client, daemon: PeerId) -> bool {
-    matches!(timeout(TIMEOUT, ipfs.swarm_peers()).await, Ok(Ok(peers)) if peers.contains(&daemon))
-}
-
-/// Dials all addresses at once, and returns whether one of them works.
-async fn dial(ipfs: &kubo::Client, addrs: &[Multiaddr]) -> bool {
-    let dials: FuturesUnordered<_> = addrs
-        .iter()
-        .take(MAX_ADDRS)
-        .map(|addr| ipfs.swarm_connect(addr))
-        .collect();
-    let any_succeeds = dials.any(|outcome| std::future::ready(outcome.is_ok()));
-    timeout(TIMEOUT, any_succeeds).await.unwrap_or(false)
+        Ok(Link::Broken(fault)) => Finding::failure(
+            "network",
+            format!("the IPFS node cannot connect to that of {peer}: {fault}"),
+            "Open the IPFS port (4001 by default) between the machines, and run doctor on both. In \
+             a private cluster, give every member the same swarm.key and restart it: a public node \
+             serves the content to anyone.",
+        ),
+        Ok(Link::Unknown) | Err(_) => Finding::warning(
+            "network",
+            format!("the IPFS node has not tested its connection to that of {peer}"),
+            "Check that the node responds, and that its API permits swarm/connect and ping.",
+        ),
+    }
 }

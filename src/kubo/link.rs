@@ -1,0 +1,163 @@
+//! Tests whether the daemon can exchange data with another daemon.
+//!
+//! Neither `swarm/connect` nor `swarm/peers` proves that. The first succeeds even if the other side
+//! closes the connection at once, and the second lists a dead connection until it times out. So the
+//! proof is a `ping` over a direct connection.
+
+use std::time::Duration;
+
+use cluster_types::go::query::escape;
+use cluster_types::{Multiaddr, PeerId};
+use futures::future::join_all;
+use tracing::debug;
+
+use super::json::{self, Documents, Text};
+use super::request::Limit;
+use super::upload::Outgoing;
+use super::{Client, Error, LinkFault, Route};
+
+/// Time after which the daemon gives up a dial. It is go-libp2p's timeout for one address.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Timeout for the response to a ping, as in Kubo.
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The status with which a daemon reports a failed command. Any other means that it did not run it.
+const COMMAND_FAILED: u16 = 500;
+
+/// How Kubo and the embedded node print the code with which go-libp2p refuses a stream above its
+/// limits. It accepts only two ping streams from a peer, and keep-alive pings can occupy both.
+const STREAM_LIMIT: [&str; 2] = ["code: 0x1002", "error 4098"];
+
+json::object! {
+    /// One line of a `ping` response. A successful one without text is a round trip.
+    PingLine {
+        is_success: bool = "Success",
+        text: Text<'a> = "Text",
+    }
+}
+
+/// The result of a test of the connection to another daemon.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Link {
+    /// The other daemon responds.
+    Works,
+    /// The daemon has tried to reach the other one, and has failed.
+    Broken(LinkFault),
+    /// The daemon has not made the test, for example because it is down.
+    Unknown,
+}
+
+impl Client {
+    /// Tests the connection to `daemon`. Dials its `addresses` if there is no direct connection.
+    pub async fn test_link(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Link {
+        if self.route_to(daemon).await == Some(Route::Direct) {
+            return self.ping(daemon).await;
+        }
+
+        // If the dial fails, the other daemon may still have connected in the meantime.
+        let dialled = self.dial(daemon, addresses).await;
+        match self.route_to(daemon).await {
+            Some(Route::Relayed) => Link::Broken(LinkFault::OnlyRelayed),
+            None if dialled != Link::Works => dialled,
+            Some(Route::Direct) | None => self.ping(daemon).await,
+        }
+    }
+
+    /// Sends one ping to a daemon that seems to be connected. If the credentials do not permit
+    /// `ping`, the connection is taken to work.
+    pub async fn ping(&self, daemon: &PeerId) -> Link {
+        let mut link = Link::Unknown;
+        if let Err(cause) = self.read_ping(daemon, &mut link).await {
+            debug!(target: "ipfshttp", "pinging the daemon {daemon}: {cause}");
+            if let Error::Daemon { status, .. } | Error::Refused { status, .. } = cause
+                && matches!(status, 403 | 404)
+            {
+                return Link::Works;
+            }
+        }
+        link
+    }
+
+    /// Runs `ping`, and updates `link` with each line of the response.
+    async fn read_ping(&self, daemon: &PeerId, link: &mut Link) -> Result<(), Error> {
+        let path = format!("ping?arg={daemon}&count=1");
+        let api = &self.inner.daemon;
+        let mut reply = api
+            .post(&path, None, Outgoing::Empty, self.request_limit())
+            .await?;
+        reply.limit = Limit::after(PING_TIMEOUT);
+
+        let mut documents = Documents::default();
+        while let Some(chunk) = reply.chunk().await? {
+            let parsed = documents.feed(&chunk, |reader| {
+                while let Some(line) = reader.next::<PingLine<'_>>()? {
+                    line.update(link);
+                }
+                Ok(())
+            });
+            parsed.map_err(Error::Reply)?;
+        }
+        Ok(())
+    }
+
+    async fn route_to(&self, daemon: &PeerId) -> Option<Route> {
+        self.swarm_routes().await.ok()?.remove(daemon)
+    }
+
+    /// Dials all addresses at once, because some of them may never respond.
+    async fn dial(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Link {
+        let mut targets: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+        if targets.is_empty() {
+            targets.push(format!("/p2p/{daemon}"));
+        }
+
+        // The daemon enforces the timeout, because the rate limiter counts an aborted request as a
+        // failure of the daemon.
+        let seconds = DIAL_TIMEOUT.as_secs();
+        let dials = targets.into_iter().map(|target| async move {
+            let path = format!("swarm/connect?arg={}&timeout={seconds}s", escape(&target));
+            self.inner.daemon.call(&path, self.request_limit()).await
+        });
+
+        let mut errors = Vec::new();
+        for outcome in join_all(dials).await {
+            let Err(cause) = outcome else {
+                return Link::Works;
+            };
+
+            debug!(target: "ipfshttp", "connecting to the daemon {daemon}: {cause}");
+            if let Error::Daemon {
+                status: COMMAND_FAILED,
+                message,
+                ..
+            } = cause
+            {
+                errors.push(message);
+            }
+        }
+
+        if errors.is_empty() {
+            return Link::Unknown;
+        }
+        Link::Broken(LinkFault::from_message(&errors.join("\n")))
+    }
+}
+
+impl PingLine<'_> {
+    /// Sets `link` to what is known after this line.
+    fn update(&self, link: &mut Link) {
+        let text = &*self.text.0;
+        if text.starts_with("PING ") {
+            // The ping is on its way. If it times out, no further line follows.
+            *link = Link::Broken(LinkFault::NoResponse);
+        } else if STREAM_LIMIT.iter().any(|code| text.contains(code)) {
+            *link = Link::Unknown;
+        } else if let Some(error) = text.strip_prefix("Ping error: ") {
+            debug!(target: "ipfshttp", "pinging another daemon: {error}");
+            *link = Link::Broken(LinkFault::from_message(error));
+        } else if self.is_success && text.is_empty() {
+            *link = Link::Works;
+        }
+    }
+}
