@@ -2,20 +2,22 @@
 //! peers have this call.
 
 use cluster_types::api::is_no_space;
-use cluster_types::{Cid, IpfsRepoStat, Replica};
+use cluster_types::{Cid, IpfsRepoStat, PeerId, Replica};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 
-const KEYS: [&str; 18] = [
-    "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a",
+const KEYS: [&str; 19] = [
+    "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a", "r",
 ];
 
 /// Maximum number of failing operations in a report.
 pub const MAX_LISTED: usize = 1000;
 /// Maximum number of unconfirmed replicas in a report.
 pub const MAX_UNCONFIRMED: usize = 10_000;
+/// Maximum number of unreachable daemons in a decoded report.
+const MAX_UNREACHABLE: usize = 1000;
 
 /// Maximum number of characters in each text of a decoded report.
 const MAX_TEXT_CHARS: usize = 300;
@@ -65,6 +67,17 @@ pub struct Report {
     /// Which parts of the peer's denylists are not in force, and why. Empty if all are.
     pub denylist_fault: String,
     pub adopted: Adopted,
+    /// The members whose IPFS daemons run, but do not respond to the peer's daemon.
+    pub unreachable: Vec<UnreachableDaemon>,
+}
+
+/// Another member's IPFS daemon that a peer's daemon cannot reach.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnreachableDaemon {
+    /// The ID of the member, not that of its daemon.
+    pub member: PeerId,
+    /// How the last attempt failed, as a clause for the operator.
+    pub cause: String,
 }
 
 /// The pins that a peer has adopted from a Kubo, and that are not in the pinset.
@@ -172,6 +185,9 @@ pub fn encode(report: &Report) -> Vec<u8> {
         if report.adopted.n_pins > 0 {
             write_adopted(record.field("a"), &report.adopted);
         }
+        if !report.unreachable.is_empty() {
+            write_unreachable(record.field("r"), &report.unreachable);
+        }
         write_cids(record.field("f"), &report.failing);
 
         if let Some(unconfirmed) = &report.unconfirmed {
@@ -204,6 +220,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "i" => report.ipns_fault = read_fault_text(r)?,
             "l" => report.denylist_fault = read_fault_text(r)?,
             "a" => report.adopted = read_adopted(r)?,
+            "r" => report.unreachable = read_unreachable(r)?,
             "k" => report.store = read_store(r)?,
             "w" => report.network_fault = read_fault_text(r)?,
             _ => r.skip()?,
@@ -257,6 +274,39 @@ fn read_adopted(reader: &mut Reader<'_>) -> Result<Adopted, Error> {
         Ok(())
     })?;
     Ok(adopted)
+}
+
+fn write_unreachable(out: &mut Writer, daemons: &[UnreachableDaemon]) {
+    out.list(daemons.len());
+    for daemon in daemons {
+        let mut record = out.record();
+        record.peer("p", Some(&daemon.member));
+        record.text("c", &daemon.cause);
+        record.end();
+    }
+}
+
+fn read_unreachable(reader: &mut Reader<'_>) -> Result<Vec<UnreachableDaemon>, Error> {
+    let mut daemons = Vec::new();
+    reader.list(|r| {
+        let mut member = None;
+        let mut cause = String::new();
+        r.record(&["p", "c"], |r, index| {
+            match index {
+                0 => member = r.peer()?,
+                _ => cause = read_text(r)?,
+            }
+            Ok(())
+        })?;
+
+        if let Some(member) = member
+            && daemons.len() < MAX_UNREACHABLE
+        {
+            daemons.push(UnreachableDaemon { member, cause });
+        }
+        Ok(())
+    })?;
+    Ok(daemons)
 }
 
 fn write_store(out: &mut Writer, store: &StoreReport) {
@@ -402,6 +452,10 @@ mod tests {
                 examples: vec![cid],
                 list: "/a/kubo-pins.json".into(),
             },
+            unreachable: vec![UnreachableDaemon {
+                member: PeerId::from_multihash(*cid.hash()).unwrap(),
+                cause: "the connection is refused".into(),
+            }],
             ipns_fault: "docs: no key".into(),
             network_fault: "No bootstrap node responds.".into(),
             store: StoreReport {

@@ -255,7 +255,15 @@ impl Components {
             &daemon_connector,
         );
         let archives = Archives::new(&handles, Arc::clone(&args.db));
-        let health = Health::new(&handles, args.db, &members, &readiness, &mfs, &shard_keeper);
+        let health = Health::new(
+            &handles,
+            args.db,
+            &members,
+            &readiness,
+            &mfs,
+            &daemon_connector,
+            &shard_keeper,
+        );
         let alerts = Alerts::new(&handles, &members);
 
         let dispatcher = EventDispatcher::new(

@@ -1,5 +1,6 @@
 //! Peers that talk to each other: the swarm, membership, trust and several machines.
 
+mod daemon_links;
 mod first_sync;
 mod member_faults;
 mod members;

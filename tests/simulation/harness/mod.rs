@@ -26,7 +26,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
 use self::consensus::Roster;
-pub(crate) use self::daemon::{Blocks, Content, DiskFault, Ipfs, NO_SPACE, Repo, Shape};
+pub(crate) use self::daemon::{Blocks, Content, DiskFault, Ipfs, LinkFault, NO_SPACE, Repo, Shape};
 pub(crate) use self::disk::Disk;
 use self::machine::{Machine, Process};
 use self::network::Switch;

@@ -3,6 +3,7 @@
 mod claims;
 mod coordinators;
 mod custody;
+mod daemon_links;
 mod drains;
 mod evidence;
 mod file_info;

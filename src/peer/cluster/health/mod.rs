@@ -40,6 +40,7 @@ use self::reports::{FaultReporter, Outcome, Reports, StoreReporter};
 use super::handles::Handles;
 use super::internal_error;
 use super::readiness::Readiness;
+use crate::cluster::ipfs::daemon_connector::DaemonConnector;
 use crate::cluster::ipfs::mfs::MfsReplicator;
 use crate::cluster::jobs::shard_keeper::ShardKeeper;
 use crate::cluster::membership::members::MemberClient;
@@ -76,6 +77,7 @@ impl Health {
         members: &Arc<MemberClient>,
         readiness: &Arc<Readiness>,
         mfs: &Arc<MfsReplicator>,
+        daemon_connector: &Arc<DaemonConnector>,
         shard_keeper: &Arc<ShardKeeper>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -87,7 +89,7 @@ impl Health {
             sync: Arc::clone(&handles.sync),
             readiness: Arc::clone(readiness),
             counter: PinCounter::new(handles.consensus.pinset(), handles.tasks.clone()),
-            reports: Reports::new(handles, db, members, mfs),
+            reports: Reports::new(handles, db, members, mfs, daemon_connector),
             shard_keeper: Arc::clone(shard_keeper),
         })
     }

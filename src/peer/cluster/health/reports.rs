@@ -26,6 +26,7 @@ use super::adopted::AdoptedPins;
 use super::census::Allocation;
 use super::{COLD_WAIT, WARM_WAIT};
 use crate::cluster::handles::Handles;
+use crate::cluster::ipfs::daemon_connector::DaemonConnector;
 use crate::cluster::ipfs::ipns::IpnsPublisher;
 use crate::cluster::ipfs::mfs::MfsReplicator;
 use crate::cluster::membership::members::MemberClient;
@@ -102,6 +103,7 @@ pub(super) struct Reports {
     tracker: Tracker,
     members: Arc<MemberClient>,
     mfs: Arc<MfsReplicator>,
+    daemon_connector: Arc<DaemonConnector>,
     ipns: Arc<IpnsPublisher>,
     /// Unset if the peer has no embedded IPFS node.
     pub(super) store: OnceLock<StoreReporter>,
@@ -123,6 +125,7 @@ impl Reports {
         db: Arc<dyn Storage>,
         members: &Arc<MemberClient>,
         mfs: &Arc<MfsReplicator>,
+        daemon_connector: &Arc<DaemonConnector>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -136,6 +139,7 @@ impl Reports {
             tracker: handles.tracker.clone(),
             members: Arc::clone(members),
             mfs: Arc::clone(mfs),
+            daemon_connector: Arc::clone(daemon_connector),
             ipns: Arc::clone(&handles.ipns),
             store: OnceLock::new(),
             network_fault: OnceLock::new(),
@@ -202,6 +206,7 @@ impl Reports {
             .unwrap_or_default();
         report.mfs_gaps = self.mfs.gaps();
         report.ipns_fault = self.ipns.fault();
+        report.unreachable = self.daemon_connector.unreachable();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
 
         self.add_failures(&mut report);

@@ -1,21 +1,19 @@
 //! Keeps this peer's IPFS daemon connected to the daemons of the other members.
 
-use std::collections::{HashMap, HashSet};
-use std::net::IpAddr;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_types::{Multiaddr, PeerId};
-use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, stream};
-use libp2p::multiaddr::Protocol;
-use net::SharedNetwork;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::Notify;
-use tracing::{debug, warn};
+use tracing::debug;
+use wire::health::UnreachableDaemon;
 
+use super::daemon_link::{DaemonLink, LinkDeps};
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::MemberClient;
 use crate::cluster::membership::peers::PeerDirectory;
@@ -27,32 +25,26 @@ const MAX_UNTRUSTED_ADDRESSES: usize = 32;
 /// Minimum interval between two checks that the local daemon is connected to the members' daemons.
 const DAEMON_CHECK_PAUSE: Duration = Duration::from_secs(5);
 
-/// Maximum number of members whose daemons are dialled at the same time.
+/// How long after that pause the next check starts if nothing asks for it. A daemon loses its
+/// connections if it restarts or has too many.
+const DAEMON_CHECK_WAIT: Duration = Duration::from_secs(15);
+
+/// Maximum number of connections that are renewed at the same time.
 const MAX_CONCURRENT_DAEMON_DIALS: usize = 8;
 
-/// Maximum interval between those checks. A daemon loses its connections if it restarts or has too
-/// many.
-const DAEMON_CHECK_EVERY: Duration = Duration::from_secs(30);
-
-/// Maximum number of guessed addresses of one daemon.
-const MAX_GUESSED_ADDRESSES: usize = 16;
-
-/// Number of consecutive failures to connect to a member's daemon after which a warning is logged.
-const WARN_AFTER_FAILURES: u32 = 3;
-
-/// Opens connections between the members' IPFS daemons.
+/// Opens connections between the members' IPFS daemons, and knows which of them fail.
 pub(crate) struct DaemonConnector {
     peer: PeerId,
     connect_swarms_delay: Duration,
     consensus: Arc<dyn Consensus>,
-    network: SharedNetwork,
     ipfs: kubo::Client,
     tasks: Tasks,
     connect_daemons: Arc<Notify>,
     members: Arc<MemberClient>,
     directory: Arc<PeerDirectory>,
-    /// The number of consecutive failures for each member whose daemon is not connected.
-    failures: Mutex<HashMap<PeerId, u32>>,
+    link_deps: Arc<LinkDeps>,
+    /// The links to the daemons of the trusted members. The lock is never held across an await.
+    links: Mutex<BTreeMap<PeerId, DaemonLink>>,
 }
 
 impl DaemonConnector {
@@ -65,13 +57,13 @@ impl DaemonConnector {
             peer: handles.peer,
             connect_swarms_delay: handles.connect_swarms_delay,
             consensus: Arc::clone(&handles.consensus),
-            network: handles.network.clone(),
             ipfs: handles.ipfs.clone(),
             tasks: handles.tasks.clone(),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             members: Arc::clone(members),
             directory: Arc::clone(directory),
-            failures: Mutex::default(),
+            link_deps: LinkDeps::new(handles, members),
+            links: Mutex::default(),
         })
     }
 
@@ -91,68 +83,65 @@ impl DaemonConnector {
                 loop {
                     // A timeout only means that the periodic check is due.
                     let _ =
-                        tokio::time::timeout(DAEMON_CHECK_EVERY, this.connect_daemons.notified())
+                        tokio::time::timeout(DAEMON_CHECK_WAIT, this.connect_daemons.notified())
                             .await;
-                    if this.connect_missing_daemons().await {
+                    if this.check_links().await {
                         tokio::time::sleep(DAEMON_CHECK_PAUSE).await;
                     }
                 }
             });
     }
 
-    /// Connects the local IPFS daemon to the daemons of the trusted members that it is not
-    /// connected to. Returns false if there are no such members.
-    async fn connect_missing_daemons(&self) -> bool {
-        let mut members = self.consensus.peers().await.unwrap_or_default();
-        members.retain(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
-        if members.is_empty() {
-            return false;
+    /// Returns the members whose daemons the local one cannot reach.
+    pub(crate) fn unreachable(&self) -> Vec<UnreachableDaemon> {
+        let mut unreachable = Vec::new();
+        if !self.link_deps.is_monitoring() {
+            return unreachable;
         }
 
-        if self.retain_unconnected(&mut members).await.is_err() {
-            return true;
+        for (member, link) in self.links.lock().iter() {
+            if let Some(fault) = link.fault() {
+                unreachable.push(UnreachableDaemon {
+                    member: *member,
+                    cause: fault.to_string(),
+                });
+            }
         }
-        self.failures
-            .lock()
-            .retain(|peer, _| members.contains(peer));
-
-        stream::iter(members)
-            .for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, |peer| {
-                self.connect_daemon_of(peer)
-            })
-            .await;
-        true
+        unreachable
     }
 
-    /// Dials the daemon of one member, and counts a failure if none of its addresses works.
-    async fn connect_daemon_of(&self, peer: PeerId) {
-        let daemon = self.members.id_of(peer).await.map(|id| id.ipfs);
-        let is_other =
-            |id: &Option<PeerId>| id.is_none() || *id != self.members.last_ping(&self.peer).ipfs_id;
-        let mut addresses = daemon
-            .filter(|daemon| is_other(&daemon.id))
-            .and_then(|daemon| daemon.addresses)
-            .unwrap_or_default();
-        let guessed = guessed_addresses(&addresses, self.network.ips_of(&peer).into_iter());
-        addresses.extend(guessed);
-
-        // All addresses are dialled at once, because some of them may never respond.
-        let mut dials: FuturesUnordered<_> = addresses
-            .iter()
-            .map(|addr| self.ipfs.swarm_connect(addr))
-            .collect();
-        while let Some(outcome) = dials.next().await {
-            let Err(cause) = outcome else {
-                self.failures.lock().remove(&peer);
-                return;
-            };
-            debug!(target: "ipfshttp", "connecting to the daemon of {peer}: {cause}");
+    /// Starts a check of the link to each trusted member that has another daemon. Returns false if
+    /// there are no other trusted members.
+    async fn check_links(&self) -> bool {
+        let daemon_of = |peer: &PeerId| self.members.last_ping(peer).ipfs_id;
+        let mut members = self.consensus.peers().await.unwrap_or_default();
+        members.retain(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
+        let has_members = !members.is_empty();
+        if let Some(own) = daemon_of(&self.peer) {
+            members.retain(|peer| daemon_of(peer) != Some(own));
         }
 
-        // There are no addresses if the member or its daemon is offline, which is logged elsewhere.
-        if !addresses.is_empty() {
-            self.record_failure(peer);
+        self.links.lock().retain(|peer, _| members.contains(peer));
+        if members.is_empty() {
+            return has_members;
         }
+
+        let routes = match self.ipfs.swarm_routes().await {
+            Ok(routes) => routes,
+            // A daemon in offline mode has no list. Its dials then name that cause.
+            Err(kubo::Error::Daemon { .. }) => HashMap::new(),
+            Err(_) => return true,
+        };
+
+        for member in members {
+            let route = daemon_of(&member).and_then(|daemon| routes.get(&daemon).copied());
+            self.links
+                .lock()
+                .entry(member)
+                .or_insert_with(|| DaemonLink::start(&self.link_deps, member))
+                .request_check(route);
+        }
+        true
     }
 
     /// Renews the local daemon's connections to the members' daemons.
@@ -189,28 +178,6 @@ impl DaemonConnector {
                 .retain(|peer| daemon_of(peer).is_none_or(|daemon| !connected.contains(&daemon)));
         }
         Ok(())
-    }
-
-    /// Counts a failure to connect to a member's daemon. The first ones are retried soon, and then
-    /// logged once.
-    fn record_failure(&self, peer: PeerId) {
-        let n_failures = *self
-            .failures
-            .lock()
-            .entry(peer)
-            .and_modify(|n| *n = n.saturating_add(1))
-            .or_insert(1);
-
-        match n_failures {
-            0..WARN_AFTER_FAILURES => self.connect_daemons.notify_one(),
-            WARN_AFTER_FAILURES => warn!(
-                target: "ipfshttp",
-                "the IPFS daemon cannot connect to that of member {peer}. Either the IPFS port \
-                 (4001 by default) is blocked, or one node is private and the other is public or \
-                 has another swarm.key. A public node serves the cluster's content to anyone"
-            ),
-            _ => {}
-        }
     }
 
     pub(crate) fn connect_swarms_after(self: &Arc<Self>, delay: Duration) {
@@ -265,35 +232,4 @@ impl DaemonConnector {
             connect(addr).await;
         }
     }
-}
-
-/// Combines a daemon's ports with IP addresses of its cluster peer that the daemon does not list. A
-/// daemon in a container knows only the container's address, although its port may be published on
-/// the machine.
-fn guessed_addresses(listed: &[Multiaddr], ips: impl Iterator<Item = IpAddr>) -> Vec<Multiaddr> {
-    let mut guessed = Vec::new();
-    for ip in ips.map(Protocol::from) {
-        let is_listed = listed
-            .iter()
-            .any(|addr| addr.iter().next().as_ref() == Some(&ip));
-        if is_listed {
-            continue;
-        }
-
-        for addr in listed {
-            let is_relayed = addr.iter().any(|part| part == Protocol::P2pCircuit);
-            if is_relayed {
-                continue;
-            }
-
-            let with_ip = addr.replace(0, |own| (own.tag() == ip.tag()).then(|| ip.clone()));
-            if let Some(addr) = with_ip
-                && !guessed.contains(&addr)
-                && guessed.len() < MAX_GUESSED_ADDRESSES
-            {
-                guessed.push(addr);
-            }
-        }
-    }
-    guessed
 }

@@ -4,6 +4,7 @@
 pub(super) mod collection_gate;
 pub(super) mod content;
 pub(super) mod daemon_connector;
+pub(super) mod daemon_link;
 pub(super) mod daemons;
 pub(super) mod gc_windows;
 mod holders;

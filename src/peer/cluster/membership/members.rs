@@ -274,6 +274,12 @@ impl MemberClient {
             .collect()
     }
 
+    /// Returns when a peer's last ping arrived, in Unix nanoseconds, unless it has expired.
+    pub(crate) fn valid_ping_arrival(&self, peer: &PeerId) -> Option<i64> {
+        let ping = self.monitor.latest_of(PING, peer)?;
+        (!ping.is_discarded_at(Time::now())).then_some(ping.received_at)
+    }
+
     /// Returns the contents of a peer's last ping, or empty values if there is none.
     pub(crate) fn last_ping(&self, peer: &PeerId) -> Ping {
         let metric = self.monitor.latest_of(PING, peer);

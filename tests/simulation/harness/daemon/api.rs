@@ -19,8 +19,9 @@ use crate::harness::disk::IO_ERROR;
 pub(super) const BLOCK_BYTES: u64 = 500;
 
 /// The commands that still work without a disk, because they are served from memory.
-const IN_MEMORY: [&str; 6] = [
+const IN_MEMORY: [&str; 7] = [
     "id",
+    "ping",
     "swarm/peers",
     "swarm/connect",
     "swarm/disconnect",
@@ -115,6 +116,9 @@ impl InProcessDaemon for Api {
             None => {}
         }
 
+        if command.name == "swarm/connect" {
+            return world.connect(self.at, command.dag);
+        }
         if command.name == "dag/stat" && !daemon.is_lying {
             return Walk::new(self, &world, command.dag).stat().boxed();
         }
@@ -146,8 +150,8 @@ impl Api {
                 200,
                 format!(r#"{{"ID":"{}","Addresses":[]}}"#, daemon.repo.id),
             ),
-            "swarm/peers" => list_peers(world),
-            "swarm/connect" => body(200, "{}".into()),
+            "swarm/peers" => world.list_peers(self.at),
+            "ping" => world.ping(self.at, dag),
             "swarm/disconnect" => {
                 daemon.disconnected_at = Some(tokio::time::Instant::now());
                 body(200, "{}".into())
@@ -266,15 +270,6 @@ fn verify_repository(repo: &mut Repo, drops: bool) -> Response {
     let outcome = if drops { ", removed" } else { "" };
     let line = |dag| json!({ "Msg": format!("block {dag} was corrupt ({cause}){outcome}") });
     body(200, dags.iter().map(|dag| line(dag).to_string()).collect())
-}
-
-fn list_peers(world: &World) -> Response {
-    let peers: Vec<_> = world
-        .daemons
-        .iter()
-        .map(|daemon| json!({ "Peer": daemon.repo.id.to_string() }))
-        .collect();
-    body(200, json!({ "Peers": peers }).to_string())
 }
 
 fn list_pins(repo: &Repo, dags: &[&str], is_recursive: bool) -> Response {

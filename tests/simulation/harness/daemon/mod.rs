@@ -5,6 +5,7 @@
 mod api;
 mod blocks;
 mod hardware;
+mod links;
 mod walk;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -23,6 +24,7 @@ use self::api::Api;
 pub(super) use self::api::{Response, body, error};
 pub(crate) use self::blocks::{Blocks, Content, Shape};
 pub(crate) use self::hardware::DiskFault;
+pub(crate) use self::links::LinkFault;
 use super::peer_id;
 
 /// The argument of [`Ipfs::set_refusal`] for a daemon whose disk is full.
@@ -148,6 +150,7 @@ impl Daemon {
 struct World {
     daemons: Vec<Daemon>,
     apart: BTreeSet<usize>,
+    link_faults: BTreeMap<(usize, usize), LinkFault>,
     n_ids: usize,
     /// The DAGs that do not have the default shape.
     shapes: HashMap<Arc<str>, Shape>,
@@ -177,7 +180,7 @@ impl World {
             return shape.blocks();
         }
 
-        let is_near = |other: &usize| self.apart.contains(other) == self.apart.contains(&at);
+        let is_near = |other: &usize| self.link_fault(at, *other).is_none();
         let sources = self
             .daemons
             .iter()
@@ -217,6 +220,7 @@ impl Ipfs {
         Self(Arc::new(Mutex::new(World {
             daemons,
             apart: BTreeSet::new(),
+            link_faults: BTreeMap::new(),
             n_ids: n_daemons,
             shapes: HashMap::new(),
             root_blocks: HashMap::new(),

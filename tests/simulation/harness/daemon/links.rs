@@ -1,0 +1,101 @@
+//! The connections between simulated daemons: their faults, and the commands that show them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{self, BoxFuture};
+use futures::{FutureExt as _, StreamExt as _, stream};
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::{Ipfs, Response, World, body, error};
+
+/// How long a dial takes if its packets are dropped.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A reason why two running daemons cannot exchange blocks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LinkFault {
+    /// A dial fails at once.
+    Rejects,
+    /// A dial times out.
+    Drops,
+    /// A dial succeeds, and the connection is closed at once.
+    Closes,
+    /// The connection is listed, but carries nothing.
+    Dead,
+    /// The connection leads through a relay, which carries pings but no blocks.
+    Relayed,
+}
+
+impl Ipfs {
+    /// Separates two daemons. Their peers stay connected.
+    pub(crate) fn break_link(&self, a: usize, b: usize, fault: LinkFault) {
+        let mut world = self.0.lock();
+        world.link_faults.insert((a, b), fault);
+        world.link_faults.insert((b, a), fault);
+    }
+
+    pub(crate) fn repair_links(&self) {
+        self.0.lock().link_faults.clear();
+    }
+}
+
+impl World {
+    pub(super) fn link_fault(&self, from: usize, to: usize) -> Option<LinkFault> {
+        if self.apart.contains(&from) != self.apart.contains(&to) {
+            return Some(LinkFault::Drops);
+        }
+        if self.daemons[to].run.is_cancelled() {
+            return Some(LinkFault::Rejects);
+        }
+        self.link_faults.get(&(from, to)).copied()
+    }
+
+    /// Like [`Self::link_fault`], for a daemon's ID or escaped address.
+    fn fault_towards(&self, from: usize, target: &str) -> Option<LinkFault> {
+        let id = target.rsplit("%2F").next().unwrap().parse().unwrap();
+        match self.daemons.iter().position(|daemon| daemon.repo.id == id) {
+            Some(to) => self.link_fault(from, to),
+            None => Some(LinkFault::Rejects),
+        }
+    }
+
+    pub(super) fn list_peers(&self, at: usize) -> Response {
+        let mut peers = Vec::new();
+        for (other, daemon) in self.daemons.iter().enumerate() {
+            let addr = match self.link_fault(at, other) {
+                None | Some(LinkFault::Dead) => "/ip4/192.0.2.1/tcp/4001",
+                Some(LinkFault::Relayed) => "/ip4/192.0.2.1/tcp/4001/p2p-circuit",
+                Some(_) => continue,
+            };
+            peers.push(json!({ "Addr": addr, "Peer": daemon.repo.id.to_string() }));
+        }
+        body(200, json!({ "Peers": peers }).to_string())
+    }
+
+    pub(super) fn connect(&self, at: usize, target: &str) -> BoxFuture<'static, Response> {
+        match self.fault_towards(at, target) {
+            Some(LinkFault::Rejects) => future::ready(error("connection refused")).boxed(),
+            Some(LinkFault::Drops) => sleep(DIAL_TIMEOUT).map(|()| error("i/o timeout")).boxed(),
+            _ => future::ready(body(200, "{}".into())).boxed(),
+        }
+    }
+
+    pub(super) fn ping(&self, at: usize, target: &str) -> Response {
+        match self.fault_towards(at, target) {
+            None | Some(LinkFault::Relayed) => body(200, r#"{"Success":true,"Time":1}"#.into()),
+            Some(LinkFault::Rejects | LinkFault::Closes) => body(
+                200,
+                r#"{"Success":false,"Text":"Ping error: stream reset"}"#.into(),
+            ),
+            Some(LinkFault::Drops | LinkFault::Dead) => {
+                let first = Bytes::from(r#"{"Success":true,"Text":"PING x."}"#);
+                Ok((
+                    200,
+                    stream::iter([Ok(first)]).chain(stream::pending()).boxed(),
+                ))
+            }
+        }
+    }
+}
