@@ -83,6 +83,11 @@ impl Daemon {
                 .with("Bootstrap", json!(internet.bootstrap))
                 .with("DNS.Resolvers", json!({}))
                 .with("Discovery.MDNS.Enabled", false)
+                // By default, Kubo asks a public peer for blocks only if a lookup has named it.
+                .with(
+                    "Internal.Bitswap.BroadcastControl.Enable",
+                    !internet.bootstrap.is_empty(),
+                )
                 .with("Ipns.DelegatedPublishers", json!([]))
                 .with("Routing", json!({ "Type": "dht" }))
                 .with("Swarm.DisableNatPortMap", true),

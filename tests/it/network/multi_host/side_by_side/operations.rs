@@ -16,6 +16,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// A file has several blocks, and exceeds the 128 KiB that a relay forwards.
 const FILE_BYTES: usize = 300_000;
 
+/// Each side publishes this many names. With a single one, the dead servers that happen to be close
+/// to it would decide the median.
+const IPNS_KEYS: u8 = 32;
+
 /// How long an operation took, or why it failed.
 pub(super) type Outcome = Result<Duration, String>;
 
@@ -133,14 +137,14 @@ impl Partners {
 
     /// Times `name publish`, and checks that another daemon resolves the name to the new value.
     async fn publish(&self, side: &Daemon) -> Outcome {
+        let key = format!("key{}", rand::random::<u8>() % IPNS_KEYS);
+        let name = ensure_key(side, &key).await;
         let path = format!("/ipfs/{}", side.add_random(100).await.cid);
-        let duration = timed(
-            "publish",
-            side.rpc.call_raw("name/publish", &[("arg", &path)]),
-        )
-        .await?;
 
-        let args = [("arg", side.id.as_str()), ("nocache", "true")];
+        let args = [("arg", path.as_str()), ("key", &key)];
+        let duration = timed("publish", side.rpc.call_raw("name/publish", &args)).await?;
+
+        let args = [("arg", name.as_str()), ("nocache", "true")];
         let response = self
             .public_provider
             .rpc
@@ -190,7 +194,18 @@ impl Partners {
     }
 }
 
-/// Times a download between two daemons that are not connected.
+/// Creates a key unless it exists, and returns its IPNS name.
+async fn ensure_key(daemon: &Daemon, key: &str) -> String {
+    let listing = daemon.rpc.call("key/list", &[]).await;
+    let keys = listing["Keys"].as_array().unwrap();
+    let entry = match keys.iter().find(|entry| entry["Name"] == key) {
+        Some(entry) => entry.clone(),
+        None => daemon.rpc.call("key/gen", &[("arg", key)]).await,
+    };
+    entry["Id"].as_str().unwrap().to_owned()
+}
+
+/// Times a download. It then disconnects the daemons, so that the next one needs a lookup too.
 async fn transfer(file: &AddedFile, provider: &Daemon, reader: &Daemon) -> Outcome {
     let outcome = timed(&format!("read {}", file.cid), reader.fetch(file)).await;
 
