@@ -273,7 +273,8 @@ impl Host {
         self.lab.run(self.pid, script);
     }
 
-    /// Like [`Host::run`], on the host's NAT router. There, `eth0` leads out and `eth1` to the host.
+    /// Like [`Host::run`], on the host's NAT router. There, `eth0` leads out and `eth1` to the
+    /// host.
     pub fn run_on_router(&self, script: &str) {
         self.lab.run(self.router_pid.unwrap(), script);
     }

@@ -6,9 +6,9 @@
 //! crowd of DHT servers -+
 //! ```
 //!
-//! The backbone router has no default route, so no packet leaves the lab. The addresses look public,
-//! because Go does not dial the ranges for documentation. Each machine has a prefix of its own,
-//! because a DHT routing table admits only a few servers from each.
+//! The backbone router has no default route, so no packet leaves the lab. The addresses look
+//! public, because Go does not dial the ranges for documentation. Each machine has a prefix of its
+//! own, because a DHT routing table admits only a few servers from each.
 
 pub(super) mod crowd;
 pub(super) mod daemon;

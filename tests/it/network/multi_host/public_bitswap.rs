@@ -126,7 +126,7 @@ async fn directory_with_an_empty_raw_block_is_pinned() {
     let kubo = Daemon::start_public(&internet, Program::Kubo, "kubo").await;
     let node = connected_node(&internet, &kubo).await;
 
-    // Kubo stores the empty block, but never sends it.
+    // Kubo stores the empty block, but never sends it. Another Kubo would wait for it too.
     let options = [("cid-version", "1"), ("wrap-with-directory", "true")];
     let added = kubo.rpc.send("add", &options, vec![Vec::new()]).await;
     let directory = added.last().unwrap()["Hash"].as_str().unwrap();

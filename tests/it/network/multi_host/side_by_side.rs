@@ -1,8 +1,8 @@
 //! Compares a bare node with Kubo on the simulated public network, for `SIDE_BY_SIDE_MINUTES`.
 //!
-//! Each side has default settings and a home router of its own. Both run every operation at the same
-//! time, so other load on the machine slows them equally. Every pair in these modules has the node
-//! first and Kubo second.
+//! Each side has default settings and a home router of its own. Both run every operation at the
+//! same time, so other load on the machine slows them equally. Every pair in these modules has the
+//! node first and Kubo second.
 //!
 //! The first quarter of the run has the restarts. Each other quarter repeats the same conditions,
 //! so the processes warm up in the second, and the third and fourth should use equal resources.

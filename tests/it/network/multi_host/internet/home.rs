@@ -58,7 +58,8 @@ impl Home {
         home
     }
 
-    /// Gives the router a new IPv4 address and a kind of NAT. Open connections break without notice.
+    /// Gives the router a new IPv4 address and a kind of NAT. Open connections break without
+    /// notice.
     pub(crate) fn renumber(&mut self, internet: &Internet, nat: Nat) {
         internet
             .backbone

@@ -33,7 +33,14 @@ impl Simulator {
         command: &str,
         flags: &[String],
     ) -> Option<Self> {
-        let program = PROGRAM.as_ref().inspect_err(|cause| skip(cause)).ok()?;
+        let program = match &*PROGRAM {
+            Ok(program) => program,
+            Err(cause) => {
+                skip(cause);
+                return None;
+            }
+        };
+
         let mut process = Command::from(host.command(program))
             .arg(command)
             .args(flags)
