@@ -30,7 +30,8 @@ use store::{Mem, Table, kv, wal};
 use wire::bitswap_pb::{Builder, Message, Part};
 use wire::msgpack::{Reader, Scanner};
 use wire::{
-    add, call, crdt_pb, daemon, directives, edit, gc, id, key, metric, moves, pin, pin_pb, status,
+    add, call, crdt_pb, daemon, dht_pb, directives, edit, gc, id, key, metric, moves, pin, pin_pb,
+    status,
 };
 
 /// A fuzz target: one decoder and its checks.
@@ -83,6 +84,12 @@ pub const TARGETS: &[Target] = &[
         run: bitswap_message,
         seeds: bitswap_messages,
         max_growth: 20,
+    },
+    Target {
+        name: "dht",
+        run: dht_response,
+        seeds: dht_responses,
+        max_growth: 120,
     },
     Target {
         name: "pin-protobuf",
@@ -372,6 +379,27 @@ fn bitswap_message(data: &[u8]) {
     }
 }
 
+fn dht_response(data: &[u8]) {
+    let Ok(response) = dht_pb::Response::decode(data) else {
+        return;
+    };
+
+    // A request for a provider record has the same fields as a response.
+    if let Some(peer) = response.providers.first().or(response.closer.first()) {
+        let built = dht_message(dht_pb::Request::AddProvider(peer));
+        let again = dht_pb::Response::decode(&built).expect("a message we have built can be read");
+        assert_eq!(again.providers, std::slice::from_ref(peer));
+    }
+}
+
+/// Encodes a request without its length prefix.
+fn dht_message(request: dht_pb::Request<'_>) -> Vec<u8> {
+    let mut built = Vec::new();
+    request.encode(b"key", &mut built);
+    let prefix = built.iter().take_while(|byte| **byte >= 0x80).count() + 1;
+    built.split_off(prefix)
+}
+
 fn pin_protobuf(data: &[u8]) {
     if let Ok(pin) = pin_pb::decode(data) {
         let written = pin_pb::encode(&pin);
@@ -644,6 +672,23 @@ fn bitswap_messages() -> Vec<Vec<u8>> {
     messages.push(flood(0x0a, &[0x0a, 6, 0x0a, 4, 1, 0x55, 0, 0]));
     messages.push([0x22, 6, 0x0a, 4, 1, 0x55, 0, 0].repeat(1000));
     messages
+}
+
+fn dht_responses() -> Vec<Vec<u8>> {
+    let addrs = [
+        "/ip4/11.1.0.1/udp/1/quic-v1",
+        "/dns4/example.com/tcp/443/tls/ws",
+    ];
+    let peer = dht_pb::Peer {
+        id: PeerId::from_bytes(&[0, 1, 7]).expect("an identity hash is a peer ID"),
+        addrs: addrs.into_iter().flat_map(str::parse).collect(),
+    };
+
+    vec![
+        dht_message(dht_pb::Request::AddProvider(&peer)),
+        dht_message(dht_pb::Request::PutValue(b"value")),
+        [0x42, 4, 0x0a, 2, 0, 0, 0x4a, 4, 0x0a, 2, 0, 0].repeat(1000),
+    ]
 }
 
 fn key_seeds() -> Vec<Vec<u8>> {

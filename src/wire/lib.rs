@@ -18,6 +18,7 @@ pub mod call;
 pub mod crdt_pb;
 pub mod custody;
 pub mod daemon;
+pub mod dht_pb;
 pub mod directives;
 pub mod edit;
 pub mod files;
