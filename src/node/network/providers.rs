@@ -9,6 +9,7 @@
 //! DHT responds. The three modules know the network only through the trait `sweep::Dht`, so `sim`
 //! can run them against a simulated DHT.
 
+mod explored;
 mod members;
 mod schedule;
 #[cfg(test)]

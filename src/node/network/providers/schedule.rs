@@ -171,7 +171,7 @@ impl Queue {
 }
 
 /// Keeps the node's provider records in one DHT up to date.
-pub(super) struct Provider<D> {
+pub(super) struct Provider<D: Dht> {
     /// Name of the DHT in the log and in the name of the progress file.
     name: &'static str,
     sweeper: Sweeper<D>,

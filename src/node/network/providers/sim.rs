@@ -375,3 +375,20 @@ async fn an_overflow_of_the_queue_starts_a_round() {
     sleep(Duration::from_secs(600)).await;
     assert_eq!(network.n_complete(2), 100);
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_roots_reuse_the_regions_that_lookups_have_explored() {
+    let network = Network::new(300, 2000, |_| Kind::Good);
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&network, 2000, dir.path());
+    node.until_round_ends().await;
+    let n_lookups = network.n_lookups.load(Relaxed);
+
+    for n in 0..20 {
+        node.provider.add(&[cid(n)]);
+        node.until(|progress| progress.n_queued == 0).await;
+    }
+
+    assert_eq!(network.n_complete(2), 20);
+    assert_eq!(network.n_lookups.load(Relaxed), n_lookups);
+}

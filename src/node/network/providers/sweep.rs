@@ -3,7 +3,7 @@
 //! A region is a subtree of the keyspace with at least [`REPLICATION`] servers, so it contains the
 //! closest servers of all its keys. A few lookups find these servers, and each of them then gets
 //! all its records on one stream. The number of lookups therefore depends on the size of the DHT
-//! and not on the number of keys.
+//! and not on the number of keys. Later batches reuse the results of recent lookups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,8 +14,11 @@ use cluster_types::Multiaddr;
 use cluster_types::backoff::Policy;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep, timeout_at};
+
+use super::explored::Explored;
 
 /// Number of servers that store each record, and that a lookup returns.
 pub(crate) const REPLICATION: usize = 20;
@@ -58,7 +61,7 @@ const STRAGGLER_GRACE: Duration = Duration::from_secs(10);
 
 /// The operations of a DHT that a sweep needs.
 pub(super) trait Dht: Send + Sync {
-    type Server: Send + Sync;
+    type Server: Clone + Send + Sync;
 
     /// Looks up the closest responding servers of a key, each with its [`position`]. Returns none
     /// if offline.
@@ -118,13 +121,13 @@ impl<'a> Iterator for Records<'a> {
 
 /// The positions that share their first `n_bits` bits with `position`.
 #[derive(Clone, Copy)]
-struct Prefix {
+pub(super) struct Prefix {
     position: u64,
     n_bits: u32,
 }
 
 impl Prefix {
-    fn contains(self, position: u64) -> bool {
+    pub(super) fn contains(self, position: u64) -> bool {
         (self.position ^ position).leading_zeros() >= self.n_bits
     }
 
@@ -139,6 +142,21 @@ impl Prefix {
     /// Returns how many of the sorted keys, from the first one on, have this prefix.
     fn n_leading(self, keys: &[&Key]) -> usize {
         keys.partition_point(|key| self.contains(key.position))
+    }
+
+    /// Whether the region around the prefix of one lookup has too few of the keys to be explored. A
+    /// region is about four times as large as that prefix.
+    fn has_few(self, keys: &[&Key]) -> bool {
+        let expected = Self {
+            n_bits: self.n_bits.saturating_sub(2),
+            ..self
+        };
+        self.n_bits > 0 && expected.n_leading(keys) <= FEW_KEYS
+    }
+
+    /// Whether the prefix contains the closest servers of all its keys.
+    fn is_region<S>(self, servers: &BTreeMap<u64, S>) -> bool {
+        self.n_bits == 0 || servers.keys().filter(|at| self.contains(**at)).count() >= REPLICATION
     }
 
     /// Finds a SHA2-256 multihash with this prefix by trial, because a lookup takes a key and not a
@@ -170,8 +188,10 @@ pub(super) struct Counters {
 }
 
 /// Announces keys to one DHT.
-pub(super) struct Sweeper<D> {
+pub(super) struct Sweeper<D: Dht> {
     pub(super) dht: D,
+    /// The lock is never held across an await.
+    explored: Mutex<Explored<D::Server>>,
     /// Whether the last lookup found a server.
     is_online: AtomicBool,
     /// Whether the last lookup found [`REPLICATION`] servers.
@@ -182,6 +202,7 @@ impl<D: Dht> Sweeper<D> {
     pub(super) fn new(dht: D) -> Self {
         Self {
             dht,
+            explored: Mutex::new(Explored::new()),
             is_online: AtomicBool::new(false),
             is_large: AtomicBool::new(false),
         }
@@ -246,37 +267,57 @@ impl<D: Dht> Sweeper<D> {
         keys: &[&Key],
         servers: &mut BTreeMap<u64, D::Server>,
     ) -> usize {
-        let mut region = self.look_up(&first.multihash, servers).await;
-
-        // A region is about four times as large as what one lookup covers.
-        let expected = Prefix {
-            n_bits: region.n_bits.saturating_sub(2),
-            ..region
-        };
-        if region.n_bits > 0 && expected.n_leading(keys) <= FEW_KEYS {
-            return 1;
+        if let Some(known) = self.recall(first.position, servers) {
+            let max_lookups = if known.has_few(keys) { 0 } else { MAX_LOOKUPS };
+            let region = self.widen(known, max_lookups, servers).await;
+            if region.is_region(servers) {
+                return region.n_leading(keys);
+            }
         }
 
-        let mut n_lookups = 1;
-        while region.n_bits > 0
-            && servers.keys().filter(|at| region.contains(**at)).count() < REPLICATION
-        {
-            let mut gaps = vec![region.sibling()];
+        let covered = self.look_up(&first.multihash, servers).await;
+        if covered.has_few(keys) {
+            return 1;
+        }
+        let region = self.widen(covered, MAX_LOOKUPS - 1, servers).await;
+        region.n_leading(keys)
+    }
+
+    /// Widens a prefix whose servers are all known until it is a region, or until no lookup is left.
+    async fn widen(
+        &self,
+        mut known: Prefix,
+        max_lookups: usize,
+        servers: &mut BTreeMap<u64, D::Server>,
+    ) -> Prefix {
+        let mut n_lookups = 0;
+        while !known.is_region(servers) {
+            let mut gaps = vec![known.sibling()];
             while let Some(gap) = gaps.pop() {
-                if n_lookups == MAX_LOOKUPS {
-                    return region.n_leading(keys);
-                }
-                n_lookups += 1;
-                let covered = self.look_up(&gap.lookup_key(), servers).await;
+                let covered = match self.recall(gap.position, servers) {
+                    Some(covered) => covered,
+                    None if n_lookups == max_lookups => return known,
+                    None => {
+                        n_lookups += 1;
+                        self.look_up(&gap.lookup_key(), servers).await
+                    }
+                };
                 gaps.extend(
                     (gap.n_bits + 1..=covered.n_bits)
                         .map(|n_bits| Prefix { n_bits, ..covered }.sibling()),
                 );
             }
-            region.n_bits -= 1;
+            known.n_bits -= 1;
         }
+        known
+    }
 
-        region.n_leading(keys)
+    /// Like [`Self::look_up`], with the result of a recent lookup.
+    fn recall(&self, position: u64, servers: &mut BTreeMap<u64, D::Server>) -> Option<Prefix> {
+        let explored = self.explored.lock();
+        let (covered, found) = explored.get(position, Instant::now())?;
+        servers.extend(found.iter().cloned());
+        Some(covered)
     }
 
     /// Adds the closest servers of a key to `servers`, and returns the prefix of the key in which
@@ -305,17 +346,23 @@ impl<D: Dht> Sweeper<D> {
             let position = position(key);
             let mut distances: Vec<u64> = found.iter().map(|(at, _)| at ^ position).collect();
             distances.sort_unstable();
-            servers.extend(found);
+            servers.extend(found.iter().cloned());
 
-            let n_bits = if is_full {
-                distances[RELIABLE_RESULTS - 1].leading_zeros() + 1
-            } else {
-                0
-            };
-            return Prefix {
+            // A DHT this small is not remembered, because each new server needs all records.
+            if !is_full {
+                return Prefix {
+                    position,
+                    n_bits: 0,
+                };
+            }
+
+            let n_bits = distances[RELIABLE_RESULTS - 1].leading_zeros() + 1;
+            let covered = Prefix {
                 position,
                 n_bits: n_bits.min(MAX_PREFIX_BITS),
             };
+            self.explored.lock().insert(covered, found, Instant::now());
+            return covered;
         }
     }
 
@@ -328,6 +375,7 @@ impl<D: Dht> Sweeper<D> {
         counters: &Counters,
     ) -> Vec<&'a Key> {
         let keys = with_radii(keys, servers.keys().copied().collect());
+        let mut asked = Vec::new();
         let mut sends = FuturesUnordered::new();
         for (at, server) in servers {
             let records = Records {
@@ -335,23 +383,27 @@ impl<D: Dht> Sweeper<D> {
                 server: *at,
             };
             if records.clone().next().is_some() {
+                asked.push(*at);
                 sends.push(async move { self.dht.send(server, records).await.then_some(*at) });
             }
         }
 
         let began = Instant::now();
-        let n_servers = sends.len();
         let n_keys = u32::try_from(keys.len()).unwrap_or(u32::MAX);
         let mut deadline = began + SEND_TIMEOUT + SEND_TIMEOUT_PER_KEY * n_keys;
         let mut confirmed = Vec::new();
         while let Ok(Some(result)) = timeout_at(deadline, sends.next()).await {
             confirmed.extend(result);
-            let has_half_finished = sends.len() * 2 <= n_servers;
+            let has_half_finished = sends.len() * 2 <= asked.len();
             if has_half_finished && !confirmed.is_empty() {
                 let straggler_deadline =
                     Instant::now() + began.elapsed() * STRAGGLER_FACTOR + STRAGGLER_GRACE;
                 deadline = deadline.min(straggler_deadline);
             }
+        }
+
+        for server in asked.into_iter().filter(|at| !confirmed.contains(at)) {
+            self.explored.lock().forget(server);
         }
 
         let mut unconfirmed = Vec::new();
