@@ -212,6 +212,11 @@ impl Session {
             .check_verifiable(&cid)
             .map_err(|cause| Error::message(cause.to_string()))?;
 
+        // Kubo never sends an empty block, and its CID says all there is to know.
+        if ipld::hash::verify(&cid, &[]).is_ok() {
+            return self.store(cid, Bytes::new()).await;
+        }
+
         let expected_kib = self.state.lock().expected_kib;
         let _own_budget = self
             .byte_budget
