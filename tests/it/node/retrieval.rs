@@ -222,7 +222,24 @@ async fn content_is_pinned_over_http_despite_broken_routers_and_providers() {
 }
 
 #[tokio::test]
-async fn provider_that_sends_wrong_bytes_is_dropped() {
+async fn a_rotten_block_does_not_keep_a_provider_from_sending_others() {
+    let (source, cid, _) = source().await;
+    let gateway = Server::gateway(&source, |n_earlier, response| {
+        response.1[0] ^= u8::from(n_earlier == 1);
+    })
+    .await;
+    let router = Server::router(&cid, &[gateway.addr()]).await;
+    let node = node_with(&[&router]).await;
+
+    let is_asked_for_all = async || gateway.n_requests() > 50;
+    tokio::select! {
+        () = pin_forever(&node, &cid) => {}
+        outcome = eventually("all blocks are requested", is_asked_for_all) => outcome.unwrap(),
+    }
+}
+
+#[tokio::test]
+async fn provider_is_not_asked_again_for_a_block_that_was_wrong() {
     let (source, cid, _) = source().await;
     let liar = Server::gateway(&source, |_, response| response.1[0] ^= 1).await;
     let router = Server::router(&cid, &[liar.addr()]).await;

@@ -21,14 +21,14 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use self::backoff::{Backoff, MAX_RETRY_AFTER};
+use self::backoff::Backoff;
 use super::http::{HttpClient, HttpError, has_private_ip};
 use crate::content::source::compute;
 
 /// Maximum number of concurrent requests to one gateway.
 const MAX_REQUESTS: usize = 32;
 
-/// Maximum number of gateways whose pauses and bans are remembered.
+/// Maximum number of gateways whose pauses are remembered.
 const MAX_KNOWN: usize = 1024;
 
 /// Maximum number of gateways that are asked for blocks which they have not announced.
@@ -40,8 +40,9 @@ const RECENT_FOR: Duration = Duration::from_secs(120);
 /// Maximum number of requests that are repeated although their gateway has sent no block recently.
 const MAX_RETRIES: usize = 64;
 
-/// How long a gateway that has sent wrong bytes is not contacted.
-const BAN: Duration = Duration::from_secs(3600);
+/// How long a gateway is not asked for a block for which it has sent wrong bytes. Its other blocks
+/// may be intact.
+const WRONG_BLOCK_DELAY: Duration = Duration::from_secs(3600);
 
 /// The HTTP providers that the node knows.
 pub(super) struct Gateways {
@@ -110,7 +111,7 @@ impl Gateways {
 
         let mut known = self.known.lock();
         if known.len() >= MAX_KNOWN && !known.contains_key(&url) {
-            // The gateway whose pause ended first is forgotten, so bans are the last to go.
+            // The gateway whose pause ended first is forgotten.
             let oldest = known
                 .values()
                 .min_by_key(|gateway| gateway.paused_until())?
@@ -259,7 +260,7 @@ impl Gateway {
             status,
             StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT
         );
-        if status.is_client_error() && !is_temporary {
+        if status.is_redirection() || (status.is_client_error() && !is_temporary) {
             return Err(DownloadError::Absent);
         }
         if status != StatusCode::OK {
@@ -321,17 +322,12 @@ impl Gateway {
                 Duration::ZERO,
             ),
             DownloadError::WrongBytes => {
-                if backoff.paused_until() <= now + MAX_RETRY_AFTER {
-                    warn!(
-                        target: "node",
-                        %cid,
-                        "dropping the provider {} for an hour: it sent wrong bytes",
-                        self.url
-                    );
-                }
-                self.is_failing.store(true, Ordering::Relaxed);
-                backoff.pause(now, BAN);
-                return Miss::Paused;
+                warn!(
+                    target: "node",
+                    "dropping the provider {} for the block {cid} for an hour: it sent wrong bytes",
+                    self.url
+                );
+                ("it sent wrong bytes".to_owned(), WRONG_BLOCK_DELAY)
             }
         };
 

@@ -13,8 +13,9 @@ use tokio::time::Instant;
 /// The delays of a block or of the provider.
 const DELAYS: Policy = Policy::new(Duration::from_secs(1), Duration::from_secs(30));
 
-/// The longest delay that a provider can ask for with `Retry-After`.
-pub(super) const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
+/// The longest delay that a provider can ask for with `Retry-After`. Go waits at most a minute, but
+/// asking a provider earlier than it wants only prolongs its rate limit.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
 
 /// Number of blocks that pause the provider if they start to fail without a success between them.
 const FAILING_BLOCKS_PER_PAUSE: u32 = 3;
