@@ -29,7 +29,7 @@ use super::apis::{ApiSockets, bind};
 use super::consensus::{self, ConsensusDeps, StartedConsensus};
 use super::peerstore::PeerstoreWriter;
 use super::takeover::{self, GoDatastore};
-use super::{Error, RunArgs, data, metrics, notify, ports, usage};
+use super::{Error, RunArgs, data, metrics, notify, ports};
 
 /// The pin tracker's queues may use `memory_limit` divided by this number. The rest is for the
 /// requests of clients.
@@ -256,7 +256,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         );
     }
 
-    usage::start(&network, &jobs);
+    net::usage::start(&network, &jobs);
     if raft.is_none() {
         cluster.join_in_background(args.bootstrap.clone());
     }

@@ -36,7 +36,6 @@ pub mod signals;
 mod stop;
 pub(crate) mod takeover;
 mod tunnel;
-mod usage;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,13 +1,29 @@
 //! Selects the addresses to listen on, to announce and to store. Go: `clusterhost.go`,
 //! `makeAddrsFactory`.
 
-use std::collections::BTreeSet;
+mod selection;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use cluster_types::{Multiaddr, PeerId};
 use libp2p::multiaddr::Protocol;
 
+pub use self::selection::most_useful;
 use super::Error;
+
+/// Top-level domains that are reserved for private networks or commonly used in them.
+const PRIVATE_DOMAINS: [&str; 8] = [
+    "localhost",
+    "local",
+    "localdomain",
+    "internal",
+    "lan",
+    "home",
+    "arpa",
+    "svc",
+];
 
 /// The transport of a configured listen address.
 #[derive(Debug, PartialEq, Eq)]
@@ -109,13 +125,32 @@ pub(super) fn from_observation(
         return vec![observed];
     }
 
-    let same_family = |own: &&Multiaddr| ip(own).is_some_and(|own| own.is_ipv4() == seen.is_ipv4());
+    listeners_at(seen, listening).collect()
+}
+
+/// Returns the listen addresses of the IP version of `ip`, with `ip` in place of their own address.
+/// Listeners on a loopback address are left out.
+pub(super) fn listeners_at<'a>(
+    ip: IpAddr,
+    listening: impl IntoIterator<Item = &'a Multiaddr>,
+) -> impl Iterator<Item = Multiaddr> {
+    let is_exposed = move |own: IpAddr| own.is_ipv4() == ip.is_ipv4() && !own.is_loopback();
     listening
-        .iter()
-        .filter(same_family)
-        .filter(|own| !is_loopback(own))
-        .filter_map(|own| own.replace(0, |_| Some(seen.into())))
-        .collect()
+        .into_iter()
+        .filter(move |own| self::ip(own).is_some_and(is_exposed))
+        .filter_map(move |own| own.replace(0, |_| Some(ip.into())))
+}
+
+/// Returns the distinct observations, the most frequent first.
+pub(super) fn by_frequency<T: Ord>(items: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+    let mut counts: BTreeMap<T, usize> = BTreeMap::new();
+    for item in items {
+        *counts.entry(item).or_default() += 1;
+    }
+
+    let mut counts: Vec<(T, usize)> = counts.into_iter().collect();
+    counts.sort_by_key(|(_, n)| Reverse(*n));
+    counts.into_iter().map(|(item, _)| item)
 }
 
 /// Splits an address that ends in `/p2p/<id>` into the peer id and the transport address.
@@ -191,6 +226,42 @@ pub(super) fn is_plain_socket(addr: &Multiaddr) -> bool {
 /// Whether the address goes through a circuit relay.
 pub(super) fn is_relayed(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| matches!(part, Protocol::P2pCircuit))
+}
+
+/// Whether an address uses a transport that the node can dial: TCP, WebSocket or plain QUIC.
+pub fn is_dialable(addr: &Multiaddr) -> bool {
+    let has_foreign_part = addr.protocol_stack().any(|name| {
+        matches!(
+            name,
+            "webtransport" | "webrtc" | "webrtc-direct" | "certhash" | "quic" | "http" | "https"
+        )
+    });
+    let has_transport = addr
+        .protocol_stack()
+        .any(|name| matches!(name, "tcp" | "quic-v1" | "dnsaddr"));
+
+    has_transport && !has_foreign_part
+}
+
+/// Returns the relay of a circuit address, and the relay's own address.
+pub(super) fn relay_of(addr: &Multiaddr) -> Option<(PeerId, Multiaddr)> {
+    let n_parts = addr.iter().position(|part| part == Protocol::P2pCircuit)?;
+    split_peer(&addr.iter().take(n_parts).collect())
+}
+
+/// Whether an address starts with a DNS name that may stand for a public IP address.
+pub fn has_public_name(addr: &Multiaddr) -> bool {
+    let Some(
+        Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) | Protocol::Dnsaddr(name),
+    ) = addr.iter().next()
+    else {
+        return false;
+    };
+
+    let Some((_, domain)) = name.trim_end_matches('.').rsplit_once('.') else {
+        return false;
+    };
+    !PRIVATE_DOMAINS.contains(&domain.to_lowercase().as_str())
 }
 
 /// Whether an address that a peer claims is worth storing, given the remote address of its

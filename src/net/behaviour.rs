@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::swarm::behaviour::toggle::Toggle;
-use libp2p::{autonat, connection_limits, dcutr, identify, ping, relay, upnp};
+use libp2p::{autonat, connection_limits, identify, ping, relay, upnp};
 
-use super::content::Records;
+use super::dht::records::Records;
 use super::dht::{Dht, Scope};
 use super::observed::Identify;
 use super::plan::{GossipSettings, Plan};
@@ -30,6 +30,9 @@ const MAX_DIAL_BACKS: usize = 30;
 /// Maximum number of AutoNAT dial-backs to one peer in one period.
 const MAX_DIAL_BACKS_PER_PEER: usize = 3;
 
+/// Maximum number of circuits of one peer through this peer's relay service, as in Go.
+const MAX_CIRCUITS_PER_PEER: usize = 16;
+
 /// The combined libp2p behaviour of the swarm.
 #[derive(NetworkBehaviour)]
 pub(super) struct Behaviour {
@@ -46,7 +49,6 @@ pub(super) struct Behaviour {
     pub(super) upnp: Toggle<upnp::tokio::Behaviour>,
     pub(super) relay: Toggle<relay::Behaviour>,
     pub(super) relay_client: relay::client::Behaviour,
-    pub(super) dcutr: dcutr::Behaviour,
 }
 
 impl Behaviour {
@@ -69,9 +71,10 @@ impl Behaviour {
         let identify = identify
             .with_agent_version(plan.agent.to_owned())
             .with_hide_listen_addrs(true)
-            .with_push_listen_addr_updates(true)
             .with_cache_size(IDENTIFY_CACHE_PEERS);
 
+        // As a server, libp2p reads requests of only 1 KiB, where Go reads 4 KiB. A client takes
+        // such a failure for no verdict, and asks another server.
         let autonat = autonat::v1::Config {
             // The embedded node only serves this protocol. The `autonat` module tests its own
             // addresses.
@@ -83,7 +86,7 @@ impl Behaviour {
         };
 
         let relay = plan.relays.then(|| {
-            let mut relay = relay::Behaviour::new(local_peer, relay::Config::default());
+            let mut relay = relay::Behaviour::new(local_peer, relay_config());
             // By default, the relay service would start as soon as any address is announced.
             relay.set_status(Some(relay::Status::Disable));
             relay
@@ -111,8 +114,19 @@ impl Behaviour {
             upnp: opens_ports.then(upnp::tokio::Behaviour::default).into(),
             relay: relay.into(),
             relay_client,
-            dcutr: dcutr::Behaviour::new(local_peer),
             streams: streams::Behaviour::new(streams),
         })
+    }
+}
+
+/// Returns Go's limits for the relay service. By default, libp2p allows 16 circuits in all, and
+/// fewer new ones than the members behind NAT need to replace those that expire.
+fn relay_config() -> relay::Config {
+    let defaults = relay::Config::default();
+    relay::Config {
+        max_circuits: defaults.max_reservations * MAX_CIRCUITS_PER_PEER,
+        max_circuits_per_peer: MAX_CIRCUITS_PER_PEER,
+        circuit_src_rate_limiters: Vec::new(),
+        ..defaults
     }
 }

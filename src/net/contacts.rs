@@ -1,9 +1,9 @@
 //! Open connections and the identify data of their peers, for the `swarm/peers` and `id` endpoints.
 //!
 //! Only the embedded node's swarm records connections here. Cluster peers learn about each other
-//! through RPC.
+//! through RPC. Both swarms record the addresses at which others see them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use libp2p::{StreamProtocol, identify};
 use parking_lot::RwLock;
 use tokio::sync::oneshot;
 
+use super::peerstore::{MAX_ADDRS_PER_PEER, RECENT_TTL};
 use super::{Cmd, Error, Network, addrs};
 
 /// A peer and its addresses, without the `/p2p` suffix.
@@ -23,6 +24,16 @@ pub struct Contact {
     pub peer: PeerId,
     /// The known addresses of the peer.
     pub addrs: Vec<Multiaddr>,
+}
+
+impl Contact {
+    /// Creates a contact from addresses that may end in a peer ID. Those of other peers are left
+    /// out.
+    pub(super) fn claiming(peer: PeerId, claimed: &[Multiaddr]) -> Self {
+        let own = |addr| addrs::claimed_by(&peer, addr);
+        let addrs = claimed.iter().filter_map(own).collect();
+        Self { peer, addrs }
+    }
 }
 
 /// An open connection to a peer.
@@ -58,7 +69,7 @@ pub struct Identity {
 pub(super) struct Contacts {
     by_id: RwLock<HashMap<ConnectionId, Connection>>,
     /// The address at which the peer of each direct connection sees this node.
-    observed: RwLock<HashMap<ConnectionId, Multiaddr>>,
+    observed: RwLock<BTreeMap<ConnectionId, Multiaddr>>,
 }
 
 impl Contacts {
@@ -99,8 +110,9 @@ impl Contacts {
     }
 
     /// Returns the addresses at which the connected peers see this node, one for each connection.
+    /// That of the newest connection comes first.
     pub(super) fn observed(&self) -> Vec<Multiaddr> {
-        self.observed.read().values().cloned().collect()
+        self.observed.read().values().rev().cloned().collect()
     }
 
     pub(super) fn record_latency(&self, id: ConnectionId, latency: Duration) {
@@ -189,27 +201,29 @@ impl Network {
         // An address that is only a peer id is resolved through the DHTs.
         let peer = match (addr.iter().next(), addr.iter().nth(1)) {
             (Some(Protocol::P2p(peer)), None) => peer,
-            _ => self.store_addr(addr, Some(super::peerstore::RECENT_TTL), None)?,
+            _ => self.store_addr(addr, Some(RECENT_TTL), None)?,
         };
         self.dial(peer).await.map(|()| peer)
     }
 
     /// Adds the contact's addresses to the peerstore and dials the peer at all known addresses.
     pub async fn dial_at(&self, contact: &Contact) -> Result<(), Error> {
-        if contact.peer != self.local_peer {
-            let now = Instant::now();
-            let mut store = self.shared.peerstore();
-            for addr in contact.addrs.iter().take(super::dht::MAX_ADDRS_PER_PEER) {
-                store.add(
-                    contact.peer,
-                    addr.clone(),
-                    Some(super::peerstore::RECENT_TTL),
-                    now,
-                );
-            }
+        self.remember(contact);
+        self.dial(contact.peer).await
+    }
+
+    /// Adds the contact's addresses to the peerstore for a while.
+    pub(super) fn remember(&self, contact: &Contact) {
+        if contact.peer == self.local_peer {
+            return;
         }
 
-        self.dial(contact.peer).await
+        let useful = addrs::most_useful(contact.addrs.iter().cloned(), MAX_ADDRS_PER_PEER);
+        let now = Instant::now();
+        let mut store = self.shared.peerstore();
+        for addr in useful {
+            store.add(contact.peer, addr, Some(RECENT_TTL), now);
+        }
     }
 
     /// Closes all connections to a peer, or only those at `addr`. Returns the number of closed

@@ -3,11 +3,20 @@
 //!
 //! The cluster's swarm uses the DHTs only to find the addresses of a peer that it cannot dial
 //! otherwise. It drops the values and provider records that others send. The embedded node also
-//! uses content routing (see `content`).
+//! uses content routing with the `records` of other peers. Both run their `queries` and `publish`
+//! through `client`, which drives a `lookup`.
 //!
 //! The pure functions here decide which peers and addresses enter a routing table. libp2p would
 //! insert every peer and cannot filter its responses, so addresses that must not appear in a
 //! response are never inserted.
+
+mod client;
+mod dead;
+mod lookup;
+mod providers;
+mod publish;
+mod queries;
+pub(super) mod records;
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -16,9 +25,11 @@ use std::time::Duration;
 use cluster_types::{Multiaddr, PeerId};
 use libp2p::StreamProtocol;
 use libp2p::kad::{self, BucketInserts, Mode, StoreInserts};
+use wire::dht_pb::MAX_MESSAGE_BYTES;
 
+pub(super) use self::client::{Client, LocalView};
+use self::records::Records;
 use super::addrs::{self, Reach};
-use super::content::Records;
 
 /// Protocol id of the WAN DHT.
 const WAN_PROTOCOL: &str = "/ipfs/kad/1.0.0";
@@ -32,15 +43,16 @@ const PARALLELISM: NonZeroUsize = NonZeroUsize::new(10).unwrap();
 /// Interval between refreshes of a routing table.
 const REFRESH_EVERY: Duration = Duration::from_secs(10 * 60);
 
-/// Maximum size of a DHT message, enough for twenty peers with many addresses each.
-const MAX_MESSAGE_BYTES: usize = 1 << 20;
+/// Number of servers that store each record. Go: `amino.DefaultBucketSize`.
+pub(super) const REPLICATION: usize = 20;
 
 /// Maximum number of WAN routing table entries with the same IP prefix, so that one network cannot
 /// fill the table.
 const MAX_PEERS_PER_PREFIX: usize = 3;
 
-/// Maximum number of addresses of one peer in a routing table or a provider record.
-pub(super) const MAX_ADDRS_PER_PEER: usize = 16;
+/// Maximum number of addresses of one peer in a routing table or a provider record. Go has no
+/// limit. This many cover every transport and IP version of two relays.
+pub(super) const MAX_ADDRS_PER_PEER: usize = 32;
 
 /// One Kademlia DHT with its routing table and record store.
 pub(super) type Dht = kad::Behaviour<Records>;
@@ -55,6 +67,8 @@ pub enum Scope {
 }
 
 impl Scope {
+    pub(super) const ALL: [Self; 2] = [Self::Wan, Self::Lan];
+
     /// Returns the protocol id of the DHT.
     pub(super) const fn protocol(self) -> StreamProtocol {
         StreamProtocol::new(self.protocol_name())
@@ -114,19 +128,23 @@ pub(super) fn routable(
         return Vec::new();
     }
 
-    claimed
+    let usable = claimed
         .iter()
         .filter(|addr| !addrs::is_relayed(addr))
-        .filter(|addr| is_routable_addr(scope, is_loopback_only, addr))
-        .cloned()
-        .collect()
+        .filter(|addr| is_routable_addr(scope, is_loopback_only, addr));
+    // The limit for each network needs an IP address.
+    if usable.clone().all(addrs::is_dns) {
+        return Vec::new();
+    }
+    addrs::most_useful(usable.cloned(), MAX_ADDRS_PER_PEER)
 }
 
 /// Whether an address is useful to the clients of a DHT. If this peer listens only on loopback, all
 /// its clients are on the same machine, so the LAN DHT also accepts loopback addresses.
 pub(super) fn is_routable_addr(scope: Scope, is_loopback_only: bool, addr: &Multiaddr) -> bool {
     match (scope, addrs::ip(addr).map(addrs::reach)) {
-        (_, None) => false,
+        (Scope::Wan, None) => addrs::has_public_name(addr),
+        (Scope::Lan, None) => addrs::is_dns(addr),
         (Scope::Wan, Some(reach)) => reach == Reach::World,
         (Scope::Lan, Some(reach)) => reach != Reach::Host || is_loopback_only,
     }
@@ -178,10 +196,10 @@ mod tests {
             PeerId::random()
         );
         let claimed = addrs(&[
-            "/ip4/127.0.0.1/tcp/1",
-            "/ip4/10.0.0.7/tcp/1",
             "/ip4/203.0.113.9/tcp/1",
             "/dns4/example.com/tcp/1",
+            "/ip4/10.0.0.7/tcp/1",
+            "/ip4/127.0.0.1/tcp/1",
             &relayed,
         ]);
         let enters = |scope, seen: &str, ours: &[&str]| {
@@ -190,23 +208,20 @@ mod tests {
         let host = "/ip4/127.0.0.1/tcp/5".parse().unwrap();
         assert_eq!(
             routable(Scope::Lan, true, &claimed, &host, &[]),
-            claimed[..3]
+            claimed[..4]
         );
         assert_eq!(
             enters(Scope::Wan, "/ip4/203.0.113.9/tcp/5", &[]),
-            claimed[2..3]
+            claimed[..2]
         );
-        assert_eq!(
-            enters(Scope::Lan, "/ip4/10.0.0.7/tcp/5", &[]),
-            claimed[1..3]
-        );
+        assert_eq!(enters(Scope::Lan, "/ip4/10.0.0.7/tcp/5", &[]), claimed[..3]);
         assert_eq!(
             enters(Scope::Lan, "/ip4/127.0.0.1/tcp/5", &[]),
-            claimed[1..3]
+            claimed[..3]
         );
         assert_eq!(
             enters(Scope::Lan, "/dns4/cluster-0/tcp/5", &[]),
-            claimed[1..3]
+            claimed[..3]
         );
         assert_eq!(enters(Scope::Lan, "/ip4/203.0.113.9/tcp/5", &[]), []);
         // A peer with our own public IP address is behind the same NAT gateway, so it enters the
@@ -217,7 +232,7 @@ mod tests {
                 "/ip4/203.0.113.9/tcp/5",
                 &["/ip4/203.0.113.9/tcp/9096"]
             ),
-            claimed[1..3]
+            claimed[..3]
         );
         assert_eq!(enters(Scope::Wan, &relayed, &[]), []);
     }

@@ -140,7 +140,7 @@ pub enum Error {
     /// No DHT peer accepted the record.
     #[error("no peer of the DHT took the record")]
     NotProvided,
-    /// The command queue is full, or too many DHT announcements are in progress.
+    /// The command queue is full.
     #[error("the network has {MAX_COMMANDS} requests waiting")]
     Busy,
     /// The peer is shutting down.

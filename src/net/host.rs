@@ -213,7 +213,7 @@ fn swarm(
         dial_timeout: DIAL_TIMEOUT,
         has_quic: false,
         traffic,
-        relayed,
+        relayed: libp2p::Transport::boxed(relayed),
         options: &OpenOptions::default(),
     })?;
 

@@ -13,8 +13,8 @@
 //! QUIC, and uses its DHTs for content routing.
 //!
 //! [`host`] reuses the transport and the streams for HTTP over libp2p. `addrs`, `peerstore`,
-//! `bootstrap`, `dht` and `limits` hold the decision logic and use neither sockets nor clocks.
-//! Message formats are in the `wire` crate.
+//! `bootstrap`, `dht::lookup` and `limits` hold the decision logic and use neither sockets nor
+//! clocks. Message formats are in the `wire` crate.
 //!
 //! Invariants:
 //! - Every queue to or from the swarm is bounded.
@@ -24,23 +24,25 @@
 
 mod addrs;
 mod admission;
-mod announce;
 pub mod answer;
 mod autonat;
 mod bandwidth;
 mod behaviour;
 mod bitswap;
 mod bootstrap;
+mod circuits;
 mod cluster_network;
 mod contacts;
-mod content;
 mod dht;
 mod dialer;
 mod dnsaddr;
 mod error;
 mod filter;
+mod framing;
 mod gossip;
+mod hole_punch;
 pub mod host;
+mod identify_reader;
 mod limits;
 mod mdns;
 pub mod monitor;
@@ -57,6 +59,7 @@ mod streams;
 #[cfg(test)]
 mod testing;
 mod transport;
+pub mod usage;
 mod websocket;
 mod worker;
 
@@ -71,13 +74,14 @@ use cluster_types::{Bandwidths, Multiaddr, PeerId};
 use futures::future::BoxFuture;
 use libp2p::gossipsub::IdentTopic;
 use libp2p::identity::Keypair;
-use libp2p::kad::RecordKey as Key;
+use libp2p::kad::{Record, RecordKey};
+use libp2p::swarm::dial_opts::DialOpts;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, warn};
 pub use wire::bitswap_pb::MAX_BLOCK_BYTES;
 
-pub use self::addrs::{announced, is_public};
+pub use self::addrs::{announced, has_public_name, is_dialable, is_public, most_useful};
 pub use self::admission::{Admission, Permit, Quota, Trust};
 use self::bandwidth::Traffic;
 use self::bitswap::Bitswap;
@@ -85,8 +89,8 @@ pub use self::bitswap::{Blocks, Digest, Fetched, Stat};
 pub use self::cluster_network::{ClusterNetwork, SharedNetwork};
 use self::contacts::Contacts;
 pub use self::contacts::{Connection, Contact, Identity};
-pub use self::content::Judge;
 pub use self::dht::Scope;
+pub use self::dht::records::Judge;
 pub use self::dnsaddr::resolve;
 pub use self::error::Error;
 pub use self::filter::{AddressFilter, Exemptions, Filtered};
@@ -169,10 +173,20 @@ enum Cmd {
         peer: PeerId,
         addrs: Vec<Multiaddr>,
     },
+    /// Connects to a peer, at the contact's addresses and those in the peerstore.
     Dial {
-        peer: PeerId,
+        contact: Contact,
+        may_search: bool,
         respond_to: oneshot::Sender<Result<(), Error>>,
     },
+    /// Reports addresses that a DHT server has named.
+    Located(Contact),
+    /// Reports the end of the search for a peer's addresses.
+    Searched {
+        peer: PeerId,
+    },
+    /// Dials a peer that is connected through a relay.
+    Punch(DialOpts),
     /// Closes all connections to a peer, or only those at `addr`, and responds with the number of
     /// closed connections.
     Disconnect {
@@ -180,8 +194,8 @@ enum Cmd {
         addr: Option<Multiaddr>,
         respond_to: oneshot::Sender<usize>,
     },
-    /// Disconnects a misbehaving peer and bans it temporarily.
-    Ban {
+    /// Reports a peer that has exceeded its budget of unwanted blocks.
+    Flooded {
         peer: PeerId,
     },
     /// Exempts trusted peers from the connection limits.
@@ -190,27 +204,16 @@ enum Cmd {
     },
     /// Reports the result of testing the node's addresses.
     Reachability(autonat::Verdict),
-    /// Searches the DHTs for the providers of a block.
-    FindProviders {
-        key: Key,
-        found: mpsc::Sender<Contact>,
-    },
-    /// Puts a value into the DHTs.
-    PutValue {
-        key: Key,
-        value: Vec<u8>,
-        respond_to: oneshot::Sender<Result<(), Error>>,
-    },
-    /// Searches the DHTs for the values of a key.
-    GetValues {
-        key: Key,
-        found: mpsc::Sender<Vec<u8>>,
-    },
-    /// Looks up the closest servers of a key in one DHT.
-    FindServers {
+    ReadDht {
         scope: Scope,
-        key: Key,
-        respond_to: oneshot::Sender<Result<Vec<Contact>, Error>>,
+        key: RecordKey,
+        respond_to: oneshot::Sender<dht::LocalView>,
+    },
+    /// Offers a value to this peer's record store, and responds whether it was stored.
+    StoreValue {
+        scope: Scope,
+        record: Record,
+        respond_to: oneshot::Sender<bool>,
     },
 }
 
@@ -231,15 +234,18 @@ struct Shared {
     topics: RwLock<HashMap<String, Arc<Topic>>>,
     protected: Mutex<HashSet<PeerId>>,
     members: OnceLock<Members>,
+    unbannable: OnceLock<Members>,
     peerstore: Mutex<Peerstore>,
     traffic: Arc<Traffic>,
     streams: Arc<Streams>,
     bitswap: Bitswap,
     contacts: Contacts,
+    dht: dht::Client,
+    tasks: Tasks,
 }
 
 impl Shared {
-    fn new(now: Instant, streams: Streams, bitswap: Bitswap) -> Self {
+    fn new(plan: &Plan, streams: Streams, bitswap: Bitswap) -> Self {
         Self {
             announced: RwLock::default(),
             listening: RwLock::default(),
@@ -247,11 +253,14 @@ impl Shared {
             topics: RwLock::default(),
             protected: Mutex::default(),
             members: OnceLock::new(),
+            unbannable: OnceLock::new(),
             peerstore: Mutex::default(),
-            traffic: Arc::new(Traffic::new(now)),
+            traffic: Arc::new(Traffic::new(Instant::now())),
             streams: Arc::new(streams),
             bitswap,
             contacts: Contacts::default(),
+            dht: dht::Client::new(plan.query_timeout),
+            tasks: plan.tasks.clone(),
         }
     }
 
@@ -301,7 +310,7 @@ impl Network {
         let (commands, inbox) = mpsc::channel(MAX_COMMANDS);
         let streams = Streams::new(local_peer, plan.dial_timeout);
         let (bitswap, of_bitswap) = Bitswap::new(std::mem::take(&mut plan.bitswap));
-        let shared = Arc::new(Shared::new(Instant::now(), streams, bitswap));
+        let shared = Arc::new(Shared::new(&plan, streams, bitswap));
         let network = Self {
             local_peer,
             commands,
@@ -316,10 +325,11 @@ impl Network {
         let stop = plan.tasks.token();
         let tasks = plan.tasks.clone();
         let is_node = plan.content.is_some();
-        let mut worker = Worker::new(plan, without_peer_id, inbox, Arc::clone(&network.shared))?;
+        let mut worker = Worker::new(plan, without_peer_id, inbox, network.clone())?;
 
         // Bitswap must be registered before the first connection, on which identify announces it.
         bitswap::start(&network, of_bitswap, &tasks)?;
+        hole_punch::start(&network, &tasks)?;
         if is_node {
             ping::start(&network, &tasks)?;
             autonat::start(&network, &tasks)?;
@@ -413,6 +423,12 @@ impl Network {
         let _ = self.shared.members.set(members);
     }
 
+    /// Sets a callback that lists the peers that are never banned. Only the first call takes
+    /// effect.
+    pub fn never_ban(&self, members: Members) {
+        let _ = self.shared.unbannable.set(members);
+    }
+
     /// Returns the lines of the peerstore file: the addresses of the peers that were configured or
     /// have completed a handshake, sorted by dial priority. Peers that were only discovered are
     /// left out.
@@ -435,8 +451,23 @@ impl Network {
 
     /// Dials a peer at its known addresses. Succeeds immediately if the peer is already connected.
     pub async fn dial(&self, peer: PeerId) -> Result<(), Error> {
+        let addrs = Vec::new();
+        self.attempt(Contact { peer, addrs }, true).await
+    }
+
+    /// Dials a DHT server or a relay. Its addresses are neither stored nor looked up in the DHTs.
+    async fn dial_without_search(&self, contact: Contact) -> Result<(), Error> {
+        self.attempt(contact, false).await
+    }
+
+    async fn attempt(&self, contact: Contact, may_search: bool) -> Result<(), Error> {
         let (respond_to, answer) = oneshot::channel();
-        self.ask(Cmd::Dial { peer, respond_to }, answer).await?
+        let cmd = Cmd::Dial {
+            contact,
+            may_search,
+            respond_to,
+        };
+        self.ask(cmd, answer).await?
     }
 
     /// Subscribes to a topic. Yields the messages of other peers that `validator` accepts, but not
@@ -528,13 +559,6 @@ impl Network {
                 .import(peer, addr, ttl, priority, Instant::now());
         }
         Ok(peer)
-    }
-
-    /// Disconnects a misbehaving peer and bans it temporarily.
-    fn ban(&self, peer: PeerId) {
-        if let Err(e) = self.command(Cmd::Ban { peer }) {
-            warn!(target: "swarm2", %peer, "not shunned: {e}");
-        }
     }
 
     fn command(&self, cmd: Cmd) -> Result<(), Error> {

@@ -1,7 +1,8 @@
 //! Connection limits and the connection manager. Go: go-libp2p `p2p/net/connmgr`.
 //!
-//! Above the high-water mark, the oldest connections are trimmed until the low-water mark is
-//! reached. Connections within their grace period and connections to protected peers are exempt.
+//! Above the high-water mark, the oldest connections are trimmed. Connections within their grace
+//! period and connections to protected peers are exempt. As many others as the low-water mark says
+//! stay open too.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -15,12 +16,16 @@ use tracing::info;
 
 use super::stats::Limits;
 
-/// Maximum number of inbound connections that are still in their handshake. Further ones are
-/// refused.
-const MAX_PENDING_INCOMING: u32 = 128;
+/// One in this many inbound connections may still be in its handshake. Further ones are refused.
+/// Go: Kubo `rcmgr_defaults.go`.
+const PENDING_INCOMING_DIVISOR: u32 = 4;
+
+/// Number of inbound handshakes that are allowed on any machine.
+const MIN_PENDING_INCOMING: u32 = 128;
 
 /// Maximum number of connections to one peer. Two are normal if both sides dial at the same time.
-const MAX_PER_PEER: u32 = 8;
+/// Go allows eight in each direction.
+const MAX_PER_PEER: u32 = 16;
 
 /// Lower bound of the inbound connection limit on any machine. Go: `clusterhost.go`,
 /// `makeResourceMgr`.
@@ -33,7 +38,8 @@ const MEBIBYTE: u64 = 1 << 20;
 pub(super) struct Watermarks {
     /// The connection manager starts closing connections when there are more than this many.
     pub(super) high: usize,
-    /// The connection manager stops closing connections when this many remain.
+    /// The connection manager stops closing connections when this many of those that it may close
+    /// remain.
     pub(super) low: usize,
     /// The connection manager never closes connections younger than this.
     pub(super) grace: Duration,
@@ -105,8 +111,11 @@ impl Resources {
 /// new ones are refused.
 pub(super) fn hard_limits(marks: Watermarks, resources: Resources) -> ConnectionLimits {
     let limits = resources.limits(marks);
+    let max_incoming = limits.max_incoming.min(limits.max_connections);
+    let max_pending = max_incoming.unwrap_or(MIN_INCOMING) / PENDING_INCOMING_DIVISOR;
+
     ConnectionLimits::default()
-        .with_max_pending_incoming(Some(MAX_PENDING_INCOMING))
+        .with_max_pending_incoming(Some(max_pending.max(MIN_PENDING_INCOMING)))
         .with_max_established_per_peer(Some(MAX_PER_PEER))
         .with_max_established_incoming(limits.max_incoming)
         .with_max_established(limits.max_connections)
@@ -160,11 +169,13 @@ impl Connections {
         self.by_id.len()
     }
 
-    /// Returns the connections that the connection manager should close now, oldest first.
+    /// Returns the connections that the connection manager should close now, oldest first. Those to
+    /// the `valued` peers come last.
     pub(super) fn excess(
         &self,
         marks: Watermarks,
         is_protected: impl Fn(&PeerId) -> bool,
+        valued: &[PeerId],
         now: Instant,
     ) -> Vec<ConnectionId> {
         if self.by_id.len() <= marks.high {
@@ -174,16 +185,16 @@ impl Connections {
         let is_spared = |peer: &PeerId, since: Instant| {
             now.duration_since(since) < marks.grace || is_protected(peer)
         };
-        let mut candidates: Vec<(Instant, ConnectionId)> = self
+        let mut candidates: Vec<(bool, Instant, ConnectionId)> = self
             .by_id
             .iter()
             .filter(|(_, (peer, since))| !is_spared(peer, *since))
-            .map(|(id, (_, since))| (*since, *id))
+            .map(|(id, (peer, since))| (valued.contains(peer), *since, *id))
             .collect();
 
         candidates.sort_unstable();
-        candidates.truncate(self.by_id.len() - marks.low);
-        candidates.into_iter().map(|(_, id)| id).collect()
+        candidates.truncate(candidates.len().saturating_sub(marks.low));
+        candidates.into_iter().map(|(_, _, id)| id).collect()
     }
 }
 
@@ -247,14 +258,14 @@ mod tests {
             grace: Duration::from_secs(10),
         };
         let is_protected = |peer: &PeerId| *peer == peers[0];
-        let excess = |now| connections.excess(marks, is_protected, now);
+        let excess = |now| connections.excess(marks, is_protected, &peers[2..3], now);
         assert!(excess(start + Duration::from_secs(10)).is_empty());
-        let ids = [1, 2, 3].map(ConnectionId::new_unchecked);
+        let ids = [1, 3].map(ConnectionId::new_unchecked);
         assert_eq!(excess(start + Duration::from_secs(60)), ids);
         connections.closed(ConnectionId::new_unchecked(5));
         assert!(
             connections
-                .excess(marks, is_protected, start + Duration::from_secs(60))
+                .excess(marks, is_protected, &[], start + Duration::from_secs(60))
                 .is_empty()
         );
     }

@@ -1,8 +1,9 @@
 //! Limits the number of observed addresses, which are our own addresses as other peers report them.
 //!
-//! The identify protocol passes each observed address to all behaviours, and one of them stores
-//! every address. Without a limit, a peer could exhaust our memory by reporting a new address each
-//! time.
+//! The identify protocol passes each observed address to all behaviours, and libp2p's AutoNAT
+//! stores every one. Without a limit, a peer could exhaust our memory by reporting a new address
+//! each time. Hole punching and the embedded node's tests are not affected, because they take the
+//! current observations from `contacts`.
 
 use std::collections::HashSet;
 use std::task::{Context, Poll};
@@ -16,8 +17,8 @@ use libp2p::swarm::{
     THandlerOutEvent, ToSwarm,
 };
 
-/// Maximum number of distinct observed addresses. It is enough for a peer that moves to another
-/// network.
+/// Maximum number of distinct observed addresses. Later ones add little, because an AutoNAT server
+/// dials the IP address that it sees itself.
 const MAX_OBSERVED: usize = 64;
 
 /// The identify behaviour, wrapped to limit the number of observed addresses.

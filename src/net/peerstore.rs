@@ -19,8 +19,9 @@ use super::addrs::is_dns;
 /// Maximum number of peers in the peerstore, far above any realistic cluster size.
 const MAX_PEERS: usize = 10_000;
 
-/// Maximum number of addresses stored for one peer.
-const MAX_ADDRS_PER_PEER: usize = 64;
+/// Maximum number of addresses stored for one peer. Go stores 500, but a dial could not try them in
+/// time. `addrs::most_useful` keeps some of each kind.
+pub(super) const MAX_ADDRS_PER_PEER: usize = 64;
 
 /// Time to live of addresses loaded from the peerstore file.
 pub(super) const FILE_TTL: Duration = Duration::from_secs(60 * 60);

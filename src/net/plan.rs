@@ -11,7 +11,7 @@ use tracing::warn;
 
 use super::bitswap::{self, Blocks, Digest};
 use super::bootstrap::MAINTENANCE_EVERY;
-use super::content::{Content, Judge};
+use super::dht::records::{Content, Judge};
 use super::limits::{Resources, Watermarks};
 use super::mdns::Service;
 use super::{AddressFilter, Certificate, NetworkArgs, addrs, peerstore};
@@ -215,7 +215,7 @@ impl Plan {
             }),
             bitswap: bitswap::Options {
                 digest: args.digest,
-                bans_unsolicited: true,
+                bans_floods: true,
                 blocks: Some(args.blocks),
             },
             query_timeout: LONG_QUERY,

@@ -44,12 +44,20 @@ use super::secret_mismatch::{Greeting, GreetingCheck, SecretMismatchLog};
 use super::websocket::WebSockets;
 use super::{Error, OpenOptions};
 
-/// Handshake timeout of an inbound connection, as in Go. The handshake with a peer that has a
-/// different cluster secret hangs until this timeout.
-const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Handshake timeout of an inbound connection of an IPFS node. Go: go-libp2p
+/// `defaultAcceptTimeout`.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The same for the cluster's swarm, unless its dial timeout is longer. A member has given up by
+/// then, and the handshake with a peer that has a different secret hangs until this timeout.
+const CLUSTER_ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a QUIC connection survives without any packet. The lower value of the two ends counts.
+/// Go: quic-go `DefaultIdleTimeout`.
+const QUIC_IDLE_MILLIS: u32 = 30_000;
 
 /// How long a TCP connection may be idle before it is probed, and how long sent data may stay
-/// unacknowledged.
+/// unacknowledged. Go pings after 30 s of silence, and allows 10 s for the response.
 const DEAD_AFTER: Duration = Duration::from_secs(30);
 const KEEPALIVE_PROBE_EVERY: Duration = Duration::from_secs(3);
 
@@ -87,7 +95,7 @@ pub(super) struct Args<'a> {
     /// Whether to enable QUIC, which does not support a pre-shared key.
     pub(super) has_quic: bool,
     pub(super) traffic: Arc<Traffic>,
-    pub(super) relayed: relay::client::Transport,
+    pub(super) relayed: Boxed<relay::client::Connection>,
     pub(super) options: &'a OpenOptions,
 }
 
@@ -114,12 +122,18 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
     let invalid = |reason: String| Error::Keypair { reason };
     let mut muxer = yamux::Config::default();
     muxer.set_max_num_streams(MAX_STREAMS);
+    let accept_timeout = if is_ipfs_node {
+        ACCEPT_TIMEOUT
+    } else {
+        CLUSTER_ACCEPT_TIMEOUT.max(dial_timeout)
+    };
     let handshake = Handshake {
         secret: secret.map(|bytes| PnetConfig::new(PreSharedKey::new(bytes))),
         noise: noise::Config::new(keypair).map_err(|e| invalid(e.to_string()))?,
         tls: tls::Config::new(keypair).map_err(|e| invalid(e.to_string()))?,
         muxer,
         dial_timeout,
+        accept_timeout,
         traffic,
         mismatch_explanation: mismatch_explanation(secret.is_some(), is_ipfs_node),
         mismatch_log: (!has_quic).then(Arc::default),
@@ -163,6 +177,7 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
 fn quic_config(keypair: &Keypair, dial_timeout: Duration) -> quic::Config {
     let mut config = quic::Config::new(keypair);
     config.handshake_timeout = dial_timeout;
+    config.max_idle_timeout = QUIC_IDLE_MILLIS;
     config.max_concurrent_stream_limit = MAX_QUIC_STREAMS;
     config
 }
@@ -202,6 +217,7 @@ struct Handshake {
     tls: tls::Config,
     muxer: yamux::Config,
     dial_timeout: Duration,
+    accept_timeout: Duration,
     traffic: Arc<Traffic>,
     mismatch_explanation: &'static str,
     /// Warns about secret mismatches. `None` on the public IPFS network, where incompatible peers
@@ -254,7 +270,7 @@ impl Handshake {
     /// Applies the handshake and its timeouts to every socket of a transport.
     fn over(self, sockets: Boxed<Socket>) -> Connected {
         let sockets = TransportTimeout::with_outgoing_timeout(sockets, self.dial_timeout);
-        let sockets = TransportTimeout::with_ingoing_timeout(sockets, ACCEPT_TIMEOUT);
+        let sockets = TransportTimeout::with_ingoing_timeout(sockets, self.accept_timeout);
         sockets
             .and_then(move |socket, endpoint| self.clone().run(socket, endpoint))
             .boxed()
@@ -268,7 +284,7 @@ impl Handshake {
         let limit = if endpoint.is_dialer() {
             self.dial_timeout
         } else {
-            ACCEPT_TIMEOUT
+            self.accept_timeout
         };
         let deadline = tokio::time::Instant::now() + limit;
 

@@ -1,8 +1,10 @@
 //! The swarm's event loop. Its handlers are grouped by topic in the submodules.
 
-mod content;
+mod attempt;
+mod bans;
 mod dial;
 pub(crate) mod direct_delivery;
+mod identity;
 mod listen;
 mod liveness;
 mod reachability;
@@ -12,35 +14,37 @@ mod tests;
 mod topics;
 mod udp_buffers;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::num::NonZeroU8;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_types::{Multiaddr, PeerId};
 use futures::StreamExt as _;
 use libp2p::core::ConnectedPoint;
+use libp2p::core::transport::PortUse;
 use libp2p::gossipsub::TopicHash;
 use libp2p::swarm::{ConnectionId, SwarmEvent};
-use libp2p::{Swarm, identify, ping, relay, swarm};
+use libp2p::{Swarm, Transport as _, identify, ping, relay, swarm};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use self::content::Content;
-use self::dial::Dial;
+use self::attempt::Attempt;
 pub use self::dial::DialFailure;
 pub(super) use self::dial::reason;
+use self::identity::Rereads;
 use self::liveness::Probes;
 use self::reachability::Reachability;
-use self::routing::Searches;
 use self::topics::{RateLimit, Subscription};
 use super::behaviour::{Behaviour, BehaviourEvent};
 use super::bootstrap::{FIRST_PEERS, Round};
+use super::circuits::Circuits;
 use super::dht::Scope;
 use super::limits::Connections;
 use super::peerstore::RECENT_TTL;
 use super::plan::{Plan, Settings};
-use super::{Cmd, Error, PeerEvent, Shared, addrs, transport};
+use super::{Cmd, Error, Network, PeerEvent, Shared, addrs, hole_punch, transport};
 
 /// libp2p's idle timeout, set so high that only the connection manager closes idle connections.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -49,22 +53,17 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// hundreds at once.
 const MAX_NEGOTIATING: usize = 1024;
 
-/// Duration of the ban of a misbehaving peer.
-const BAN_DURATION: Duration = Duration::from_secs(10 * 60);
-
-/// Maximum number of banned peers. Further misbehaving peers are only disconnected.
-const MAX_BANNED: usize = 1024;
-
-/// A version of gossipsub that all Go peers and Rust peers have.
-const GOSSIP_PROTOCOL: libp2p::StreamProtocol = libp2p::StreamProtocol::new("/meshsub/1.1.0");
-
-/// The beginning of the agent version of every Rust peer.
-const RUST_AGENT: &str = "ipfs-cluster-rs/";
+/// Number of a peer's addresses that are dialled at a time. Go dials eight, but waits half as long
+/// for each. Go also staggers them. libp2p's way of doing that would delay hole punches, and keeps
+/// its pauses even after an address has failed.
+const CONCURRENT_ADDRS: NonZeroU8 = NonZeroU8::new(16).unwrap();
 
 /// Owns the libp2p swarm and runs its event loop.
 pub(super) struct Worker {
     swarm: Swarm<Behaviour>,
     commands: mpsc::Receiver<Cmd>,
+    /// The handle for the tasks that the event loop starts.
+    network: Network,
     shared: Arc<Shared>,
     config: Settings,
     /// DNS addresses without a peer id. They are resolved on each dial.
@@ -81,9 +80,10 @@ pub(super) struct Worker {
     /// Connections that have not completed identify yet, and whether each is outbound.
     unidentified: HashMap<ConnectionId, bool>,
     rounds: Vec<Round>,
-    dials: HashMap<PeerId, Dial>,
-    searches: Searches,
-    content: Content,
+    attempts: HashMap<PeerId, Attempt>,
+    /// The running dials that libp2p's protocols have started.
+    protocol_dials: HashSet<ConnectionId>,
+    rereads: Rereads,
     /// Whether this is the embedded node's swarm, which records connection details and stores DHT
     /// records.
     has_contacts: bool,
@@ -108,6 +108,8 @@ struct Remote {
     has_refused_gossip: bool,
     /// Whether it has announced the gossip protocol.
     announces_gossip: bool,
+    /// Whether its identify message is being read again after a failure.
+    is_being_reread: bool,
 }
 
 impl Remote {
@@ -119,6 +121,7 @@ impl Remote {
             is_starting: false,
             has_refused_gossip: false,
             announces_gossip: false,
+            is_being_reread: false,
         }
     }
 }
@@ -128,8 +131,9 @@ impl Worker {
         plan: Plan,
         without_peer_id: Vec<Multiaddr>,
         commands: mpsc::Receiver<Cmd>,
-        shared: Arc<Shared>,
+        network: Network,
     ) -> Result<Self, Error> {
+        let shared = Arc::clone(&network.shared);
         let local_peer = plan.keypair.public().to_peer_id();
         let (relayed, relay_client) = relay::client::new(local_peer);
         shared
@@ -144,7 +148,7 @@ impl Worker {
             dial_timeout: plan.dial_timeout,
             has_quic: plan.settings.has_quic,
             traffic: Arc::clone(&shared.traffic),
-            relayed,
+            relayed: Circuits::new(relayed, network.clone()).boxed(),
             options: &plan.settings.options,
         })?;
         let behaviour = Behaviour::new(&plan, relay_client, Arc::clone(&shared.streams))?;
@@ -152,12 +156,14 @@ impl Worker {
         // With libp2p's own executor, a panic in a connection task closes only that connection.
         let swarm_config = swarm::Config::with_tokio_executor()
             .with_idle_connection_timeout(IDLE_TIMEOUT)
+            .with_dial_concurrency_factor(CONCURRENT_ADDRS)
             .with_max_negotiating_inbound_streams(MAX_NEGOTIATING);
         let direct_delivery = direct_delivery::DirectDelivery::new(local_peer);
 
         Ok(Self {
             swarm: Swarm::new(transport, behaviour, local_peer, swarm_config),
             commands,
+            network,
             shared,
             config: plan.settings,
             without_peer_id,
@@ -171,9 +177,9 @@ impl Worker {
             observed: HashMap::new(),
             unidentified: HashMap::new(),
             rounds: Vec::new(),
-            dials: HashMap::new(),
-            searches: Searches::default(),
-            content: Content::default(),
+            attempts: HashMap::new(),
+            protocol_dials: HashSet::new(),
+            rereads: Rereads::new(),
             has_contacts: plan.content.is_some(),
             reach: Reachability::default(),
             n_ticks: 0,
@@ -201,9 +207,10 @@ impl Worker {
                 event = self.swarm.select_next_some() => self.on_swarm_event(event),
                 Some(probed) = self.probes.next() => {
                     if let Some(dead) = probed {
-                        self.on_dead(dead);
+                        self.on_probe_failed(dead);
                     }
                 }
+                Some((connection, info)) = self.rereads.next() => self.on_reread(connection, info),
                 () = &mut silence, if overdue_at.is_some() => self.on_silent_subscriber(),
                 _ = maintenance.tick() => self.on_maintenance_tick(),
             }
@@ -220,31 +227,44 @@ impl Worker {
             Cmd::Publish { topic, data } => self.on_publish(&topic, data),
             Cmd::Bootstrap { wanted, respond_to } => self.bootstrap(wanted, Some(respond_to)),
             Cmd::Found { peer, addrs } => self.on_discovered(peer, addrs),
-            Cmd::Dial { peer, respond_to } => self.on_dial(peer, respond_to),
+            Cmd::Dial {
+                contact,
+                may_search,
+                respond_to,
+            } => self.on_dial(contact, may_search, respond_to),
+            Cmd::Located(contact) => self.on_located(&contact),
+            Cmd::Searched { peer } => self.on_searched(peer),
+            Cmd::Punch(options) => {
+                if let Err(e) = self.swarm.dial(options) {
+                    debug!(target: "p2p-holepunch", "cannot dial: {}", reason(&e));
+                }
+            }
             Cmd::Disconnect {
                 peer,
                 addr,
                 respond_to,
             } => self.on_disconnect(peer, addr.as_ref(), respond_to),
-            Cmd::Ban { peer } => self.on_ban(peer),
+            Cmd::Flooded { peer } => self.on_flooded(peer),
             Cmd::Reserve { peers } => {
                 for peer in &peers {
                     self.swarm.behaviour_mut().limits.bypass_peer_id(peer);
                 }
             }
             Cmd::Reachability(verdict) => self.on_verdict(verdict),
-            Cmd::FindProviders { key, found } => self.on_find_providers(&key, found),
-            Cmd::PutValue {
-                key,
-                value,
-                respond_to,
-            } => self.on_put_value(&key, &value, respond_to),
-            Cmd::GetValues { key, found } => self.on_get_values(&key, found),
-            Cmd::FindServers {
+            Cmd::ReadDht {
                 scope,
                 key,
                 respond_to,
-            } => self.on_find_servers(scope, &key, respond_to),
+            } => {
+                let _ = respond_to.send(self.read_dht(scope, &key));
+            }
+            Cmd::StoreValue {
+                scope,
+                record,
+                respond_to,
+            } => {
+                let _ = respond_to.send(self.store_value(scope, record));
+            }
         }
     }
 
@@ -280,8 +300,16 @@ impl Worker {
                     self.resubscribe(peer_id, connection_id, &endpoint);
                 }
             }
-            SwarmEvent::OutgoingConnectionError { peer_id, error, .. } => {
-                self.on_dial_failed(peer_id, &error);
+            SwarmEvent::Dialing { connection_id, .. } => {
+                self.protocol_dials.insert(connection_id);
+            }
+            SwarmEvent::OutgoingConnectionError {
+                peer_id,
+                connection_id,
+                error,
+            } => {
+                self.protocol_dials.remove(&connection_id);
+                self.on_dial_failed(peer_id, connection_id, &error);
             }
             SwarmEvent::IncomingConnectionError {
                 send_back_addr,
@@ -330,19 +358,21 @@ impl Worker {
             BehaviourEvent::Identify(identify::Event::Sent { .. }) => {
                 self.shared.traffic.counts.identified(true);
             }
+            BehaviourEvent::Identify(identify::Event::Error { connection_id, .. }) => {
+                self.on_identify_failed(connection_id);
+            }
             BehaviourEvent::Wan(event) => self.on_dht_event(Scope::Wan, event),
             BehaviourEvent::Lan(event) => self.on_dht_event(Scope::Lan, event),
             BehaviourEvent::Autonat(event) => self.on_autonat(event),
             BehaviourEvent::Upnp(event) => self.on_upnp(event),
             BehaviourEvent::Relay(event) => self.reach.on_relay_service(&event),
             BehaviourEvent::RelayClient(event) => self.on_relay_client(event),
-            BehaviourEvent::Dcutr(event) => self.on_hole_punched(event),
             BehaviourEvent::Ping(event) => match event.result {
                 Ok(latency) => self
                     .shared
                     .contacts
                     .record_latency(event.connection, latency),
-                Err(ping::Failure::Timeout) => self.on_dead(event.connection),
+                Err(ping::Failure::Timeout) => self.on_ping_timeout(&event.peer, event.connection),
                 Err(_) => {}
             },
             _ => {}
@@ -380,27 +410,25 @@ impl Worker {
         if self.shared.connected.write().insert(peer) {
             self.shared.streams.emit(PeerEvent::Connected(peer));
         }
-        self.end_dial(&peer, Ok(()));
+        self.shared.dht.dead.lock().remove(&peer);
+        self.end_attempt(peer, &Ok(()));
 
-        if self.banned.get(&peer).is_some_and(|until| now < *until) {
+        if self.is_dial_back(connection, endpoint) || self.ban_of(&peer).is_some() {
             self.swarm.close_connection(connection);
+        } else if endpoint.is_relayed() && !is_dialer {
+            let upgrade = hole_punch::upgrade(self.network.clone(), peer, connection);
+            self.shared.tasks.spawn_until_stopped("hole punch", upgrade);
         }
+        self.protocol_dials.remove(&connection);
     }
 
-    fn on_dead(&mut self, connection: ConnectionId) {
-        debug!(target: "swarm2", %connection, "no response: closing the connection");
-        self.swarm.close_connection(connection);
-    }
-
-    fn on_ban(&mut self, peer: PeerId) {
-        let now = Instant::now();
-        self.banned.retain(|_, until| now < *until);
-        if self.banned.len() < MAX_BANNED {
-            self.banned.insert(peer, now + BAN_DURATION);
-        }
-
-        // An error only means that the peer is not connected.
-        let _ = self.swarm.disconnect_peer_id(peer);
+    /// Whether a new connection only tests another peer's address. libp2p's AutoNAT server would
+    /// leave it open. No other protocol dials from a new port.
+    fn is_dial_back(&self, connection: ConnectionId, endpoint: &ConnectedPoint) -> bool {
+        let ConnectedPoint::Dialer { port_use, .. } = endpoint else {
+            return false;
+        };
+        *port_use == PortUse::New && self.protocol_dials.contains(&connection)
     }
 
     fn on_closed(&mut self, peer: PeerId, connection: ConnectionId, was_last: bool) {
@@ -424,82 +452,5 @@ impl Worker {
         for subscription in self.subscriptions.values_mut() {
             subscription.left(&peer);
         }
-    }
-
-    fn on_identified(&mut self, connection: ConnectionId, peer: PeerId, info: identify::Info) {
-        debug!(target: "identify", %peer, agent = info.agent_version, "identified");
-        self.shared.traffic.counts.identified(false);
-        if let Some(is_dialer) = self.unidentified.remove(&connection) {
-            self.shared
-                .traffic
-                .counts
-                .key(is_dialer, info.public_key.key_type());
-        }
-
-        let Some(Remote {
-            addr: seen,
-            is_dialled,
-            ..
-        }) = self.seen.get(&connection).cloned()
-        else {
-            return;
-        };
-        let now = Instant::now();
-
-        if self.has_contacts {
-            // On the public network, only AutoNAT may confirm an address.
-            if addrs::is_direct(&seen) {
-                self.shared
-                    .contacts
-                    .record_observed(connection, &info.observed_addr);
-            }
-        } else if !addrs::is_relayed(&seen) && self.shared.streams.has_trusted_quota(&peer) {
-            self.on_observed(&info.observed_addr, is_dialled, now);
-        }
-        self.shared.contacts.identified(peer, &info);
-
-        let is_go_cluster_peer = !self.has_contacts && !info.agent_version.starts_with(RUST_AGENT);
-        if is_go_cluster_peer && is_dialled {
-            self.redial_after_start(connection, &info.protocols);
-        }
-        if info.protocols.contains(&GOSSIP_PROTOCOL) {
-            self.update_gossip_support(peer, |remote| remote.announces_gossip = true);
-        }
-
-        self.learn_addrs(peer, &info, &seen, is_dialled, now);
-    }
-
-    /// Gives the addresses of an identified peer to the DHTs, the list of relays and the peerstore.
-    /// `seen` is the remote address of its connection, which counts too if this peer has dialled
-    /// it.
-    fn learn_addrs(
-        &mut self,
-        peer: PeerId,
-        info: &identify::Info,
-        seen: &Multiaddr,
-        is_dialled: bool,
-        now: Instant,
-    ) {
-        let claimed: Vec<Multiaddr> = info
-            .listen_addrs
-            .iter()
-            .filter_map(|addr| addrs::claimed_by(&peer, addr))
-            .collect();
-        self.on_routable(peer, &info.protocols, &claimed, seen);
-
-        let plausible: Vec<Multiaddr> = claimed
-            .into_iter()
-            .filter(|addr| addrs::is_plausible(addr, seen))
-            .collect();
-        self.track_relay(peer, &info.protocols, &plausible);
-
-        let mut store = self.shared.peerstore();
-        for addr in plausible {
-            store.add(peer, addr, Some(RECENT_TTL), now);
-        }
-        if is_dialled && let Some(addr) = addrs::claimed_by(&peer, seen) {
-            store.add(peer, addr, Some(RECENT_TTL), now);
-        }
-        store.set_connected(&peer, self.swarm.is_connected(&peer), now);
     }
 }

@@ -76,6 +76,12 @@ impl ClusterView {
         }
     }
 
+    /// Returns a function that lists the IDs of the IPFS nodes of all members.
+    pub(super) fn all_nodes(&self) -> net::Members {
+        let members = Arc::clone(&self.members);
+        Arc::new(move || members().iter().map(|member| member.node.peer).collect())
+    }
+
     /// Returns a function that lists the IPFS nodes of the trusted members.
     pub(super) fn trusted_nodes(&self) -> Members {
         let members = Arc::clone(&self.members);

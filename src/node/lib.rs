@@ -521,6 +521,7 @@ impl Node {
             denylist.set_members(view.trusted_nodes());
         }
         self.core.swarm.set_members(view.trusted_nodes());
+        self.core.swarm.network().never_ban(view.all_nodes());
         self.core.cluster.set_view(view);
     }
 

@@ -1,7 +1,6 @@
 //! Decides which addresses are tested and when, and what the results mean. It uses neither sockets
 //! nor clocks.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -50,7 +49,7 @@ pub(super) fn candidates(
     for is_v4 in [true, false] {
         let ips = observed.iter().filter_map(|addr| addrs::ip(addr));
         for ip in most_frequent(ips.filter(|ip| ip.is_ipv4() == is_v4)) {
-            found.extend(listeners_at(ip, listening));
+            found.extend(addrs::listeners_at(ip, listening));
         }
     }
     if listening.iter().any(|own| !addrs::is_loopback(own)) {
@@ -66,25 +65,8 @@ pub(super) fn candidates(
     candidates
 }
 
-/// Returns the listen addresses of the IP version of `ip`, with `ip` in place of their own address.
-/// Listeners on a loopback address are left out.
-fn listeners_at(ip: IpAddr, listening: &[Multiaddr]) -> impl Iterator<Item = Multiaddr> {
-    let is_exposed = move |own: IpAddr| own.is_ipv4() == ip.is_ipv4() && !own.is_loopback();
-    listening
-        .iter()
-        .filter(move |own| addrs::ip(own).is_some_and(is_exposed))
-        .filter_map(move |own| own.replace(0, |_| Some(ip.into())))
-}
-
 fn most_frequent<T: Ord>(items: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
-    let mut counts: BTreeMap<T, usize> = BTreeMap::new();
-    for item in items {
-        *counts.entry(item).or_default() += 1;
-    }
-
-    let mut counts: Vec<(T, usize)> = counts.into_iter().collect();
-    counts.sort_by_key(|(_, n)| Reverse(*n));
-    counts.into_iter().take(MAX_OBSERVED).map(|(item, _)| item)
+    addrs::by_frequency(items).take(MAX_OBSERVED)
 }
 
 /// The test results of the candidates.

@@ -1,18 +1,19 @@
 //! Asks one server to dial one address, with AutoNAT version 2, or else version 1.
 //! See <https://github.com/libp2p/specs/tree/master/autonat>.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_types::{Multiaddr, PeerId};
-use futures::{AsyncReadExt as _, AsyncWriteExt as _, StreamExt as _};
+use futures::{AsyncWriteExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use prost::Message;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use crate::framing::{self, write};
 use crate::{Error, Network, Stream, addrs};
 
 /// The protocols of a request, in order of preference.
@@ -26,10 +27,16 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_DIAL_BACKS: usize = 32;
 
+/// Time by which a response of version 1 may overtake the end of its dial-back's handshake.
+const DIAL_BACK_DELAY: Duration = Duration::from_millis(250);
+
 /// The most data that a server may demand before it dials, which it does against amplification, and
 /// the size of a part.
 const MAX_PADDING_BYTES: u64 = 100_000;
 const PADDING_PART_BYTES: usize = 4000;
+
+/// Maximum size of a message. Go allows half as much.
+const MAX_MESSAGE_BYTES: usize = 16 << 10;
 
 /// Status codes. `DIAL_ERROR` is the same in both versions.
 const V1_OK: i32 = 0;
@@ -78,10 +85,36 @@ impl Client {
     /// Tests an address. A Go server refuses UDP addresses in version 2 until its own UDP dials
     /// have succeeded, so a refusal is followed by a request in version 1.
     pub(super) async fn test(&self, server: PeerId, addr: &Multiaddr) -> Outcome {
-        match self.test_with(server, addr, &REQUESTS[..1]).await {
-            Outcome::Untested => self.test_with(server, addr, &REQUESTS[1..]).await,
-            outcome => outcome,
+        let outcome = self.test_with(server, addr, &REQUESTS[..1]).await;
+        if outcome != Outcome::Untested {
+            return outcome;
         }
+
+        let earlier = self.inbound_addrs(server);
+        let outcome = self.test_with(server, addr, &REQUESTS[1..]).await;
+
+        // Plain rust-libp2p servers, which include our older releases, leave their dial-backs open.
+        // They would reach their own limit of connections, and then report failures.
+        if outcome == Outcome::Reached {
+            sleep(DIAL_BACK_DELAY).await;
+            for dial_back in self.inbound_addrs(server).difference(&earlier) {
+                // This fails only during shutdown.
+                let _ = self
+                    .network
+                    .disconnect(server, Some(dial_back.clone()))
+                    .await;
+            }
+        }
+        outcome
+    }
+
+    /// Returns the remote addresses of the connections that a server has opened to this node.
+    fn inbound_addrs(&self, server: PeerId) -> HashSet<Multiaddr> {
+        let connections = self.network.connections().into_iter();
+        connections
+            .filter(|known| known.peer == server && !known.is_outbound)
+            .map(|known| known.addr)
+            .collect()
     }
 
     async fn test_with(
@@ -209,25 +242,8 @@ async fn dial_back(mut stream: Stream, expected: &Nonces) -> io::Result<()> {
     stream.close().await
 }
 
-async fn write(stream: &mut Stream, message: &impl Message) -> io::Result<()> {
-    stream
-        .write_all(&message.encode_length_delimited_to_vec())
-        .await?;
-    stream.flush().await
-}
-
-/// Reads a message whose length prefix has at most two bytes, which limits it to 16 KiB.
 async fn read<M: Message + Default>(stream: &mut Stream) -> io::Result<M> {
-    let mut length = [0; 2];
-    stream.read_exact(&mut length[..1]).await?;
-    if length[0] >= 0x80 {
-        stream.read_exact(&mut length[1..]).await?;
-    }
-
-    let n_bytes = prost::decode_length_delimiter(length.as_slice()).map_err(io::Error::other)?;
-    let mut bytes = vec![0; n_bytes];
-    stream.read_exact(&mut bytes).await?;
-    M::decode(bytes.as_slice()).map_err(io::Error::other)
+    framing::read(stream, MAX_MESSAGE_BYTES).await
 }
 
 #[derive(Message)]

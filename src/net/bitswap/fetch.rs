@@ -12,8 +12,7 @@
 //!
 //! A want may be limited to certain peers. No other peer is then sent anything about it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
-use std::hash::{BuildHasher as _, RandomState};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use cluster_types::{Cid, PeerId};
@@ -42,10 +41,6 @@ const REBROADCAST_EVERY: Duration = Duration::from_secs(15);
 /// first.
 const MAX_LIKELY: usize = 16;
 
-/// Number of finished wants to remember (16 bytes each), so that a block which arrives late is not
-/// mistaken for an unsolicited one.
-const MAX_ENDED: usize = 1 << 16;
-
 /// An action that the bitswap worker must perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Effect {
@@ -73,31 +68,6 @@ pub(super) struct Wants {
     n_wants: u64,
     /// The peer that sent the last block.
     last_sender: Option<PeerId>,
-    ended: Ended,
-}
-
-/// Hashes of the CIDs of recently finished wants, used to tell late blocks from unsolicited blocks.
-#[derive(Debug, Default)]
-struct Ended {
-    hasher: RandomState,
-    known: HashSet<u64>,
-    order: VecDeque<u64>,
-}
-
-impl Ended {
-    fn add(&mut self, cid: &Cid) {
-        let hash = self.hasher.hash_one(cid);
-        if !self.known.insert(hash) {
-            return;
-        }
-
-        self.order.push_back(hash);
-        if self.order.len() > MAX_ENDED
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.known.remove(&oldest);
-        }
-    }
 }
 
 #[derive(Debug)]
@@ -352,11 +322,6 @@ impl Wants {
         }
     }
 
-    /// Whether a block is wanted now or was wanted recently.
-    pub(super) fn was_wanted(&self, cid: &Cid) -> bool {
-        self.wants.contains_key(cid) || self.ended.known.contains(&self.ended.hasher.hash_one(cid))
-    }
-
     /// Emits [`Effect::Missing`] if all peers responded with DONT_HAVE, at most once per broadcast
     /// of the want.
     fn check_missing(&mut self, cid: &Cid, out: &mut Vec<Effect>) {
@@ -415,6 +380,7 @@ impl Wants {
             if let Some(wanted) = self.wants.get_mut(&cid) {
                 wanted.requests.remove(peer);
                 self.advance_want(&cid, now, out);
+                self.check_missing(&cid, out);
             }
         }
     }
@@ -636,7 +602,6 @@ impl Wants {
             return;
         };
 
-        self.ended.add(cid);
         self.timers.remove(&(wanted.check_at, *cid));
 
         let mut requests: Vec<(PeerId, Request)> = wanted.requests.into_iter().collect();

@@ -25,8 +25,9 @@ const UNTRUSTED_BYTES: Quota = Quota {
 const SMALL_MESSAGE_BYTES: usize = 4096;
 
 /// Timeout for reading a message after its first byte. There is no limit on the idle time between
-/// messages.
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// messages. Go has none here either, but gives up writing after two minutes. The third minute is
+/// for the bytes that are under way by then.
+const READ_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Timeout for writing a message. Go peers allow two minutes for large messages.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);

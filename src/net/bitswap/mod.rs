@@ -27,6 +27,7 @@ mod serve;
 mod stat;
 #[cfg(test)]
 mod tests;
+mod unwanted;
 mod worker;
 
 use std::sync::Arc;
@@ -41,6 +42,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use self::peer::Server;
 use self::stat::Counters;
 pub use self::stat::Stat;
+pub(super) use self::unwanted::UNWANTED_BUDGET_BYTES;
 pub(super) use self::worker::start;
 use super::{Error, Network, Stream};
 
@@ -94,8 +96,8 @@ pub struct Fetched {
 pub(super) struct Options {
     /// The hash function that computes the CIDs of received blocks.
     pub(super) digest: Digest,
-    /// Whether a peer that sends unsolicited blocks is disconnected and temporarily banned.
-    pub(super) bans_unsolicited: bool,
+    /// Whether a peer that exceeds its budget of unwanted blocks is temporarily banned.
+    pub(super) bans_floods: bool,
     /// The blocks to serve from startup, if any.
     pub(super) blocks: Option<Arc<dyn Blocks>>,
 }
@@ -104,7 +106,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             digest: default_digest,
-            bans_unsolicited: false,
+            bans_floods: false,
             blocks: None,
         }
     }
@@ -119,7 +121,7 @@ fn default_digest(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
 /// The bitswap state that [`Network`] handles share with the bitswap tasks.
 pub(super) struct Bitswap {
     digest: Digest,
-    bans_unsolicited: bool,
+    bans_floods: bool,
     counters: Counters,
     events: mpsc::Sender<Event>,
     cancelled: Arc<CancelledFetches>,
@@ -138,8 +140,7 @@ enum Event {
         respond_to: oneshot::Sender<(Vec<Cid>, Vec<PeerId>)>,
     },
     Received(Received),
-    /// The peer announced bitswap support, but rejected every bitswap version when a stream was
-    /// opened.
+    /// The peer rejected every bitswap version when a stream was opened.
     Unsupported(PeerId),
 }
 
@@ -156,8 +157,8 @@ struct Waiter {
 struct Received {
     peer: PeerId,
     blocks: Vec<ReceivedBlock>,
-    /// Number of blocks whose CID could not be computed. They count as unsolicited.
-    n_unverifiable: usize,
+    /// The sizes of the blocks whose CID could not be computed. They count as unwanted.
+    unverifiable: Vec<usize>,
     presences: Vec<(Cid, bool)>,
     /// Keeps the message charged to the sender's byte quota until the message has been processed.
     _budget: frames::Budget,
@@ -217,7 +218,7 @@ impl Bitswap {
 
         let bitswap = Self {
             digest: rules.digest,
-            bans_unsolicited: rules.bans_unsolicited,
+            bans_floods: rules.bans_floods,
             counters: Counters::default(),
             events,
             cancelled: Arc::default(),

@@ -35,6 +35,13 @@ const MAX_LOOK_UPS: usize = 256;
 /// that has been idle for 10 seconds, and a message that is on its way at that moment is lost.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A relay cuts a connection after 128 KiB, which would also end its hole punch. Blocks therefore
+/// wait for a direct connection, but only this long.
+const HOLE_PUNCH_WAIT: Duration = Duration::from_secs(15);
+
+/// Size of the blocks that are sent through a relay without that wait.
+const MAX_RELAYED_BYTES: usize = 16 << 10;
+
 /// The pauses before a broken stream is reopened.
 const REOPEN_BACKOFF: Policy = Policy::new(Duration::from_millis(250), Duration::from_secs(30));
 
@@ -205,6 +212,13 @@ async fn deliver(
 
     let activity = network.shared.streams.activity(&peer);
     let _transfer = (n_blocks > 0).then(|| activity.begin());
+    let streams = &network.shared.streams;
+    if n_bytes > MAX_RELAYED_BYTES {
+        let _ = tokio::time::timeout(HOLE_PUNCH_WAIT, streams.until_direct(&peer)).await;
+    }
+    // The stream may lead through a relay, or to a process that has been restarted.
+    close(stream.take_if(|(open, _)| !streams.is_on_best_link(&peer, open))).await;
+
     if let Err(e) = send(network, peer, stream, responses).await {
         debug!(target: "bitswap", %peer, "cannot answer: {e}");
         *stream = None;
@@ -497,7 +511,19 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
         let opened_at = tokio::time::Instant::now();
         let failure = match network.open_connected(peer, &PROTOCOLS).await {
             Ok((mut stream, protocol)) => {
-                match write_wants(&mut stream, protocol, &outbox, was_broken).await {
+                let streams = &network.shared.streams;
+                let is_relayed = streams.is_relayed(&peer, &stream);
+                let written = tokio::select! {
+                    written = write_wants(&mut stream, protocol, &outbox, was_broken) => written,
+                    // Go does not respond through a relay, and may have dropped the wants.
+                    () = streams.until_direct(&peer), if is_relayed => {
+                        outbox.resend_all();
+                        was_broken = true;
+                        continue;
+                    }
+                };
+
+                match written {
                     Ok(()) => {
                         close(Some((stream, protocol))).await;
                         backoff.reset();

@@ -111,6 +111,8 @@ impl Wantlist {
             return;
         }
 
+        // Go also evicts wants of a lower priority. Peers give newer wants the lower priorities, so
+        // dropping the new one has the same effect, and its sender repeats it.
         if self.wants.len() >= MAX_WANTS {
             let Some((_, oldest)) = self.idle.pop_first() else {
                 return;

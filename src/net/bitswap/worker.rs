@@ -11,12 +11,13 @@ use cluster_types::{Cid, PeerId};
 use tokio::sync::{broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
-use wire::bitswap_pb::{Message, Part};
+use wire::bitswap_pb::{Message, Part, Want};
 
-use super::super::PeerEvent;
+use super::super::{Cmd, PeerEvent};
 use super::fetch::{Effect, Wants};
 use super::frames::{self, Allowance, Budget, Reader};
 use super::peer::{self, Outbox};
+use super::unwanted::Unwanted;
 use super::{
     Error, Event, Fetched, Network, PROTOCOLS, Received, ReceivedBlock, Stream, Waiter, compute_cid,
 };
@@ -80,6 +81,9 @@ struct Worker {
 struct Peer {
     outbox: Arc<Outbox>,
     stop: CancellationToken,
+    unwanted: Unwanted,
+    /// Whether the peer had announced bitswap when its task started.
+    was_announced: bool,
 }
 
 impl Worker {
@@ -132,7 +136,7 @@ impl Worker {
                 let _ = respond_to.send((self.waiting.keys().copied().collect(), peers));
             }
             Event::Received(received) => self.on_received(received),
-            Event::Unsupported(peer) => self.forget(peer),
+            Event::Unsupported(peer) => self.on_unsupported(peer),
         }
     }
 
@@ -142,33 +146,37 @@ impl Worker {
         // A peer that sends responses supports bitswap, even if it has not announced the protocol.
         self.add_peer(peer);
 
-        let mut n_unasked = received.n_unverifiable;
-        for block in received.blocks {
-            if self.deliver(peer, &block, now) {
-                continue;
-            }
-
-            let counters = &self.network.shared.bitswap.counters;
-            counters.received_duplicate(block.data.len());
-            if !block.cids().any(|cid| self.wants.was_wanted(&cid)) {
-                n_unasked += 1;
-            }
+        for n_bytes in received.unverifiable {
+            self.discard(peer, n_bytes, now);
         }
-
-        if n_unasked > 0 && self.network.shared.bitswap.bans_unsolicited {
-            warn!(
-                target: "bitswap",
-                %peer,
-                n_unasked,
-                "dropping a peer that sends blocks nobody asked for"
-            );
-            self.network.ban(peer);
-            return;
+        for block in received.blocks {
+            if !self.deliver(peer, &block, now) {
+                let counters = &self.network.shared.bitswap.counters;
+                counters.received_duplicate(block.data.len());
+                self.discard(peer, block.data.len(), now);
+            } else if let Some(known) = self.peers.get_mut(&peer) {
+                known.unwanted.on_wanted_block();
+            }
         }
 
         for (cid, has) in received.presences {
             self.wants
                 .on_presence(peer, &cid, has, now, &mut self.effects);
+        }
+    }
+
+    /// Charges an unwanted block to its sender, and reports a sender that exceeds its budget.
+    fn discard(&mut self, peer: PeerId, n_bytes: usize, now: Instant) {
+        let Some(known) = self.peers.get_mut(&peer) else {
+            return;
+        };
+
+        let is_flooding = known.unwanted.on_unwanted_block(n_bytes, now);
+        if is_flooding
+            && self.network.shared.bitswap.bans_floods
+            && let Err(cause) = self.network.command(Cmd::Flooded { peer })
+        {
+            warn!(target: "node", "cannot ban {peer}, which sends unwanted blocks: {cause}");
         }
     }
 
@@ -215,7 +223,9 @@ impl Worker {
 
     fn on_peer_event(&mut self, event: Result<PeerEvent, broadcast::error::RecvError>) {
         match event {
-            Ok(PeerEvent::Connected(_)) | Err(broadcast::error::RecvError::Closed) => {}
+            Err(broadcast::error::RecvError::Closed) => {}
+            // Identify may be slow or fail, so a peer is asked until it is known to lack bitswap.
+            Ok(PeerEvent::Connected(peer)) => self.add_peer(peer),
             Ok(PeerEvent::Identified(peer)) => self.on_identified(peer),
             // Ignore a stale disconnect event if the peer has already reconnected.
             Ok(PeerEvent::Disconnected(peer))
@@ -242,15 +252,31 @@ impl Worker {
             self.on_disconnected(peer);
         }
         for peer in connected {
+            self.add_peer(peer);
+        }
+    }
+
+    fn announces_bitswap(&self, peer: &PeerId) -> bool {
+        PROTOCOLS
+            .iter()
+            .any(|protocol| self.network.speaks(peer, protocol))
+    }
+
+    fn on_unsupported(&mut self, peer: PeerId) {
+        let was_early = self
+            .peers
+            .get(&peer)
+            .is_some_and(|known| !known.was_announced);
+        self.forget(peer);
+
+        // A starting peer may have refused the stream just before it announced bitswap.
+        if was_early {
             self.on_identified(peer);
         }
     }
 
     fn on_identified(&mut self, peer: PeerId) {
-        let speaks_bitswap = PROTOCOLS
-            .iter()
-            .any(|protocol| self.network.speaks(&peer, protocol));
-        if speaks_bitswap {
+        if self.announces_bitswap(&peer) {
             self.add_peer(peer);
         } else {
             self.forget(peer);
@@ -278,7 +304,13 @@ impl Worker {
             }
         });
 
-        self.peers.insert(peer, Peer { outbox, stop });
+        let known = Peer {
+            outbox,
+            stop,
+            unwanted: Unwanted::new(Instant::now()),
+            was_announced: self.announces_bitswap(&peer),
+        };
+        self.peers.insert(peer, known);
         self.wants.peer_up(peer, Instant::now(), &mut self.effects);
     }
 
@@ -307,7 +339,7 @@ impl Worker {
                     continue;
                 }
             };
-            let Some(known) = self.peers.get(&peer) else {
+            let Some(known) = self.peers.get_mut(&peer) else {
                 continue;
             };
 
@@ -317,7 +349,12 @@ impl Worker {
                     want,
                     priority,
                     ..
-                } => known.outbox.ask(cid, want, priority),
+                } => {
+                    if want == Want::Block {
+                        known.unwanted.on_request();
+                    }
+                    known.outbox.ask(cid, want, priority);
+                }
                 Effect::Cancel { cid, .. } => known.outbox.cancel(&cid),
                 Effect::Forget { cid, .. } => known.outbox.forget(&cid),
                 Effect::Missing { .. } => {}
@@ -432,7 +469,7 @@ async fn read(
             bitswap.server.wanted(peer, &message, network, tasks);
         }
 
-        let n_blocks = received.blocks.len() + received.n_unverifiable;
+        let n_blocks = received.blocks.len() + received.unverifiable.len();
         bitswap.counters.received(n_blocks, n_data_bytes);
         if n_data_bytes > 0 {
             let activity = network.shared.streams.activity(&peer);
@@ -455,7 +492,7 @@ impl Received {
         Self {
             peer,
             blocks: Vec::new(),
-            n_unverifiable: 0,
+            unverifiable: Vec::new(),
             presences: Vec::new(),
             _budget: budget,
         }
@@ -464,7 +501,7 @@ impl Received {
     /// Adds the block `data` of `message`. Without a `cid`, it only counts as unverifiable.
     fn add_block(&mut self, cid: Option<Cid>, other: Option<Cid>, message: &Bytes, data: &[u8]) {
         let Some(cid) = cid else {
-            self.n_unverifiable += 1;
+            self.unverifiable.push(data.len());
             return;
         };
 

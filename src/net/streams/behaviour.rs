@@ -22,14 +22,14 @@ use libp2p::swarm::{
     DialFailure, FromSwarm, ListenFailure, NetworkBehaviour, StreamProtocol, StreamUpgradeError,
     SubstreamProtocol, THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::PollSender;
 use tracing::debug;
 
 use super::super::addrs;
 use super::{
     Activity, GUARANTEED_INBOUND, Link, NEGOTIATION_TIMEOUT, NegotiationError, Peer, PeerEvent,
-    PendingOpen, Request, Stream, Streams,
+    PendingOpen, Request, Route, Stream, Streams,
 };
 
 /// Registers and unregisters connections in [`Streams`].
@@ -44,12 +44,7 @@ impl Behaviour {
 }
 
 impl Streams {
-    fn handler(
-        self: &Arc<Self>,
-        connection: ConnectionId,
-        peer: PeerId,
-        addr: &Multiaddr,
-    ) -> Handler {
+    fn handler(self: &Arc<Self>, connection: ConnectionId, peer: PeerId, route: Route) -> Handler {
         // The peer's outbound stream quota limits the number of pending requests to open a stream,
         // so it is also the capacity of this channel.
         let (requests, inbox) = mpsc::channel(self.max_outbound_per_peer);
@@ -61,14 +56,15 @@ impl Streams {
             inbound: Arc::new(Semaphore::new(self.max_inbound_per_peer)),
             outbound: Arc::new(Semaphore::new(self.max_outbound_per_peer)),
             activity: Arc::default(),
+            links_changed: watch::Sender::default(),
         });
 
-        let is_relayed = addrs::is_relayed(addr);
         known.links.push(Link {
             connection,
-            is_relayed,
+            route,
             requests: requests.clone(),
         });
+        known.links_changed.send_replace(());
 
         Handler {
             peer,
@@ -90,12 +86,13 @@ impl Streams {
         };
 
         known.links.retain(|link| link.connection != connection);
+        known.links_changed.send_replace(());
         if known.links.is_empty() {
             state.peers.remove(peer);
         }
     }
 
-    fn on_identified(&self, peer: PeerId, protocols: &HashSet<StreamProtocol>) {
+    pub(crate) fn on_identified(&self, peer: PeerId, protocols: &HashSet<StreamProtocol>) {
         {
             let mut state = self.write();
             let Some(known) = state.peers.get_mut(&peer) else {
@@ -115,10 +112,15 @@ impl NetworkBehaviour for Behaviour {
         &mut self,
         connection: ConnectionId,
         peer: PeerId,
+        local: &Multiaddr,
         _: &Multiaddr,
-        remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(self.streams.handler(connection, peer, remote))
+        let route = if addrs::is_relayed(local) {
+            Route::AcceptedCircuit
+        } else {
+            Route::Direct
+        };
+        Ok(self.streams.handler(connection, peer, route))
     }
 
     fn handle_established_outbound_connection(
@@ -129,7 +131,12 @@ impl NetworkBehaviour for Behaviour {
         _: Endpoint,
         _: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(self.streams.handler(connection, peer, addr))
+        let route = if addrs::is_relayed(addr) {
+            Route::DialledCircuit
+        } else {
+            Route::Direct
+        };
+        Ok(self.streams.handler(connection, peer, route))
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {

@@ -18,6 +18,7 @@
 //! - Dropping a [`Stream`] that was not closed resets it.
 
 mod behaviour;
+mod links;
 #[cfg(test)]
 mod tests;
 mod transfer;
@@ -33,9 +34,10 @@ use cluster_types::PeerId;
 use futures::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use libp2p::swarm::{ConnectionId, StreamProtocol};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, mpsc, oneshot, watch};
 
 pub(super) use self::behaviour::Behaviour;
+use self::links::{Link, Route};
 pub(super) use self::transfer::Activity;
 use self::transfer::{Transfer, is_long_lived};
 use super::admission::Pool;
@@ -64,7 +66,7 @@ const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The protocol with which a connection is probed, and the most that is read of the response. Every
 /// peer serves it.
-const IDENTIFY: &str = "/ipfs/id/1.0.0";
+pub(super) const IDENTIFY: &str = "/ipfs/id/1.0.0";
 const MAX_PROBE_BYTES: u64 = 8 << 10;
 
 /// Capacity of the peer event channel. A restart of a large cluster produces a few events per peer.
@@ -131,19 +133,13 @@ struct State {
 
 /// The connections, protocols and stream quotas of a connected peer.
 struct Peer {
+    /// The connections, in the order in which they were established.
     links: Vec<Link>,
+    links_changed: watch::Sender<()>,
     protocols: HashSet<StreamProtocol>,
     inbound: Arc<Semaphore>,
     outbound: Arc<Semaphore>,
     activity: Arc<Activity>,
-}
-
-/// A handle for sending requests to the handler of one connection.
-#[derive(Clone)]
-pub(super) struct Link {
-    connection: ConnectionId,
-    is_relayed: bool,
-    requests: mpsc::Sender<Request>,
 }
 
 /// Requests to the handler of a connection.
@@ -215,35 +211,10 @@ impl Streams {
         self.state.write()
     }
 
-    /// Returns a connection to a peer and the peer's outbound stream quota. The newest direct
-    /// connection is preferred, because an older one may lead to an address that the peer has left.
-    pub(super) fn link(&self, peer: &PeerId) -> Option<(Link, Arc<Semaphore>)> {
-        let state = self.read();
-        let peer = state.peers.get(peer)?;
-
-        let open_links = || {
-            peer.links
-                .iter()
-                .rev()
-                .filter(|link| !link.requests.is_closed())
-        };
-        let link = open_links()
-            .find(|link| !link.is_relayed)
-            .or_else(|| open_links().next())?;
-        Some((link.clone(), Arc::clone(&peer.outbound)))
-    }
-
     /// Resolves when the peer has sent anything in response to a new stream on `connection`, or the
     /// connection is closed.
     pub(super) async fn probe(&self, peer: &PeerId, connection: ConnectionId) {
-        let Some(link) = self.link_on(peer, connection) else {
-            return;
-        };
-
-        // The probe has a quota of its own, so that busy streams do not make a connection look
-        // dead.
-        let quota = Arc::new(Semaphore::new(1));
-        let Some(Ok((mut stream, _))) = self.request((link, quota), &[IDENTIFY]).await else {
+        let Some(mut stream) = self.open_on(peer, connection, IDENTIFY).await else {
             return;
         };
 
@@ -252,13 +223,18 @@ impl Streams {
         let _ = futures::io::copy(response, &mut futures::io::sink()).await;
     }
 
-    fn link_on(&self, peer: &PeerId, connection: ConnectionId) -> Option<Link> {
-        let state = self.read();
-        let links = &state.peers.get(peer)?.links;
-        links
-            .iter()
-            .find(|link| link.connection == connection)
-            .cloned()
+    /// Opens a stream on one particular connection. The stream has a quota of its own, so that busy
+    /// streams do not hold up the management of connections.
+    pub(super) async fn open_on(
+        &self,
+        peer: &PeerId,
+        connection: ConnectionId,
+        protocol: &'static str,
+    ) -> Option<Stream> {
+        let link = self.link_on(peer, connection)?;
+        let quota = Arc::new(Semaphore::new(1));
+        let (stream, _) = self.request((link, quota), &[protocol]).await?.ok()?;
+        Some(stream)
     }
 
     /// Returns the record of a peer's active transfers. For a disconnected peer, returns an empty
@@ -403,6 +379,7 @@ impl Network {
                     }
                 };
 
+                let requests = link.0.requests.clone();
                 match streams.request(link, protocols).await {
                     Some(Ok(opened)) => return Ok(opened),
                     Some(Err(NegotiationError::Unsupported)) => {
@@ -412,7 +389,11 @@ impl Network {
                         });
                     }
                     Some(Err(NegotiationError::Timeout(limit))) => return Err(silent(limit)),
-                    Some(Err(NegotiationError::Failed(reason))) => return Err(failed(reason)),
+                    Some(Err(NegotiationError::Failed(reason))) => {
+                        if !is_closed(&requests).await {
+                            return Err(failed(reason));
+                        }
+                    }
                     None => {}
                 }
             }
@@ -492,9 +473,7 @@ impl Stream {
     /// Whether the stream's connection is closed, in which case an EOF may mean truncated data. The
     /// result is reliable once a read has returned EOF.
     pub async fn is_cut(&mut self) -> bool {
-        let (respond_to, answer) = oneshot::channel();
-        let sent = self.requests.send(Request::Probe { respond_to }).await;
-        sent.is_err() || answer.await.is_err()
+        is_closed(&self.requests).await
     }
 
     fn inner(&mut self) -> io::Result<Pin<&mut libp2p::Stream>> {
@@ -503,6 +482,13 @@ impl Stream {
             None => Err(io::ErrorKind::NotConnected.into()),
         }
     }
+}
+
+/// Asks the handler of a connection whether the connection has closed.
+async fn is_closed(requests: &mpsc::Sender<Request>) -> bool {
+    let (respond_to, answer) = oneshot::channel();
+    let sent = requests.send(Request::Probe { respond_to }).await;
+    sent.is_err() || answer.await.is_err()
 }
 
 impl Drop for Stream {

@@ -1,4 +1,4 @@
-//! Dialling, bootstrapping and periodic connection maintenance.
+//! Bootstrapping, periodic connection maintenance, and the errors of dials.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
@@ -9,67 +9,24 @@ use libp2p::multiaddr::Protocol;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{ConnectionId, DialError};
 use tokio::sync::oneshot;
-use tracing::{debug, warn};
+use tracing::warn;
 
 use super::Worker;
 use crate::addrs::without_peer_id;
 use crate::bootstrap::{Round, TICKS_PER_PRIORITY_ROUND};
-use crate::peerstore::{RECENT_TTL, UNREACHABLE};
-use crate::{Error, addrs, rpc};
+use crate::peerstore::RECENT_TTL;
+use crate::{Error, rpc};
 
 /// Newly discovered peers are not dialled while this many dials are in progress.
 const MAX_DISCOVERED_DIALS: usize = 64;
 
-/// Maximum number of times that a connection attempt restarts because another peer has answered.
-const MAX_TAKEN_ADDRS: usize = 8;
-
 /// The start of the reason for a peer without addresses.
-const NO_ADDRESSES: &str = "no addresses";
+pub(super) const NO_ADDRESSES: &str = "no addresses";
 
 /// The start of the reason for an address at which another peer has answered, in libp2p's words.
 const WRONG_PEER: &str = "Dial error: Unexpected peer ID";
 
-/// A connection attempt, which tries direct addresses, then relays, then a DHT lookup.
-#[derive(Debug, Default)]
-pub(super) struct Dial {
-    next: Step,
-    /// Number of addresses that were known when the attempt began.
-    n_known: usize,
-    /// The error of the last dial before the DHT lookup.
-    reason: String,
-    /// Addresses at which another peer has answered.
-    taken: Vec<Multiaddr>,
-    waiting: Vec<oneshot::Sender<Result<(), Error>>>,
-}
-
-#[derive(Debug, Clone, Copy, Default)]
-enum Step {
-    /// Dial the known direct addresses.
-    #[default]
-    Direct,
-    /// Dial the known relayed addresses. Hole punching may then produce a direct connection.
-    Relayed,
-    /// Look the peer up in the DHTs, if a caller is waiting for the connection.
-    Search,
-    /// Dial again if the DHT lookup found new addresses.
-    Found,
-    Over,
-}
-
 impl Worker {
-    pub(super) fn on_dial(&mut self, peer: PeerId, respond_to: oneshot::Sender<Result<(), Error>>) {
-        if self.swarm.is_connected(&peer) {
-            let _ = respond_to.send(Ok(()));
-        } else if peer == *self.swarm.local_peer_id() {
-            let _ = respond_to.send(Err(Error::Dial {
-                peer,
-                reason: "it is this peer".to_owned(),
-            }));
-        } else {
-            self.connect(peer, Some(respond_to));
-        }
-    }
-
     pub(super) fn on_disconnect(
         &mut self,
         peer: PeerId,
@@ -98,107 +55,9 @@ impl Worker {
         }
 
         let has_capacity = self.connections.len() < self.config.marks.high
-            && self.dials.len() < MAX_DISCOVERED_DIALS;
+            && self.attempts.len() < MAX_DISCOVERED_DIALS;
         if has_capacity && peer != *self.swarm.local_peer_id() && !self.swarm.is_connected(&peer) {
-            self.connect(peer, None);
-        }
-    }
-
-    /// Starts a connection attempt, or joins the existing one. Returns whether an attempt is now in
-    /// progress.
-    pub(super) fn connect(
-        &mut self,
-        peer: PeerId,
-        respond_to: Option<oneshot::Sender<Result<(), Error>>>,
-    ) -> bool {
-        let is_new = !self.dials.contains_key(&peer);
-        self.dials
-            .entry(peer)
-            .or_default()
-            .waiting
-            .extend(respond_to);
-
-        if is_new {
-            self.advance_dial(peer, format!("{NO_ADDRESSES} are known"));
-        }
-        self.dials.contains_key(&peer)
-    }
-
-    /// Runs the next step of a connection attempt. `reason` is the error of the previous step.
-    pub(super) fn advance_dial(&mut self, peer: PeerId, mut reason: String) {
-        while let Some(dial) = self.dials.get_mut(&peer) {
-            let mut known = self.shared.peerstore().addrs(&peer, Instant::now());
-            known.retain(|addr| !dial.taken.contains(addr));
-            // Only a few addresses are dialled at a time, and the newest are the most likely to
-            // work.
-            known.reverse();
-            let (relayed, direct): (Vec<_>, Vec<_>) =
-                known.iter().cloned().partition(addrs::is_relayed);
-
-            let attempt = match dial.next {
-                Step::Direct => {
-                    dial.next = Step::Relayed;
-                    dial.n_known = known.len();
-                    self.dial_at(peer, direct)
-                }
-                Step::Relayed => {
-                    dial.next = Step::Search;
-                    if relayed.is_empty() {
-                        Err(reason.clone())
-                    } else {
-                        self.dial_at(peer, relayed)
-                    }
-                }
-                Step::Search => {
-                    dial.next = Step::Found;
-                    dial.reason = reason.clone();
-                    let is_awaited = !dial.waiting.is_empty();
-                    if is_awaited && self.look_up(peer) {
-                        Ok(())
-                    } else {
-                        Err(reason.clone())
-                    }
-                }
-                Step::Found => {
-                    dial.next = Step::Over;
-                    reason = std::mem::take(&mut dial.reason);
-                    let is_new = known.len() > dial.n_known;
-                    if is_new {
-                        self.dial_at(peer, known)
-                    } else {
-                        Err(reason.clone())
-                    }
-                }
-                Step::Over => return self.end_dial(&peer, Err(reason)),
-            };
-
-            match attempt {
-                Ok(()) => return,
-                Err(failure) => reason = failure,
-            }
-        }
-    }
-
-    fn dial_at(&mut self, peer: PeerId, addrs: Vec<Multiaddr>) -> Result<(), String> {
-        let options = DialOpts::peer_id(peer)
-            .condition(PeerCondition::DisconnectedAndNotDialing)
-            .addresses(addrs);
-
-        // The caches of identify and the DHTs would bring back an address that another peer has
-        // taken.
-        let may_use_caches = self
-            .dials
-            .get(&peer)
-            .is_none_or(|dial| dial.taken.is_empty());
-        let options = if may_use_caches {
-            options.extend_addresses_through_behaviour().build()
-        } else {
-            options.build()
-        };
-
-        match self.swarm.dial(options) {
-            Ok(()) | Err(DialError::DialPeerConditionFalse(_)) => Ok(()),
-            Err(e) => Err(reason(&e)),
+            self.connect(peer);
         }
     }
 
@@ -237,15 +96,6 @@ impl Worker {
         }
     }
 
-    /// Continues a connection attempt after its DHT lookup has finished.
-    pub(super) fn on_found(&mut self, peer: PeerId) {
-        if self.swarm.is_connected(&peer) {
-            self.end_dial(&peer, Ok(()));
-        } else {
-            self.advance_dial(peer, String::new());
-        }
-    }
-
     pub(super) fn dial_addrs_without_id(&mut self) {
         for addr in &self.without_peer_id {
             if let Err(e) = self.swarm.dial(addr.clone()) {
@@ -275,7 +125,7 @@ impl Worker {
             while let Some(peer) = round.next() {
                 if self.swarm.is_connected(&peer) {
                     round.on_ended(&peer, true);
-                } else if !self.connect(peer, None) {
+                } else if !self.connect(peer) {
                     round.on_ended(&peer, false);
                 }
             }
@@ -288,6 +138,7 @@ impl Worker {
         let now = Instant::now();
         self.n_ticks += 1;
         self.shared.peerstore().expire(now);
+        self.shared.dht.dead.lock().expire(now);
         for id in self.excess(now) {
             self.swarm.close_connection(id);
         }
@@ -318,8 +169,9 @@ impl Worker {
     }
 
     /// Returns the excess connections to close. Connections to a protected peer are exempt, and so
-    /// are those that carry an active transfer, a relay reservation or a relayed connection.
-    fn excess(&self, now: Instant) -> Vec<ConnectionId> {
+    /// are those that carry an active transfer, a relay reservation or a relayed connection. Others
+    /// look for this peer at its closest DHT servers, so those connections are closed last.
+    fn excess(&mut self, now: Instant) -> Vec<ConnectionId> {
         if self.connections.len() <= self.config.marks.high {
             return Vec::new();
         }
@@ -330,77 +182,11 @@ impl Worker {
             protected.extend(members());
         }
 
+        let neighbours = self.dht_neighbours();
         let is_protected =
             |peer: &PeerId| protected.contains(peer) || self.shared.streams.is_busy(peer, now);
         self.connections
-            .excess(self.config.marks, is_protected, now)
-    }
-
-    pub(super) fn on_dial_failed(&mut self, peer: Option<PeerId>, error: &DialError) {
-        let Some(peer) = peer else {
-            debug!(target: "pstoremgr", "cannot connect: {}", reason(error));
-            return;
-        };
-        debug!(target: "pstoremgr", %peer, "cannot connect: {}", reason(error));
-
-        if self.swarm.is_connected(&peer) {
-            self.end_dial(&peer, Ok(()));
-            return;
-        }
-        // A DHT lookup makes its own dials. Their failures must not move the connection attempt to
-        // its next step.
-        if self.is_searched(&peer) {
-            return;
-        }
-
-        if let DialError::WrongPeerId { address, .. } = error {
-            self.skip_taken_address(&peer, without_peer_id(address));
-        }
-        self.advance_dial(peer, reason(error));
-    }
-
-    /// Restarts a connection attempt without an address at which another peer has answered. libp2p
-    /// gives up all other addresses after the first handshake, even if that was with the wrong
-    /// peer.
-    fn skip_taken_address(&mut self, peer: &PeerId, addr: Multiaddr) {
-        let known = self.shared.peerstore().addrs(peer, Instant::now());
-        let Some(dial) = self.dials.get_mut(peer) else {
-            return;
-        };
-
-        let may_restart = !dial.taken.contains(&addr) && dial.taken.len() < MAX_TAKEN_ADDRS;
-        let has_other = known
-            .iter()
-            .any(|other| *other != addr && !dial.taken.contains(other));
-        if may_restart && has_other {
-            dial.taken.push(addr);
-            dial.next = Step::Direct;
-        }
-    }
-
-    /// Completes a connection attempt, and reports the result to the waiting callers and to any
-    /// bootstrap in progress.
-    pub(super) fn end_dial(&mut self, peer: &PeerId, result: Result<(), String>) {
-        if let Some(dial) = self.dials.remove(peer) {
-            if result.is_err() {
-                self.shared.peerstore().set_priority(*peer, UNREACHABLE);
-            }
-            for respond_to in dial.waiting {
-                let result = result.clone().map_err(|reason| Error::Dial {
-                    peer: *peer,
-                    reason,
-                });
-                let _ = respond_to.send(result);
-            }
-        }
-
-        let mut was_ours = false;
-        for round in &mut self.rounds {
-            was_ours |= round.on_ended(peer, result.is_ok());
-        }
-        if was_ours {
-            self.advance_rounds();
-        }
+            .excess(self.config.marks, is_protected, &neighbours, now)
     }
 }
 

@@ -21,6 +21,9 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of announced addresses that other peers have observed.
 const MAX_OBSERVED: usize = 8;
 
+/// Number of addresses that libp2p sends in identify. Beyond it, libp2p would drop the oldest.
+const MAX_IDENTIFY_ADDRS: usize = 20;
+
 impl Worker {
     /// Binds all listen addresses and waits until each listener has reported an address.
     pub(crate) async fn listen(&mut self) -> Result<(), Error> {
@@ -188,6 +191,7 @@ impl Worker {
             .iter()
             .chain(&self.reach.confirmed)
             .chain(&self.reach.tested)
+            .chain(self.reach.relayed_addrs())
             .chain(self.observed.keys());
         let OpenOptions {
             announce,
@@ -200,18 +204,21 @@ impl Worker {
         announced.retain(|addr| !append_announce.contains(addr));
         announced.extend_from_slice(append_announce);
 
+        let configured_first = append_announce.iter().chain(&announced).cloned();
+        let in_identify = addrs::most_useful(configured_first, MAX_IDENTIFY_ADDRS);
         let expired: Vec<Multiaddr> = self
             .swarm
             .external_addresses()
-            .filter(|addr| !announced.contains(addr))
+            .filter(|addr| !in_identify.contains(addr))
             .cloned()
             .collect();
         for addr in &expired {
             self.swarm.remove_external_address(addr);
         }
-        for addr in &announced {
-            if !self.swarm.external_addresses().any(|known| known == addr) {
-                self.swarm.add_external_address(addr.clone());
+        for addr in in_identify {
+            // An address that libp2p has added by itself may have displaced any of these.
+            if !expired.is_empty() || !self.swarm.external_addresses().any(|known| *known == addr) {
+                self.swarm.add_external_address(addr);
             }
         }
 
@@ -219,7 +226,6 @@ impl Worker {
         let is_changed = *self.shared.announced.read() != announced;
         if is_changed {
             *self.shared.announced.write() = announced;
-            // libp2p tells connected peers only about changes of the listen addresses.
             let peers: Vec<_> = self.swarm.connected_peers().copied().collect();
             self.swarm.behaviour_mut().identify.push(peers);
         }

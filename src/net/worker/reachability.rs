@@ -13,12 +13,11 @@ use libp2p::core::ConnectedPoint;
 use libp2p::core::transport::ListenerId;
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::ConnectionId;
-use libp2p::{StreamProtocol, autonat, dcutr, kad, relay, upnp};
+use libp2p::{StreamProtocol, autonat, kad, relay, upnp};
 use tracing::{debug, error, info};
 
 use super::Worker;
 use crate::addrs;
-use crate::addrs::Reach;
 use crate::autonat::Verdict;
 
 /// Protocol id that identifies a peer as a circuit relay.
@@ -30,20 +29,26 @@ const MAX_RELAYS: usize = 2;
 /// Maximum number of connected relays that are tracked as candidates.
 const MAX_KNOWN_RELAYS: usize = 64;
 
+/// Number of a relay's addresses that are announced: TCP, QUIC and WebSockets, in both IP versions.
+const MAX_ADDRS_PER_RELAY: usize = 6;
+
 /// Maximum number of confirmed external addresses.
 const MAX_CONFIRMED: usize = 16;
 
 /// The reachability of this peer and the state of its relays.
 #[derive(Debug, Default)]
 pub(super) struct Reachability {
-    /// External addresses confirmed by AutoNAT, a UPnP gateway or a relay.
+    /// External addresses confirmed by AutoNAT or a UPnP gateway.
     pub(super) confirmed: BTreeSet<Multiaddr>,
     /// The addresses of the embedded node that the `autonat` module has found reachable.
     pub(super) tested: BTreeSet<Multiaddr>,
     /// Whether AutoNAT found this peer unreachable, so that it needs relays.
     is_private: bool,
-    /// The connected peers that offer a relay service, with one address each.
-    relays: HashMap<PeerId, Multiaddr>,
+    /// The connected peers that offer a relay service, with the circuit addresses that this peer
+    /// would have there.
+    relays: HashMap<PeerId, Vec<Multiaddr>>,
+    /// The relays that have accepted a reservation.
+    accepted: HashSet<PeerId>,
     /// The relays on which this peer has requested a reservation, by the id of the listener that
     /// uses each relay.
     reservations: HashMap<ListenerId, PeerId>,
@@ -66,6 +71,14 @@ impl Reachability {
             .copied()
     }
 
+    /// Returns the addresses at which this peer's relays accept circuits to it.
+    pub(super) fn relayed_addrs(&self) -> impl Iterator<Item = &Multiaddr> {
+        let accepted = self.accepted.iter();
+        accepted
+            .filter_map(|relay| self.relays.get(relay))
+            .flatten()
+    }
+
     /// Records the relay of a new connection, if it has one.
     pub(super) fn opened(&mut self, connection: ConnectionId, endpoint: &ConnectedPoint) {
         let (ConnectedPoint::Dialer { address, .. }
@@ -73,14 +86,7 @@ impl Reachability {
             local_addr: address,
             ..
         }) = endpoint;
-        let relay = address
-            .iter()
-            .take_while(|part| *part != Protocol::P2pCircuit)
-            .last();
-
-        if let Some(Protocol::P2p(relay)) = relay
-            && addrs::is_relayed(address)
-        {
+        if let Some((relay, _)) = addrs::relay_of(address) {
             self.circuits.insert(connection, relay);
         }
     }
@@ -172,7 +178,7 @@ impl Worker {
     /// relays.
     pub(super) fn make_private(&mut self) {
         self.reach.is_private = true;
-        self.reach.confirmed.retain(addrs::is_relayed);
+        self.reach.confirmed.clear();
         self.set_public(false);
         self.announce();
         self.find_relays();
@@ -204,7 +210,7 @@ impl Worker {
         }
     }
 
-    pub(super) fn on_relay_client(&self, event: relay::client::Event) {
+    pub(super) fn on_relay_client(&mut self, event: relay::client::Event) {
         if let relay::client::Event::ReservationReqAccepted {
             relay_peer_id,
             renewal: false,
@@ -212,31 +218,25 @@ impl Worker {
         } = event
         {
             info!(target: "relay", relay = %relay_peer_id, "others reach us through a relay");
+            self.reach.accepted.insert(relay_peer_id);
+            self.announce();
+
+            // Others ask the servers closest to this peer's ID for its addresses. The lookup
+            // connects to those servers, so that they learn the new ones.
+            let local_peer = *self.swarm.local_peer_id();
+            self.swarm.behaviour_mut().wan.get_closest_peers(local_peer);
         }
     }
 
-    pub(super) fn on_hole_punched(&self, event: dcutr::Event) {
-        match event.result {
-            Ok(_) => {
-                debug!(target: "p2p-holepunch", peer = %event.remote_peer_id, "direct connection");
-            }
-            Err(e) => {
-                debug!(
-                    target: "p2p-holepunch",
-                    peer = %event.remote_peer_id,
-                    "no direct connection: {e}"
-                );
-            }
-        }
-    }
-
-    /// Announces an external address that AutoNAT, a UPnP gateway or a relay has confirmed.
+    /// Announces an external address that AutoNAT or a UPnP gateway has confirmed. libp2p also
+    /// confirms one address of each relay, but [`Reachability::relayed_addrs`] has them all.
     pub(super) fn on_confirmed(&mut self, addr: &Multiaddr) {
         let addr =
             addrs::claimed_by(self.swarm.local_peer_id(), addr).unwrap_or_else(|| addr.clone());
-        if self.reach.confirmed.len() < MAX_CONFIRMED && self.reach.confirmed.insert(addr) {
-            self.announce();
+        if !addrs::is_relayed(&addr) && self.reach.confirmed.len() < MAX_CONFIRMED {
+            self.reach.confirmed.insert(addr);
         }
+        self.announce();
     }
 
     pub(super) fn on_unconfirmed(&mut self, addr: &Multiaddr) {
@@ -262,7 +262,8 @@ impl Worker {
         }
     }
 
-    /// Records whether an identified peer is a relay. A public address of the relay is preferred.
+    /// Records whether an identified peer is a relay. Its private addresses count only if it has no
+    /// public one.
     pub(super) fn track_relay(
         &mut self,
         peer: PeerId,
@@ -273,20 +274,35 @@ impl Worker {
             return self.remove_relay(&peer);
         }
 
-        let direct = || plausible.iter().filter(|addr| !addrs::is_relayed(addr));
-        let is_public = |addr: &&Multiaddr| addrs::ip(addr).map(addrs::reach) == Some(Reach::World);
-        let Some(best) = direct().find(is_public).or_else(|| direct().next()) else {
-            return self.remove_relay(&peer);
-        };
+        let mut usable = plausible.to_vec();
+        usable.retain(|addr| addrs::is_direct(addr) && addrs::is_dialable(addr));
+        if usable.iter().any(addrs::is_public) {
+            usable.retain(addrs::is_public);
+        }
+        // A relay lists its addresses in any order, which must not change the selection.
+        usable.sort_unstable();
+        let circuits = addrs::most_useful(usable, MAX_ADDRS_PER_RELAY)
+            .into_iter()
+            .map(|addr| addr.with(Protocol::P2p(peer)).with(Protocol::P2pCircuit));
 
-        if self.reach.relays.len() < MAX_KNOWN_RELAYS {
-            self.reach.relays.insert(peer, best.clone());
-            self.find_relays();
+        let relays = &mut self.reach.relays;
+        if relays.len() < MAX_KNOWN_RELAYS || relays.contains_key(&peer) {
+            relays.insert(peer, circuits.collect());
+            self.on_relay_changed(&peer);
         }
     }
 
     pub(super) fn remove_relay(&mut self, peer: &PeerId) {
-        self.reach.relays.remove(peer);
+        if self.reach.relays.remove(peer).is_some() {
+            self.on_relay_changed(peer);
+        }
+    }
+
+    fn on_relay_changed(&mut self, relay: &PeerId) {
+        if self.reach.accepted.contains(relay) {
+            self.announce();
+        }
+        self.find_relays();
     }
 
     /// If this peer is unreachable, makes reservations on up to [`MAX_RELAYS`] known relays.
@@ -301,7 +317,7 @@ impl Worker {
             .relays
             .iter()
             .filter(|(peer, _)| !used.contains(peer))
-            .map(|(peer, addr)| (*peer, addr.clone()))
+            .filter_map(|(peer, addrs)| Some((*peer, addrs.first()?.clone())))
             .take(MAX_RELAYS.saturating_sub(used.len()))
             .collect();
 
@@ -310,9 +326,9 @@ impl Worker {
         }
     }
 
-    /// Requests a reservation on a relay by listening on its circuit address.
-    pub(super) fn reserve(&mut self, relay: PeerId, addr: Multiaddr) {
-        let addr = addr.with(Protocol::P2p(relay)).with(Protocol::P2pCircuit);
+    /// Requests a reservation on a relay by listening on its circuit address. Unlike Go, libp2p
+    /// rejects a reservation that names an unknown transport. Another relay is then tried.
+    fn reserve(&mut self, relay: PeerId, addr: Multiaddr) {
         match self.swarm.listen_on(addr.clone()) {
             Ok(id) => {
                 self.reach.reservations.insert(id, relay);
@@ -321,8 +337,7 @@ impl Worker {
         }
     }
 
-    /// Handles a closed listener. A lost relay reservation is replaced during a later maintenance
-    /// tick.
+    /// Handles a closed listener. A lost relay reservation is replaced at once.
     pub(super) fn on_listener_closed(
         &mut self,
         id: ListenerId,
@@ -335,6 +350,9 @@ impl Worker {
                 // The relay may have refused the reservation, so it is not tried again until it
                 // sends its next identify message.
                 self.reach.relays.remove(&relay);
+                self.reach.accepted.remove(&relay);
+                self.announce();
+                self.find_relays();
             }
             None => error!(target: "cluster", ?addrs, ?reason, "no longer listening"),
         }

@@ -1,63 +1,24 @@
-//! Peer routing: maintains the DHT routing tables and looks up the addresses of peers.
+//! Maintains the routing tables and the record stores of the DHTs.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::time::Instant;
 
 use cluster_types::{Multiaddr, PeerId};
 use libp2p::StreamProtocol;
-use libp2p::kad::{self, InboundRequest, QueryId, QueryResult};
+use libp2p::kad::store::RecordStore as _;
+use libp2p::kad::{self, InboundRequest, KBucketKey, ProviderRecord, Record, RecordKey};
 use tracing::debug;
 
 use super::Worker;
-use crate::dht;
-use crate::dht::{Dht, MAX_ADDRS_PER_PEER, Scope};
-use crate::peerstore::RECENT_TTL;
+use crate::dht::{Dht, LocalView, MAX_ADDRS_PER_PEER, REPLICATION, Scope};
+use crate::{Contact, addrs, dht};
 
-/// Maximum number of concurrent DHT queries for peer addresses. Further lookups are refused.
-const MAX_SEARCHES: usize = 64;
-
-/// The peer lookups in progress.
-#[derive(Debug, Default)]
-pub(super) struct Searches {
-    queries: HashMap<(Scope, QueryId), PeerId>,
-}
-
-impl Searches {
-    fn n_of(&self, peer: &PeerId) -> usize {
-        self.queries
-            .values()
-            .filter(|wanted| *wanted == peer)
-            .count()
-    }
-}
+/// Number of servers from which a lookup starts. Those beyond twenty replace dead ones.
+const FIRST_SERVERS: usize = 3 * REPLICATION;
 
 impl Worker {
-    /// Looks up a peer's addresses in each DHT whose routing table is not empty. Returns whether a
-    /// lookup is running; if so, [`Worker::on_found`] is called when it ends.
-    pub(super) fn look_up(&mut self, peer: PeerId) -> bool {
-        if self.searches.n_of(&peer) > 0 {
-            return true;
-        }
-        if self.searches.queries.len() >= MAX_SEARCHES {
-            return false;
-        }
-
-        for scope in [Scope::Wan, Scope::Lan] {
-            let dht = self.dht(scope);
-            if dht.kbuckets().next().is_some() {
-                let query = dht.get_closest_peers(peer);
-                self.searches.queries.insert((scope, query), peer);
-            }
-        }
-        self.searches.n_of(&peer) > 0
-    }
-
-    /// Whether a DHT lookup for a peer is in progress.
-    pub(super) fn is_searched(&self, peer: &PeerId) -> bool {
-        self.searches.n_of(peer) > 0
-    }
-
-    /// Adds an identified peer to the routing table of each DHT whose protocol it supports.
+    /// Adds an identified peer to the routing table of each DHT whose protocol it supports, and
+    /// removes it from the others.
     pub(super) fn on_routable(
         &mut self,
         peer: PeerId,
@@ -65,9 +26,10 @@ impl Worker {
         claimed: &[Multiaddr],
         seen: &Multiaddr,
     ) {
-        let ours: Vec<Multiaddr> = self.swarm.external_addresses().cloned().collect();
-        for scope in [Scope::Wan, Scope::Lan] {
+        let ours = self.network.listen_addrs();
+        for scope in Scope::ALL {
             if !protocols.contains(&scope.protocol()) {
+                self.dht(scope).remove_peer(&peer);
                 continue;
             }
             let addrs = dht::routable(scope, self.config.is_loopback_only, claimed, seen, &ours);
@@ -83,104 +45,106 @@ impl Worker {
 
             // The routing table never drops a peer's old addresses, so reset its entry before it
             // has too many.
-            if n_addrs(dht, &peer) + addrs.len() > MAX_ADDRS_PER_PEER {
+            if addrs_in_table(dht, &peer).len() + addrs.len() > MAX_ADDRS_PER_PEER {
                 dht.remove_peer(&peer);
             }
-            for addr in addrs.into_iter().take(MAX_ADDRS_PER_PEER) {
+            for addr in addrs {
                 dht.add_address(&peer, addr);
             }
         }
     }
 
+    /// Removes a server from the public routing table after a failed dial, so that it is no longer
+    /// named to others. A lookup must have missed it too, which shows that this peer is online. The
+    /// LAN table keeps its few servers, which usually return.
+    pub(super) fn drop_if_dead(&mut self, server: &PeerId) {
+        if self.shared.dht.dead.lock().contains(server) {
+            self.dht(Scope::Wan).remove_peer(server);
+        }
+    }
+
+    /// Returns the servers of the public DHT that are closest to this peer's ID.
+    pub(super) fn dht_neighbours(&mut self) -> Vec<PeerId> {
+        let own = KBucketKey::from(*self.swarm.local_peer_id());
+        let closest = self.dht(Scope::Wan).get_closest_local_peers(&own);
+        closest
+            .take(REPLICATION)
+            .map(KBucketKey::into_preimage)
+            .collect()
+    }
+
+    pub(super) fn read_dht(&mut self, scope: Scope, key: &RecordKey) -> LocalView {
+        let dht = self.dht(scope);
+        let target = KBucketKey::new(key.to_vec());
+        let closest = dht.get_closest_local_peers(&target).take(FIRST_SERVERS);
+        let closest: Vec<PeerId> = closest.map(KBucketKey::into_preimage).collect();
+        let servers = closest
+            .into_iter()
+            .map(|peer| Contact::claiming(peer, &addrs_in_table(dht, &peer)))
+            .collect();
+
+        let store = dht.store_mut();
+        let providers = store
+            .providers(key)
+            .iter()
+            .filter(|record| !record.is_expired(Instant::now()))
+            .map(|record| Contact::claiming(record.provider, &record.addresses))
+            .collect();
+
+        LocalView {
+            servers,
+            providers,
+            value: store.get(key).map(|record| record.value.clone()),
+        }
+    }
+
+    /// Stores a value unless it is invalid or a better one is stored. Returns whether it did.
+    pub(super) fn store_value(&mut self, scope: Scope, record: Record) -> bool {
+        let stored = self.dht(scope).store_mut().put(record);
+        if let Err(e) = &stored {
+            debug!(target: "dht", "value not kept: {e}");
+        }
+        stored.is_ok()
+    }
+
     pub(super) fn on_dht_event(&mut self, scope: Scope, event: kad::Event) {
-        match event {
-            kad::Event::OutboundQueryProgressed {
-                id, result, step, ..
-            } => {
-                self.on_progress(scope, id, result, step.last);
-            }
-            // Only the embedded node stores provider records. The cluster's swarm ignores those
-            // that Go peers send for each block of their CRDT DAG.
-            kad::Event::InboundRequest {
-                request:
-                    InboundRequest::AddProvider {
-                        record: Some(record),
-                    },
-            } if self.has_contacts => {
-                self.on_add_provider(scope, record);
-            }
-            kad::Event::InboundRequest {
-                request:
-                    InboundRequest::PutRecord {
-                        record: Some(record),
-                        ..
-                    },
-            } if self.has_contacts => {
-                self.on_put_record(scope, record);
-            }
-            _ => {}
+        // Only the embedded node stores records. The cluster's swarm ignores those that Go peers
+        // send for each block of their CRDT DAG.
+        if !self.has_contacts {
+            return;
         }
-    }
-
-    fn on_progress(&mut self, scope: Scope, id: QueryId, result: QueryResult, is_last: bool) {
-        match result {
-            QueryResult::GetClosestPeers(result) => {
-                let (Ok(kad::GetClosestPeersOk { peers, .. })
-                | Err(kad::GetClosestPeersError::Timeout { peers, .. })) = result;
-                self.on_servers(scope, id, &peers);
-                self.on_closest_peers(scope, id, peers, is_last);
-            }
-            QueryResult::GetProviders(result) => {
-                if let Ok(kad::GetProvidersOk::FoundProviders { providers, .. }) = result {
-                    self.on_providers(scope, id, providers);
-                }
-                if is_last {
-                    self.on_query_finished(scope, id, true);
-                }
-            }
-            QueryResult::GetRecord(result) => {
-                if let Ok(kad::GetRecordOk::FoundRecord(found)) = result {
-                    self.on_value(scope, id, found.record.value);
-                }
-                if is_last {
-                    self.on_query_finished(scope, id, true);
-                }
-            }
-            QueryResult::PutRecord(result) => self.on_query_finished(scope, id, result.is_ok()),
-            _ => {}
-        }
-    }
-
-    /// Stores the addresses of the wanted peer, if the query is a lookup of one. Its connection
-    /// attempt continues once the last such query has ended.
-    fn on_closest_peers(
-        &mut self,
-        scope: Scope,
-        id: QueryId,
-        peers: Vec<kad::PeerInfo>,
-        is_last: bool,
-    ) {
-        let Some(peer) = self.searches.queries.get(&(scope, id)).copied() else {
+        let kad::Event::InboundRequest { request } = event else {
             return;
         };
 
-        let found = peers
-            .into_iter()
-            .filter(|found| found.peer_id == peer)
-            .flat_map(|found| found.addrs);
-        {
-            let now = Instant::now();
-            let mut store = self.shared.peerstore();
-            for addr in found {
-                store.add(peer, addr, Some(RECENT_TTL), now);
+        match request {
+            InboundRequest::AddProvider {
+                record: Some(record),
+            } => self.store_provider(scope, record),
+            InboundRequest::PutRecord {
+                record: Some(record),
+                ..
+            } => {
+                self.store_value(scope, record);
             }
+            _ => {}
+        }
+    }
+
+    /// Stores a provider record with those of its addresses that are usable in this DHT. Go also
+    /// serves a record without any, but libp2p would not.
+    fn store_provider(&mut self, scope: Scope, mut record: ProviderRecord) {
+        let provider = record.provider;
+        let is_usable =
+            |addr: &Multiaddr| dht::is_routable_addr(scope, self.config.is_loopback_only, addr);
+        let usable = record.addresses.into_iter().filter(is_usable);
+        record.addresses = addrs::most_useful(usable, MAX_ADDRS_PER_PEER);
+        if record.addresses.is_empty() {
+            return;
         }
 
-        if is_last {
-            self.searches.queries.remove(&(scope, id));
-            if self.searches.n_of(&peer) == 0 {
-                self.on_found(peer);
-            }
+        if let Err(e) = self.dht(scope).store_mut().add_provider(record) {
+            debug!(target: "dht", peer = %provider, "provider record not kept: {e}");
         }
     }
 
@@ -193,14 +157,15 @@ impl Worker {
     }
 }
 
-fn n_addrs(dht: &mut Dht, peer: &PeerId) -> usize {
+fn addrs_in_table(dht: &mut Dht, peer: &PeerId) -> Vec<Multiaddr> {
     let Some(bucket) = dht.kbucket(*peer) else {
-        return 0;
+        return Vec::new();
     };
     bucket
         .iter()
         .find(|entry| entry.node.key.preimage() == peer)
-        .map_or(0, |entry| entry.node.value.len())
+        .map(|entry| entry.node.value.clone().into_vec())
+        .unwrap_or_default()
 }
 
 fn has_capacity(dht: &mut Dht, peer: &PeerId, addrs: &[Multiaddr]) -> bool {
@@ -210,7 +175,8 @@ fn has_capacity(dht: &mut Dht, peer: &PeerId, addrs: &[Multiaddr]) -> bool {
             if entry.node.key.preimage() == peer {
                 return true;
             }
-            known.insert(entry.node.value.first().clone());
+            let with_ip = entry.node.value.iter().find(|addr| !addrs::is_dns(addr));
+            known.extend(with_ip.cloned());
         }
     }
     dht::is_diverse(known.iter(), addrs)

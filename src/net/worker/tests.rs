@@ -42,19 +42,16 @@ async fn start_as(mut plan: Plan, change: impl FnOnce(&mut Worker)) -> TestPeer 
     let tasks = plan.tasks.clone();
     let (commands, inbox) = mpsc::channel(MAX_COMMANDS);
     let (bitswap, fetches) = Bitswap::new(std::mem::take(&mut plan.bitswap));
-    let shared = Arc::new(Shared::new(
-        Instant::now(),
-        Streams::new(local_peer, LIMIT),
-        bitswap,
-    ));
-    let mut worker = Worker::new(plan, vec![], inbox, Arc::clone(&shared)).unwrap();
-    worker.listen().await.unwrap();
-    change(&mut worker);
+    let shared = Arc::new(Shared::new(&plan, Streams::new(local_peer, LIMIT), bitswap));
     let network = Network {
         local_peer,
         commands,
         shared,
     };
+    let mut worker = Worker::new(plan, vec![], inbox, network.clone()).unwrap();
+    worker.listen().await.unwrap();
+    change(&mut worker);
+    hole_punch::start(&network, &tasks).unwrap();
     bitswap::start(&network, fetches, &tasks).unwrap();
     tasks.spawn("network", worker.run(tasks.token()));
     TestPeer { network, tasks }
@@ -101,10 +98,12 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
     let caller = start(keep_direct_addresses).await;
     let hidden_peer = hidden.network.local_peer();
     let caller_peer = caller.network.local_peer();
-    let at_relay = full_addr(&relay)
-        .with(Protocol::P2pCircuit)
-        .with(Protocol::P2p(hidden_peer));
-    assert_eq!(caller.network.add_addr(&at_relay).unwrap(), hidden_peer);
+    // Only the relay's address in the middle works.
+    let unusable = |port: u16| format!("/ip4/127.0.0.1/udp/{port}/quic-v1/p2p/{relay_peer}");
+    for of_relay in [unusable(1), full_addr(&relay).to_string(), unusable(2)] {
+        let circuit = format!("{of_relay}/p2p-circuit/p2p/{hidden_peer}");
+        caller.network.add_addr(&circuit.parse().unwrap()).unwrap();
+    }
     caller.network.dial(hidden_peer).await.unwrap();
     // After hole punching, the dialling side knows a direct address that the other side never
     // announced.
@@ -511,4 +510,37 @@ async fn discovered_peer_with_another_secret_is_not_saved() {
         own.network.peerstore_lines(),
         [full_addr(&member).to_string()]
     );
+}
+
+#[tokio::test]
+async fn a_flooding_peer_is_banned_visibly_unless_it_is_a_member() {
+    let node = start_open(|_| {}).await;
+    let flooder = start_open(|_| {}).await;
+    let peer = node.network.connect(&full_addr(&flooder)).await.unwrap();
+
+    node.network.command(Cmd::Flooded { peer }).unwrap();
+    let refusal = node.network.dial(peer).await.unwrap_err().to_string();
+    assert!(refusal.contains("it is banned"), "{refusal}");
+
+    node.network.never_ban(Arc::new(move || vec![peer]));
+    node.network.command(Cmd::Flooded { peer }).unwrap();
+    node.network.dial(peer).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_new_address_is_dialled_while_an_old_one_is_silent() {
+    let node = start_open(|_| {}).await;
+    let moved = start_open(|_| {}).await;
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = silent.local_addr().unwrap().port();
+    let old = format!("/ip4/127.0.0.1/tcp/{port}/p2p/{}", moved.id());
+    let old: Multiaddr = old.parse().unwrap();
+
+    let at_new_address = async {
+        let _socket = silent.accept().await.unwrap();
+        node.network.connect(&full_addr(&moved)).await
+    };
+    let (first, second) = tokio::join!(node.network.connect(&old), at_new_address);
+
+    assert_eq!([first.unwrap(), second.unwrap()], [moved.id(); 2]);
 }

@@ -21,7 +21,8 @@ use crate::error::Error;
 
 /// Timeout of one DNS query.
 const DNS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Shorter DNS timeout for checking whether a request's `Host` has a DNSLink record.
+/// Shorter DNS timeout for checking whether a request's `Host` has a DNSLink record. Go has none,
+/// but then a gateway without DNS would stall on every request.
 const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a failed DNSLink lookup is cached.
 const NEGATIVE_TTL: Duration = Duration::from_secs(30);

@@ -106,7 +106,7 @@ impl SignedRecord {
 }
 
 /// DHT validator: returns whether `value` is a valid IPNS record for `key` and supersedes the
-/// stored record.
+/// stored record. Go also stores public keys under `/pk/`, but current records contain their key.
 pub(crate) fn is_better(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool {
     let name = key
         .strip_prefix(DHT_KEY_PREFIX)

@@ -126,6 +126,9 @@ impl Swarm {
             tasks: tasks.clone(),
         };
         let network = Network::start_open_with(args, options).await?;
+        if is_alone {
+            net::usage::start(&network, &tasks);
+        }
 
         let announcer = Announcer::start(
             &network,

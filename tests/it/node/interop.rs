@@ -348,7 +348,7 @@ async fn is_connected(rpc: &Rpc, peer: &PeerId) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lying_peer_is_disconnected_and_stalled_peer_is_bypassed() {
+async fn wrong_block_is_discarded_and_stalled_peer_is_bypassed() {
     let embedded = EmbeddedNode::start("127.0.0.1").await;
     let tasks = Tasks::new();
     let (liar, lies) = bad_peer(&tasks).await;
@@ -371,10 +371,7 @@ async fn lying_peer_is_disconnected_and_stalled_peer_is_bypassed() {
         .await
         .unwrap_err();
     assert!(failed.contains("context deadline exceeded"), "{failed}");
-    let is_dropped = async || !is_connected(&embedded.rpc, &liar.local_peer()).await;
-    eventually("the lying peer is disconnected", is_dropped)
-        .await
-        .unwrap();
+    assert!(is_connected(&embedded.rpc, &liar.local_peer()).await);
     let stored = embedded
         .rpc
         .call_raw("block/stat", &[("arg", &cid_text), ("offline", "true")])

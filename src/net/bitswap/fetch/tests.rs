@@ -285,7 +285,6 @@ fn missing_block_is_reported_once_per_round() {
         .on_presence(b, cid(1), false)
         .on_presence(a, cid(1), false);
     assert_eq!(missed(&mut harness), 1);
-    assert!(harness.wants.was_wanted(&cid(1)) && !harness.wants.was_wanted(&cid(2)));
     harness
         .after(REBROADCAST_EVERY + FAILOVER_TIMEOUT)
         .on_presence(a, cid(1), false)
@@ -293,10 +292,6 @@ fn missing_block_is_reported_once_per_round() {
     assert_eq!(missed(&mut harness), 0);
     harness.on_presence(b, cid(1), false);
     assert_eq!(missed(&mut harness), 1);
-    harness
-        .wants
-        .cancelled(&cid(1), harness.now, &mut harness.out);
-    assert!(harness.wants.was_wanted(&cid(1)));
 }
 
 #[test]

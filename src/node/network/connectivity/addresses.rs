@@ -3,18 +3,6 @@
 use cluster_types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 
-/// Top-level domains that are reserved for private networks or commonly used in them.
-const PRIVATE_DOMAINS: [&str; 8] = [
-    "localhost",
-    "local",
-    "localdomain",
-    "internal",
-    "lan",
-    "home",
-    "arpa",
-    "svc",
-];
-
 /// Whether an address starts with an IP address of the internet.
 pub(super) fn has_public_ip(addr: &Multiaddr) -> bool {
     match addr.iter().next() {
@@ -31,21 +19,7 @@ pub(super) fn has_public_ip(addr: &Multiaddr) -> bool {
 
 /// Whether an address starts with a public IP address, or with a DNS name that may stand for one.
 pub(crate) fn may_be_public(addr: &Multiaddr) -> bool {
-    match addr.iter().next() {
-        Some(
-            Protocol::Dns(name)
-            | Protocol::Dns4(name)
-            | Protocol::Dns6(name)
-            | Protocol::Dnsaddr(name),
-        ) => {
-            let domain = name
-                .trim_end_matches('.')
-                .rsplit_once('.')
-                .map(|(_, domain)| domain.to_lowercase());
-            domain.is_some_and(|domain| !PRIVATE_DOMAINS.contains(&domain.as_str()))
-        }
-        _ => has_public_ip(addr),
-    }
+    net::has_public_name(addr) || has_public_ip(addr)
 }
 
 /// Whether an address leads through a circuit relay.
@@ -56,21 +30,6 @@ pub(super) fn is_relayed(addr: &Multiaddr) -> bool {
 /// Whether an address may be public and leads directly to its peer.
 pub(super) fn is_direct_and_public(addr: &Multiaddr) -> bool {
     may_be_public(addr) && !is_relayed(addr)
-}
-
-/// Whether an address uses a transport that the node can dial: TCP, WebSocket or plain QUIC.
-pub(super) fn is_dialable(addr: &Multiaddr) -> bool {
-    let has_foreign_part = addr.protocol_stack().any(|name| {
-        matches!(
-            name,
-            "webtransport" | "webrtc" | "webrtc-direct" | "certhash" | "quic" | "http" | "https"
-        )
-    });
-    let has_transport = addr
-        .protocol_stack()
-        .any(|name| matches!(name, "tcp" | "quic-v1" | "dnsaddr"));
-
-    has_transport && !has_foreign_part
 }
 
 #[cfg(test)]

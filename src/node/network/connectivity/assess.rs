@@ -7,13 +7,11 @@ use cluster_types::{Multiaddr, PeerId};
 use net::{Connection, Contact};
 
 use super::super::peering::split_peer;
-use super::addresses::{
-    has_public_ip, is_dialable, is_direct_and_public, is_relayed, may_be_public,
-};
+use super::addresses::{has_public_ip, is_direct_and_public, is_relayed, may_be_public};
 use super::status::DhtState;
 
 /// Protocol ID of the public DHT. Only its servers announce it.
-pub(super) const WAN_DHT: &str = "/ipfs/kad/1.0.0";
+const WAN_DHT: &str = "/ipfs/kad/1.0.0";
 
 /// Maximum number of addresses that are kept for one server.
 pub(super) const MAX_ADDRS: usize = 4;
@@ -153,7 +151,7 @@ fn server(connection: &Connection) -> Option<Server> {
 
     let is_addr_usable = *is_outbound && is_direct_and_public(addr);
     let dialled = is_addr_usable.then_some(addr);
-    let others = claimed.filter(|claimed| Some(*claimed) != dialled && is_dialable(claimed));
+    let others = claimed.filter(|claimed| Some(*claimed) != dialled && net::is_dialable(claimed));
     let addrs = dialled
         .into_iter()
         .chain(others)

@@ -4,30 +4,24 @@
 //! examined node, which names itself for every block that it stores, whether or not it has
 //! announced the block.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_types::{Cid, Multiaddr, PeerId};
 use futures::future::join_all;
-use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::identity::Keypair;
 use net::{AddressFilter, Contact, Network, OpenArgs, OpenOptions, Scope};
-use prost::Message as _;
 use tokio::time::{sleep, timeout};
 
 use super::super::fetch::{DownloadError, download_once, is_http};
-use super::super::peering::{contacts, split_peer};
-use super::addresses::{is_dialable, may_be_public};
-use super::assess::{Observation, WAN_DHT};
+use super::super::peering::contacts;
+use super::addresses::may_be_public;
+use super::assess::Observation;
 use crate::names::ipns;
 
 /// Timeout for joining the DHT, for one request to a server, and for fetching the block.
 const TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Maximum size of a server's response.
-const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Maximum number of addresses that are dialled.
 const MAX_ADDRS: usize = 32;
@@ -35,28 +29,11 @@ const MAX_ADDRS: usize = 32;
 /// Maximum number of entries to the DHT that are dialled.
 const MAX_ENTRIES: usize = 64;
 
-/// Types of DHT messages. Go: go-libp2p-kad-dht `pb/dht.proto`.
-const GET_PROVIDERS: i32 = 3;
-const FIND_NODE: i32 = 4;
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct DhtMessage {
-    #[prost(int32, tag = "1")]
-    kind: i32,
-    #[prost(bytes = "vec", tag = "2")]
-    key: Vec<u8>,
-    #[prost(message, repeated, tag = "8")]
-    closer_peers: Vec<DhtPeer>,
-    #[prost(message, repeated, tag = "9")]
-    providers: Vec<DhtPeer>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct DhtPeer {
-    #[prost(bytes = "vec", tag = "1")]
-    id: Vec<u8>,
-    #[prost(bytes = "vec", repeated, tag = "2")]
-    addrs: Vec<Vec<u8>>,
+/// What the DHT servers are asked to name for a key.
+#[derive(Clone, Copy)]
+enum Question {
+    Providers,
+    ClosestPeers,
 }
 
 /// What the DHT servers say about one node.
@@ -72,14 +49,9 @@ pub struct Sighting {
 }
 
 impl Sighting {
-    /// Adds those of the encoded addresses that are valid, public and new.
-    fn add_addrs(&mut self, encoded: Vec<Vec<u8>>) {
-        for bytes in encoded {
-            let Ok(addr) = Multiaddr::try_from(bytes) else {
-                continue;
-            };
-
-            let addr = split_peer(&addr).map_or(addr, |(_, transport)| transport);
+    /// Adds those of the addresses that are public and new.
+    fn add_addrs(&mut self, addrs: Vec<Multiaddr>) {
+        for addr in addrs {
             let has_room = self.addrs.len() < MAX_ADDRS;
             if has_room && !self.addrs.contains(&addr) && may_be_public(&addr) {
                 self.addrs.push(addr);
@@ -207,41 +179,34 @@ impl Visitor {
 
     /// Asks the servers closest to a CID whether `peer` provides it.
     pub async fn find_record(&self, cid: &Cid, peer: PeerId) -> Result<Sighting, VisitorError> {
-        self.survey(GET_PROVIDERS, cid.hash().to_bytes(), peer)
+        self.survey(Question::Providers, cid.hash().to_bytes(), peer)
             .await
     }
 
     /// Asks the servers closest to a peer ID for that peer's addresses.
     pub async fn find_peer(&self, peer: PeerId) -> Result<Sighting, VisitorError> {
-        self.survey(FIND_NODE, peer.to_bytes(), peer).await
+        self.survey(Question::ClosestPeers, peer.to_bytes(), peer)
+            .await
     }
 
     async fn survey(
         &self,
-        kind: i32,
+        question: Question,
         key: Vec<u8>,
         peer: PeerId,
     ) -> Result<Sighting, VisitorError> {
         let servers = self.network.closest_servers(Scope::Wan, &key).await?;
-        let request = DhtMessage {
-            kind,
-            key,
-            ..DhtMessage::default()
-        }
-        .encode_length_delimited_to_vec();
+        let ask = async |server| match question {
+            Question::Providers => self.network.providers_at(Scope::Wan, server, &key).await,
+            Question::ClosestPeers => self.network.closest_at(Scope::Wan, server, &key).await,
+        };
         let others = servers.iter().filter(|server| server.peer != peer);
-        let responses =
-            join_all(others.map(|server| timeout(TIMEOUT, self.ask(server, &request)))).await;
+        let responses = join_all(others.map(|server| timeout(TIMEOUT, ask(server)))).await;
 
         let mut sighting = Sighting::default();
-        for response in responses.into_iter().flatten().flatten() {
+        for named in responses.into_iter().flatten().flatten() {
             sighting.n_asked += 1;
-            let named = if kind == GET_PROVIDERS {
-                response.providers
-            } else {
-                response.closer_peers
-            };
-            if let Some(found) = named.into_iter().find(|named| named.id == peer.to_bytes()) {
+            if let Some(found) = named.into_iter().find(|named| named.peer == peer) {
                 sighting.n_naming += 1;
                 sighting.add_addrs(found.addrs);
             }
@@ -252,37 +217,6 @@ impl Visitor {
         } else {
             Ok(sighting)
         }
-    }
-
-    async fn ask(&self, server: &Contact, request: &[u8]) -> io::Result<DhtMessage> {
-        self.network
-            .dial_at(server)
-            .await
-            .map_err(io::Error::other)?;
-        let (mut stream, _) = self
-            .network
-            .open(server.peer, &[WAN_DHT])
-            .await
-            .map_err(io::Error::other)?;
-
-        stream.write_all(request).await?;
-        stream.flush().await?;
-
-        // The response starts with its length as a varint.
-        let mut prefix = Vec::new();
-        while prefix.len() < 4 && prefix.last().is_none_or(|byte| byte & 0x80 != 0) {
-            let mut byte = [0];
-            stream.read_exact(&mut byte).await?;
-            prefix.extend(byte);
-        }
-        let length = prost::decode_length_delimiter(prefix.as_slice()).map_err(io::Error::other)?;
-        if length > MAX_RESPONSE_BYTES {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-
-        let mut response = vec![0; length];
-        stream.read_exact(&mut response).await?;
-        DhtMessage::decode(response.as_slice()).map_err(io::Error::other)
     }
 
     /// Fetches a block from `peer` through exactly one address, over HTTPS or Bitswap, and returns
@@ -296,7 +230,7 @@ impl Visitor {
         if is_http(addr) {
             return Some(self.download(cid, addr).await);
         }
-        if !is_dialable(addr) {
+        if !net::is_dialable(addr) {
             return None;
         }
 

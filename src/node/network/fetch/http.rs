@@ -15,6 +15,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// `httpnet.DefaultResponseHeaderTimeout`.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Replaces both for a delegated router, which may search the DHT before it responds. Kubo allows 15
+/// seconds for the whole request.
+const ROUTER_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Timeout for a whole request, so that a server cannot hold it open by sending a byte at a time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -37,7 +41,8 @@ impl From<reqwest::Error> for HttpError {
 }
 
 /// Sends `GET` requests. It follows no redirect, because that would bypass the checks of a
-/// provider's address.
+/// provider's address. Go follows those of a router, but a router learns which CIDs the node wants,
+/// so only the operator may choose one.
 ///
 /// The clients are built on first use, because loading the system's root certificates is slow and
 /// may fail.
@@ -48,6 +53,7 @@ pub(super) struct HttpClient {
     /// without a filter.
     secure: OnceLock<Result<Client, HttpError>>,
     filter: Option<AddressFilter>,
+    is_for_routers: bool,
 }
 
 /// Resolves host names, and refuses a name that has an address in a filtered range.
@@ -68,6 +74,13 @@ impl dns::Resolve for FilteredNames {
 }
 
 impl HttpClient {
+    pub(super) fn for_routers() -> Self {
+        Self {
+            is_for_routers: true,
+            ..Self::default()
+        }
+    }
+
     /// Creates a client for URLs that strangers name. It connects to no address in the filter's
     /// ranges.
     pub(super) fn filtered(filter: &AddressFilter) -> Self {
@@ -94,10 +107,10 @@ impl HttpClient {
             None => Client::builder(),
         };
         let client = if url.starts_with("https:") {
-            self.secure.get_or_init(|| build(builder()))
+            self.secure.get_or_init(|| self.build(builder()))
         } else {
             self.plain
-                .get_or_init(|| build(builder().no_proxy().tls_certs_only([])))
+                .get_or_init(|| self.build(builder().no_proxy().tls_certs_only([])))
         };
         let client = client.as_ref().map_err(HttpError::clone)?;
 
@@ -110,18 +123,26 @@ impl HttpClient {
             outcome => outcome.map_err(HttpError::from),
         }
     }
-}
 
-fn build(builder: ClientBuilder) -> Result<Client, HttpError> {
-    builder
-        .user_agent(concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION")))
-        .redirect(redirect::Policy::none())
-        .connect_timeout(CONNECT_TIMEOUT)
-        .read_timeout(READ_TIMEOUT)
-        .timeout(REQUEST_TIMEOUT)
-        .http2_adaptive_window(true)
-        .build()
-        .map_err(HttpError::from)
+    fn build(&self, builder: ClientBuilder) -> Result<Client, HttpError> {
+        let builder = if self.is_for_routers {
+            builder
+                .connect_timeout(ROUTER_TIMEOUT)
+                .read_timeout(ROUTER_TIMEOUT)
+        } else {
+            builder
+                .connect_timeout(CONNECT_TIMEOUT)
+                .read_timeout(READ_TIMEOUT)
+        };
+
+        builder
+            .user_agent(concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION")))
+            .redirect(redirect::Policy::none())
+            .timeout(REQUEST_TIMEOUT)
+            .http2_adaptive_window(true)
+            .build()
+            .map_err(HttpError::from)
+    }
 }
 
 /// Returns the root cause of an error. reqwest's own message only says that the request failed.

@@ -27,7 +27,7 @@ const MAX_PROVIDERS: usize = 100;
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Maximum number of addresses that are taken from one provider record.
-const MAX_ADDRS: usize = 32;
+const MAX_ADDRS: usize = 64;
 
 /// A provider that a search has found.
 #[derive(Debug, PartialEq, Eq)]
@@ -230,15 +230,17 @@ impl Document<'_> {
     /// Returns the provider with those of its addresses whose protocols are known.
     fn contact(&self) -> Option<Contact> {
         let peer: PeerId = parse_peer_id(self.id.as_ref()?).ok()?;
-        let addrs = self
+        let mut addrs: Vec<Multiaddr> = self
             .addrs
             .iter()
             .flatten()
-            .filter_map(|addr| parse_multiaddr(addr).ok());
-        Some(Contact {
-            peer,
-            addrs: addrs.take(MAX_ADDRS).collect::<Vec<Multiaddr>>(),
-        })
+            .filter_map(|addr| parse_multiaddr(addr).ok())
+            .collect();
+
+        if addrs.len() > MAX_ADDRS {
+            addrs = net::most_useful(addrs, MAX_ADDRS);
+        }
+        Some(Contact { peer, addrs })
     }
 }
 

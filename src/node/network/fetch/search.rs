@@ -37,8 +37,8 @@ const MAX_ATTEMPTS: usize = 32;
 /// its connection.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Maximum number of HTTP addresses that are tried for one provider.
-const MAX_HTTP_ADDRS: usize = 4;
+/// Maximum number of HTTP addresses that are tried for one provider, as in Go.
+const MAX_HTTP_ADDRS: usize = 10;
 
 /// An attempt to reach a provider. Only an attempt over HTTP can return the block.
 type Attempt<'a> = BoxFuture<'a, Option<(Bytes, Arc<Gateway>)>>;
@@ -63,7 +63,7 @@ struct Routers {
 /// if the router fails.
 pub async fn router_lists(url: &Url, cid: Cid, peer: PeerId) -> Option<bool> {
     let router = Arc::new(Router::new(url));
-    let found = Arc::clone(&router).find(Arc::default(), cid);
+    let found = Arc::clone(&router).find(Arc::new(HttpClient::for_routers()), cid);
     let is_listed = found.any(|found| std::future::ready(found.contact.peer == peer));
     let is_listed = tokio::time::timeout(SEARCH_TIMEOUT, is_listed).await.ok()?;
     (is_listed || !router.is_failing()).then_some(is_listed)
@@ -106,7 +106,7 @@ impl Searcher {
             is_private,
             routers: Mutex::default(),
             uses_gateways: config.http_retrieval && !is_private,
-            http: Arc::default(),
+            http: Arc::new(HttpClient::for_routers()),
             searches: Semaphore::new(MAX_SEARCHES),
             gateway_searches: Semaphore::new(MAX_SEARCHES),
         };

@@ -1,11 +1,10 @@
-//! DHT content routing: stores provider records and values (such as IPNS records) for other peers,
-//! and queries them.
+//! Stores provider records and values, such as IPNS records, for other peers.
 //!
 //! The record store does no I/O except to check for local blocks. The cluster's swarm has no
 //! content, so it stores and serves no records.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::iter::Empty;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,25 +13,16 @@ use cid::multihash::Multihash;
 use cluster_types::{Cid, PeerId};
 use libp2p::kad::store::{self, RecordStore};
 use libp2p::kad::{ProviderRecord, Record, RecordKey as Key};
-use tokio::sync::{mpsc, oneshot};
 
-use super::{Blocks, Cmd, Contact, Error, Network};
-
-/// Maximum number of provider records stored for other peers, at about 300 bytes each. The oldest
-/// are evicted first.
-const MAX_RECORDS: usize = 16_384;
-
-/// Maximum number of providers stored for one block, which is enough for one DHT response.
-const MAX_PROVIDERS: usize = 20;
-
-/// Capacity of the channel that delivers the results of a DHT query to the caller.
-const MAX_FOUND: usize = 32;
+use super::providers::Providers;
+use crate::Blocks;
 
 /// Multicodec of raw blocks. A DHT key is only a multihash, so this codec is added to form a CID
 /// for local lookups.
 const RAW: u64 = 0x55;
 
-/// Maximum number of DHT values stored for other peers. The oldest are evicted first.
+/// Maximum number of DHT values stored for other peers. The oldest are evicted first. Go keeps
+/// any number on disk, but these are in memory and may have 10 KiB each.
 const MAX_VALUES: usize = 4096;
 
 /// Lifetime of a stored value unless it is republished. Go: go-libp2p-kad-dht, `MaxRecordAge`.
@@ -44,33 +34,28 @@ pub type Judge = fn(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool;
 
 /// The local blocks and the value validator that the embedded node's DHTs use.
 #[derive(Clone)]
-pub(super) struct Content {
+pub(crate) struct Content {
     /// The local blocks, for which this peer reports itself as a provider.
-    pub(super) blocks: Arc<dyn Blocks>,
-    pub(super) judge: Judge,
+    pub(crate) blocks: Arc<dyn Blocks>,
+    pub(crate) judge: Judge,
 }
 
 /// The record store of one DHT, which holds provider records and values.
-pub(super) struct Records {
+pub(crate) struct Records {
     local_peer: PeerId,
     local_content: Option<Content>,
     values: HashMap<Key, Record>,
-    by_key: HashMap<Key, Vec<(u64, ProviderRecord)>>,
-    /// All provider records in insertion order, for evicting the oldest.
-    ages: BTreeMap<u64, (Key, PeerId)>,
-    n_added: u64,
+    providers: Providers,
 }
 
 impl Records {
     /// Creates an empty store. Without `local_content`, the store rejects all records.
-    pub(super) fn new(local_peer: PeerId, local_content: Option<Content>) -> Self {
+    pub(crate) fn new(local_peer: PeerId, local_content: Option<Content>) -> Self {
         Self {
             local_peer,
             local_content,
             values: HashMap::new(),
-            by_key: HashMap::new(),
-            ages: BTreeMap::new(),
-            n_added: 0,
+            providers: Providers::default(),
         }
     }
 
@@ -82,24 +67,6 @@ impl Records {
             return false;
         };
         blocks.size(&Cid::new_v1(RAW, hash)).is_some()
-    }
-
-    /// Evicts the oldest provider records, so that one more fits under `key` and into the store.
-    fn evict_providers(&mut self, key: &Key) {
-        if let Some(known) = self.by_key.get(key)
-            && known.len() >= MAX_PROVIDERS
-            && let Some((_, oldest)) = known.first()
-        {
-            let provider = oldest.provider;
-            self.remove_provider(key, &provider);
-        }
-
-        if self.ages.len() >= MAX_RECORDS
-            && let Some((_, oldest)) = self.ages.first_key_value()
-        {
-            let (key, provider) = oldest.clone();
-            self.remove_provider(&key, &provider);
-        }
     }
 }
 
@@ -156,26 +123,12 @@ impl RecordStore for Records {
             return Err(store::Error::MaxProvidedKeys);
         }
 
-        self.remove_provider(&record.key, &record.provider);
-        self.evict_providers(&record.key);
-
-        self.ages
-            .insert(self.n_added, (record.key.clone(), record.provider));
-        self.by_key
-            .entry(record.key.clone())
-            .or_default()
-            .push((self.n_added, record));
-        self.n_added += 1;
+        self.providers.add(record, Instant::now());
         Ok(())
     }
 
     fn providers(&self, key: &Key) -> Vec<ProviderRecord> {
-        let known = self
-            .by_key
-            .get(key)
-            .into_iter()
-            .flatten()
-            .map(|(_, record)| record.clone());
+        let known = self.providers.of(key);
         let local_content = self
             .has(key)
             .then(|| ProviderRecord::new(key.clone(), self.local_peer, Vec::new()));
@@ -187,62 +140,7 @@ impl RecordStore for Records {
     }
 
     fn remove_provider(&mut self, key: &Key, provider: &PeerId) {
-        let Some(known) = self.by_key.get_mut(key) else {
-            return;
-        };
-
-        if let Some(at) = known
-            .iter()
-            .position(|(_, record)| record.provider == *provider)
-        {
-            let (age, _) = known.remove(at);
-            self.ages.remove(&age);
-        }
-        if known.is_empty() {
-            self.by_key.remove(key);
-        }
-    }
-}
-
-/// Returns the DHT key of a block, which is its multihash.
-fn key(cid: &Cid) -> Key {
-    Key::from(cid.hash().to_bytes())
-}
-
-impl Network {
-    /// Searches both DHTs for providers of a block, and yields each provider once as it is found.
-    /// The channel closes when the search ends. Dropping the receiver cancels the search.
-    pub async fn find_providers(&self, cid: &Cid) -> Result<mpsc::Receiver<Contact>, Error> {
-        let (found, providers) = mpsc::channel(MAX_FOUND);
-        let cmd = Cmd::FindProviders {
-            key: key(cid),
-            found,
-        };
-        self.commands.send(cmd).await.map_err(|_| Error::Stopped)?;
-        Ok(providers)
-    }
-
-    /// Puts a value into both DHTs. Succeeds if at least one peer accepted the value.
-    pub async fn put_value(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), Error> {
-        let (respond_to, answer) = oneshot::channel();
-        let cmd = Cmd::PutValue {
-            key: Key::from(key),
-            value,
-            respond_to,
-        };
-        self.ask(cmd, answer).await?
-    }
-
-    /// Searches both DHTs for the values of a key, and yields them unvalidated as they arrive. The
-    /// channel closes when the search ends. Dropping the receiver cancels the search.
-    pub async fn get_values(&self, key: Vec<u8>) -> Result<mpsc::Receiver<Vec<u8>>, Error> {
-        let (found, values) = mpsc::channel(MAX_FOUND);
-        let cmd = Cmd::GetValues {
-            key: Key::from(key),
-            found,
-        };
-        self.commands.send(cmd).await.map_err(|_| Error::Stopped)?;
-        Ok(values)
+        self.providers.remove(key.as_ref(), provider);
     }
 }
 
@@ -258,6 +156,10 @@ mod tests {
         fn block(&self, cid: &Cid) -> Option<Vec<u8>> {
             (cid.hash() == self.0.hash()).then(Vec::new)
         }
+    }
+
+    fn key(cid: &Cid) -> Key {
+        Key::from(cid.hash().to_bytes())
     }
 
     fn cid(n: usize) -> Cid {
@@ -304,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn provider_records_are_bounded_and_include_local_blocks() {
+    fn provider_records_include_local_blocks() {
         let local = PeerId::random();
         let other = PeerId::random();
         let mut records = Records::new(local, Some(content(cid(1))));
@@ -323,25 +225,8 @@ mod tests {
                 .providers(&Key::from(b"no hash".to_vec()))
                 .is_empty()
         );
-        let crowd: Vec<PeerId> = (0..=MAX_PROVIDERS).map(|_| PeerId::random()).collect();
-        for peer in &crowd {
-            records.add_provider(record(2, *peer)).unwrap();
-        }
-        let providers = records.providers(&key(&cid(2)));
-        assert_eq!(
-            (providers.len(), providers[0].provider),
-            (MAX_PROVIDERS, crowd[1])
-        );
-        for n in 10..10 + MAX_RECORDS {
-            records.add_provider(record(n, other)).unwrap();
-        }
-        assert_eq!(
-            (records.ages.len(), records.by_key.len()),
-            (MAX_RECORDS, MAX_RECORDS)
-        );
-        assert!(records.providers(&key(&cid(2))).is_empty());
-        records.remove_provider(&key(&cid(10)), &other);
-        assert!(records.providers(&key(&cid(10))).is_empty());
+        records.remove_provider(&key(&cid(1)), &other);
+        assert_eq!(records.providers(&key(&cid(1))).len(), 1);
     }
 
     #[test]

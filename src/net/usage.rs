@@ -4,14 +4,15 @@
 use std::time::Duration;
 
 use base::task::Tasks;
-use net::Network;
 use tracing::{Level, debug, enabled};
+
+use super::Network;
 
 /// Interval between log lines with the numbers of tasks, streams and peers.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Starts the logging task if the debug level is enabled.
-pub(super) fn start(network: &Network, tasks: &Tasks) {
+pub fn start(network: &Network, tasks: &Tasks) {
     if !enabled!(target: "service", Level::DEBUG) {
         return;
     }
