@@ -131,6 +131,13 @@ impl Prefix {
         (self.position ^ position).leading_zeros() >= self.n_bits
     }
 
+    const fn parent(self) -> Self {
+        Self {
+            n_bits: self.n_bits.saturating_sub(1),
+            ..self
+        }
+    }
+
     /// Returns the other half of the parent prefix. `n_bits` must not be zero.
     fn sibling(self) -> Self {
         Self {
@@ -147,11 +154,7 @@ impl Prefix {
     /// Whether the region around the prefix of one lookup has too few of the keys to be explored. A
     /// region is about four times as large as that prefix.
     fn has_few(self, keys: &[&Key]) -> bool {
-        let expected = Self {
-            n_bits: self.n_bits.saturating_sub(2),
-            ..self
-        };
-        self.n_bits > 0 && expected.n_leading(keys) <= FEW_KEYS
+        self.n_bits > 0 && self.parent().parent().n_leading(keys) <= FEW_KEYS
     }
 
     /// Whether the prefix contains the closest servers of all its keys.
@@ -268,10 +271,17 @@ impl<D: Dht> Sweeper<D> {
         servers: &mut BTreeMap<u64, D::Server>,
     ) -> usize {
         if let Some(known) = self.recall(first.position, servers) {
+            // If the earlier lookup has reached beyond the parent prefix, it has found as many of
+            // this key's closest servers as a new one would find reliably.
+            let has_closest = servers.keys().any(|at| !known.parent().contains(*at));
+
             let max_lookups = if known.has_few(keys) { 0 } else { MAX_LOOKUPS };
             let region = self.widen(known, max_lookups, servers).await;
             if region.is_region(servers) {
                 return region.n_leading(keys);
+            }
+            if has_closest {
+                return known.n_leading(keys);
             }
         }
 
@@ -307,7 +317,7 @@ impl<D: Dht> Sweeper<D> {
                         .map(|n_bits| Prefix { n_bits, ..covered }.sibling()),
                 );
             }
-            known.n_bits -= 1;
+            known = known.parent();
         }
         known
     }
