@@ -32,6 +32,9 @@ const MAX_FAILURES: u32 = 2;
 /// The pauses after tests that did not succeed.
 const BACKOFF: Policy = Policy::new(Duration::from_secs(10), Duration::from_secs(5 * 60));
 
+/// The longest such pause while a peer is connected only through a relay.
+const URGENT_RETEST_AFTER: Duration = Duration::from_secs(60);
+
 /// Returns the addresses worth testing: the announced public ones, each listening port at the IP
 /// addresses that most peers observe, and the most often observed addresses themselves, because a
 /// NAT may forward another port.
@@ -78,6 +81,7 @@ pub(super) struct Addresses {
     is_private: bool,
     /// The IP addresses at which the connected peers see the node.
     observed: BTreeSet<IpAddr>,
+    hastened_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -133,6 +137,22 @@ impl Addresses {
     /// Replaces the addresses at which the connected peers see the node.
     pub(super) fn observe(&mut self, observed: &[Multiaddr]) {
         self.observed = observed.iter().filter_map(addrs::ip).collect();
+    }
+
+    /// Makes the tests of a private node due, because a peer cannot connect directly. That peer
+    /// could use a port that has been forwarded since the last test.
+    pub(super) fn hasten(&mut self, now: Instant) {
+        let is_too_soon = self
+            .hastened_at
+            .is_some_and(|at| now < at + URGENT_RETEST_AFTER);
+        if !self.is_private || is_too_soon {
+            return;
+        }
+
+        self.hastened_at = Some(now);
+        for state in self.tested.values_mut() {
+            state.due_at = state.due_at.min(now);
+        }
     }
 
     /// Returns the addresses whose test is due. Announced ones come first, because each failing
@@ -298,6 +318,18 @@ mod tests {
             round(&mut addresses, &both, &[QUIC], later + BACKOFF.first()).reachable,
             parse(&[QUIC])
         );
+    }
+
+    #[test]
+    fn a_relayed_peer_hastens_the_tests_once_a_minute() {
+        let mut addresses = Addresses::default();
+        let now = Instant::now();
+
+        for n_due in [1, 0] {
+            round(&mut addresses, &[TCP], &[], now);
+            addresses.hasten(now);
+            assert_eq!(addresses.due(now).len(), n_due);
+        }
     }
 
     #[test]

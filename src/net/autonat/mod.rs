@@ -44,6 +44,7 @@ pub(super) fn start(network: &Network, tasks: &Tasks) -> Result<(), Error> {
 async fn run(network: Network, client: Client) {
     let mut addresses = Addresses::default();
     let mut reported = Verdict::default();
+    let mut relayed = BTreeSet::new();
 
     loop {
         tokio::time::sleep(ROUND_EVERY).await;
@@ -54,6 +55,12 @@ async fn run(network: Network, client: Client) {
             candidates(&observed, &network.sockets(), &network.listen_addrs()),
             Instant::now(),
         );
+
+        // A hole punch that works takes less than a round.
+        let earlier = std::mem::replace(&mut relayed, network.shared.streams.only_relayed());
+        if !relayed.is_disjoint(&earlier) {
+            addresses.hasten(Instant::now());
+        }
 
         let tests = assign(addresses.due(Instant::now()), &network)
             .into_iter()

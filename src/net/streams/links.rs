@@ -1,5 +1,6 @@
 //! Chooses among the connections to a peer, and tells when a better one has opened.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_types::PeerId;
@@ -64,6 +65,16 @@ impl Streams {
     pub(crate) fn has_dialled_circuit(&self, peer: &PeerId) -> bool {
         self.find_link(peer, |link| link.route == Route::DialledCircuit)
             .is_some()
+    }
+
+    /// Returns the peers that are connected only through relays.
+    pub(crate) fn only_relayed(&self) -> BTreeSet<PeerId> {
+        let state = self.read();
+        let peers = state.peers.iter();
+        peers
+            .filter(|(_, known)| !known.links.iter().any(Link::is_direct))
+            .map(|(peer, _)| *peer)
+            .collect()
     }
 
     /// Waits until a peer has a direct connection, or none at all.
