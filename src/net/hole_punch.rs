@@ -34,8 +34,8 @@ const ATTEMPTS: usize = 3;
 /// Pause after an attempt. A Go peer gives up its dials after this time.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Time after which the peer is also dialled in the ordinary way, at the public addresses that it
-/// announces. That works from behind any NAT.
+/// Time after which the peer is also dialled in the ordinary way, at its known addresses. If it is
+/// reachable, that works from behind any NAT.
 const REVERSAL_DELAY: Duration = Duration::from_secs(1);
 
 /// Number of addresses that are offered and dialled. A Go peer dials this many at a time.
@@ -124,10 +124,9 @@ async fn respond(network: &Network, peer: PeerId, mut stream: Stream) -> io::Res
     stream.close().await
 }
 
-/// Dials a peer at its public addresses. The listening port is left to the hole punch.
+/// Dials a peer at its known addresses. The listening port is left to the hole punch.
 async fn reverse(network: &Network, peer: PeerId) -> io::Result<()> {
-    let mut known = network.shared.peerstore().addrs(&peer, Instant::now());
-    known.retain(addrs::is_public);
+    let known = network.shared.peerstore().addrs(&peer, Instant::now());
     dial(network, dial_options(peer, known).allocate_new_port()).await
 }
 

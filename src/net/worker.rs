@@ -30,7 +30,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use self::attempt::Attempt;
+use self::attempt::{Attempt, HeadStarts};
 pub use self::dial::DialFailure;
 pub(super) use self::dial::reason;
 use self::identity::Rereads;
@@ -81,6 +81,9 @@ pub(super) struct Worker {
     unidentified: HashMap<ConnectionId, bool>,
     rounds: Vec<Round>,
     attempts: HashMap<PeerId, Attempt>,
+    head_starts: HeadStarts,
+    /// The running dials of peers that are connected only through a relay.
+    bypasses: HashMap<ConnectionId, PeerId>,
     /// The running dials that libp2p's protocols have started.
     protocol_dials: HashSet<ConnectionId>,
     rereads: Rereads,
@@ -178,6 +181,8 @@ impl Worker {
             unidentified: HashMap::new(),
             rounds: Vec::new(),
             attempts: HashMap::new(),
+            head_starts: HeadStarts::new(),
+            bypasses: HashMap::new(),
             protocol_dials: HashSet::new(),
             rereads: Rereads::new(),
             has_contacts: plan.content.is_some(),
@@ -211,6 +216,7 @@ impl Worker {
                     }
                 }
                 Some((connection, info)) = self.rereads.next() => self.on_reread(connection, info),
+                Some(peer) = self.head_starts.next() => self.on_head_start_over(peer),
                 () = &mut silence, if overdue_at.is_some() => self.on_silent_subscriber(),
                 _ = maintenance.tick() => self.on_maintenance_tick(),
             }
@@ -308,7 +314,7 @@ impl Worker {
                 connection_id,
                 error,
             } => {
-                self.protocol_dials.remove(&connection_id);
+                self.on_dial_ended(connection_id);
                 self.on_dial_failed(peer_id, connection_id, &error);
             }
             SwarmEvent::IncomingConnectionError {
@@ -393,9 +399,14 @@ impl Worker {
         self.shared.traffic.counts.connected(is_dialer, 1);
         self.unidentified.insert(connection, is_dialer);
         if self.has_contacts {
+            // The remote address of an accepted circuit is only a peer ID.
+            let shown = match endpoint {
+                ConnectedPoint::Listener { local_addr, .. } if endpoint.is_relayed() => local_addr,
+                _ => addr,
+            };
             self.shared
                 .contacts
-                .opened(connection, peer, addr, is_dialer);
+                .opened(connection, peer, shown, is_dialer);
         }
 
         {
@@ -419,7 +430,12 @@ impl Worker {
             let upgrade = hole_punch::upgrade(self.network.clone(), peer, connection);
             self.shared.tasks.spawn_until_stopped("hole punch", upgrade);
         }
-        self.protocol_dials.remove(&connection);
+        self.on_dial_ended(connection);
+    }
+
+    fn on_dial_ended(&mut self, dial: ConnectionId) {
+        self.protocol_dials.remove(&dial);
+        self.bypasses.remove(&dial);
     }
 
     /// Whether a new connection only tests another peer's address. libp2p's AutoNAT server would

@@ -62,6 +62,10 @@ impl Streams {
             .is_some_and(|link| link.route != Route::Direct)
     }
 
+    pub(crate) fn has_direct_link(&self, peer: &PeerId) -> bool {
+        self.find_link(peer, Link::is_direct).is_some()
+    }
+
     pub(crate) fn has_dialled_circuit(&self, peer: &PeerId) -> bool {
         self.find_link(peer, |link| link.route == Route::DialledCircuit)
             .is_some()

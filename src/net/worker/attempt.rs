@@ -1,12 +1,15 @@
 //! Connection attempts. All callers that want a peer share one attempt.
 //!
-//! An attempt dials each address once, as soon as it learns of it. If the known addresses fail or
-//! stay silent, it searches the DHTs for others. It fails when no dial and no search is left.
+//! An attempt dials each address once, also one that it learns later. If the known addresses fail
+//! or stay silent, it searches the DHTs for others. It fails when no dial and no search is left.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use cluster_types::{Multiaddr, PeerId};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{ConnectionId, DialError};
 use tokio::sync::oneshot;
@@ -22,6 +25,10 @@ use crate::{Cmd, Contact, Error, addrs};
 /// peer that has moved stays silent until the dial times out.
 const SEARCH_DELAY: Duration = Duration::from_secs(2);
 
+/// Head start of a running dial over new addresses. Dials do not cancel each other, so callers that
+/// name one address each would otherwise open a connection at every one.
+const DIAL_HEAD_START: Duration = Duration::from_millis(500);
+
 /// An attempt that has dialled this many addresses starts no further dial.
 const MAX_TRIED_ADDRS: usize = 2 * MAX_ADDRS_PER_PEER;
 
@@ -29,6 +36,9 @@ const MAX_TRIED_ADDRS: usize = 2 * MAX_ADDRS_PER_PEER;
 const MAX_TAKEN_ADDRS: usize = 8;
 
 type Caller = oneshot::Sender<Result<(), Error>>;
+
+/// The timers of [`DIAL_HEAD_START`], one for each dial.
+pub(super) type HeadStarts = FuturesUnordered<BoxFuture<'static, PeerId>>;
 
 /// The state of the connection attempt to one peer.
 #[derive(Debug, Default)]
@@ -39,6 +49,7 @@ pub(super) struct Attempt {
     /// Addresses at which another peer has answered.
     taken: Vec<Multiaddr>,
     has_dialled: bool,
+    has_head_start: bool,
     running: HashSet<ConnectionId>,
     /// Whether the attempt waits for a dial that something else has started, such as libp2p.
     awaits_other_dial: bool,
@@ -72,6 +83,7 @@ impl Worker {
             return respond([respond_to], peer, &Err(reason));
         }
         if self.swarm.is_connected(&peer) {
+            self.bypass_relay(peer);
             return respond([respond_to], peer, &Ok(()));
         }
 
@@ -108,6 +120,13 @@ impl Worker {
         if self.attempts.contains_key(&contact.peer) {
             self.network.remember(contact);
             self.advance_attempt(contact.peer);
+        }
+    }
+
+    pub(super) fn on_head_start_over(&mut self, peer: PeerId) {
+        if let Some(attempt) = self.attempts.get_mut(&peer) {
+            attempt.has_head_start = false;
+            self.advance_attempt(peer);
         }
     }
 
@@ -160,6 +179,29 @@ impl Worker {
         }
     }
 
+    /// Dials the direct addresses of a peer that is connected only through a relay. The listening
+    /// port is left to hole punching.
+    fn bypass_relay(&mut self, peer: PeerId) {
+        let is_bypassing = self.bypasses.values().any(|other| *other == peer);
+        if is_bypassing || self.shared.streams.has_direct_link(&peer) {
+            return;
+        }
+
+        let mut known = self.shared.peerstore().addrs(&peer, Instant::now());
+        known.retain(addrs::is_direct);
+        let options = DialOpts::peer_id(peer)
+            .condition(PeerCondition::Always)
+            .addresses(known)
+            .allocate_new_port()
+            .build();
+
+        let dial = options.connection_id();
+        // This fails if no direct address is known. The relayed connection then stays in use.
+        if self.swarm.dial(options).is_ok() {
+            self.bypasses.insert(dial, peer);
+        }
+    }
+
     fn advance_attempt(&mut self, peer: PeerId) {
         self.dial_untried(peer);
         let Some(attempt) = self.attempts.get_mut(&peer) else {
@@ -183,6 +225,10 @@ impl Worker {
         let Some(attempt) = self.attempts.get_mut(&peer) else {
             return;
         };
+        if attempt.has_head_start && !attempt.running.is_empty() {
+            return;
+        }
+
         let known = self.shared.peerstore().addrs(&peer, Instant::now());
         let untried = attempt.untried(known);
         if untried.is_empty() && attempt.has_dialled {
@@ -205,6 +251,9 @@ impl Worker {
         match self.swarm.dial(options) {
             Ok(()) => {
                 attempt.running.insert(dial);
+                attempt.has_head_start = true;
+                let timer = tokio::time::sleep(DIAL_HEAD_START).map(move |()| peer);
+                self.head_starts.push(timer.boxed());
             }
             Err(DialError::DialPeerConditionFalse(_)) => {
                 attempt.awaits_other_dial = true;
