@@ -302,15 +302,23 @@ fn dial_failure(swarm: &Swarm, peer: PeerId, cause: &net::Error) -> String {
 /// Handles the `swarm/connect` endpoint.
 pub(super) async fn connect(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     require_online(&call)?;
-    let mut strings = Vec::new();
-    for (peer, addr) in peer_addrs(&call.take_args().await?).await? {
-        if let Err(e) = core.swarm.connect(&addr).await {
+    let named = peer_addrs(&call.take_args().await?).await?;
+    let (peers, addrs): (Vec<PeerId>, Vec<Multiaddr>) = named.into_iter().unzip();
+
+    // All addresses of a peer are dialled together, because one that works is enough.
+    for contact in crate::network::peering::contacts(&addrs) {
+        let peer = contact.peer;
+        if let Err(e) = core.swarm.dial(&contact).await {
             let reason = dial_failure(&core.swarm, peer, &e);
             return Err(Failure::new(format!("connect {peer} failure: {reason}")));
         }
         core.swarm.protect(peer);
-        strings.push(format!("connect {peer} success"));
     }
+
+    let strings = peers
+        .iter()
+        .map(|peer| format!("connect {peer} success"))
+        .collect();
     Ok(Reply::one(&Strings {
         strings: Some(strings),
     }))
