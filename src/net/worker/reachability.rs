@@ -42,8 +42,8 @@ pub(super) struct Reachability {
     pub(super) confirmed: BTreeSet<Multiaddr>,
     /// The addresses of the embedded node that the `autonat` module has found reachable.
     pub(super) tested: BTreeSet<Multiaddr>,
-    /// Whether AutoNAT found this peer unreachable, so that it needs relays.
-    is_private: bool,
+    /// Whether AutoNAT found this peer unreachable over IPv4.
+    needs_relays: bool,
     /// The connected peers that offer a relay service, with the circuit addresses that this peer
     /// would have there.
     relays: HashMap<PeerId, Vec<Multiaddr>>,
@@ -139,7 +139,7 @@ impl Worker {
 
         match new {
             NatStatus::Public(_) => {
-                self.reach.is_private = false;
+                self.reach.needs_relays = false;
                 self.set_public(true);
             }
             NatStatus::Private => self.make_private(),
@@ -169,15 +169,20 @@ impl Worker {
             return self.make_private();
         }
 
-        self.reach.is_private = false;
-        self.set_public(!self.reach.tested.is_empty());
+        // Many nodes have no IPv6, so they still need a relay to reach a node that has only that.
+        let is_public = !self.reach.tested.is_empty();
+        let mut ips = self.reach.tested.iter().filter_map(addrs::ip);
+        self.reach.needs_relays = is_public && ips.all(|ip| ip.is_ipv6());
+
+        self.set_public(is_public);
         self.announce();
+        self.find_relays();
     }
 
     /// Marks this peer as unreachable, stops announcing confirmed direct addresses, and looks for
     /// relays.
     pub(super) fn make_private(&mut self) {
-        self.reach.is_private = true;
+        self.reach.needs_relays = true;
         self.reach.confirmed.clear();
         self.set_public(false);
         self.announce();
@@ -307,7 +312,7 @@ impl Worker {
 
     /// If this peer is unreachable, makes reservations on up to [`MAX_RELAYS`] known relays.
     pub(super) fn find_relays(&mut self) {
-        if !self.reach.is_private {
+        if !self.reach.needs_relays {
             return;
         }
 

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::options::{first_arg, require_online};
 use crate::Core;
+use crate::network::peering::contacts;
 use crate::network::swarm::{Pinger, Swarm};
 
 /// Interval between two pings of one `ping` call.
@@ -306,7 +307,7 @@ pub(super) async fn connect(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
     let (peers, addrs): (Vec<PeerId>, Vec<Multiaddr>) = named.into_iter().unzip();
 
     // All addresses of a peer are dialled together, because one that works is enough.
-    for contact in crate::network::peering::contacts(&addrs) {
+    for contact in contacts(&addrs) {
         let peer = contact.peer;
         if let Err(e) = core.swarm.dial(&contact).await {
             let reason = dial_failure(&core.swarm, peer, &e);
