@@ -53,8 +53,10 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(15);
 const CLUSTER_ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a QUIC connection survives without any packet. The lower value of the two ends counts.
-/// Go: quic-go `DefaultIdleTimeout`.
-const QUIC_IDLE_MILLIS: u32 = 30_000;
+///
+/// Go allows 30 s, but a restarted Go node resets its old connections. libp2p ignores their packets
+/// instead, so after a crash, other nodes send their blocks into a dead connection for this long.
+const QUIC_IDLE_MILLIS: u32 = 10_000;
 
 /// How long a TCP connection may be idle before it is probed, and how long sent data may stay
 /// unacknowledged. Go pings after 30 s of silence, and allows 10 s for the response.
