@@ -50,6 +50,8 @@ jobs:
           docker cp "$(docker create "$KUBO_IMAGE"):/usr/local/bin/ipfs" "$RUNNER_TEMP/go/"
           "$RUNNER_TEMP/go/ipfs-cluster-service" --version
           "$RUNNER_TEMP/go/ipfs" --version
+      - name: Install MinIO
+        run: micromamba create -qy -p "$RUNNER_TEMP/minio" --override-channels -c conda-forge minio-server
       - name: Install Helia
         run: |
           mkdir "$RUNNER_TEMP/helia"
@@ -80,7 +82,7 @@ jobs:
           sudo -E env "PATH=$PATH" "HOME=$HOME" KUBO_TESTS=all ORACLE=1 \
             "IPFS_CLUSTER_GO=$RUNNER_TEMP/go/ipfs-cluster-service" "KUBO_BIN=$RUNNER_TEMP/go/ipfs" \
             "IPFS_CLUSTER_RELEASED=$RUNNER_TEMP/release/bin/ipfs-cluster-service" "HELIA=$RUNNER_TEMP/helia" \
-            "PRIVATE_IP=$(hostname -I | cut -d ' ' -f 1)" .ci/run
+            "MINIO_BIN=$RUNNER_TEMP/minio/bin/minio" "PRIVATE_IP=$(hostname -I | cut -d ' ' -f 1)" .ci/run
       - name: Fail if a test was skipped
         if: ${{ !cancelled() && steps.tests.outcome != 'skipped' }}
         run: .github/check-skips target/tests.log

@@ -1,4 +1,4 @@
-//! Tests `ipfs-cluster-ctl archive` with clusters of embedded nodes, a directory and an S3 server.
+//! Tests `ipfs-cluster-ctl archive` with clusters of embedded nodes, a directory and S3 servers.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,6 +15,7 @@ use test_support::{
 use crate::node::cluster::{add, call_node, content, start_with, statuses};
 use crate::storage::backup::succeeded;
 
+const KEY_ID: &str = "key-id-of-the-test";
 const SECRET_KEY: &str = "secret-key-of-the-test";
 
 /// An archive, and the variables that lead to it.
@@ -22,7 +23,7 @@ pub(crate) struct Target {
     dir: tempfile::TempDir,
     location: String,
     variables: Vec<(&'static str, String)>,
-    /// The S3 server, and the URL at which its filer lists the CAR files.
+    /// The S3 server, and its URL.
     server: Option<(Child, String)>,
 }
 
@@ -53,10 +54,10 @@ impl Target {
     }
 
     /// Starts SeaweedFS on the loopback interface.
-    async fn bucket() -> Option<Self> {
+    async fn seaweedfs() -> Option<Self> {
         let mut weed = Command::new(program_of("WEED_BIN")?);
         let mut this = Self::directory();
-        let credentials = json!([{ "accessKey": "key-id-of-the-test", "secretKey": SECRET_KEY }]);
+        let credentials = json!([{ "accessKey": KEY_ID, "secretKey": SECRET_KEY }]);
         let identity = json!({ "name": "test", "credentials": credentials, "actions": ["Admin", "Read", "Write", "List"] });
         fs::write(
             this.dir.path().join("s3.json"),
@@ -89,9 +90,8 @@ impl Target {
             ]);
         }
         let bucket = format!("http://127.0.0.1:{filer}/buckets/cold");
-        this.server = Some((spawn_quiet(&mut weed), format!("{bucket}/pins/cars/")));
+        let endpoint = this.start_server(&mut weed, s3);
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
-        let endpoint = format!("http://127.0.0.1:{s3}");
         let is_up = async || {
             let written = client
                 .put(format!("{bucket}/probe"))
@@ -108,13 +108,66 @@ impl Target {
         )
         .await
         .unwrap();
-        this.location = "s3://cold/pins".into();
-        this.variables = vec![
-            ("AWS_ACCESS_KEY_ID", "key-id-of-the-test".into()),
-            ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.into()),
-            ("AWS_ENDPOINT_URL", endpoint),
-        ];
         Some(this)
+    }
+
+    /// Starts MinIO on the loopback interface. Its bucket has Object Lock with a default retention.
+    async fn minio() -> Option<Self> {
+        let mut minio = Command::new(program_of("MINIO_BIN")?);
+        let mut this = Self::directory();
+        let port = free_port();
+        minio
+            .args(["server", "--address", &format!("127.0.0.1:{port}")])
+            .arg(this.dir.path().join("data"))
+            .env("HOME", this.dir.path())
+            .env("MINIO_ROOT_USER", KEY_ID)
+            .env("MINIO_ROOT_PASSWORD", SECRET_KEY)
+            .env("MINIO_BROWSER", "off")
+            .env("MINIO_UPDATE", "off");
+        this.start_server(&mut minio, port);
+
+        let create = ["-XPUT", "-H", "x-amz-bucket-object-lock-enabled: true"];
+        let is_created = async || this.call_bucket("", &create).status.success();
+        eventually_within(
+            std::time::Duration::from_secs(120),
+            "MinIO has a bucket",
+            is_created,
+        )
+        .await
+        .unwrap();
+
+        let retention = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
+                         <Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days>\
+                         </DefaultRetention></Rule></ObjectLockConfiguration>";
+        succeeded(this.call_bucket("?object-lock=", &["-XPUT", "-d", retention]));
+        Some(this)
+    }
+
+    /// Starts an S3 server, places the archive in its bucket `cold`, and returns the server's URL.
+    fn start_server(&mut self, server: &mut Command, port: u16) -> String {
+        let endpoint = format!("http://127.0.0.1:{port}");
+        self.server = Some((spawn_quiet(server), endpoint.clone()));
+        self.location = "s3://cold/pins".into();
+        self.variables = vec![
+            ("AWS_ACCESS_KEY_ID", KEY_ID.into()),
+            ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.into()),
+            ("AWS_ENDPOINT_URL", endpoint.clone()),
+        ];
+        endpoint
+    }
+
+    /// Sends a signed request to the bucket with curl.
+    fn call_bucket(&self, query: &str, args: &[&str]) -> Output {
+        let (_, endpoint) = self.server.as_ref().unwrap();
+        Command::new("curl")
+            .args(["-sSf", "--noproxy", "*", "--max-time", "30"])
+            .args(["--aws-sigv4", "aws:amz:us-east-1:s3"])
+            .args(["--user", &format!("{KEY_ID}:{SECRET_KEY}")])
+            .args(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
+            .args(args)
+            .arg(format!("{endpoint}/cold{query}"))
+            .output()
+            .unwrap()
     }
 
     /// Returns an `archive` command. `words` are its name and its arguments.
@@ -156,24 +209,11 @@ impl Target {
             .collect()
     }
 
-    async fn has_a_car(&self) -> bool {
-        let Some((_, url)) = &self.server else {
+    fn has_a_car(&self) -> bool {
+        if self.server.is_none() {
             return !self.cars().is_empty();
-        };
-        let request = reqwest::Client::builder()
-            .no_proxy()
-            .build()
-            .unwrap()
-            .get(url);
-        request
-            .header("Accept", "application/json")
-            .send()
-            .await
-            .unwrap()
-            .text()
-            .await
-            .unwrap()
-            .contains(".car")
+        }
+        succeeded(self.call_bucket("?list-type=2", &[])).contains(".car<")
     }
 
     /// Kills a run that has written one CAR file. A relay keeps it from finishing, because it
@@ -206,7 +246,7 @@ impl Target {
         let mut run = spawn_quiet(&mut self.command(&socket, "create"));
         let written = tokio::select! {
             () = futures::StreamExt::for_each_concurrent(clients, None, &relay) => unreachable!(),
-            written = eventually("a CAR file is written", async || self.has_a_car().await) => written,
+            written = eventually("a CAR file is written", async || self.has_a_car()) => written,
         };
         run.kill().and_then(|()| run.wait()).unwrap();
         written.unwrap();
@@ -217,6 +257,7 @@ pub(crate) async fn start_cluster() -> Members {
     let members = start_with(|at, config| {
         config["cluster"]["peername"] = format!("peer{at}").into();
         config["api"]["ipfsproxy"]["mode"] = "kubo".into();
+        config["api"]["restapi"]["max_header_bytes"] = (1 << 16).into();
     })
     .await;
     for at in 0..3 {
@@ -348,6 +389,25 @@ async fn fill(members: &Members) -> String {
     sharded
 }
 
+/// Adds 11 MB of metadata to the pinset, so that its manifest needs a multipart upload.
+async fn archive_a_manifest_of_two_parts(target: &Target, peer: &Peer) {
+    // JSON has six bytes for this character.
+    let query = format!("meta-filler={}", "%01".repeat(20_000));
+    for n in 0..92 {
+        add(peer, &query, &[n]).await;
+    }
+
+    target.summary(peer, "create");
+    target.summary(peer, "verify");
+
+    let listing = succeeded(target.call_bucket("?list-type=2&prefix=pins%2Fruns", &[]));
+    let largest = listing
+        .split("<Size>")
+        .filter_map(|rest| rest.split_once('<')?.0.parse::<u64>().ok())
+        .max();
+    assert!(largest > Some(10 << 20), "{listing}");
+}
+
 async fn cluster_survives_the_loss_of_every_peer(target: Target) {
     let old = start_cluster().await;
     let sharded = fill(&old).await;
@@ -421,6 +481,8 @@ async fn cluster_survives_the_loss_of_every_peer(target: Target) {
     );
 
     if target.server.is_some() {
+        archive_a_manifest_of_two_parts(&target, peer).await;
+
         let mut command = target.command(&peer.path("rest"), "verify");
         let refused = command
             .env("AWS_SECRET_ACCESS_KEY", "wrong-secret")
@@ -441,8 +503,16 @@ async fn cluster_is_restored_from_a_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_is_restored_from_s3() {
-    let Some(target) = Target::bucket().await else {
+async fn cluster_is_restored_from_minio_with_object_lock() {
+    let Some(target) = Target::minio().await else {
+        return;
+    };
+    cluster_survives_the_loss_of_every_peer(target).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_is_restored_from_seaweedfs() {
+    let Some(target) = Target::seaweedfs().await else {
         return;
     };
     cluster_survives_the_loss_of_every_peer(target).await;
