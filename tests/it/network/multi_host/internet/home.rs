@@ -16,6 +16,11 @@ const RULES: &str = "flush ruleset; add table ip nat; add table inet filter; \
     add rule inet filter to_host ct status dnat accept; \
     add rule inet filter to_host iifname eth0 ct state new drop";
 
+/// Makes the router forget an idle UDP mapping after 20 s, which QUIC's keep-alives still prevent.
+/// With Linux's two minutes, a transfer could use the hole that the previous one has punched.
+const EXPIRE_MAPPINGS: &str = "for name in udp_timeout udp_timeout_stream; do \
+    echo 20 >/proc/sys/net/netfilter/nf_conntrack_$name; done";
+
 /// How a router chooses the public port of an outbound connection.
 #[derive(Clone, Copy)]
 pub(crate) enum Nat {
@@ -40,6 +45,7 @@ impl Home {
             .host_behind_nat(BRIDGE, &format!("{public_ip}/32"), &[]);
         host.run_on_router(&set_ipv4(&public_ip));
         host.run_on_router(&format!("{FORWARD} && nft '{RULES}'"));
+        host.run_on_router(EXPIRE_MAPPINGS);
 
         let router_ipv6 = internet.new_ipv6();
         let ipv6_prefix = format!("2e10:{}::", internet.new_prefix());

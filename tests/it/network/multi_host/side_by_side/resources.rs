@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use super::conditions::Side;
-use super::timings::median;
 use crate::network::multi_host::internet::daemon::{Daemon, Program};
 
-/// A median may rise by this share, plus [`Resource::noise`], without counting as growth.
+/// A mean may rise by this share, plus [`Resource::noise`], without counting as growth.
 const TOLERANCE_PERCENT: usize = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +39,7 @@ impl Resource {
         }
     }
 
-    /// Returns how much a median varies with the servers that the last lookups have met.
+    /// Returns how much a mean varies with the servers that the last lookups have met.
     fn noise(self) -> usize {
         match self {
             Self::Connections | Self::OpenFiles => 10,
@@ -87,14 +86,17 @@ impl Usage {
         format!("node/Kubo: {}", parts.join(", "))
     }
 
-    fn medians(&self, resource: Resource) -> [Option<usize>; 2] {
-        self.0[&resource].clone().map(median)
+    /// Connections are trimmed in bursts, so a median would jump between two levels.
+    fn means(&self, resource: Resource) -> [Option<usize>; 2] {
+        self.0[&resource]
+            .each_ref()
+            .map(|samples| samples.iter().sum::<usize>().checked_div(samples.len()))
     }
 }
 
-/// Prints a Markdown table with the medians of the named parts of the run.
+/// Prints a Markdown table with the means of the named parts of the run.
 pub(super) fn print_table(parts: &[(&str, &Usage)]) {
-    print!("\n| median |");
+    print!("\n| mean |");
     for side in ["node", "Kubo"] {
         for (name, _) in parts {
             print!(" {side}, {name} |");
@@ -106,7 +108,7 @@ pub(super) fn print_table(parts: &[(&str, &Usage)]) {
         print!("| {} |", resource.name());
         for side in [0, 1] {
             for (_, usage) in parts {
-                print!(" {} |", show(usage.medians(resource)[side]));
+                print!(" {} |", show(usage.means(resource)[side]));
             }
         }
         println!();
@@ -118,7 +120,7 @@ pub(super) fn failures(earlier: &Usage, later: &Usage) -> Vec<String> {
     let mut failures = Vec::new();
     for resource in Resource::ALL {
         let name = resource.name();
-        let [Some(before), Some(after)] = [earlier, later].map(|usage| usage.medians(resource)[0])
+        let [Some(before), Some(after)] = [earlier, later].map(|usage| usage.means(resource)[0])
         else {
             failures.push(format!("{name}: the node reports no value"));
             continue;
@@ -126,7 +128,7 @@ pub(super) fn failures(earlier: &Usage, later: &Usage) -> Vec<String> {
 
         if after > before + before * TOLERANCE_PERCENT / 100 + resource.noise() {
             failures.push(format!(
-                "{name}: the median has grown from {before} to {after}"
+                "{name}: the mean has grown from {before} to {after}"
             ));
         }
     }

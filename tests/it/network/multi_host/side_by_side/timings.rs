@@ -110,7 +110,7 @@ impl Timings {
     }
 }
 
-pub(super) fn median<T: Copy + Ord>(mut values: Vec<T>) -> Option<T> {
+fn median<T: Copy + Ord>(mut values: Vec<T>) -> Option<T> {
     values.sort_unstable();
     values.get(values.len() / 2).copied()
 }
