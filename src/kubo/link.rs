@@ -44,6 +44,9 @@ pub enum Link {
     Works,
     /// The daemon has tried to reach the other one, and has failed.
     Broken(LinkFault),
+    /// A ping has timed out, but its connection is still open. Either the ping waits behind blocks,
+    /// or the connection is dead and the daemon will soon close it.
+    Stalled,
     /// The daemon has not made the test, for example because it is down.
     Unknown,
 }
@@ -52,7 +55,10 @@ impl Client {
     /// Tests the connection to `daemon`. Dials its `addresses` if there is no direct connection.
     pub async fn test_link(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Link {
         if self.route_to(daemon).await == Some(Route::Direct) {
-            return self.ping(daemon).await;
+            let link = self.ping(daemon).await;
+            let is_stalled = link == Link::Broken(LinkFault::NoResponse)
+                && self.route_to(daemon).await == Some(Route::Direct);
+            return if is_stalled { Link::Stalled } else { link };
         }
 
         // If the dial fails, the other daemon may still have connected in the meantime.

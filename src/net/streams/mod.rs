@@ -389,12 +389,10 @@ impl Network {
                         });
                     }
                     Some(Err(NegotiationError::Timeout(limit))) => return Err(silent(limit)),
-                    Some(Err(NegotiationError::Failed(reason))) => {
-                        if !is_closed(&requests).await {
-                            return Err(failed(reason));
-                        }
+                    Some(Err(NegotiationError::Failed(reason))) if !is_closed(&requests).await => {
+                        return Err(failed(reason));
                     }
-                    None => {}
+                    Some(Err(NegotiationError::Failed(_))) | None => {}
                 }
             }
             Err(failed("the connection was closed".into()))

@@ -28,7 +28,6 @@ fn every_member_reports_a_broken_link_until_it_works_again() {
     for (fault, cause) in [
         (LinkFault::Rejects, "the connection is refused"),
         (LinkFault::Drops, "there is no response"),
-        (LinkFault::Dead, "there is no response"),
         (LinkFault::Closes, "the connection is closed at once"),
         (LinkFault::Relayed, "only through a relay"),
     ] {
@@ -53,6 +52,25 @@ fn every_member_reports_a_broken_link_until_it_works_again() {
             }
         });
     }
+}
+
+#[test]
+fn stalled_pings_raise_an_alarm_only_once_the_connection_has_closed() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+
+        sim.ipfs.break_link(0, 1, LinkFault::Stalled);
+        assert_no_alarm(&sim, 0, mins(5)).await;
+
+        sim.ipfs.break_link(0, 1, LinkFault::Drops);
+        sleep(mins(1)).await;
+        assert_eq!(alarms(&sim, 0).await.len(), 1);
+
+        // The backlog of pins fills the link as soon as it works again.
+        sim.ipfs.break_link(0, 1, LinkFault::Stalled);
+        sleep(mins(2)).await;
+        assert_no_alarm(&sim, 0, mins(1)).await;
+    });
 }
 
 #[test]

@@ -73,6 +73,11 @@ async fn connection(
              a private cluster, give every member the same swarm.key and restart it: a public node \
              serves the content to anyone.",
         ),
+        Ok(Link::Stalled) => Finding::warning(
+            "network",
+            format!("the IPFS node is connected to that of {peer}, but a ping has timed out"),
+            "The connection is congested, or has just broken. Run doctor again in a minute.",
+        ),
         Ok(Link::Unknown) | Err(_) => Finding::warning(
             "network",
             format!("the IPFS node has not tested its connection to that of {peer}"),

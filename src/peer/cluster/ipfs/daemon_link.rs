@@ -28,6 +28,10 @@ pub(crate) const REMEDY: &str = "Open the IPFS port (4001 by default) between th
 /// dial, its peer restores a lost connection within this time.
 const GRACE_PERIOD: Duration = Duration::from_secs(25);
 
+/// A connection that stays open this long without responding to pings is only congested. The
+/// keep-alives of both kinds of daemon close a dead one within 40 seconds.
+const CONGESTED_AFTER: Duration = Duration::from_secs(60);
+
 /// Pause between two tests during the grace period.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
@@ -172,8 +176,11 @@ impl Worker {
             let link = self.deps.ipfs.test_link(&daemon, &addresses).await;
 
             let may_retry = !self.is_unreachable() && began_at.elapsed() < GRACE_PERIOD;
-            if !may_retry || !matches!(link, Link::Broken(_)) {
-                return link;
+            match link {
+                Link::Stalled if began_at.elapsed() >= CONGESTED_AFTER => return Link::Works,
+                Link::Stalled => {}
+                Link::Broken(_) if may_retry => {}
+                link => return link,
             }
             sleep(RETRY_PAUSE).await;
         }
@@ -224,7 +231,7 @@ impl Worker {
                 }
                 self.fault.send_replace(Some(fault));
             }
-            Link::Unknown => {}
+            Link::Stalled | Link::Unknown => {}
         }
     }
 }

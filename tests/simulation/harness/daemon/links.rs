@@ -22,8 +22,8 @@ pub(crate) enum LinkFault {
     Drops,
     /// A dial succeeds, and the connection is closed at once.
     Closes,
-    /// The connection is listed, but carries nothing.
-    Dead,
+    /// The connection is listed, but pings time out.
+    Stalled,
     /// The connection leads through a relay, which carries pings but no blocks.
     Relayed,
 }
@@ -65,7 +65,7 @@ impl World {
         let mut peers = Vec::new();
         for (other, daemon) in self.daemons.iter().enumerate() {
             let addr = match self.link_fault(at, other) {
-                None | Some(LinkFault::Dead) => "/ip4/192.0.2.1/tcp/4001",
+                None | Some(LinkFault::Stalled) => "/ip4/192.0.2.1/tcp/4001",
                 Some(LinkFault::Relayed) => "/ip4/192.0.2.1/tcp/4001/p2p-circuit",
                 Some(_) => continue,
             };
@@ -89,7 +89,7 @@ impl World {
                 200,
                 r#"{"Success":false,"Text":"Ping error: stream reset"}"#.into(),
             ),
-            Some(LinkFault::Drops | LinkFault::Dead) => {
+            Some(LinkFault::Drops | LinkFault::Stalled) => {
                 let first = Bytes::from(r#"{"Success":true,"Text":"PING x."}"#);
                 Ok((
                     200,
