@@ -54,6 +54,7 @@ pub mod ports;
 mod released;
 pub mod rpc;
 mod secret_mismatch;
+mod stagger;
 mod stats;
 mod streams;
 #[cfg(test)]

@@ -44,6 +44,7 @@ use super::dht::Scope;
 use super::limits::Connections;
 use super::peerstore::RECENT_TTL;
 use super::plan::{Plan, Settings};
+use super::stagger::Stagger;
 use super::{Cmd, Error, Network, PeerEvent, Shared, addrs, hole_punch, transport};
 
 /// libp2p's idle timeout, set so high that only the connection manager closes idle connections.
@@ -54,8 +55,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 const MAX_NEGOTIATING: usize = 1024;
 
 /// Number of a peer's addresses that are dialled at a time. Go dials eight, but waits half as long
-/// for each. Go also staggers them. libp2p's way of doing that would delay hole punches, and keeps
-/// its pauses even after an address has failed.
+/// for each.
 const CONCURRENT_ADDRS: NonZeroU8 = NonZeroU8::new(16).unwrap();
 
 /// Owns the libp2p swarm and runs its event loop.
@@ -154,6 +154,7 @@ impl Worker {
             relayed: Circuits::new(relayed, network.clone()).boxed(),
             options: &plan.settings.options,
         })?;
+        let transport = Stagger::new(transport, Arc::clone(&shared.streams)).boxed();
         let behaviour = Behaviour::new(&plan, relay_client, Arc::clone(&shared.streams))?;
 
         // With libp2p's own executor, a panic in a connection task closes only that connection.
