@@ -30,7 +30,8 @@ type Relayed = Boxed<client::Connection>;
 /// polls any of them, so the dial of the first one finds the others here.
 type RelayAddrs = Mutex<Vec<Multiaddr>>;
 
-/// The transport for circuit addresses.
+/// The transport for circuit addresses. libp2p has a fixed limit of ten circuits that open through
+/// one relay at the same moment. Go allows 128, but a refused dial is repeated by the next search.
 pub(super) struct Circuits {
     inner: Relayed,
     network: Network,

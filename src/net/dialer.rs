@@ -44,6 +44,9 @@ fn with_resolver<T>(inner: T) -> dns::tokio::Transport<T> {
 }
 
 /// A transport that resolves DNS names, and replaces its resolvers when they are too old.
+///
+/// libp2p dials the IP addresses of a name in turn, where Go races them. A silent one therefore
+/// costs a timeout. The names of IPFS nodes rarely have more than one address per IP version.
 pub(super) struct Dialer<T> {
     /// The sockets, with the address filter.
     sockets: Sockets<T>,

@@ -1,8 +1,8 @@
 //! The provider records that this node stores for other peers.
 //!
 //! Go keeps any number of records on disk. These are in memory, so they are limited. If the store
-//! is full, the provider with the most records loses its oldest, so a large provider cannot displace
-//! the small ones.
+//! is full, the provider with the most records loses its oldest, so a large provider cannot
+//! displace the small ones.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -226,6 +226,8 @@ impl Worker {
         let is_changed = *self.shared.announced.read() != announced;
         if is_changed {
             *self.shared.announced.write() = announced;
+            // Go drops pushes from one subnet beyond a burst of ten. A start causes only a few, and
+            // provider records carry the addresses too.
             let peers: Vec<_> = self.swarm.connected_peers().copied().collect();
             self.swarm.behaviour_mut().identify.push(peers);
         }

@@ -11,8 +11,8 @@ use super::Search;
 use super::ipns::SignedRecord;
 
 /// How long a lookup waits for a newer record after it has found the first valid record. Go waits
-/// for up to a minute. Our lookup passes over dead servers within this time, so waiting longer would
-/// only delay the response.
+/// for up to a minute. Our lookup passes over dead servers within this time, so waiting longer
+/// would only delay the response.
 const NEWER_WAIT: Duration = Duration::from_secs(5);
 /// Number of servers that must return the same record before the lookup has a provisional result.
 const QUORUM: u64 = 3;

@@ -15,8 +15,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// `httpnet.DefaultResponseHeaderTimeout`.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Replaces both for a delegated router, which may search the DHT before it responds. Kubo allows 15
-/// seconds for the whole request.
+/// Replaces both for a delegated router, which may search the DHT before it responds. Kubo allows
+/// 15 seconds for the whole request.
 const ROUTER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Timeout for a whole request, so that a server cannot hold it open by sending a byte at a time.

@@ -293,7 +293,8 @@ impl<D: Dht> Sweeper<D> {
         region.n_leading(keys)
     }
 
-    /// Widens a prefix whose servers are all known until it is a region, or until no lookup is left.
+    /// Widens a prefix whose servers are all known until it is a region, or until no lookup is
+    /// left.
     async fn widen(
         &self,
         mut known: Prefix,
