@@ -190,6 +190,35 @@ pub(super) struct Counters {
     pub(super) n_workers: AtomicU64,
 }
 
+impl Counters {
+    /// Counts the records that the `confirmed` servers have stored. Returns the keys without any.
+    fn count<'a>(&self, keys: &[(&'a Key, u64)], confirmed: &[u64]) -> Vec<&'a Key> {
+        let mut unconfirmed = Vec::new();
+        for (key, radius) in keys {
+            let n_records = confirmed
+                .iter()
+                .filter(|at| key.position ^ **at <= *radius)
+                .count();
+            self.n_records.fetch_add(n_records as u64, Relaxed);
+            if n_records == 0 {
+                unconfirmed.push(*key);
+            }
+        }
+
+        self.n_announced
+            .fetch_add((keys.len() - unconfirmed.len()) as u64, Relaxed);
+        unconfirmed
+    }
+}
+
+/// How well the servers of an exploration cover the keys.
+enum Coverage {
+    /// They include the closest servers of this many keys.
+    Complete(usize),
+    /// They come from a recent lookup near the first key, and may lack some of its closest.
+    Nearby,
+}
+
 /// Announces keys to one DHT.
 pub(super) struct Sweeper<D: Dht> {
     pub(super) dht: D,
@@ -249,9 +278,15 @@ impl<D: Dht> Sweeper<D> {
             let mut rest = &keys[..];
             while let Some(first) = rest.first() {
                 let mut servers = BTreeMap::new();
-                let n_keys = self.explore(first, rest, &mut servers).await;
+                let (n_keys, confirmed) = match self.explore(first, rest, &mut servers).await {
+                    Coverage::Complete(n_keys) => (n_keys, Vec::new()),
+                    Coverage::Nearby => (1, self.send_ahead(first, &mut servers).await),
+                };
+
                 let (region, later) = rest.split_at(n_keys);
-                unconfirmed.extend(self.send(region, &servers, counters).await);
+                let region = with_radii(region, &servers);
+                let confirmed = self.send(&region, &servers, confirmed).await;
+                unconfirmed.extend(counters.count(&region, &confirmed));
                 rest = later;
             }
         }
@@ -262,35 +297,41 @@ impl<D: Dht> Sweeper<D> {
         counters.n_workers.fetch_sub(1, Relaxed);
     }
 
-    /// Finds the servers of the region of `first`, the first of `keys`. Returns how many keys these
-    /// servers cover.
+    /// Finds the servers of the region of `first`, the first of `keys`.
     async fn explore(
         &self,
         first: &Key,
         keys: &[&Key],
         servers: &mut BTreeMap<u64, D::Server>,
-    ) -> usize {
+    ) -> Coverage {
         if let Some(known) = self.recall(first.position, servers) {
-            // If the earlier lookup has reached beyond the parent prefix, it has found as many of
-            // this key's closest servers as a new one would find reliably.
-            let has_closest = servers.keys().any(|at| !known.parent().contains(*at));
-
             let max_lookups = if known.has_few(keys) { 0 } else { MAX_LOOKUPS };
             let region = self.widen(known, max_lookups, servers).await;
             if region.is_region(servers) {
-                return region.n_leading(keys);
+                return Coverage::Complete(region.n_leading(keys));
             }
-            if has_closest {
-                return known.n_leading(keys);
+            if known.has_few(keys) {
+                return Coverage::Nearby;
             }
         }
 
         let covered = self.look_up(&first.multihash, servers).await;
         if covered.has_few(keys) {
-            return 1;
+            return Coverage::Complete(1);
         }
         let region = self.widen(covered, MAX_LOOKUPS - 1, servers).await;
-        region.n_leading(keys)
+        Coverage::Complete(region.n_leading(keys))
+    }
+
+    /// Sends a key to the `servers` nearby, so that it can be found at once. Meanwhile a lookup
+    /// replaces them with its closest ones. Returns the servers that have confirmed it.
+    async fn send_ahead(&self, key: &Key, servers: &mut BTreeMap<u64, D::Server>) -> Vec<u64> {
+        let nearby = std::mem::take(servers);
+        let keys = with_radii(&[key], &nearby);
+
+        let sent = self.send(&keys, &nearby, Vec::new());
+        let (confirmed, _) = tokio::join!(sent, self.look_up(&key.multihash, servers));
+        confirmed
     }
 
     /// Widens a prefix whose servers are all known until it is a region, or until no lookup is
@@ -377,15 +418,14 @@ impl<D: Dht> Sweeper<D> {
         }
     }
 
-    /// Sends each key to the closest of `servers`. Returns the keys that none of them has
-    /// confirmed.
-    async fn send<'a>(
+    /// Sends each key to the servers within its radius, except those that have `confirmed` it.
+    /// Returns all servers that have confirmed their keys.
+    async fn send(
         &self,
-        keys: &[&'a Key],
+        keys: &[(&Key, u64)],
         servers: &BTreeMap<u64, D::Server>,
-        counters: &Counters,
-    ) -> Vec<&'a Key> {
-        let keys = with_radii(keys, servers.keys().copied().collect());
+        mut confirmed: Vec<u64>,
+    ) -> Vec<u64> {
         let mut asked = Vec::new();
         let mut sends = FuturesUnordered::new();
         for (at, server) in servers {
@@ -393,7 +433,7 @@ impl<D: Dht> Sweeper<D> {
                 keys: keys.iter(),
                 server: *at,
             };
-            if records.clone().next().is_some() {
+            if !confirmed.contains(at) && records.clone().next().is_some() {
                 asked.push(*at);
                 sends.push(async move { self.dht.send(server, records).await.then_some(*at) });
             }
@@ -402,7 +442,6 @@ impl<D: Dht> Sweeper<D> {
         let began = Instant::now();
         let n_keys = u32::try_from(keys.len()).unwrap_or(u32::MAX);
         let mut deadline = began + SEND_TIMEOUT + SEND_TIMEOUT_PER_KEY * n_keys;
-        let mut confirmed = Vec::new();
         while let Ok(Some(result)) = timeout_at(deadline, sends.next()).await {
             confirmed.extend(result);
             let has_half_finished = sends.len() * 2 <= asked.len();
@@ -417,27 +456,13 @@ impl<D: Dht> Sweeper<D> {
             self.explored.lock().forget(server);
         }
 
-        let mut unconfirmed = Vec::new();
-        for (key, radius) in &keys {
-            let n_records = confirmed
-                .iter()
-                .filter(|at| key.position ^ **at <= *radius)
-                .count();
-            counters.n_records.fetch_add(n_records as u64, Relaxed);
-            if n_records == 0 {
-                unconfirmed.push(*key);
-            }
-        }
-
-        counters
-            .n_announced
-            .fetch_add((keys.len() - unconfirmed.len()) as u64, Relaxed);
-        unconfirmed
+        confirmed
     }
 }
 
 /// Pairs each key with the distance within which it has [`REPLICATION`] of `servers`.
-fn with_radii<'a>(keys: &[&'a Key], mut servers: Vec<u64>) -> Vec<(&'a Key, u64)> {
+fn with_radii<'a, S>(keys: &[&'a Key], servers: &BTreeMap<u64, S>) -> Vec<(&'a Key, u64)> {
+    let mut servers: Vec<u64> = servers.keys().copied().collect();
     let mut radius = |position: u64| {
         if servers.len() <= REPLICATION {
             return u64::MAX;
