@@ -20,7 +20,8 @@ use tracing::debug;
 
 use super::{Cmd, Error, Network, Stream, addrs, framing};
 
-const PROTOCOL: &str = "/libp2p/dcutr";
+/// `streams` offers this protocol only on the relayed connections that this peer has dialled.
+pub(super) const PROTOCOL: &str = "/libp2p/dcutr";
 
 /// Types of messages.
 const CONNECT: i32 = 100;
@@ -111,11 +112,6 @@ async fn initiate(network: &Network, peer: PeerId, relayed: ConnectionId) -> io:
 }
 
 async fn respond(network: &Network, peer: PeerId, mut stream: Stream) -> io::Result<()> {
-    // Otherwise any stranger could make this peer dial addresses of its choice.
-    if !network.shared.streams.has_dialled_circuit(&peer) {
-        return Err(io::Error::other("the peer was not dialled through a relay"));
-    }
-
     let theirs = receive(&mut stream, CONNECT, &peer).await?;
     send(&mut stream, CONNECT, &own_addrs(network)).await?;
     receive(&mut stream, SYNC, &peer).await?;

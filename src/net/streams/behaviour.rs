@@ -26,7 +26,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::PollSender;
 use tracing::debug;
 
-use super::super::addrs;
+use super::super::{addrs, hole_punch};
 use super::{
     Activity, GUARANTEED_INBOUND, Link, NEGOTIATION_TIMEOUT, NegotiationError, Peer, PeerEvent,
     PendingOpen, Request, Route, Stream, Streams,
@@ -68,6 +68,7 @@ impl Streams {
 
         Handler {
             peer,
+            route,
             streams: Arc::clone(self),
             requests,
             inbox,
@@ -184,6 +185,7 @@ impl NetworkBehaviour for Behaviour {
 /// acceptors.
 pub(crate) struct Handler {
     peer: PeerId,
+    route: Route,
     streams: Arc<Streams>,
     /// The sender of `inbox`, which is cloned into each [`Stream`].
     requests: mpsc::Sender<Request>,
@@ -307,7 +309,11 @@ impl ConnectionHandler for Handler {
     type OutboundOpenInfo = PendingOpen;
 
     fn listen_protocol(&self) -> SubstreamProtocol<Accepted> {
-        SubstreamProtocol::new(Accepted(Arc::clone(&self.streams.read().accepted)), ())
+        let accepted = Accepted {
+            protocols: Arc::clone(&self.streams.read().accepted),
+            route: self.route,
+        };
+        SubstreamProtocol::new(accepted, ())
     }
 
     fn poll(
@@ -393,14 +399,22 @@ impl ConnectionHandler for Handler {
 }
 
 /// The inbound upgrade, which offers the protocols that have an acceptor.
-pub(crate) struct Accepted(Arc<[&'static str]>);
+pub(crate) struct Accepted {
+    protocols: Arc<[&'static str]>,
+    route: Route,
+}
 
 impl UpgradeInfo for Accepted {
     type Info = &'static str;
     type InfoIter = Vec<&'static str>;
 
     fn protocol_info(&self) -> Self::InfoIter {
-        self.0.to_vec()
+        let mut protocols = self.protocols.to_vec();
+        // Otherwise any stranger could make this peer dial addresses of its choice.
+        if self.route != Route::DialledCircuit {
+            protocols.retain(|protocol| *protocol != hole_punch::PROTOCOL);
+        }
+        protocols
     }
 }
 

@@ -66,11 +66,6 @@ impl Streams {
         self.find_link(peer, Link::is_direct).is_some()
     }
 
-    pub(crate) fn has_dialled_circuit(&self, peer: &PeerId) -> bool {
-        self.find_link(peer, |link| link.route == Route::DialledCircuit)
-            .is_some()
-    }
-
     /// Returns the peers that are connected only through relays.
     pub(crate) fn only_relayed(&self) -> BTreeSet<PeerId> {
         let state = self.read();
