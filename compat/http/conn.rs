@@ -6,6 +6,7 @@
 //! connection.
 
 use std::future::Future;
+use std::os::fd::RawFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +34,7 @@ use super::cutoff::Cutoff;
 use super::exchange::{Exchange, HIDDEN_TRAILER, RENAMED_TRAILER, Rewrite, Shared};
 use super::listen::Listener;
 pub use super::options::{ConnOptions, limit_connections};
+use super::progress::unacknowledged_bytes;
 use super::relay::Relay;
 use super::respond::{self, Body, Response, Subscription, UnannouncedTrailers};
 pub use super::stream::PeerAddr;
@@ -108,9 +110,11 @@ pub async fn serve_with_tls(
                 ..options
             };
 
+            let socket = stream.tcp_descriptor();
             let serve = move |shared| async move {
                 let Some(tls) = tls else {
-                    return serve_shared(stream, peer, handler, options, stop, shared).await;
+                    return serve_shared(stream, socket, peer, handler, options, stop, shared)
+                        .await;
                 };
                 // The TLS future is boxed so that it does not enlarge the tasks of plain
                 // connections.
@@ -118,7 +122,7 @@ pub async fn serve_with_tls(
                     if let Some(Some(stream)) =
                         stop.run_until_cancelled(tls.accept(stream, &options)).await
                     {
-                        serve_shared(stream, peer, handler, options, stop, shared).await;
+                        serve_shared(stream, socket, peer, handler, options, stop, shared).await;
                     }
                 })
                 .await;
@@ -146,7 +150,15 @@ pub async fn serve_streams<S>(
     while let Some((stream, peer)) = streams.next().await {
         let serve = |shared| {
             let handler = Arc::clone(&handler);
-            serve_shared(stream, peer, handler, options, stop.child_token(), shared)
+            serve_shared(
+                stream,
+                None,
+                peer,
+                handler,
+                options,
+                stop.child_token(),
+                shared,
+            )
         };
         stop.run_until_cancelled(limiter.admit(serve)).await;
     }
@@ -163,11 +175,13 @@ pub async fn serve_stream<S>(
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    serve_shared(stream, peer, handler, options, stop, Arc::default()).await;
+    serve_shared(stream, None, peer, handler, options, stop, Arc::default()).await;
 }
 
+/// `socket` is the TCP socket that `stream` owns, if there is one.
 async fn serve_shared<S>(
     stream: S,
+    socket: Option<RawFd>,
     peer: PeerAddr,
     handler: Handler,
     options: ConnOptions,
@@ -177,6 +191,7 @@ async fn serve_shared<S>(
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let client = Client(Arc::clone(&shared));
+    let watched = Arc::clone(&shared);
     let wire = Wire::new(stream, Arc::clone(&shared), options);
     let service = service_fn(move |request: http::Request<Incoming>| {
         let exchange = shared.exchange();
@@ -196,6 +211,7 @@ async fn serve_shared<S>(
     let served = async {
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
+            () = watched.progress.watch(|| unacknowledged_bytes(socket?)) => Ok(()),
             () = stop.cancelled() => {
                 connection.as_mut().graceful_shutdown();
                 connection.as_mut().await

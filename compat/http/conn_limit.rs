@@ -59,15 +59,15 @@ impl Connection {
     fn eviction_cost(&self, now: Instant) -> Option<EvictionCost> {
         let shared = self.shared.upgrade()?;
 
-        let blocked_since = *shared.blocked_since.lock();
-        let is_blocked = blocked_since.is_some_and(|since| now >= since + GRACE);
+        let stalled_since = shared.progress.stalled_since();
+        let is_blocked = stalled_since.is_some_and(|since| now >= since + GRACE);
         let waiting_since = shared.admission.waiting_since();
         let has_waited_too_long = waiting_since.is_some_and(|since| now >= since + MAX_WAIT);
         if is_blocked || has_waited_too_long || shared.is_subscribed.load(Ordering::Acquire) {
             return Some(EvictionCost::Low);
         }
 
-        let is_idle = blocked_since.is_none()
+        let is_idle = !shared.progress.is_blocked()
             && shared.in_flight.load(Ordering::Acquire) == 0
             && shared.mode.load(Ordering::Acquire) == MODE_HTTP;
         if !is_idle {

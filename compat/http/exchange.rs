@@ -13,10 +13,10 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use super::admission::ClientState;
 use super::long_query::MoreArgs;
+use super::progress::Progress;
 
 use super::cutoff::Cutoff;
 
@@ -69,9 +69,8 @@ pub(super) struct Shared {
     pub(super) targets: Mutex<VecDeque<(Option<Bytes>, Option<MoreArgs>)>>,
     /// Waker of the task that waits for input.
     pub(super) reader: AtomicWaker,
-    /// The time since which writes to the socket have been blocked, if they are. Never locked
-    /// across an await.
-    pub(super) blocked_since: Mutex<Option<Instant>>,
+    /// Whether the client reads its response.
+    pub(super) progress: Progress,
     /// Whether the current response is an endless stream that the client can resume
     /// ([`Subscription`](super::respond::Subscription)).
     pub(super) is_subscribed: AtomicBool,

@@ -42,6 +42,7 @@ mod media_type;
 mod options;
 mod paced;
 mod pool;
+mod progress;
 pub mod redact;
 pub mod relay;
 mod stream;

@@ -1,6 +1,7 @@
 //! A byte stream over any supported transport, and the address of a client.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::{AsRawFd as _, RawFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::{fmt, io};
@@ -67,6 +68,14 @@ impl Stream {
             Self::Tcp(stream) => Some((stream.local_addr().ok()?, stream.peer_addr().ok()?)),
             Self::Tls(stream) => stream.get_ref().0.ends(),
             Self::Unix(_) | Self::Given(_) => None,
+        }
+    }
+
+    /// Returns the descriptor of a plain TCP connection.
+    pub(super) fn tcp_descriptor(&self) -> Option<RawFd> {
+        match self {
+            Self::Tcp(stream) => Some(stream.as_raw_fd()),
+            Self::Unix(_) | Self::Tls(_) | Self::Given(_) => None,
         }
     }
 

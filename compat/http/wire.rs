@@ -461,7 +461,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     fn note_progress<T>(&mut self, polled: Poll<T>) -> Poll<T> {
         let was_stalled = std::mem::replace(&mut self.is_stalled, polled.is_pending());
         if was_stalled != self.is_stalled {
-            *self.shared.blocked_since.lock() = self.is_stalled.then(Instant::now);
+            self.shared.progress.set_blocked(self.is_stalled);
         }
         polled
     }

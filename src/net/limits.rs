@@ -131,16 +131,7 @@ fn floor(marks: Watermarks) -> u32 {
 
 /// Returns the machine's total memory in bytes, or `u64::MAX` if it is unknown.
 fn total_memory_bytes() -> u64 {
-    let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let kibibytes = text.lines().find_map(|line| {
-        line.strip_prefix("MemTotal:")?
-            .trim()
-            .strip_suffix("kB")?
-            .trim()
-            .parse::<u64>()
-            .ok()
-    });
-    kibibytes.map_or(u64::MAX, |kibibytes| kibibytes * 1024)
+    base::machine::total_memory_bytes().unwrap_or(u64::MAX)
 }
 
 /// Returns the process's limit on open file descriptors.

@@ -31,6 +31,7 @@ mod denied;
 mod file;
 mod format;
 mod headers;
+mod holding;
 mod host;
 mod listing;
 mod media_type;
@@ -69,10 +70,11 @@ use tokio::sync::Semaphore;
 
 use self::access::Access;
 pub(crate) use self::budget::Budget;
-use self::budget::Reservation;
+use self::budget::Need;
 use self::canonical::{canonical_redirect, protocol_handler_path};
 use self::conditional::{etags, not_modified};
 use self::format::{Format, accepts_html};
+use self::holding::Reservation;
 use self::host::{Hosts, Origin, Route};
 use self::response::{GatewayError, TIMEOUT, redirect, text_response, without_body};
 use super::{Core, names};
@@ -172,27 +174,14 @@ struct ContentRequest<'a> {
 }
 
 impl ContentRequest<'_> {
-    /// Waits for the memory of a response that reads up to `n_bytes`. A request calls this at most
-    /// once.
-    async fn reserve(&self, n_bytes: u64) -> Result<(), GatewayError> {
+    /// Waits for the memory of the response. A request calls this at most once.
+    async fn reserve(&self, need: Need<'_>) -> Result<(), GatewayError> {
         if !self.is_head
-            && let Some(reservation) = self.budget.reserve(n_bytes).await?
+            && let Some(reservation) = self.budget.reserve(need).await?
         {
             let _ = self.reservation.set(reservation);
         }
         Ok(())
-    }
-
-    /// Like [`Self::reserve`] for a file. Returns how many of its blocks may be read at a time.
-    async fn reserve_file(&self, n_bytes: u64) -> Result<usize, GatewayError> {
-        let (reservation, prefetch) = self
-            .budget
-            .reserve_file(if self.is_head { 0 } else { n_bytes })
-            .await?;
-        if let Some(reservation) = reservation {
-            let _ = self.reservation.set(reservation);
-        }
-        Ok(prefetch)
     }
 
     fn is_mutable(&self) -> bool {
@@ -575,12 +564,12 @@ async fn respond(
     // Files and listings reserve their memory when they know their size.
     if matching_etag.is_none() && !is_unixfs && !request.is_head {
         let block_bytes = source.size(resolved.cid).await?;
-        let n_bytes = match request.format {
-            Some(Format::Car | Format::Tar) => budget::LONG_BYTES,
-            Some(Format::Raw) => block_bytes,
-            _ => block_bytes.saturating_mul(MARKUP_FACTOR),
+        let need = match request.format {
+            Some(Format::Car | Format::Tar) => Need::Archive,
+            Some(Format::Raw) => Need::Bytes(block_bytes),
+            _ => Need::Bytes(block_bytes.saturating_mul(MARKUP_FACTOR)),
         };
-        request.reserve(n_bytes).await?;
+        request.reserve(need).await?;
     }
 
     let mut response = match matching_etag {

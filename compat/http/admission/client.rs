@@ -143,8 +143,8 @@ impl Client {
     }
 
     /// Returns the time since which the client has left its response unread.
-    pub(super) fn blocked_since(&self) -> Option<Instant> {
-        *self.0.blocked_since.lock()
+    pub(super) fn unread_since(&self) -> Option<Instant> {
+        self.0.progress.stalled_since()
     }
 
     /// Returns how long the client has not read its response, or has not sent its request body.
@@ -152,7 +152,7 @@ impl Client {
         let paused_since = *self.0.admission.paused_since.lock();
         paused_since
             .into_iter()
-            .chain(self.blocked_since())
+            .chain(self.unread_since())
             .map(|at| at.elapsed())
             .max()
             .unwrap_or_default()

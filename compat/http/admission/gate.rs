@@ -149,7 +149,7 @@ impl Gate {
                 self.delayed = Some((frame, admitted));
                 self.poll_frame(body, cx)
             }
-            Poll::Pending if self.is_subscription && client.blocked_since().is_none() => {
+            Poll::Pending if self.is_subscription && !client.0.progress.is_blocked() => {
                 self.n_sent = 0;
                 self.share = None;
                 Poll::Pending

@@ -68,6 +68,14 @@ impl Admission {
     }
 }
 
+/// Lets the current client acknowledge nothing for this long before it counts as stalled.
+#[doc(hidden)]
+pub fn allow_pauses(allowance: std::time::Duration) {
+    if let Some(client) = Client::current() {
+        client.0.progress.allow_pauses(allowance);
+    }
+}
+
 /// A request that [`Admission::admit`] has accepted.
 #[must_use]
 pub struct Admitted(Option<Running>);

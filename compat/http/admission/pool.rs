@@ -156,7 +156,7 @@ impl Pool {
             // A stalled response has filled its buffers, so it must not keep them while it waits.
             if let Some(client) = &client
                 && client
-                    .blocked_since()
+                    .unread_since()
                     .is_some_and(|at| at.elapsed() >= MAX_STALL)
             {
                 client.close();
@@ -187,6 +187,21 @@ impl Share {
         if let Some((pool, ticket)) = &self.0 {
             pool.0.lock().resize(*ticket, amount);
         }
+    }
+
+    /// Like [`Self::resize`], but only if half of the pool then stays free. Returns whether the
+    /// share has grown.
+    pub fn grow_if_spare(&self, amount: u64) -> bool {
+        let Some((pool, ticket)) = &self.0 else {
+            return false;
+        };
+
+        let mut state = pool.0.lock();
+        let has_spare = state.used.saturating_add(amount) <= state.capacity / 2;
+        if has_spare {
+            state.resize(*ticket, amount);
+        }
+        has_spare
     }
 
     pub(super) fn ticket_in(&self, pool: &Pool) -> Option<u64> {

@@ -205,8 +205,12 @@ async fn every_range_of_a_file_with_empty_parts_is_read() {
     let root = dag.file(&[(inner, 2), (empty, 0), (leaf, 2), (empty, 0)]);
     for start in 0..=4 {
         for end in start..=4 {
-            let pieces =
-                unixfs::bytes_with_prefetch(source(&dag.0), root, start as u64..end as u64, 1);
+            let pieces = unixfs::bytes_with_prefetch(
+                source(&dag.0),
+                root,
+                start as u64..end as u64,
+                unixfs::Prefetch::new(1),
+            );
             assert_eq!(
                 pieces.try_collect::<Vec<_>>().await.unwrap().concat(),
                 &b"abcd"[start..end]

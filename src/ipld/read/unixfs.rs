@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use cluster_types::Cid;
@@ -18,6 +20,25 @@ use crate::{DAG_PB, RAW, pb};
 pub const PREFETCH: usize = 8;
 /// Maximum depth of the DAG of a file.
 const MAX_DEPTH: usize = 128;
+
+/// The number of blocks of a file that are read at a time. Clones share it, so it can follow the
+/// pace of the reader.
+#[derive(Clone)]
+pub struct Prefetch(Arc<AtomicUsize>);
+
+impl Prefetch {
+    pub fn new(n_blocks: usize) -> Self {
+        Self(Arc::new(AtomicUsize::new(n_blocks)))
+    }
+
+    pub fn set(&self, n_blocks: usize) {
+        self.0.store(n_blocks, Ordering::Relaxed);
+    }
+
+    pub fn get(&self) -> usize {
+        self.0.load(Ordering::Relaxed).max(1)
+    }
+}
 
 /// Metadata of a UnixFS file, directory or symbolic link.
 #[derive(Debug, Clone)]
@@ -150,7 +171,7 @@ pub fn bytes(
     cid: Cid,
     range: Range<u64>,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-    bytes_with_prefetch(source, cid, range, PREFETCH)
+    bytes_with_prefetch(source, cid, range, Prefetch::new(PREFETCH))
 }
 
 /// Like [`bytes()`], but it reads at most `prefetch` blocks at a time, and at least one.
@@ -158,11 +179,11 @@ pub fn bytes_with_prefetch(
     source: Source,
     cid: Cid,
     range: Range<u64>,
-    prefetch: usize,
+    prefetch: Prefetch,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
     let mut reader = FileReader {
         walk: Walk::new(source),
-        prefetch: prefetch.max(1),
+        prefetch,
         range,
         ahead: VecDeque::new(),
         blocks: FuturesOrdered::new(),
@@ -191,7 +212,7 @@ struct Position {
 struct FileReader {
     walk: Walk<Position>,
     range: Range<u64>,
-    prefetch: usize,
+    prefetch: Prefetch,
     /// DAG nodes being prefetched, in the same order as `blocks`. They precede the links of `walk`.
     ahead: VecDeque<(Cid, Position)>,
     blocks: FuturesOrdered<BoxFuture<'static, Result<Bytes, Error>>>,
@@ -201,7 +222,7 @@ impl FileReader {
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         let mut piece = None;
         loop {
-            while self.ahead.len() < self.prefetch
+            while self.ahead.len() < self.prefetch.get()
                 && let Some((link, position)) = self.walk.next().await?
             {
                 self.request(link.cid, position);

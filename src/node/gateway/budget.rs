@@ -3,53 +3,47 @@
 //! - A response reserves its memory before it reads content, but after the root of the content has
 //!   been found. Requests for absent content therefore hold none.
 //! - Short responses have a pool of their own, so that pages never queue behind long downloads.
-//! - Only a few downloads of files read far ahead, so that many slow ones fit.
+//! - The reservation is the most that the response may need. [`holding`](super::holding) then
+//!   corrects it.
 //! - A share lasts until the last byte of its response has left the process. A request that waits
-//!   for one closes the connections of stalled readers.
+//!   for one closes the connections of clients that have stopped reading, and no others.
 
 use std::net::{IpAddr, Ipv6Addr};
-use std::pin::Pin;
+use std::ops::Range;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
 use cluster_config::Limits;
-use cluster_http::admission::{Admission, Pool, Share};
+use cluster_http::admission::{self, Admission, Pool};
 use cluster_http::conn::{Handler, PeerAddr, Request};
-use cluster_http::respond::{Body, Response};
-use futures::stream;
 use http::StatusCode;
-use http::header::CONTENT_LENGTH;
-use hyper::body::Body as _;
-use ipld::read::unixfs::PREFETCH;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use ipld::read::unixfs::{PREFETCH, Prefetch};
+use tokio::sync::Semaphore;
 
+use super::holding::{CONNECTION_BYTES, HELD_BLOCKS, Kind, Pace, Reservation};
 use super::response::{GatewayError, text_response};
 
-/// The budget if `memory_limit` is not set.
-const DEFAULT_BYTES: u64 = 256 << 20;
-/// Otherwise the budget is `memory_limit` divided by this number.
+/// The budget is `memory_limit` divided by this number.
 const LIMIT_DIVISOR: u64 = 2;
+/// Without that setting, it is the memory of the machine or container divided by this number.
+const MACHINE_DIVISOR: u64 = 4;
+/// The budget on a system that does not tell its memory.
+const UNKNOWN_MACHINE_BYTES: u64 = 1 << 30;
 /// Short responses get the budget divided by this number.
 const SHORT_DIVISOR: u64 = 4;
 
 /// A response up to this size needs no share, because the socket's buffer takes it at once.
 const FREE_BYTES: u64 = 32 << 10;
 /// The largest short response, which is also the largest block.
-pub(super) const SHORT_BYTES: u64 = 2 << 20;
-/// Number of blocks that a long response holds: those that are read ahead, and those that are being
-/// sent.
-const HELD_BLOCKS: u64 = 10;
-/// The share of a long response until the size of its blocks is known.
-pub(super) const LONG_BYTES: u64 = HELD_BLOCKS << 20;
-/// The files that are read far ahead may take the pool of long responses divided by this number.
-const FAR_AHEAD_DIVISOR: u64 = 4;
-/// Number of blocks that any further download of a file reads at a time, and that it holds.
-const NARROW_PREFETCH: usize = 2;
-const NARROW_HELD_BLOCKS: u64 = 3;
-/// The smallest block size that is assumed. It is the default chunk size of files.
-const MIN_BLOCK_BYTES: u64 = 256 << 10;
+const SHORT_BYTES: u64 = 2 << 20;
+/// The share of an archive until the size of its blocks is known.
+const ARCHIVE_BYTES: u64 = HELD_BLOCKS * SHORT_BYTES;
+/// The files that are read ahead may take the pool of long responses divided by this number.
+const READ_AHEAD_DIVISOR: u64 = 4;
+
+/// How long a new client may acknowledge nothing. At 8 kB/s, it takes about 12 s to read enough of
+/// an ordinary receive buffer.
+const FIRST_PAUSE: Duration = Duration::from_secs(15);
 
 /// How long a request waits for memory. It is below the timeout of the request, whose message
 /// blames the content.
@@ -59,144 +53,79 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct Budget {
     short: Pool,
     long: Pool,
-    /// Limits the downloads of files that read far ahead.
-    far_ahead: Arc<Semaphore>,
+    /// Limits the downloads of files that read ahead.
+    read_ahead: Arc<Semaphore>,
 }
 
-/// The memory of one response.
-pub(super) struct Reservation {
-    share: Share,
-    /// The number of blocks that the share is for, if it is an estimate that follows the size of
-    /// the blocks that are sent.
-    n_blocks: Option<u64>,
-    _far_ahead: Option<OwnedSemaphorePermit>,
-}
-
-/// Bytes of a response, which keep its share until the connection has sent or dropped them.
-struct Piece {
-    data: Bytes,
-    _reservation: Arc<Reservation>,
-}
-
-impl AsRef<[u8]> for Piece {
-    fn as_ref(&self) -> &[u8] {
-        &self.data
-    }
+/// What a response needs memory for.
+pub(super) enum Need<'a> {
+    /// Up to this many bytes at once.
+    Bytes(u64),
+    /// A CAR or tar file.
+    Archive,
+    /// A range of a file. The budget sets how many of its blocks are read at a time.
+    File {
+        size: u64,
+        range: &'a Range<u64>,
+        prefetch: &'a Prefetch,
+    },
 }
 
 impl Budget {
     /// Creates the budget of a peer with the given `memory_limit`, which is 0 if there is none.
     pub(crate) fn new(memory_limit: u64) -> Self {
         let n_bytes = if memory_limit == 0 {
-            DEFAULT_BYTES
+            let machine = base::machine::usable_memory_bytes();
+            machine.map_or(UNKNOWN_MACHINE_BYTES, |n_bytes| n_bytes / MACHINE_DIVISOR)
         } else {
             memory_limit / LIMIT_DIVISOR
         };
 
         let resource = "the gateway's memory";
         let n_short = n_bytes / SHORT_DIVISOR;
-        let n_far_ahead =
-            ((n_bytes - n_short) / FAR_AHEAD_DIVISOR / LONG_BYTES).clamp(1, u32::MAX.into());
+        let n_long = n_bytes - n_short;
+        let n_ahead = (n_long / READ_AHEAD_DIVISOR / ARCHIVE_BYTES).clamp(2, u16::MAX.into());
 
         Self {
             short: Pool::new(resource, n_short),
-            long: Pool::new(resource, n_bytes - n_short),
-            far_ahead: Arc::new(Semaphore::new(n_far_ahead as usize)),
+            long: Pool::new(resource, n_long),
+            read_ahead: Arc::new(Semaphore::new(n_ahead as usize)),
         }
     }
 
-    /// Waits for the memory of a response that reads up to `n_bytes`. Returns `None` if it needs
-    /// none.
-    pub(super) async fn reserve(&self, n_bytes: u64) -> Result<Option<Reservation>, GatewayError> {
-        self.take(n_bytes, HELD_BLOCKS, None).await
-    }
-
-    /// Like [`Self::reserve`] for a file. Also returns how many of its blocks may be read at a
-    /// time.
-    pub(super) async fn reserve_file(
+    /// Waits for the memory of a response. Returns `None` if it needs none.
+    pub(super) async fn reserve(
         &self,
-        n_bytes: u64,
-    ) -> Result<(Option<Reservation>, usize), GatewayError> {
-        if n_bytes <= SHORT_BYTES {
-            return Ok((self.reserve(n_bytes).await?, PREFETCH));
-        }
-
-        let permit = Arc::clone(&self.far_ahead).try_acquire_owned().ok();
-        let (n_blocks, prefetch) = match permit {
-            Some(_) => (HELD_BLOCKS, PREFETCH),
-            None => (NARROW_HELD_BLOCKS, NARROW_PREFETCH),
-        };
-        Ok((self.take(n_bytes, n_blocks, permit).await?, prefetch))
-    }
-
-    async fn take(
-        &self,
-        n_bytes: u64,
-        n_blocks: u64,
-        permit: Option<OwnedSemaphorePermit>,
+        need: Need<'_>,
     ) -> Result<Option<Reservation>, GatewayError> {
+        let (pool, n_bytes, kind) = match need {
+            Need::Bytes(n_bytes) if n_bytes <= SHORT_BYTES => (&self.short, n_bytes, Kind::Whole),
+            Need::Bytes(n_bytes) => (&self.long, n_bytes, Kind::Whole),
+            Need::Archive => (&self.long, ARCHIVE_BYTES, Kind::Archive),
+            Need::File { size, prefetch, .. } if size <= SHORT_BYTES => {
+                prefetch.set(PREFETCH);
+                (&self.short, size, Kind::Whole)
+            }
+            Need::File {
+                range, prefetch, ..
+            } => {
+                let permits = Arc::clone(&self.read_ahead);
+                let starts_at_block = range.start == 0 && range.end >= SHORT_BYTES;
+                let pace = Pace::new(prefetch.clone(), starts_at_block, permits);
+                (&self.long, SHORT_BYTES, Kind::File(pace))
+            }
+        };
         if n_bytes <= FREE_BYTES {
             return Ok(None);
         }
 
-        let is_long = n_bytes > SHORT_BYTES;
-        let pool = if is_long { &self.long } else { &self.short };
-        match tokio::time::timeout(WAIT_TIMEOUT, pool.take(n_bytes.min(n_blocks << 20))).await {
-            Ok(share) => Ok(Some(Reservation {
-                share,
-                n_blocks: is_long.then_some(n_blocks),
-                _far_ahead: permit,
-            })),
-            Err(_) => {
-                let message = "the gateway has too many downloads; try again later";
-                Err(GatewayError::new(StatusCode::SERVICE_UNAVAILABLE, message))
-            }
-        }
-    }
-}
-
-impl Reservation {
-    /// Makes a response keep this reservation until it has been sent.
-    pub(super) fn attach(self, response: Response) -> Response {
-        let (mut head, mut body) = response.into_parts();
-        if let Some(length) = body.size_hint().exact() {
-            head.headers.entry(CONTENT_LENGTH).or_insert(length.into());
-        }
-
-        // The first pieces of an archive may be headers, so they say little about the rest. A file
-        // has a length, and only its first piece can be less than a block.
-        let sample_bytes = if head.headers.contains_key(CONTENT_LENGTH) {
-            1
-        } else {
-            SHORT_BYTES
+        admission::allow_pauses(FIRST_PAUSE);
+        let share = pool.take(n_bytes.saturating_add(CONNECTION_BYTES));
+        let Ok(share) = tokio::time::timeout(WAIT_TIMEOUT, share).await else {
+            let message = "the gateway has too many downloads; try again later";
+            return Err(GatewayError::new(StatusCode::SERVICE_UNAVAILABLE, message));
         };
-
-        let reservation = Arc::new(self);
-        let mut n_sent = 0;
-        let mut largest = MIN_BLOCK_BYTES;
-        let mut charged = 0;
-        let frames = stream::poll_fn(move |cx| {
-            let frame = std::task::ready!(Pin::new(&mut body).poll_frame(cx));
-            let keep = |data: Bytes| {
-                largest = largest.max(data.len() as u64);
-                if let Some(n_blocks) = reservation.n_blocks
-                    && n_sent >= sample_bytes
-                    && largest != charged
-                {
-                    charged = largest;
-                    reservation.share.resize(n_blocks * largest);
-                }
-
-                n_sent += data.len() as u64;
-                Bytes::from_owner(Piece {
-                    data,
-                    _reservation: Arc::clone(&reservation),
-                })
-            };
-            Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(keep))))
-        });
-
-        Response::from_parts(head, Body::frames(frames))
+        Ok(Some(Reservation { share, kind }))
     }
 }
 
@@ -241,57 +170,77 @@ fn forwarded_client(request: &Request) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use cluster_http::respond::{Body, Response};
+    use futures::{FutureExt as _, stream};
     use http_body_util::BodyExt as _;
+    use hyper::body::Frame;
 
     use super::*;
 
+    static BLOCK: [u8; 1 << 20] = [0; 1 << 20];
+
+    /// Begins the download of an endless file, or returns `None` if it is refused.
+    async fn download(budget: &Budget, prefetch: &Prefetch) -> Option<Body> {
+        let need = Need::File {
+            size: u64::MAX,
+            range: &(0..u64::MAX),
+            prefetch,
+        };
+        let reservation = budget.reserve(need).await.ok()??;
+
+        let blocks = stream::repeat_with(|| Ok(Frame::data(Bytes::from_static(&BLOCK))));
+        Some(
+            reservation
+                .attach(Response::new(Body::frames(blocks)))
+                .into_body(),
+        )
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn unsent_bytes_keep_their_share_and_do_not_delay_short_responses() {
+    async fn page_is_charged_for_its_length_until_its_bytes_are_sent() {
         let budget = Budget::new(32 << 20);
-        let reservation = budget.reserve(u64::MAX).await.unwrap().unwrap();
-        let mut response = reservation.attach(Response::new(Body::whole(vec![7; 100])));
-        assert_eq!(response.headers()[CONTENT_LENGTH], "100");
+        let reservation = budget.reserve(Need::Bytes(3 << 20)).await.unwrap().unwrap();
+        let mut response = reservation.attach(Response::new(Body::whole(vec![7; 8 << 20])));
         let unsent = response.body_mut().frame().await.unwrap().unwrap();
         drop(response);
-        assert_eq!(
-            budget.reserve(u64::MAX).await.err().unwrap().status,
-            StatusCode::SERVICE_UNAVAILABLE
-        );
-        assert!(budget.reserve(SHORT_BYTES).await.unwrap().is_some());
+
+        let refusal = budget.reserve(Need::Bytes(3 << 20)).await.err().unwrap();
+        assert_eq!(refusal.status, StatusCode::SERVICE_UNAVAILABLE);
+        assert!(budget.reserve(Need::Bytes(SHORT_BYTES)).await.is_ok());
+
         drop(unsent);
-        assert!(budget.reserve(u64::MAX).await.is_ok());
+        assert!(budget.reserve(Need::Archive).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn file_of_small_blocks_makes_room_with_its_second_block() {
-        let budget = Budget::new(64 << 20);
-        let reservation = budget.reserve(u64::MAX).await.unwrap().unwrap();
-        let blocks =
-            [(); 2].map(|()| Ok(hyper::body::Frame::data(Bytes::from(vec![7; 256 << 10]))));
-        let mut response = Response::new(Body::frames(stream::iter(blocks)));
-        response
-            .headers_mut()
-            .insert(CONTENT_LENGTH, u64::MAX.into());
-        let mut response = reservation.attach(response);
-        for has_room in [false, true] {
-            response.body_mut().frame().await.unwrap().unwrap();
-            assert_eq!(budget.reserve(u64::MAX).await.is_ok(), has_room);
+    async fn slow_readers_hold_one_block_each() {
+        let budget = Budget::new(512 << 20);
+
+        let mut readers = Vec::new();
+        while let Some(mut body) = download(&budget, &Prefetch::new(1)).await {
+            let unsent = body.frame().await;
+            assert!(body.frame().now_or_never().is_none());
+            readers.push((body, unsent));
         }
+
+        // One client gets three quarters of the 192 MiB for long responses.
+        assert!((130..144).contains(&readers.len()), "{}", readers.len());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn few_files_are_read_far_ahead_so_that_many_fit() {
-        let budget = Budget::new(0);
-        let mut downloads = Vec::new();
-        while let Ok(download) = budget.reserve_file(u64::MAX).await {
-            downloads.push(download);
+    async fn read_ahead_follows_the_pace_of_the_client() {
+        let budget = Budget::new(512 << 20);
+        let prefetch = Prefetch::new(1);
+        let mut body = download(&budget, &prefetch).await.unwrap();
+
+        for (millis, expected) in [(1, PREFETCH), (2000, 1), (1, PREFETCH)] {
+            for _ in 0..=HELD_BLOCKS {
+                drop(body.frame().await);
+                tokio::time::sleep(Duration::from_millis(millis)).await;
+            }
+            assert_eq!(prefetch.get(), expected, "{millis} ms for each block");
         }
-        let n_far_ahead = downloads
-            .iter()
-            .filter(|(_, prefetch)| *prefetch == PREFETCH)
-            .count();
-        // One client gets three quarters of the pool.
-        assert_eq!((n_far_ahead, downloads.len()), (4, 38));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use futures::TryStreamExt as _;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue, LAST_MODIFIED};
 use ipld::read::unixfs::{self, Entry};
 
-use super::budget::SHORT_BYTES;
+use super::budget::Need;
 use super::headers::Disposition;
 use super::ranges::{self, ByteRange};
 use super::response::{GatewayError, prefetched_body};
@@ -34,11 +34,13 @@ pub(super) async fn serve(
         filename
     };
 
-    // The blocks at both ends of a range are read whole.
-    let n_bytes = (part.range.end - part.range.start)
-        .saturating_add(SHORT_BYTES)
-        .min(entry.size);
-    let prefetch = request.reserve_file(n_bytes).await?;
+    let prefetch = unixfs::Prefetch::new(1);
+    let need = Need::File {
+        size: entry.size,
+        range: &part.range,
+        prefetch: &prefetch,
+    };
+    request.reserve(need).await?;
 
     let kind = match media_type::by_name(name) {
         Some(kind) => Some(kind),

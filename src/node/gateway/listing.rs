@@ -13,6 +13,7 @@ use ipld::read::directory::Entries;
 use ipld::read::path::{self, Namespace, Path, Resolved};
 use ipld::read::unixfs::{self, Entry, EntryKind};
 
+use super::budget::Need;
 use super::response::{GatewayError, redirect};
 use super::{ContentRequest, MARKUP_FACTOR, file, headers, pages};
 use crate::content::source::Source;
@@ -22,6 +23,8 @@ use crate::error::Error;
 const MAX_LISTED: usize = 10_000;
 /// Maximum total size of the HTML rows of a listing. Each row repeats the path of the directory.
 const MAX_ROWS_BYTES: usize = 8 << 20;
+/// Size of a row without the name, the CID and the path of the directory.
+const ROW_MARKUP_BYTES: usize = 256;
 /// `max-age` of a directory listing. Listings are not immutable, because their layout can change
 /// between versions.
 const LISTING_AGE: Duration = Duration::from_secs(604_800);
@@ -90,10 +93,8 @@ pub(super) async fn serve(
             .insert(http::header::CONTENT_TYPE, html);
         response
     } else {
-        let block_bytes = source.size(entry.cid).await?;
-        request
-            .reserve(block_bytes.saturating_mul(MARKUP_FACTOR))
-            .await?;
+        let n_bytes = memory_for_page(source, entry, request).await?;
+        request.reserve(Need::Bytes(n_bytes)).await?;
         pages::response(page(source, entry, request).await?)
     };
 
@@ -104,6 +105,25 @@ pub(super) async fn serve(
         response.headers_mut().insert(CACHE_CONTROL, age);
     }
     Ok(response)
+}
+
+/// Returns the memory that rendering a listing may take. Its rows exist twice for a moment.
+async fn memory_for_page(
+    source: &Source,
+    entry: &Entry,
+    request: &ContentRequest<'_>,
+) -> Result<u64, Error> {
+    let row_bytes = ROW_MARKUP_BYTES + 3 * request.url_path.len();
+    let rows_bytes = source.decode(entry.cid, move |block| {
+        // The root of a sharded directory does not tell how many entries it has.
+        if unixfs::decode(&block)?.kind == ipld::unixfs::Kind::Hamt {
+            return Ok(MAX_ROWS_BYTES);
+        }
+
+        let (n_links, _) = unixfs::measure(&block)?;
+        Ok(n_links * row_bytes + block.len() * MARKUP_FACTOR as usize)
+    });
+    Ok(2 * rows_bytes.await?.min(MAX_ROWS_BYTES) as u64)
 }
 
 async fn page(
@@ -158,14 +178,15 @@ async fn page(
         .unwrap_or_default();
     }
 
-    body.extend(rows.iter().map(|(_, row)| row.as_str()));
+    let n_rows = rows.len();
+    body.reserve_exact(n_bytes + ROW_MARKUP_BYTES);
+    body.extend(rows.into_iter().map(|(_, row)| row));
     body.push_str("</table>\n");
     if has_more {
         writeln!(
             body,
-            "<p>Only {} names are shown: the limit of a page is {MAX_LISTED} names and {} MiB. \
+            "<p>Only {n_rows} names are shown: the limit of a page is {MAX_LISTED} names and {} MiB. \
              The others are there too: a path with the name leads to each.</p>",
-            rows.len(),
             MAX_ROWS_BYTES >> 20
         )
         .unwrap_or_default();

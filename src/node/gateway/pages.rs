@@ -77,7 +77,9 @@ pub(super) fn error(status: StatusCode, message: &str) -> String {
 }
 
 /// Builds the response for a generated HTML page, with a restrictive content security policy.
-pub(super) fn response(page: String) -> Response {
+pub(super) fn response(mut page: String) -> Response {
+    // The response is charged for its length.
+    page.shrink_to_fit();
     let mut response = Response::new(Body::whole(page));
     let headers = response.headers_mut();
     headers.insert(

@@ -12,6 +12,7 @@ use ipld::read::redirects::{self, Rule};
 use ipld::read::unixfs::{self, EntryKind};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
+use super::budget::Need;
 use super::response::{GatewayError, prefetched_body, redirect};
 use super::{ContentRequest, denied, headers, media_type};
 use crate::blocking;
@@ -189,11 +190,21 @@ async fn error_page(
         ));
     }
 
-    request.reserve(entry.size).await?;
+    let prefetch = unixfs::Prefetch::new(1);
+    let need = Need::File {
+        size: entry.size,
+        range: &(0..entry.size),
+        prefetch: &prefetch,
+    };
+    request.reserve(need).await?;
     let body = if request.is_head {
         Body::empty()
     } else {
-        prefetched_body(unixfs::bytes(source.reader(), entry.cid, 0..entry.size), 1).await?
+        prefetched_body(
+            unixfs::bytes_with_prefetch(source.reader(), entry.cid, 0..entry.size, prefetch),
+            1,
+        )
+        .await?
     };
 
     let mut response = Response::new(body);
