@@ -18,6 +18,8 @@ mod archive;
 pub mod auth;
 mod direct;
 mod file_info;
+#[doc(hidden)]
+pub mod listing;
 mod names;
 pub mod rpc;
 pub mod server;
@@ -341,6 +343,16 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Lists the status of every pin that matches `filter`. [`TrackerStatus::UNDEFINED`] matches
     /// all pins.
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo>;
+    /// Describes the pinset without reading it, if this peer can.
+    #[doc(hidden)]
+    async fn pinset_outline(&self) -> Result<Option<listing::PinsetOutline>> {
+        Ok(None)
+    }
+    /// Returns what the members confirm, if all of them can tell without listing their statuses.
+    #[doc(hidden)]
+    async fn confirmations(&self) -> Result<Option<listing::Confirmations>> {
+        Ok(None)
+    }
     /// Lists the pins whose status on the given peer differs from their status on this peer, with
     /// both statuses.
     fn differing(&self, _peer: PeerId) -> Items<GlobalPinInfo> {

@@ -130,7 +130,10 @@ async fn candidates(
     let listed = api
         .status_all(filter, is_local)
         .try_filter_map(|info| future::ok(info.cid));
-    let cids: Vec<Cid> = listed.take(MAX_CANDIDATES).try_collect().await?;
+    // If a member has failed, the status of each pin shows whether that matters.
+    let Ok(cids) = listed.take(MAX_CANDIDATES).try_collect::<Vec<Cid>>().await else {
+        return Ok(None);
+    };
     Ok((cids.len() < MAX_CANDIDATES).then(|| cids.into()))
 }
 
@@ -146,23 +149,12 @@ fn statuses_of(
         .map(|pins| pins.iter().map(|pin| pin.cid).collect())
         .collect();
 
+    let asking = Arc::clone(&api);
     let infos = stream::iter(batches).then(move |cids| {
-        let api = Arc::clone(&api);
+        let api = Arc::clone(&asking);
         async move { stream::iter(api.statuses(&cids, is_local).await) }
     });
-    infos
-        .flatten()
-        .try_filter_map(move |info| future::ok(filtered(info, filter)))
-        .boxed()
-}
-
-/// Keeps only the peers whose status matches `filter`, as `status_all` does. Returns `None` if no
-/// peer remains.
-fn filtered(mut info: GlobalPinInfo, filter: TrackerStatus) -> Option<GlobalPinInfo> {
-    if filter != TrackerStatus::UNDEFINED {
-        info.peer_map.retain(|_, row| row.status.matches(filter));
-    }
-    (!info.peer_map.is_empty()).then_some(info)
+    cluster_api::listing::filter_statuses(api, infos.flatten().boxed(), filter)
 }
 
 fn stream_of(pins: Vec<Pin>) -> Items<Pin> {

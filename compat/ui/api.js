@@ -21,6 +21,11 @@ export class Refused extends Error {
   }
 }
 
+/** The end of a list to which a peer has not contributed. The earlier documents are valid. @param {unknown} error @returns {error is Refused} */
+function isIncomplete(error) {
+  return error instanceof Refused && error.message.startsWith('the list is incomplete');
+}
+
 /** A network failure: the peer did not respond, or the response was cut off. */
 export class Unreachable extends Error {
   constructor() {
@@ -213,6 +218,15 @@ export async function readBytes(path, limit, signal) {
   return bytes.subarray(0, n);
 }
 
+/** A browser hides the trailer with the late error of a list, so this asks for a last line that repeats it. */
+const STREAM_END = { Prefer: 'stream-end' };
+
+/** Returns false for that line, or throws its errors. @param {any} line */
+function isItem(line) {
+  if (line.stream_end?.length) throw new Refused(500, line.stream_end.join('; '));
+  return !line.stream_end;
+}
+
 /**
  * Fetches one page of a list, with the cursor of the next page.
  * @param {string} path
@@ -220,9 +234,9 @@ export async function readBytes(path, limit, signal) {
  * @returns {Promise<{ items: any[], next: string | null }>}
  */
 export async function page(path, signal) {
-  const response = await request('GET', path, signal);
+  const response = await request('GET', path, signal, STREAM_END);
   const text = await response.text().catch(broken);
-  const items = text.split('\n').filter((line) => line.trim()).map(parse);
+  const items = text.split('\n').filter((line) => line.trim()).map(parse).filter(isItem);
   return { items, next: response.headers.get('X-Next-Cursor') };
 }
 
@@ -235,7 +249,7 @@ export async function page(path, signal) {
  * @returns {AsyncGenerator<T, void, void>}
  */
 export async function* lines(path, signal, method = 'GET') {
-  const response = await request(method, path, signal);
+  const response = await request(method, path, signal, STREAM_END);
   if (response.status === 204 || !response.body) return;
   const reader = response.body.getReader();
   const decoder = new TextDecoder();
@@ -246,12 +260,33 @@ export async function* lines(path, signal, method = 'GET') {
       rest += decoder.decode(value, { stream: !done });
       const parts = rest.split('\n');
       rest = done ? '' : parts.pop() ?? '';
-      for (const part of parts) if (part.trim()) yield parse(part);
+      for (const part of parts) {
+        if (!part.trim()) continue;
+        const item = parse(part);
+        if (isItem(item)) yield item;
+      }
       if (done) return;
     }
   } finally {
     // Cancelling fails if the request was already aborted, which is harmless.
     reader.cancel().catch(() => {});
+  }
+}
+
+/**
+ * Like `lines`, but passes the error of an incomplete list to `onGap`, so that its documents can be shown.
+ * @template T
+ * @param {string} path
+ * @param {AbortSignal} signal
+ * @param {(message: string) => void} onGap
+ * @returns {AsyncGenerator<T, void, void>}
+ */
+export async function* linesWithGaps(path, signal, onGap) {
+  try {
+    yield* lines(path, signal);
+  } catch (error) {
+    if (!isIncomplete(error)) throw error;
+    onGap(error.message);
   }
 }
 

@@ -55,7 +55,8 @@ export function errors(view) {
     if (!isRetrying) status.textContent = found.n ? `${isWhole ? '' : 'More than '}${pins(found.n)} ${found.n === 1 ? 'has' : 'have'} failed.` : '';
     all.hidden = !found.n;
     const others = groups.length - MAX_CAUSES;
-    fill(list, groups.slice(0, MAX_CAUSES).map(card),
+    fill(list, found.gap !== '' && el('p', { class: 'soft' }, `More pins may have failed: ${found.gap}`),
+      groups.slice(0, MAX_CAUSES).map(card),
       others > 0 && el('p', { class: 'soft' }, `and ${number(others)} other causes with fewer pins`));
   });
   renew();

@@ -1,7 +1,7 @@
 // @ts-check
 // Collects the failed pins of all peers and groups them by cause.
 
-import { lines } from './api.js';
+import { linesWithGaps } from './api.js';
 import { isBad } from './dom.js';
 
 /** @typedef {import('./types.js').GlobalPinInfo} GlobalPinInfo */
@@ -37,8 +37,9 @@ export async function troubles(signal, onProgress) {
   const groups = new Map();
   let n = 0;
   let isWhole = true;
+  let gap = '';
   /** @type {AsyncGenerator<GlobalPinInfo, void, void>} */
-  const pins = lines('/pins?filter=error,unexpectedly_unpinned', signal);
+  const pins = linesWithGaps('/pins?filter=error,unexpectedly_unpinned', signal, (message) => { gap = message; });
   for await (const pin of pins) {
     if (n === MAX_LOOKED_AT) {
       isWhole = false;
@@ -57,5 +58,5 @@ export async function troubles(signal, onProgress) {
       group.pins.set(pin.cid, pin.name);
     }
   }
-  return { n, groups: [...groups.values()].sort((a, b) => b.pins.size - a.pins.size), isWhole };
+  return { n, groups: [...groups.values()].sort((a, b) => b.pins.size - a.pins.size), isWhole, gap };
 }

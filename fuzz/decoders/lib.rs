@@ -490,6 +490,8 @@ fn all_calls(data: &[u8]) {
         wire::replicas::decode_request(data),
         wire::replicas::decode_position(data),
     );
+    let _ = wire::status_page::decode_request(data);
+    let _ = wire::status_page::decode(data, from, 16);
     let _ = wire::statements::decode(data);
     let _ = wire::custody::Query::parse(&String::from_utf8_lossy(data));
     let _ = (

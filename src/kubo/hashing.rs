@@ -89,6 +89,26 @@ impl Client {
         }
     }
 
+    /// Returns whether a DAG is one block, which the daemon has and which matches its CID. This
+    /// verifies a small pin with a single request. False says nothing about the pin.
+    pub async fn has_whole_leaf(&self, cid: Cid) -> bool {
+        if self.is_cluster() {
+            return false;
+        }
+
+        let path = format!("block/get?arg={cid}&offline=true");
+        let Ok(data) = self.inner.daemon.call(&path, self.request_limit()).await else {
+            return false;
+        };
+        let is_leaf = match cid.codec() {
+            ipld::RAW => true,
+            ipld::DAG_PB => matches!(ipld::read::unixfs::measure(&data), Ok((0, _))),
+            _ => false,
+        };
+
+        is_leaf && !data.is_empty() && is_corrupt(cid, data).await == Ok(false)
+    }
+
     async fn hash_root(&self, cid: Cid) -> Result<Export, Error> {
         let path = format!("block/get?arg={cid}&offline=true");
         let limit = Limit::after(VERIFY_TIMEOUT);

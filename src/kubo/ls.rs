@@ -32,6 +32,9 @@ const MAX_BUFFERED_PINS: usize = 65_536;
 /// Maximum number of concurrent queries for single CIDs.
 const MAX_CONCURRENT_QUERIES: usize = 16;
 
+/// Fewer CIDs than this are not worth a combined query that may fail.
+const MIN_BATCH: usize = 8;
+
 json::object! {
     /// One line of a `pin/ls` response: a pin, or a final error.
     LsLine {
@@ -190,7 +193,7 @@ impl Client {
         let max_listed = (cids.len() * LISTED_PER_QUERY).min(MAX_BUFFERED_PINS);
         if cids.len() > MAX_CONCURRENT_QUERIES
             && n_pins < max_listed
-            && let Some(pinned) = self.all_pins(max_listed).await
+            && let Some(pinned) = self.all_pins(&["recursive", "direct"], max_listed).await
         {
             cids.retain(|cid| !pinned.contains(cid));
             return cids;
@@ -205,10 +208,43 @@ impl Client {
             .await
     }
 
-    /// Lists the daemon's recursive and direct pins. Returns `None` if that fails or there are more
-    /// than `max`.
-    async fn all_pins(&self, max: usize) -> Option<HashSet<Cid>> {
-        let mut listing = self.pin_ls(&["recursive", "direct"]);
+    /// Like [`Client::has_pin`] for a few dozen CIDs, with fewer requests. An answer is `None` if
+    /// that CID needs a query of its own.
+    pub async fn has_pins(&self, cids: &[Cid]) -> Vec<Option<bool>> {
+        let unknown = vec![None; cids.len()];
+        if cids.len() < MIN_BATCH || self.is_cluster() {
+            return unknown;
+        }
+
+        // The response may be the first that shows what the daemon is.
+        match self.holds_all(cids, -1).await {
+            Ok(true) if !self.is_cluster() => return vec![Some(true); cids.len()],
+            Ok(false) if !self.is_cluster() => {}
+            _ => return unknown,
+        }
+
+        // Kubo stops at the first CID that it lacks. Most daemons have few direct pins, so a list
+        // of those saves half of the queries.
+        let max_listed = cids.len() * LISTED_PER_QUERY;
+        let Some(direct) = self.all_pins(&["direct"], max_listed).await else {
+            return unknown;
+        };
+        let mut answers = Vec::new();
+        for cid in cids {
+            let Ok(status) = self.pin_ls_cid(cid, -1).await else {
+                return unknown;
+            };
+            answers.push(Some(
+                status != IpfsPinStatus::Unpinned || direct.contains(cid),
+            ));
+        }
+        answers
+    }
+
+    /// Lists the daemon's pins of some types. Returns `None` if that fails or there are more than
+    /// `max`.
+    async fn all_pins(&self, types: &'static [&'static str], max: usize) -> Option<HashSet<Cid>> {
+        let mut listing = self.pin_ls(types);
         let mut pinned = HashSet::new();
 
         for _ in 0..=max {
@@ -259,7 +295,7 @@ impl Client {
             ready: VecDeque::new(),
             is_finished: false,
             n_listed: 0,
-            has_all_types: types != ["recursive"],
+            has_all_types: types != ["recursive"] && types != ["direct"],
         });
 
         stream::unfold(listing, |mut listing| async move {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use cluster_types::{Cid, IpfsRepoStat, RepoGcKey, parse_cid};
+use futures::{StreamExt as _, stream};
 use tracing::{error, warn};
 
 use super::json::{self, Documents, Text};
@@ -62,6 +63,9 @@ impl GcResult {
         self.keys
     }
 }
+
+/// Maximum number of sizes that one caller looks up concurrently.
+const MAX_SIZE_QUERIES: usize = 4;
 
 json::object! {
     /// The response of `repo/stat`.
@@ -137,6 +141,13 @@ impl Client {
         };
         self.cumulative_size(&format!("files/stat?arg=/ipfs/{cid}{offline}"))
             .await
+    }
+
+    /// Like [`Client::stored_size_of`] for a few dozen CIDs, in order. A failure gives `None`.
+    pub async fn stored_sizes_of(&self, cids: Vec<Cid>) -> Vec<Option<u64>> {
+        let sizes =
+            stream::iter(cids).map(|cid| async move { self.stored_size_of(&cid).await.ok() });
+        sizes.buffered(MAX_SIZE_QUERIES).collect().await
     }
 
     async fn cumulative_size(&self, command: &str) -> Result<u64, Error> {

@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use cluster_types::{
     Cid, FileQuery, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes,
 };
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use store::kv::read;
-use store::{Reads, Table};
+use store::{KvRead, Reads, Table};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 use wire::{key, pin_pb};
@@ -26,6 +27,9 @@ const PAGE_EXCESS_BYTES: usize = 512 << 10;
 /// Maximum number of scans, each of limited work, that are run to fill one result page. This is
 /// enough for a substring search over ten million names.
 const MAX_SCANS: usize = 24;
+
+/// If more pins than this have a metadata key, they are found by a scan instead of the index.
+const MAX_KEYED_PINS: usize = 16_384;
 
 /// Maximum number of faulty pins that a snapshot or the log names.
 const MAX_NAMED_PINS: usize = 20;
@@ -82,6 +86,11 @@ impl Cursor {
     /// Creates a cursor that resumes after the given pinset key.
     pub fn from_bytes(key: Vec<u8>) -> Self {
         Self(key)
+    }
+
+    /// Creates a cursor from the position of a query that is sorted by CID.
+    pub fn at_position(position: &[u8]) -> Self {
+        Self([b"/", position.get(1..).unwrap_or_default()].concat())
     }
 
     /// Returns the cursor's pinset key, so that the position can be persisted.
@@ -286,6 +295,50 @@ impl Pinset {
         read(&*self.source, |view| index::by_key_prefix(view, prefix))
     }
 
+    /// Streams pages in key order that include all pins after a cursor with a metadata key. They
+    /// may have other pins too.
+    pub fn pages_with_key(
+        &self,
+        key: String,
+        after: Option<Cursor>,
+    ) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
+        let pinset = self.clone();
+        let start = after.clone().map(|cursor| cursor.0).unwrap_or_default();
+
+        let pages = async move {
+            let found = pinset.in_snapshot(move |view| {
+                index::KeyedPins::find(view, &key, &start, MAX_KEYED_PINS)
+            });
+            let Some(keyed) = found.await? else {
+                return Ok::<_, Error>(pinset.pages_after(after));
+            };
+
+            let next_page = move |keyed| pinset.in_snapshot(|view| load_page(view, keyed));
+            Ok(stream::try_unfold(keyed, next_page).boxed())
+        };
+        stream::once(pages).try_flatten().boxed()
+    }
+
+    /// Counts the pins that are not [internal](Pin::is_internal), without reading them. Returns
+    /// `None` if the index is not ready.
+    pub async fn count_user_pins(&self) -> Result<Option<u64>, Error> {
+        self.in_snapshot(index::count_user_pins).await
+    }
+
+    /// Runs a read transaction on a blocking thread.
+    fn in_snapshot<R: Send + 'static>(
+        &self,
+        job: impl FnOnce(&dyn KvRead) -> Result<R, Error> + Send + 'static,
+    ) -> BoxFuture<'static, Result<R, Error>> {
+        let source = Arc::clone(&self.source);
+        let reading = base::task::spawn_blocking(move || read(&*source, job));
+        Box::pin(async {
+            reading
+                .await
+                .map_err(|cause| Error::Aborted(cause.to_string()))?
+        })
+    }
+
     /// Keeps the pins that match a query. It needs no index. Performs blocking I/O.
     pub fn retain_matching(&self, query: &FileQuery, pins: &mut Vec<Pin>) -> Result<(), Error> {
         read(&*self.source, |view| {
@@ -322,13 +375,17 @@ impl Pinset {
 
     /// Streams all pins in key order, in pages. The next page is prefetched on a blocking thread.
     pub fn pages(&self) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
+        self.pages_after(None)
+    }
+
+    fn pages_after(&self, after: Option<Cursor>) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
         // The state has the read of the next page, once the stream is polled. It is `None` at the
         // end.
-        let start = Some((self.clone(), None::<base::task::Blocking<PageRead>>));
+        let start = Some((self.clone(), after, None::<base::task::Blocking<PageRead>>));
 
         let pages = stream::unfold(start, |reading| async move {
-            let (pinset, ahead) = reading?;
-            let ahead = ahead.unwrap_or_else(|| pinset.read_ahead(None));
+            let (pinset, after, ahead) = reading?;
+            let ahead = ahead.unwrap_or_else(|| pinset.read_ahead(after));
             let (pins, cursor) = match ahead.await {
                 Ok(Ok(page)) => page,
                 Ok(Err(cause)) => return Some((Err(cause), None)),
@@ -337,7 +394,7 @@ impl Pinset {
 
             let next = cursor.map(|cursor| {
                 let ahead = pinset.read_ahead(Some(cursor));
-                (pinset, Some(ahead))
+                (pinset, None, Some(ahead))
             });
             Some((Ok(pins), next))
         });
@@ -387,6 +444,24 @@ impl Pinset {
 }
 
 type PageRead = Result<(Vec<Pin>, Option<Cursor>), Error>;
+
+/// Loads the next page of `keyed`, and returns it with the rest. Returns `None` at the end.
+fn load_page(
+    view: &dyn KvRead,
+    mut keyed: index::KeyedPins,
+) -> Result<Option<(Vec<Pin>, index::KeyedPins)>, Error> {
+    let mut page = Vec::new();
+    let mut n_excess_bytes = 0;
+    while page.len() < PAGE_PINS
+        && n_excess_bytes < PAGE_EXCESS_BYTES
+        && let Some(pins) = keyed.load_next(view)?
+    {
+        n_excess_bytes += pins.iter().map(Pin::excess_bytes).sum::<usize>();
+        page.extend(pins);
+    }
+
+    Ok((!page.is_empty()).then_some((page, keyed)))
+}
 
 /// Decodes a row of the pinset. Logs the error and returns `None` if the row is invalid.
 pub(super) fn read_pin(key: &[u8], value: &[u8]) -> Option<Pin> {

@@ -23,9 +23,6 @@ use super::Error;
 /// Maximum size of the in-memory run, excluding its offset table of four bytes per row.
 const RUN_BYTES: usize = 16 << 20;
 
-/// Total size of the read buffers of all runs during the merge.
-const READ_AHEAD_BYTES: usize = 8 << 20;
-
 /// Minimum size of the read buffer of one run.
 const MIN_READ_AHEAD_BYTES: usize = 16 << 10;
 
@@ -54,7 +51,8 @@ impl Sorter {
         Self::with_runs(dir, RUN_BYTES)
     }
 
-    fn with_runs(dir: &Path, run_bytes: usize) -> Self {
+    /// Like [`Sorter::new`], with `run_bytes` of rows in memory. The merge buffers half as many.
+    pub fn with_runs(dir: &Path, run_bytes: usize) -> Self {
         let dir = dir.to_owned();
         Self {
             dir,
@@ -98,14 +96,14 @@ impl Sorter {
             run,
             spool,
             written,
-            ..
+            run_bytes,
         } = self;
         let source = match spool {
             None => Source::Memory { run, at: 0 },
             Some(spool) => {
                 let file = spool.into_inner().map_err(|e| failed(e.into_error()))?;
                 drop(run);
-                Source::Runs(Merge::new(file, written).map_err(failed)?)
+                Source::Runs(Merge::new(file, written, run_bytes / 2).map_err(failed)?)
             }
         };
         Ok(Sorted { dir, source })
@@ -249,8 +247,8 @@ struct Merge {
 }
 
 impl Merge {
-    fn new(file: File, written: Vec<Range<u64>>) -> io::Result<Self> {
-        let ahead = (READ_AHEAD_BYTES / written.len().max(1)).max(MIN_READ_AHEAD_BYTES);
+    fn new(file: File, written: Vec<Range<u64>>, buffer_bytes: usize) -> io::Result<Self> {
+        let ahead = (buffer_bytes / written.len().max(1)).max(MIN_READ_AHEAD_BYTES);
         let cursor = |left| RunReader {
             left,
             ahead,

@@ -25,6 +25,8 @@
 //! - `spill` and `remotes`: backpressure. Work that does not fit into the table waits in the
 //!   outbox.
 //! - `handover`: keeps the replica of a pin that is allocated to other peers until it may go.
+//! - `finished` and `reconfirm`: keep a pin that moves from waiting for polls and queues.
+//! - `status` and `status_pages`: the status of one pin, of all, and of a page.
 //! - `ledger` and `vouch`: what this peer possesses, and whether a replica can be read.
 //! - `replicas` and `daemon_watch`: which replicas this peer confirms, and when it withdraws its
 //!   confirmations.
@@ -45,6 +47,7 @@ mod damage;
 mod depth;
 mod failing;
 mod fingerprints;
+mod finished;
 mod handover;
 mod healing;
 mod history;
@@ -59,6 +62,7 @@ mod outbox;
 mod protect;
 mod queue;
 mod reconcile;
+mod reconfirm;
 mod recover;
 mod released;
 mod remotes;
@@ -67,6 +71,7 @@ mod retry;
 mod scrub;
 mod spill;
 mod status;
+mod status_pages;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -77,6 +82,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use base::batch::Batcher;
 use base::task::Tasks;
 use cluster_config::{Stateless, Verify};
 use cluster_types::go::time::{Duration, Time};
@@ -84,7 +90,7 @@ use cluster_types::{Cid, Multiaddr, PeerId, Pin, PinInfo, PinInfoShort, PinType,
 use parking_lot::{Mutex, MutexGuard};
 use state::Pinset;
 use store::{Kv, KvWrite};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info};
 use wire::pin_pb;
@@ -238,6 +244,12 @@ struct Shared {
     replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
     /// The checks of replicas for other peers.
     checks: vouch::Checks,
+    finished: finished::FinishedPins,
+    reconfirmations: reconfirm::Reconfirmations,
+    /// Asks whether the daemon has pins that are allocated to other peers.
+    remote_lookups: Batcher<Cid, Option<bool>>,
+    /// Limits the requests for single such pins.
+    remote_requests: Semaphore,
     /// Notified when this peer has added a pin to a lower Go cluster.
     pinned_in_go_cluster: Notify,
     replica_retained: Notify,
@@ -421,6 +433,10 @@ impl Shared {
             reports: OnceLock::new(),
             replica_check: OnceLock::new(),
             checks: vouch::Checks::new(),
+            finished: finished::FinishedPins::default(),
+            reconfirmations: reconfirm::Reconfirmations::default(),
+            remote_lookups: Batcher::new(wire::replicas::MAX_ASKED),
+            remote_requests: Semaphore::new(worker::MAX_REMOTE_REQUESTS),
             pinned_in_go_cluster: Notify::new(),
             replica_retained: Notify::new(),
             aborted_pins: aborted::AbortedPins::default(),
@@ -446,6 +462,7 @@ impl Shared {
         tasks.spawn("tracker audit", reconcile::run(shared(), tasks.token()));
         tasks.spawn("tracker remotes", remotes::run(shared(), tasks.token()));
         tasks.spawn("tracker waiting", spill::run(shared(), tasks.token()));
+        tasks.spawn_until_stopped("tracker reconfirm", reconfirm::run(shared()));
         tasks.spawn_until_stopped("tracker aborted pins", aborted::run(shared()));
         tasks.spawn_until_stopped("tracker daemon watch", daemon_watch::run(shared()));
 

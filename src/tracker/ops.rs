@@ -563,6 +563,12 @@ impl Ops {
         }
     }
 
+    /// Removes and returns a queued pin that needs no worker, because the daemon has had it all
+    /// along.
+    pub(super) fn finish_queued(&mut self, id: OpId) -> Option<Operation> {
+        self.remove(id)
+    }
+
     /// Returns the id of a CID's operation.
     pub(super) fn id(&self, cid: &Cid) -> Option<OpId> {
         self.by_cid.get(cid).copied()

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{Cid, PeerId, Pin, Replica, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::time::{Instant, sleep};
 use wire::health::{MAX_UNCONFIRMED, Unconfirmed};
 use wire::replicas::{Evidence, Reason};
 
@@ -20,6 +21,9 @@ use super::{Error, Shared, State, Tracker, UNEXPECTEDLY_UNPINNED};
 
 /// A daemon that has some content needs less than this to say so, or to report the first block.
 const FIRST_BLOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a report waits for the events of committed writes, and how often it looks.
+const EVENT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
+const EVENT_POLL_EVERY: std::time::Duration = std::time::Duration::from_millis(10);
 /// Maximum number of outbox rows that are read for one list of unconfirmed pins.
 const MAX_SCANNED_ROWS: usize = 200_000;
 /// Maximum number of concurrent requests to the daemon for one question.
@@ -133,6 +137,7 @@ impl Tracker {
             // If the peer stops before the operation ends, its row looks like that of a new pin.
             if state.ops.get(cid).is_some() {
                 self.shared.outbox.mark(cid, Mark::Inherited);
+                self.shared.reconfirmations.add(*cid);
             }
         }
     }
@@ -158,17 +163,16 @@ impl Tracker {
             })
             .collect();
 
-        let is_batched =
-            |lookup: &Lookup| matches!(lookup.question, Question::Confirmed(depth) if depth != 0);
         let batch: Vec<Cid> = lookups
             .iter()
-            .filter(|lookup| is_batched(lookup))
+            .filter(|lookup| shared.is_likely_pinned(lookup))
             .map(|lookup| lookup.cid)
             .collect();
         let holds_batch = batch.len() > 1 && shared.holds_all(&batch).await;
 
+        let batch = &batch;
         let replicas = stream::iter(lookups).map(|lookup| async move {
-            if holds_batch && is_batched(&lookup) {
+            if holds_batch && batch.contains(&lookup.cid) {
                 Evidence::new(Replica::Confirmed, TrackerStatus::PINNED)
             } else {
                 shared
@@ -203,6 +207,7 @@ impl Tracker {
         let listed = base::task::spawn_blocking(move || shared.list_unconfirmed()).await;
         let (mut pins, is_complete) =
             listed.map_err(|cause| state::Error::Aborted(cause.to_string()))??;
+        self.shared.await_events(&mut pins).await?;
         let n_unobserved = if self.shared.ipfs.is_cluster() {
             self.add_unconfirmed_below(&mut pins).await?
         } else {
@@ -270,6 +275,50 @@ impl Shared {
     /// version.
     pub(super) fn is_confirmed(&self, pin: &Pin) -> bool {
         self.status_by_pin(pin).is_none() && self.is_idle(&pin.cid)
+    }
+
+    /// Returns whether a CID has an operation only because the allocations of its confirmed pin
+    /// have changed.
+    pub(super) fn awaits_reconfirmation(&self, cid: &Cid) -> bool {
+        self.lock().ops.get(cid).is_some_and(|operation| {
+            operation.confirmed_in.is_some() && operation.retry_state.is_none()
+        })
+    }
+
+    /// Returns whether the daemon is to be asked for a recursive pin that it probably has.
+    fn is_likely_pinned(&self, lookup: &Lookup) -> bool {
+        match lookup.question {
+            Question::Confirmed(depth) => depth != 0,
+            Question::Unconfirmed(depth) => depth != 0 && self.awaits_reconfirmation(&lookup.cid),
+            Question::None | Question::Retained => false,
+        }
+    }
+
+    /// Describes the missing replicas among `pins` again, once the tracker has handled their
+    /// writes. Until then, a replica whose pin was only reallocated looks like a missing one.
+    async fn await_events(&self, pins: &mut Vec<Unconfirmed>) -> Result<(), state::Error> {
+        let is_doubtful = |pin: &Unconfirmed| pin.replica == Replica::Missing && !pin.has_failed;
+        let doubtful: Vec<Cid> = pins
+            .extract_if(.., |pin| is_doubtful(pin))
+            .map(|pin| pin.cid)
+            .collect();
+
+        let deadline = Instant::now() + EVENT_TIMEOUT;
+        for cid in doubtful {
+            while Instant::now() < deadline && self.awaits_event(&cid) {
+                sleep(EVENT_POLL_EVERY).await;
+            }
+            pins.extend(self.describe_unconfirmed(cid)?);
+        }
+        Ok(())
+    }
+
+    fn awaits_event(&self, cid: &Cid) -> bool {
+        let state = self.lock();
+        let is_handled = state.spill.has_spilled || state.ops.get(cid).is_some();
+        drop(state);
+
+        !is_handled && !self.is_idle(cid)
     }
 
     fn is_idle(&self, cid: &Cid) -> bool {

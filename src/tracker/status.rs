@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use cluster_types::{Cid, Pin, PinInfo, PinQuery, PinType, PinTypes, Retention, TrackerStatus};
+use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt as _, StreamExt, future};
 use tracing::error;
 
 use super::merge_join::{MergeJoin, Next};
@@ -56,30 +56,6 @@ impl Tracker {
         }
     }
 
-    /// Returns the statuses of up to a few dozen CIDs, in order. Recursive pins need only one
-    /// request if none is lost.
-    pub async fn statuses(&self, cids: &[Cid]) -> Vec<PinInfo> {
-        let shared = &self.shared;
-        let me = &self.shared.me();
-        let local: Vec<LocalStatus> = cids.iter().map(|cid| shared.look_up(me, cid)).collect();
-
-        let recursive = local.iter().filter_map(|local| match local {
-            LocalStatus::Pin(pin) if pin.max_depth != 0 => Some(pin.cid),
-            _ => None,
-        });
-        let recursive: Vec<Cid> = recursive.collect();
-        let are_held = shared.holds_all(&recursive).await;
-
-        let statuses = local.into_iter().map(|local| match local {
-            LocalStatus::Status(info) => future::ready(info).left_future(),
-            LocalStatus::Pin(pin) if are_held && pin.max_depth != 0 => {
-                future::ready(me.pin_info(pin, TrackerStatus::PINNED)).left_future()
-            }
-            LocalStatus::Pin(pin) => Box::pin(shared.query_daemon(me, pin)).right_future(),
-        });
-        future::join_all(statuses).await
-    }
-
     /// Streams the statuses that match `filter`, where 0 matches all. The stream ends after an
     /// error. Dropping the stream aborts its request to the daemon.
     pub fn status_all(&self, filter: TrackerStatus) -> BoxStream<'static, Result<PinInfo, Error>> {
@@ -96,14 +72,14 @@ impl Tracker {
 }
 
 /// The result of looking up a CID in the operation table and the pinset.
-enum LocalStatus {
+pub(super) enum LocalStatus {
     Status(PinInfo),
     /// The pin is allocated to this peer and has no operation, so its status depends on the daemon.
     Pin(Pin),
 }
 
 impl Shared {
-    fn look_up(&self, me: &LocalPeer, cid: &Cid) -> LocalStatus {
+    pub(super) fn look_up(&self, me: &LocalPeer, cid: &Cid) -> LocalStatus {
         let (are_all_in_table, retained) = {
             let state = self.lock();
             let retained = state.retained.get(cid);
@@ -181,7 +157,7 @@ fn with_retention(mut info: PinInfo, retained: Option<Box<Retention>>) -> PinInf
     info
 }
 
-fn with_error(mut info: PinInfo, error: String) -> PinInfo {
+pub(super) fn with_error(mut info: PinInfo, error: String) -> PinInfo {
     info.short.error = error;
     info
 }

@@ -9,16 +9,20 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Cid, Pin, Replica};
+use cluster_types::{Cid, Pin, PinInfo, Replica};
+use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use wire::custody::Verification;
 
 use super::{Shared, Tracker};
 
 /// How long a question waits for the check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a question waits for a replica to be confirmed again, and how often it looks.
+const RECONFIRMATION_TIMEOUT: Duration = Duration::from_millis(500);
+const RECONFIRMATION_POLL_EVERY: Duration = Duration::from_millis(10);
 /// How long a result waits to be collected, in addition to the time that the check took. A peer
 /// that wants it asks at least every 30 s, unless it is overloaded.
 const COLLECT_WITHIN: Duration = Duration::from_secs(45);
@@ -135,7 +139,28 @@ impl Tracker {
     /// Reads and checks all blocks of a replica, so that another peer may rely on it. A lower
     /// cluster asks its own daemons.
     pub async fn verify_replica(&self, cid: &Cid) -> Verification {
-        match Replica::of(&self.status(cid).await.short) {
+        let mut verifications = self.verify_replicas(&[*cid]).await;
+        verifications.pop().unwrap_or(Verification::NotStored)
+    }
+
+    /// Like [`Tracker::verify_replica`] for up to a few dozen CIDs, in order.
+    pub async fn verify_replicas(&self, cids: &[Cid]) -> Vec<Verification> {
+        // The peer that asks has often just received the same write as this one.
+        let deadline = Instant::now() + RECONFIRMATION_TIMEOUT;
+        for cid in cids {
+            while Instant::now() < deadline && self.shared.awaits_reconfirmation(cid) {
+                sleep(RECONFIRMATION_POLL_EVERY).await;
+            }
+        }
+
+        let statuses = self.statuses(cids).await;
+        let verifications = statuses.iter().map(|status| self.verify_if_pinned(status));
+        join_all(verifications.collect::<Vec<_>>()).await
+    }
+
+    async fn verify_if_pinned(&self, status: &PinInfo) -> Verification {
+        let cid = &status.cid;
+        match Replica::of(&status.short) {
             Replica::Confirmed => {}
             Replica::Lost => {
                 self.shared.checks.forget_result(cid);
@@ -220,6 +245,10 @@ impl Tracker {
 
 impl Shared {
     async fn read_replica(&self, pin: &Pin) -> Verification {
+        if self.ipfs.has_whole_leaf(pin.cid).await {
+            return Verification::Whole;
+        }
+
         match self.verify(pin).await {
             Ok(true) => Verification::Whole,
             Ok(false) => Verification::NotStored,

@@ -18,10 +18,13 @@ use super::ops::{Activity, Finished, Job, Lane};
 use super::retry::{Cause, Failure};
 use super::{Running, Shared, State, damage};
 
-/// Number of workers for pins that are allocated to other peers. The Go implementation runs these
-/// unpins in its event handlers without a limit. The limit keeps a burst of allocations from
-/// flooding the daemon.
-const N_REMOTE_WORKERS: usize = 10;
+/// Number of workers for pins that are allocated to other peers. Their questions share requests, so
+/// there are enough to fill a batch at each step.
+const N_REMOTE_WORKERS: usize = 3 * wire::replicas::MAX_ASKED;
+
+/// Maximum number of requests that those workers send for single pins. The Go implementation has no
+/// limit. This one keeps a burst of allocations from flooding the daemon.
+pub(super) const MAX_REMOTE_REQUESTS: usize = 10;
 
 /// Number of concurrent unpins, as in the Go implementation.
 const N_UNPIN_WORKERS: usize = 1;
@@ -64,6 +67,30 @@ pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
 }
 
 impl Shared {
+    /// Acknowledges the outbox row of a pin that the daemon has, and reports the new status.
+    pub(super) fn on_pinned(&self, pin: &Pin, noted_by: Option<u64>) {
+        // A lost pin is queued before it has its row, which has version 0.
+        self.outbox.ack(&pin.cid, noted_by.unwrap_or(0));
+        if let Some(reports) = self.reports.get() {
+            reports(pin, TrackerStatus::PINNED, "");
+        }
+    }
+
+    /// Returns whether the daemon has a pin that is allocated to other peers.
+    async fn has_remote_pin(&self, pin: &Pin) -> Result<bool, kubo::Error> {
+        let has_company = self.lock().ops.n_remotes() > 1;
+        if has_company {
+            let ipfs = self.ipfs.clone();
+            let send = |cids: Vec<_>| async move { ipfs.has_pins(&cids).await };
+            if let Some(Some(has_pin)) = self.remote_lookups.ask(pin.cid, send).await {
+                return Ok(has_pin);
+            }
+        }
+
+        let _request = self.remote_requests.acquire().await;
+        self.ipfs.has_pin(&pin.cid).await
+    }
+
     /// Requeues failed operations when their backoff expires. Never returns.
     async fn retry_when_due(&self) {
         let mut looked_at = Time::now();
@@ -213,6 +240,7 @@ impl Worker {
 
     /// Unpins a replica that has been handed over. It is checked again if its pin has changed.
     async fn release(&self, job: &Job, permit: &Permit) -> Result<WorkResult, kubo::Error> {
+        let _request = self.shared.remote_requests.acquire().await;
         let is_current = |state: &State| state.ops.id(&job.pin.cid) == Some(job.id);
         Ok(match self.shared.release(permit, is_current).await? {
             Released::Unpinned => WorkResult::Done,
@@ -292,7 +320,7 @@ impl Worker {
     async fn check_handover(&self, pin: &Pin) -> Result<WorkResult, kubo::Error> {
         let shared = &self.shared;
         shared.protect_late(pin).await?;
-        if !shared.ipfs.has_pin(&pin.cid).await? {
+        if !shared.has_remote_pin(pin).await? {
             if shared.remembers_replica(&pin.cid)
                 && let Some(check) = shared.replica_check.get()
             {
@@ -439,6 +467,9 @@ impl Worker {
             failure => failure,
         };
 
+        if job.kind == Kind::Pin {
+            shared.finished.record(cid);
+        }
         match state.ops.finish(job.id, failure, Time::now(), jitter) {
             Finished::Done { noted_by } => self.on_success(&mut state, job, noted_by),
             Finished::Failed => {
@@ -468,24 +499,18 @@ impl Worker {
         let cid = &job.pin.cid;
 
         if job.kind == Kind::Pin {
-            // A lost pin is queued before it has its row, which has version 0.
-            shared.outbox.ack(cid, noted_by.unwrap_or(0));
-        } else if let Some(noted_by) = noted_by
+            return shared.on_pinned(&job.pin, noted_by);
+        }
+
+        if let Some(noted_by) = noted_by
             && !shared.aborted_pins.contains(cid)
         {
             shared.outbox.ack_unpin(cid, noted_by);
         }
-
-        let status = match job.kind {
-            Kind::Pin => TrackerStatus::PINNED,
-            Kind::Unpin => TrackerStatus::UNPINNED,
-            Kind::Remote => {
-                state.retained.remove(cid);
-                return;
-            }
-        };
-        if let Some(reports) = shared.reports.get() {
-            reports(&job.pin, status, "");
+        if job.kind == Kind::Remote {
+            state.retained.remove(cid);
+        } else if let Some(reports) = shared.reports.get() {
+            reports(&job.pin, TrackerStatus::UNPINNED, "");
         }
     }
 

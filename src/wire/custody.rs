@@ -10,6 +10,9 @@ use super::replicas::MAX_ASKED;
 
 const POSSESSION_PREFIX: &str = "custody/possession?arg=";
 const VERIFY_PREFIX: &str = "custody/verify?arg=";
+const VERIFY_ALL_PREFIX: &str = "custody/verify-all?arg=";
+const SIZES_PREFIX: &str = "custody/sizes?arg=";
+const FINISHED_PREFIX: &str = "custody/finished?after=";
 const FAILURES_PREFIX: &str = "custody/failures?after=";
 const LOST_PREFIX: &str = "custody/lost?arg=";
 const NEXT_ARGUMENT: &str = "&arg=";
@@ -33,6 +36,14 @@ pub enum Query {
     Possession(Vec<Cid>),
     /// Whether the peer can read all blocks of its replica.
     Verify(Cid),
+    /// Like [`Query::Verify`] for up to [`MAX_ASKED`] CIDs. The response is a list.
+    VerifyAll(Vec<Cid>),
+    /// The sizes that up to [`MAX_ASKED`] root blocks state. The response is a list, with `null`
+    /// for a size that the peer does not know.
+    Sizes(Vec<Cid>),
+    /// Which attempts to pin have ended after this many? The peer waits briefly for one. The
+    /// response is [`Finished`].
+    Finished(u64),
     /// Which pins has the peer given up on, after this many of its failures? The response is
     /// [`Failures`].
     Failures(u64),
@@ -45,10 +56,10 @@ impl Query {
     /// Returns the command that asks this question.
     pub fn to_command(&self) -> String {
         match self {
-            Self::Possession(cids) => {
-                let cids: Vec<String> = cids.iter().map(Cid::to_string).collect();
-                format!("{POSSESSION_PREFIX}{}", cids.join(NEXT_ARGUMENT))
-            }
+            Self::Possession(cids) => with_cids(POSSESSION_PREFIX, cids),
+            Self::VerifyAll(cids) => with_cids(VERIFY_ALL_PREFIX, cids),
+            Self::Sizes(cids) => with_cids(SIZES_PREFIX, cids),
+            Self::Finished(after) => format!("{FINISHED_PREFIX}{after}"),
             Self::Verify(cid) => format!("{VERIFY_PREFIX}{cid}"),
             Self::Failures(after) => format!("{FAILURES_PREFIX}{after}"),
             Self::Lost(cid) => format!("{LOST_PREFIX}{cid}"),
@@ -68,12 +79,40 @@ impl Query {
         if let Some(after) = command.strip_prefix(FAILURES_PREFIX) {
             return after.parse().ok().map(Self::Failures);
         }
+        if let Some(after) = command.strip_prefix(FINISHED_PREFIX) {
+            return after.parse().ok().map(Self::Finished);
+        }
+        if let Some(cids) = command.strip_prefix(VERIFY_ALL_PREFIX) {
+            return parse_cids(cids).map(Self::VerifyAll);
+        }
+        if let Some(cids) = command.strip_prefix(SIZES_PREFIX) {
+            return parse_cids(cids).map(Self::Sizes);
+        }
 
-        let arguments = command.strip_prefix(POSSESSION_PREFIX)?;
-        let cids = arguments.split(NEXT_ARGUMENT).take(MAX_ASKED + 1);
-        let cids: Vec<Cid> = cids.map(|cid| parse_cid(cid).ok()).collect::<Option<_>>()?;
-        (cids.len() <= MAX_ASKED).then_some(Self::Possession(cids))
+        parse_cids(command.strip_prefix(POSSESSION_PREFIX)?).map(Self::Possession)
     }
+}
+
+fn with_cids(prefix: &str, cids: &[Cid]) -> String {
+    let cids: Vec<String> = cids.iter().map(Cid::to_string).collect();
+    format!("{prefix}{}", cids.join(NEXT_ARGUMENT))
+}
+
+fn parse_cids(arguments: &str) -> Option<Vec<Cid>> {
+    let cids = arguments.split(NEXT_ARGUMENT).take(MAX_ASKED + 1);
+    let cids: Vec<Cid> = cids.map(|cid| parse_cid(cid).ok()).collect::<Option<_>>()?;
+    (cids.len() <= MAX_ASKED).then_some(cids)
+}
+
+/// The pins for which a peer has lately ended an attempt. It is a hint to ask about them, and no
+/// evidence.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Finished {
+    /// The [fingerprints](crate::statements::fingerprint) of the CIDs.
+    pub pins: Vec<u64>,
+    /// The number of attempts that the peer has ended since it started.
+    pub last: u64,
 }
 
 /// A page of the pins that a peer keeps failing to get, and that another peer could hold.

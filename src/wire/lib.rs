@@ -38,6 +38,7 @@ pub mod replicas;
 pub mod round_trip;
 pub mod statements;
 pub mod status;
+pub mod status_page;
 pub mod tokens;
 pub mod why;
 

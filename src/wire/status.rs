@@ -53,6 +53,10 @@ pub fn encode(info: &PinInfo) -> Vec<u8> {
 /// Decodes a pin status and attributes it to the sender `from`, so that no peer can report for
 /// another.
 pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
+    read(&mut Reader::new(data), from)
+}
+
+pub(crate) fn read(reader: &mut Reader<'_>, from: PeerId) -> Result<PinInfo, Error> {
     let mut cid = None;
     let mut info = Row::default();
     let mut retained = Retention::default();
@@ -68,7 +72,7 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
         retained: None,
     };
 
-    Reader::new(data).record(&KEYS, |r, index| {
+    reader.record(&KEYS, |r, index| {
         match KEYS[index] {
             "c" => cid = r.cid()?,
             "m" => info.name = r.text()?,

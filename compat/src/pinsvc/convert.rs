@@ -97,7 +97,7 @@ pub(super) fn is_listed(
 /// Returns whether a pin's `created` time `at` is later than the `after` parameter. Clients send
 /// back the `created` time of a pin, which they may have truncated to milliseconds or microseconds.
 /// That pin must not match, so times are compared at the precision of the bound.
-fn is_after(at: Time, after: Time) -> bool {
+pub(super) fn is_after(at: Time, after: Time) -> bool {
     let unit = [MILLISECOND, 1000]
         .into_iter()
         .find(|unit| after.subsec_nanos().is_multiple_of(*unit));
@@ -109,7 +109,7 @@ fn is_after(at: Time, after: Time) -> bool {
 /// Returns whether a pin's `created` time `at` satisfies the `before` parameter. As in Go, the
 /// bound is inclusive if it is a whole second. A bound with a fraction is the `created` time of a
 /// pin on the previous page, so it is exclusive.
-fn is_before(at: Time, before: Time) -> bool {
+pub(super) fn is_before(at: Time, before: Time) -> bool {
     if before.is_zero() {
         true
     } else if before.subsec_nanos() == 0 {

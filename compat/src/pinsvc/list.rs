@@ -1,11 +1,9 @@
 //! `GET /pins`: filtering, ordering and pagination.
 //!
 //! ```text
-//! cid=…                               ──► look up each CID and apply the filters
-//! before=… of a cached listing        ──► look up only the pins of the next page
-//! selective name, meta or time filter ──► search the index, then look up each match
-//! otherwise, scan all statuses        ─┬► count, return the newest, cache the keys of later pages
-//!                                      └► limit above MAX_PAGE: scan again and stream the results
+//! cid=…                        ──► look up each CID and apply the filters
+//! before=… of a cached listing ──► look up only the pins of the next page
+//! otherwise                    ──► count and sort (`selection`), then look up the first page
 //! ```
 //!
 //! - Memory holds one page and the sort keys of later pages, never all pins.
@@ -15,21 +13,20 @@ use std::cmp::Reverse;
 use std::time::Instant;
 
 use bytes::Bytes;
-use cluster_api::Items;
 use cluster_http::respond::{self, Body, BodyError, Coalesce, Response};
 use cluster_types::go::json;
 use cluster_types::go::time::Time;
-use cluster_types::internal::FirstPage;
-use cluster_types::{Cid, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerStatus};
-use futures::{StreamExt, TryStreamExt, future, stream};
+use cluster_types::{Cid, MAX_COUNTED_PINS, MAX_PAGE_EXCESS_BYTES, Multiaddr};
+use futures::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use http_body::Frame;
 
 use super::convert::{is_listed, list_time, to_pin_status};
 use super::error::Failure;
 use super::lookup::{Found, Lookup};
-use super::page_cache::{CachedListing, MAX_CACHED_KEYS, SortKey, TopK};
-use super::types::{Filters, ListOptions, PinList, PinStatus};
+use super::page_cache::{CachedListing, MAX_CACHED_KEYS};
+use super::selection::Search;
+use super::types::{Filters, ListOptions, PinList, PinStatus, Status};
 use super::{Answer, Call, Shared, delegates};
 
 /// Maximum number of concurrent status lookups per request.
@@ -39,12 +36,11 @@ const MAX_CONCURRENT: usize = 64;
 /// allows.
 const MAX_PAGE: usize = 1000;
 
-/// Pins with more excess bytes are listed only by a scan, which bounds the size of a page, and
-/// never from cached keys.
-const MAX_CACHED_EXCESS_BYTES: usize = 4096;
+/// A cached listing with fewer pages left than this is counted again, which is cheap and exact.
+const MIN_CACHED_PAGES: u64 = 8;
 
-/// Cost of looking up one pin's status, relative to the cost per pin of a full scan.
-const LOOKUP_COST: usize = 8;
+/// That holds only for a list that had at most this many keys.
+const MAX_RECOUNTED_KEYS: usize = 256;
 
 /// Handles `GET /pins`: lists the pins that match the request's filters.
 pub(super) async fn list(call: Call) -> Answer {
@@ -58,33 +54,59 @@ pub(super) async fn list(call: Call) -> Answer {
     }
 
     let page_size = usize::try_from(options.limit).unwrap_or(usize::MAX);
+    let mut listing = open(shared, lookup, options, page_size).await?;
+    if page_size > MAX_PAGE && listing.n_left > MAX_PAGE as u64 {
+        let local = delegates::local(shared).await;
+        return Ok(stream_list(lookup.clone(), listing, page_size, local));
+    }
+
+    let results = next_page(lookup, &mut listing, page_size.min(MAX_PAGE)).await?;
+    let count = listing.n_left + results.len() as u64;
+    if let Some(last) = results.last() {
+        listing.boundary = last.created;
+        shared.cache.put(listing, Instant::now());
+    }
+    Ok(page_response(shared, PinList { count, results }).await)
+}
+
+/// Continues the cached listing of the previous page, or begins a new one.
+async fn open(
+    shared: &Shared,
+    lookup: &Lookup,
+    mut options: ListOptions,
+    page_size: usize,
+) -> Result<CachedListing, Failure> {
     if (1..=MAX_PAGE).contains(&page_size)
         && let Some(cached) = shared
             .cache
             .take(&options.filters, options.before, Instant::now())
     {
-        // Replace `before` by the exact time at which the previous page ended, because the client
-        // may have truncated that time.
-        options.before = cached.boundary;
-        let is_cheaper_than_scan = cached.n_left > (page_size * LOOKUP_COST) as u64;
-        if is_cheaper_than_scan
-            && let Some(page) = next_page(shared, lookup, &options, cached, page_size).await?
-        {
-            return Ok(page_response(shared, page).await);
+        let is_short = cached.n_left <= page_size as u64 * MIN_CACHED_PAGES
+            && cached.keys.len() <= MAX_RECOUNTED_KEYS;
+        if !is_short {
+            return Ok(cached);
         }
+
+        // The client may have truncated the time at which the previous page ended.
+        options.before = cached.boundary;
     }
 
-    let found = search(shared, lookup, &options, page_size).await?;
-    if page_size > MAX_PAGE && found.count > MAX_PAGE as u64 {
-        let local = delegates::local(shared).await;
-        return Ok(stream_list(lookup, &options, &found, local));
-    }
-
-    let page = PinList {
-        count: found.count,
-        results: found.results,
+    let search = Search {
+        lookup,
+        filters: &options.filters,
+        before: options.before,
     };
-    Ok(page_response(shared, page).await)
+    let selection = search
+        .select(&shared.cache, page_size.min(MAX_CACHED_KEYS))
+        .await?;
+    Ok(CachedListing {
+        filters: options.filters,
+        boundary: options.before,
+        keys: selection.keys,
+        n_used: 0,
+        are_counted: true,
+        n_left: selection.count,
+    })
 }
 
 async fn page_response(shared: &Shared, mut page: PinList) -> Response {
@@ -127,53 +149,78 @@ async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Fa
     Ok(PinList { count, results })
 }
 
-/// Builds the next page of a cached listing by looking up only its pins. Returns `None` if too few
-/// keys are cached.
+/// Looks up the next `page_size` pins of a listing. A page of large pins is shorter.
 async fn next_page(
-    shared: &Shared,
     lookup: &Lookup,
-    options: &ListOptions,
-    mut list: CachedListing,
+    listing: &mut CachedListing,
     page_size: usize,
-) -> Result<Option<PinList>, Failure> {
-    let mut results: Vec<PinStatus> = Vec::new();
-    while results.len() < page_size {
-        let n_next = list.next.len().min(page_size - results.len());
-        if n_next == 0 {
-            break;
-        }
+) -> cluster_api::Result<Vec<PinStatus>> {
+    let mut results = Vec::new();
+    let mut n_excess_bytes = 0;
 
-        let next: Vec<SortKey> = list.next.drain(..n_next).collect();
-        let boundary = list.boundary;
-        let mut statuses = stream::iter(next)
-            .map(|(_, cid)| async move {
-                let info = lookup.status(cid).await?;
-                Ok::<_, Failure>(info.and_then(|info| entry(cid, info, &options.filters, boundary)))
-            })
-            .buffered(MAX_CONCURRENT);
+    while results.len() < page_size && has_keys(lookup, listing).await? {
+        let n_wanted = if listing.are_counted {
+            page_size - results.len()
+        } else {
+            MAX_COUNTED_PINS
+        };
+        let keys = listing.keys[listing.n_used..].iter().take(n_wanted);
+        let cids: Vec<Cid> = keys.map(|(_, cid)| *cid).collect();
+        let mut statuses = lookup.statuses(cids.clone()).fuse();
+        let mut next = None;
 
-        while let Some(status) = statuses.try_next().await? {
-            match status {
-                Some(status) => results.push(status),
-                // The pin no longer matches the filters, although it did when the listing was
-                // cached.
-                None => list.n_left = list.n_left.saturating_sub(1),
+        for cid in cids {
+            if next.is_none() {
+                next = statuses.try_next().await?;
+            }
+            let found = next.take_if(|found| found.info.cid == Some(cid));
+            let n_bytes = found.as_ref().map_or(0, |found| found.info.excess_bytes());
+            let status =
+                found.and_then(|found| entry(cid, found, &listing.filters, listing.boundary));
+
+            // A counted pin may have changed since, and then no longer counts.
+            listing.n_used += 1;
+            if status.is_some() || listing.are_counted {
+                listing.n_left = listing.n_left.saturating_sub(1);
+            }
+
+            let Some(status) = status else { continue };
+            results.push(status);
+            n_excess_bytes += n_bytes;
+            if results.len() == page_size || n_excess_bytes >= MAX_PAGE_EXCESS_BYTES {
+                return Ok(results);
             }
         }
     }
+    Ok(results)
+}
 
-    let n_results = results.len() as u64;
-    if results.len() < page_size && n_results < list.n_left {
-        return Ok(None);
+/// Returns whether a listing has further pins, and finds their keys if it has used up its own.
+async fn has_keys(lookup: &Lookup, listing: &mut CachedListing) -> cluster_api::Result<bool> {
+    if listing.n_used < listing.keys.len() && (listing.are_counted || listing.n_left > 0) {
+        return Ok(true);
+    }
+    if listing.n_left == 0 {
+        return Ok(false);
     }
 
-    let count = list.n_left;
-    if let Some(last) = results.last() {
-        list.boundary = last.created;
-        list.n_left -= n_results;
-        shared.cache.put(list, Instant::now());
+    let search = Search {
+        lookup,
+        filters: &listing.filters,
+        before: listing.boundary,
+    };
+    let n_wanted = (listing.keys.len() * 2).clamp(MAX_COUNTED_PINS, MAX_CACHED_KEYS);
+    let more = search
+        .keys_after(listing.keys.last().copied(), n_wanted)
+        .await?;
+
+    listing.keys = more.keys;
+    listing.n_used = 0;
+    listing.are_counted = listing.filters.status == Status::ANY;
+    if listing.keys.is_empty() {
+        listing.n_left = 0;
     }
-    Ok(Some(PinList { count, results }))
+    Ok(!listing.keys.is_empty())
 }
 
 /// Returns a pin's entry for the list response, or `None` if the pin does not match the filters.
@@ -182,160 +229,26 @@ fn entry(cid: Cid, found: Found, filters: &Filters, before: Time) -> Option<PinS
     is_listed(&found, at, filters, before).then(|| to_pin_status(cid, found))
 }
 
-/// Finds candidate pins through the index and streams their statuses. Returns `None` if no filter
-/// can use the index, or if there are so many matches that a full scan is cheaper.
-async fn search_index(
-    lookup: &Lookup,
-    filters: &Filters,
-    before: Time,
-) -> Result<Option<Items<Found>>, Failure> {
-    let Some(query) = filters.to_query(before) else {
-        return Ok(None);
-    };
-
-    let query = PinQuery {
-        limit: Some(MAX_PAGE),
-        ..query
-    };
-    let page = lookup.api.find_pins(query).await?;
-    if page.next.is_some() || !is_larger_than(lookup, page.items.len() * LOOKUP_COST).await? {
-        return Ok(None);
-    }
-
-    let lookup = lookup.clone();
-    let statuses = stream::iter(page.items).map(move |pin| {
-        let lookup = lookup.clone();
-        async move { lookup.status(pin.cid).await }
-    });
-    let found = statuses.buffered(MAX_CONCURRENT).try_filter_map(future::ok);
-    Ok(Some(found.boxed()))
-}
-
-/// Streams the statuses of all pins that the client sees. The status of a pin depends on all of its
-/// peers, so they cannot filter their lists.
-fn scan(lookup: &Lookup) -> Items<Found> {
-    let infos = lookup.api.status_all(TrackerStatus::UNDEFINED, false);
-    let lookup = lookup.clone();
-    let found = infos.map_ok(move |info| {
-        let lookup = lookup.clone();
-        async move { lookup.complete(info).await }
-    });
-    found
-        .try_buffered(MAX_CONCURRENT)
-        .try_filter_map(future::ok)
-        .boxed()
-}
-
-/// Returns whether the pinset has more than `n_pins` pins.
-async fn is_larger_than(lookup: &Lookup, n_pins: usize) -> Result<bool, Failure> {
-    let query = PinQuery {
-        limit: Some(n_pins.clamp(1, MAX_PAGE_PINS)),
-        ..PinQuery::default()
-    };
-    let first = lookup.api.find_pins(query).await?;
-    Ok(first.next.is_some())
-}
-
-/// The result of searching all pins for a list request.
-struct SearchResult {
-    count: u64,
-    results: Vec<PinStatus>,
-    /// The `created` time of the oldest pin to return. Set only if the request's limit exceeds
-    /// [`MAX_PAGE`].
-    oldest: Time,
-}
-
-/// Counts the matching pins and returns the first page. Caches the sort keys of the later pages.
-async fn search(
-    shared: &Shared,
-    lookup: &Lookup,
-    options: &ListOptions,
-    page_size: usize,
-) -> Result<SearchResult, Failure> {
-    let is_paged = page_size <= MAX_PAGE;
-    let n_cached = if is_paged && page_size > 0 {
-        page_size + MAX_CACHED_KEYS
-    } else {
-        0
-    };
-    let mut page: FirstPage<SortKey, Found> = FirstPage::new(page_size.min(MAX_PAGE), true);
-    let mut keys: TopK<SortKey, bool> = TopK::new(n_cached);
-    let mut times: TopK<i64, ()> = TopK::new(if is_paged { 0 } else { page_size });
-    let mut count = 0;
-
-    let mut items = match search_index(lookup, &options.filters, options.before).await? {
-        Some(items) => items,
-        None => scan(lookup),
-    };
-    while let Some(found) = items.try_next().await? {
-        let Some(cid) = found.info.cid else { continue };
-        let at = list_time(found.info.created, &cid);
-        if !is_listed(&found, at, &options.filters, options.before) {
-            continue;
-        }
-
-        count += 1;
-        times.push(at.unix_nanos(), ());
-        let n_excess_bytes = found.info.excess_bytes();
-        keys.push((at, cid), n_excess_bytes <= MAX_CACHED_EXCESS_BYTES);
-        page.push((at, cid), found, n_excess_bytes);
-    }
-
-    let results: Vec<PinStatus> = page
-        .into_sorted()
-        .into_iter()
-        .map(|((_, cid), found)| to_pin_status(cid, found))
-        .collect();
-
-    if is_paged && let Some(last) = results.last() {
-        let later = keys.into_sorted().into_iter().skip(results.len());
-        let next = later
-            .map_while(|(key, is_small)| is_small.then_some(key))
-            .collect();
-        let n_left = count - results.len() as u64;
-        let list = CachedListing {
-            filters: options.filters.clone(),
-            boundary: last.created,
-            next,
-            n_left,
-        };
-        shared.cache.put(list, Instant::now());
-    }
-
-    let oldest = times
-        .into_sorted()
-        .last()
-        .map_or(Time::ZERO, |(nanos, ())| Time::from_unix_nanos(*nanos));
-    Ok(SearchResult {
-        count,
-        results,
-        oldest,
-    })
-}
-
-/// Streams a list of more than [`MAX_PAGE`] pins in pinset order. A mid-stream error aborts the
+/// Streams a list of more than [`MAX_PAGE`] pins, page by page. A mid-stream error aborts the
 /// connection, because the count has already been sent. `local` has the delegates for pins that
 /// have none.
 fn stream_list(
-    lookup: &Lookup,
-    options: &ListOptions,
-    found: &SearchResult,
+    lookup: Lookup,
+    listing: CachedListing,
+    limit: usize,
     local: Vec<Multiaddr>,
 ) -> Response {
-    let n_results = usize::try_from(found.count.min(options.limit)).unwrap_or(usize::MAX);
-    let oldest = found.oldest;
-    let options = options.clone();
-
-    let items = scan(lookup);
-    let results = items.try_filter_map(move |found| {
-        let result = found
-            .info
-            .cid
-            .and_then(|cid| entry(cid, found, &options.filters, options.before));
-        future::ok(result.filter(|entry| entry.created.unix_nanos() >= oldest.unix_nanos()))
+    let count = listing.n_left;
+    let pages = stream::try_unfold((lookup, listing), |(lookup, mut listing)| async move {
+        let page = next_page(&lookup, &mut listing, MAX_PAGE).await?;
+        Ok((!page.is_empty()).then_some((page, (lookup, listing))))
     });
+    let pages: cluster_api::Items<Vec<PinStatus>> = pages.boxed();
+    let results = pages
+        .map_ok(|page| stream::iter(page).map(Ok::<_, cluster_api::Error>))
+        .try_flatten();
 
-    let results = results.take(n_results).enumerate().map(move |(n, result)| {
+    let results = results.take(limit).enumerate().map(move |(n, result)| {
         let mut result = result.map_err(|failure| Box::new(failure) as BodyError)?;
         result.default_delegates(&local);
         let mut text = if n > 0 { vec![b','] } else { Vec::new() };
@@ -343,7 +256,7 @@ fn stream_list(
         Ok(Frame::data(Bytes::from(text)))
     });
 
-    let start = Bytes::from(format!("{{\"count\":{},\"results\":[", found.count));
+    let start = Bytes::from(format!("{{\"count\":{count},\"results\":["));
     let frames = stream::iter([Ok(Frame::data(start))])
         .chain(results)
         .chain(stream::iter([Ok(Frame::data(Bytes::from_static(b"]}\n")))]));

@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
-use cluster_api::{ClusterApi, ErrorKind, Result};
+use cluster_api::listing::in_batches;
+use cluster_api::{ClusterApi, ErrorKind, Items, Result};
 use cluster_types::{Cid, GlobalPinInfo, Party, Pin};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::convert;
 use super::types::Status;
@@ -46,6 +48,39 @@ impl Lookup {
         Ok(Some(self.judge(info, pin).await))
     }
 
+    /// Streams the statuses of those of `cids` that the client sees, in order. Each peer is asked
+    /// about many at a time.
+    pub(super) fn statuses(&self, cids: Vec<Cid>) -> Items<Found> {
+        let api = Arc::clone(&self.api);
+        let pins = stream::iter(cids).filter_map(move |cid| {
+            let api = Arc::clone(&api);
+            async move { visible(api.allocation(cid).await).transpose() }
+        });
+
+        let lookup = self.clone();
+        in_batches(pins.boxed())
+            .and_then(move |pins| lookup.clone().judge_batch(pins))
+            .map_ok(|found| stream::iter(found).map(Ok))
+            .try_flatten()
+            .boxed()
+    }
+
+    async fn judge_batch(self, pins: Vec<Pin>) -> Result<Vec<Found>> {
+        let cids: Vec<Cid> = pins.iter().map(|pin| pin.cid).collect();
+        let infos = self.api.statuses(&cids, false).await;
+
+        let mut found = Vec::new();
+        for (info, pin) in infos.into_iter().zip(pins) {
+            match info {
+                Ok(info) => found.push(self.judge(info, pin).await),
+                // The client's claim has just been removed.
+                Err(cause) if cause.kind == ErrorKind::NotFound => {}
+                Err(cause) => return Err(cause),
+            }
+        }
+        Ok(found)
+    }
+
     /// Completes a status from a listing, or returns `None` if the client does not see its pin.
     pub(super) async fn complete(&self, info: GlobalPinInfo) -> Result<Option<Found>> {
         let Some(cid) = info.cid else { return Ok(None) };
@@ -56,7 +91,7 @@ impl Lookup {
         Ok(Some(self.judge(info, pin).await))
     }
 
-    async fn judge(&self, info: GlobalPinInfo, pin: Pin) -> Found {
+    pub(super) async fn judge(&self, info: GlobalPinInfo, pin: Pin) -> Found {
         let mut count = self.api.listed_replica_count(&pin, &info).await;
         let Pin {
             options,

@@ -20,6 +20,7 @@ mod list;
 mod lookup;
 mod page_cache;
 mod pins;
+mod selection;
 mod types;
 
 use std::path::Path;

@@ -1,14 +1,15 @@
 //! Top-k selection of the newest pins, and a cache that speeds up pagination.
 //!
-//! The pinset is not stored in list order, so finding a page takes a full scan. The scan also
-//! yields the sort keys of the following pages, which are cached briefly. Requests for those pages
-//! then look up only the pins they return. The cache is only an optimisation: a miss causes a new
-//! scan.
+//! A search also yields the count and the sort keys of the following pages, which are cached
+//! briefly. Requests for those pages then look up only the pins they return. The cache is only an
+//! optimisation: a miss causes a new search.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cluster_api::listing::PinsetOutline;
 use cluster_types::Cid;
 use cluster_types::go::time::Time;
 use parking_lot::Mutex;
@@ -22,11 +23,24 @@ pub(super) const MAX_CACHED_KEYS: usize = 16_384;
 /// Maximum number of cached listings. The oldest is evicted first.
 const MAX_LISTINGS: usize = 16;
 
+/// Maximum number of cached results of searches.
+const MAX_SELECTIONS: usize = 4;
+
 /// How long a listing stays cached after its last page was served.
 const CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// Sort key of a pin in a list. Newer pins are greater, and the CID breaks ties.
 pub(super) type SortKey = (Time, Cid);
+
+/// The number of pins that match a request, and the keys of the newest in descending order.
+#[derive(Clone)]
+pub(super) struct Selection {
+    pub(super) count: u64,
+    pub(super) keys: Arc<[SortKey]>,
+}
+
+/// The filters and the upper time bound of a search, and the pinset that was searched.
+type Question = (Filters, Time, PinsetOutline);
 
 /// Keeps the `limit` items with the greatest keys, using memory for at most twice that many.
 pub(super) struct TopK<K, T> {
@@ -91,8 +105,11 @@ pub(super) struct CachedListing {
     pub(super) filters: Filters,
     /// The `created` time of the last pin of the previous page.
     pub(super) boundary: Time,
-    /// Sort keys of the next pins, newest first. They may not cover all remaining pins.
-    pub(super) next: VecDeque<SortKey>,
+    /// Sort keys, newest first, of which `n_used` were looked up. They may not cover all pins.
+    pub(super) keys: Arc<[SortKey]>,
+    pub(super) n_used: usize,
+    /// Whether all pins of `keys` were counted. Otherwise some may have another status.
+    pub(super) are_counted: bool,
     /// Number of matching pins that remain for later pages, including those whose sort keys are not
     /// cached.
     pub(super) n_left: u64,
@@ -115,9 +132,27 @@ impl CachedListing {
 pub(super) struct PageCache {
     /// Listings with their insertion time, oldest first. The lock is never held across an await.
     cached: Mutex<VecDeque<(Instant, CachedListing)>>,
+    /// The results of long searches, oldest first. The lock is never held across an await.
+    selections: Mutex<VecDeque<(Question, Selection)>>,
 }
 
 impl PageCache {
+    /// Returns the result of the same search in the same version of the pinset.
+    pub(super) fn selection(&self, question: &Question) -> Option<Selection> {
+        let mut selections = self.selections.lock();
+        selections.retain(|((_, _, outline), _)| outline.version == question.2.version);
+        let (_, selection) = selections.iter().find(|(known, _)| known == question)?;
+        Some(selection.clone())
+    }
+
+    pub(super) fn keep_selection(&self, question: Question, selection: Selection) {
+        let mut selections = self.selections.lock();
+        if selections.len() >= MAX_SELECTIONS {
+            selections.pop_front();
+        }
+        selections.push_back((question, selection));
+    }
+
     /// Removes and returns the cached listing whose previous page ended at the time `before`. A
     /// repeated request for the same page therefore misses the cache.
     pub(super) fn take(
@@ -139,10 +174,9 @@ impl PageCache {
         cached.remove(at).map(|(_, list)| list)
     }
 
-    /// Caches the remainder of a listing for the next page request, unless it has no sort keys
-    /// left.
+    /// Caches the remainder of a listing for the next page request, unless there is none.
     pub(super) fn put(&self, list: CachedListing, now: Instant) {
-        if list.next.is_empty() {
+        if list.n_left == 0 {
             return;
         }
 
@@ -174,7 +208,9 @@ mod tests {
         CachedListing {
             filters: filters(query),
             boundary,
-            next: [(Time::ZERO, cid)].into(),
+            keys: [(Time::ZERO, cid)].into(),
+            n_used: 0,
+            are_counted: true,
             n_left: 1,
         }
     }

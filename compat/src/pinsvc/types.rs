@@ -214,6 +214,11 @@ fn parse_cids(list: &str) -> Result<Vec<Cid>, String> {
 }
 
 impl Filters {
+    /// Returns whether there is a filter on the name or the metadata.
+    pub(super) fn reads_options(&self) -> bool {
+        !self.name.is_empty() || !self.meta.is_empty()
+    }
+
     /// Returns whether a pin matches the name and metadata filters. A missing metadata key equals
     /// an empty value.
     pub(super) fn match_pin(&self, name: &str, meta: Option<&BTreeMap<String, String>>) -> bool {

@@ -20,3 +20,6 @@ pub const NEVER_SYNCED: &str = "the peer has not received the pinset from anothe
 
 /// The start of the error of a peer that does not let its IPFS daemon collect garbage yet.
 pub const GC_REFUSED: &str = "collecting garbage is not safe yet";
+
+/// The start of the error that ends a list of statuses if a member has not sent all of its own.
+pub const INCOMPLETE_LIST: &str = "the list is incomplete";

@@ -145,6 +145,15 @@ impl Party {
             .map_or(PartyKind::Other, |(_, kind)| *kind)
     }
 
+    /// Returns the beginnings of the metadata keys that mark the claims of internal parties.
+    #[doc(hidden)]
+    pub fn internal_key_prefixes() -> impl Iterator<Item = String> {
+        let parties = KINDS.iter().map(|(prefix, _)| Self((*prefix).to_owned()));
+        parties
+            .filter(Self::is_internal)
+            .map(|party| format!("{}{party}", crate::CLAIM_PREFIX))
+    }
+
     /// Returns what distinguishes this party from others of its kind, such as the name of a token.
     pub fn id(&self) -> &str {
         self.0.split_once('/').map_or("", |(_, id)| id)

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use cluster_api::listing::{Confirmations, PinsetOutline};
 use cluster_api::{
     ClusterApi, DaemonResponse, Error, EventFeed, FetchLimits, FetchProgress, Items, LocalBlocks,
     MfsWrite, PinRequest, Requester, Result, Session, Upload,
@@ -31,7 +32,7 @@ use super::writes::fetch::Origin;
 use super::writes::{Change, Guests, Options, Request, Source};
 use super::{Cluster, LIST_BYTES, VERSION, internal_error, refuse_follower, with_memory};
 
-/// Additional memory reserved per pin while the statuses of all pins are listed.
+/// Additional memory reserved per pin while the lost pins are listed.
 const LISTED_PIN_BYTES: u64 = 4;
 
 impl Cluster {
@@ -402,13 +403,31 @@ impl ClusterApi for Cluster {
     }
 
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
-        // Memory is reserved per pin, because a pin that the IPFS daemon lists is buffered until
-        // the scan of the pinset reaches it.
-        let n_pins = self.inner.consensus.pinset().len().unwrap_or(0);
-        let n_bytes = LIST_BYTES + n_pins * LISTED_PIN_BYTES;
+        // A search for lost pins buffers what the IPFS daemon lists until the scan of the pinset
+        // reaches it.
+        let mut n_bytes = LIST_BYTES;
+        if !filter.matches(TrackerStatus::PINNED)
+            && filter.matches(TrackerStatus::UNEXPECTEDLY_UNPINNED)
+        {
+            n_bytes += self.inner.consensus.pinset().len().unwrap_or(0) * LISTED_PIN_BYTES;
+        }
         self.list_of_size(n_bytes, move |cluster| {
             cluster.inner.statuses.status_all(filter, local)
         })
+    }
+
+    async fn pinset_outline(&self) -> Result<Option<PinsetOutline>> {
+        let pinset = self.inner.consensus.pinset();
+        let version = [
+            self.inner.health.n_changes(),
+            pinset.len().map_err(internal_error)?,
+        ];
+        let n_pins = pinset.count_user_pins().await.map_err(internal_error)?;
+        Ok(Some(PinsetOutline { version, n_pins }))
+    }
+
+    async fn confirmations(&self) -> Result<Option<Confirmations>> {
+        self.inner.health.confirmations().await
     }
 
     fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {

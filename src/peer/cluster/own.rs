@@ -7,16 +7,19 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use cluster_api::listing::{self, Confirmations, PinsetOutline};
 use cluster_api::{ClusterApi, Error, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload};
 use cluster_types::{
     About, AddParams, AddedOutput, Alert, Bandwidths, CLAIM_PREFIX, Capacity, Cid, Claim,
     ConnectGraph, ContentEntry, ContentFormat, ContentPath, FetchPercentage, FilePin, FileQuery,
     GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat, MAX_COUNTED_PINS,
-    MAX_PAGE_EXCESS_BYTES, Metric, Page, Party, PeerId, Pin, PinInfoShort, PinOptions, PinTypes,
-    Purpose, ReplicaCount, Shortlist, TrackerStatus, Version, parse_cid,
+    MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Metric, Page, Party, PeerId, Pin, PinInfoShort,
+    PinOptions, PinQuery, PinSort, PinTypes, Purpose, ReplicaCount, Shortlist, TrackerStatus,
+    Version, parse_cid,
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use state::Cursor;
 
 use super::Cluster;
 use super::membership::PING;
@@ -51,6 +54,49 @@ impl Cluster {
 }
 
 impl OwnView {
+    /// Streams the token's pins in the order of the pinset. Some before the cursor may be among
+    /// them.
+    fn pins_after(&self, types: PinTypes, after: Option<Cursor>) -> Items<Pin> {
+        let this = self.clone();
+        let key = format!("{CLAIM_PREFIX}{}", self.0.party);
+        let pins = if types.matches(cluster_types::PinType::Data) {
+            self.0.inner.reader.with_key(key, after)
+        } else {
+            self.0.allocations(types)
+        };
+        pins.try_filter(move |pin| future::ready(types.matches(pin.pin_type)))
+            .try_filter_map(move |pin| future::ok(this.view(pin)))
+            .boxed()
+    }
+
+    /// Streams the pins from which the page of a query is chosen, and returns how many matches are
+    /// enough. Only a page in the order of the pinset can be found without reading all.
+    fn candidates(&self, query: &PinQuery) -> Result<(Items<Pin>, usize)> {
+        if query.order() != PinSort::Cid || query.is_descending {
+            return Ok((self.allocations(query.types), usize::MAX));
+        }
+
+        let position = query.position().map_err(Error::bad_request)?;
+        let after = position.as_deref().map(Cursor::at_position);
+        let pins = self
+            .pins_after(query.types, after)
+            .try_filter(move |pin| future::ready(PinSort::Cid.place(pin) > position));
+
+        // One more shows that there is a next page.
+        let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
+        Ok((pins.boxed(), limit.saturating_add(1)))
+    }
+
+    /// Returns the statuses of a few dozen of the token's pins, without those that have just gone.
+    async fn listed(self, pins: Vec<Pin>, local: bool) -> Result<Vec<GlobalPinInfo>> {
+        let cids: Vec<Cid> = pins.into_iter().map(|pin| pin.cid).collect();
+        let mut listed = Vec::new();
+        for info in self.0.statuses(&cids, local).await {
+            listed.extend(self.view_status(info?)?);
+        }
+        Ok(listed)
+    }
+
     fn claim_on(&self, pin: &Pin) -> Option<Claim> {
         let key = format!("{CLAIM_PREFIX}{}", self.0.party);
         if !pin.options.metadata.as_ref()?.contains_key(&key) {
@@ -245,11 +291,34 @@ impl ClusterApi for OwnView {
     }
 
     fn allocations(&self, types: PinTypes) -> Items<Pin> {
-        let this = self.clone();
-        self.0
-            .allocations(types)
-            .try_filter_map(move |pin| future::ok(this.view(pin)))
-            .boxed()
+        self.pins_after(types, None)
+    }
+
+    async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
+        let mut shortlist = Shortlist::new(&query).map_err(Error::bad_request)?;
+        let (mut pins, mut n_wanted) = self.candidates(&query)?;
+        while n_wanted > 0
+            && let Some(pin) = pins.try_next().await?
+        {
+            if query.matches(&pin) {
+                shortlist.push_matching(pin);
+                n_wanted -= 1;
+            }
+        }
+        Ok(shortlist.finish())
+    }
+
+    async fn pinset_outline(&self) -> Result<Option<PinsetOutline>> {
+        let outline = self.0.pinset_outline().await?;
+        Ok(outline.map(|all| PinsetOutline {
+            n_pins: None,
+            ..all
+        }))
+    }
+
+    /// The exceptions are only looked up through this view, so no client sees those of others.
+    async fn confirmations(&self) -> Result<Option<Confirmations>> {
+        self.0.confirmations().await
     }
 
     async fn allocation(&self, cid: Cid) -> Result<Pin> {
@@ -269,12 +338,20 @@ impl ClusterApi for OwnView {
         Ok(with_options(self.0.status(cid, local).await?, pin))
     }
 
+    async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
+        let infos = self.0.statuses(cids, local).await.into_iter();
+        infos
+            .map(|info| self.view_status(info?)?.ok_or_else(Error::not_found))
+            .collect()
+    }
+
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
         let this = self.clone();
-        self.0
-            .status_all(filter, local)
-            .try_filter_map(move |info| future::ready(this.view_status(info)))
-            .boxed()
+        let infos = listing::in_batches(self.allocations(PinTypes::ALL))
+            .and_then(move |pins| this.clone().listed(pins, local))
+            .map_ok(|infos| stream::iter(infos).map(Ok))
+            .try_flatten();
+        listing::filter_statuses(Arc::new(self.clone()), infos.boxed(), filter)
     }
 
     async fn replica_counts(&self, cids: &[Cid], purpose: Purpose) -> Result<Vec<ReplicaCount>> {
@@ -427,7 +504,7 @@ impl FileInfoApi for OwnView {
         }
 
         let mut shortlist = Shortlist::new(&query.pins).map_err(Error::bad_request)?;
-        let mut pins = self.allocations(query.pins.types);
+        let (mut pins, mut n_wanted) = self.candidates(&query.pins)?;
         let mut batch = Vec::new();
         let mut n_excess_bytes = 0;
         loop {
@@ -442,10 +519,11 @@ impl FileInfoApi for OwnView {
                 for found in self.with_files(std::mem::take(&mut batch)).await? {
                     if query.matches(&found.pin, &found.file) {
                         shortlist.push_matching(found.pin);
+                        n_wanted = n_wanted.saturating_sub(1);
                     }
                 }
             }
-            if is_over {
+            if is_over || n_wanted == 0 {
                 break;
             }
         }

@@ -15,6 +15,7 @@ use state::consensus::Consensus;
 use tracker::Tracker;
 use wire::edit::{EditRequest, UpperRequest};
 use wire::msgpack::{Reader, Writer};
+use wire::status_page;
 
 use super::files::Exchange;
 use super::health::Health;
@@ -105,10 +106,7 @@ impl Handler for RpcHandler {
                 let collected = self.repos.gc_local().await.map_err(method)?;
                 Ok(wire::gc::encode(&collected))
             }
-            Call::Status => {
-                let row = self.tracker.status(&cid(&argument)?).await;
-                Ok(wire::status::encode(&row))
-            }
+            Call::Status => self.on_status(&argument).await,
             Call::Why => self.on_why(&argument).await,
             Call::Activity => {
                 no_argument(&argument)?;
@@ -274,6 +272,24 @@ impl Handler for RpcHandler {
 }
 
 impl RpcHandler {
+    async fn on_status(&self, argument: &[u8]) -> Outcome {
+        let tracker = &self.tracker;
+        let page = match status_page::decode_request(argument) {
+            None => return Ok(wire::status::encode(&tracker.status(&cid(argument)?).await)),
+            Some(status_page::Request::Cids(cids)) => status_page::Page {
+                rows: tracker.statuses(&cids).await,
+                last: None,
+            },
+            Some(status_page::Request::Range(range)) => {
+                if range.after.is_none() && !tracker.offers_pages() {
+                    return Err(Failure::Argument("this peer offers no pages".into()));
+                }
+                tracker.status_page(range, None).await.map_err(method)?
+            }
+        };
+        Ok(status_page::encode(page))
+    }
+
     async fn on_why(&self, argument: &[u8]) -> Outcome {
         let mut report = self.diagnostics.local_report(&cid(argument)?).await;
 

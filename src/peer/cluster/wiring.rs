@@ -207,7 +207,7 @@ impl Components {
         let shard_keeper = ShardKeeper::start(&handles, args.db.clone(), &writer, &uploads.running);
         GoRecovery::start(&handles, &members);
 
-        let statuses = StatusQueries::new(&handles, &members, &reader, &shards);
+        let statuses = StatusQueries::new(&handles, &members, &reader, &shards, scratch.clone());
         let orphans = Orphans::new(&handles, &members, &reader);
         let auditor = Auditor::new(
             &handles,

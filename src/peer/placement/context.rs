@@ -21,6 +21,7 @@ use wire::custody::{Query, Verification};
 use wire::directives::DirectiveKind;
 use wire::replicas::Evidence;
 
+use super::batches::Batches;
 use super::directives::Directives;
 use super::exchange::Introductions;
 use super::membership::Membership;
@@ -64,6 +65,7 @@ pub(super) struct Context {
     pub(super) membership: Arc<Membership>,
     pub(super) privacy: MemberPrivacy,
     pub(super) probe: Probe,
+    pub(super) batches: Batches,
     pub(super) directives: Directives,
     pub(super) statements: Statements,
     pub(super) introductions: Introductions,
@@ -295,11 +297,14 @@ impl Context {
 
     /// Has a peer's daemon read its replica of a CID. A large replica takes several calls.
     pub(super) fn verify<'a>(&'a self, peer: PeerId, cid: &'a Cid) -> BoxFuture<'a, Verification> {
-        if peer == self.peer {
-            Box::pin(self.tracker.verify_replica(cid))
-        } else {
-            Box::pin(self.request_verification(peer, cid))
-        }
+        Box::pin(async move {
+            if let Some(verification) = self.batches.verify(peer, *cid).await {
+                return verification;
+            }
+
+            let request = Box::pin(self.request_verification(peer, cid));
+            self.batches.alone(peer, request).await
+        })
     }
 
     async fn request_verification(&self, peer: PeerId, cid: &Cid) -> Verification {

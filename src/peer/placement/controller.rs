@@ -19,6 +19,8 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 use wire::replicas::{Evidence, Reason};
 
+use super::arrivals::Arrivals;
+use super::batches::MAX_CONCURRENT_PINS;
 use super::context::Context;
 use super::copies::{Copies, NewReplicas};
 use super::failed_targets::{AVOIDED_FOR, FailedTargets, LAST_RESORT_AFTER};
@@ -42,8 +44,6 @@ const MAX_WAITING_WITHOUT_SOURCE: usize = 256;
 /// How long pins without a source wait for the others. Their downloads stall, so on each target
 /// they must be queued last.
 pub(super) const NO_SOURCE_DELAY: Duration = Duration::from_secs(3);
-/// Maximum number of pins whose replica statuses are queried concurrently.
-const MAX_PROBES: usize = 32;
 
 /// Shortest and longest pause between two checks of a pin that is being fetched.
 const MIN_PAUSE: Duration = Duration::from_millis(200);
@@ -122,6 +122,7 @@ pub(super) struct Controller {
     tasks: Tasks,
     writer: Writer,
     copies: Arc<Copies>,
+    arrivals: Arc<Arrivals>,
     failed_targets: FailedTargets,
     probes: Semaphore,
     permits: Permits,
@@ -144,6 +145,8 @@ struct Attempt {
     /// The peers that the last write added to the allocations.
     added: Vec<PeerId>,
     n_adds: u32,
+    /// The peers that were fetching the content when the replicas were last checked.
+    fetching: Vec<PeerId>,
     /// Since when the release rule has refused for a reason that needs the operator.
     stuck_since: Option<Instant>,
     size: Size,
@@ -203,6 +206,7 @@ impl Attempt {
             since: Instant::now(),
             added: Vec::new(),
             n_adds: 0,
+            fetching: Vec::new(),
             stuck_since: None,
             size: Size::NotAsked,
             planned: None,
@@ -272,14 +276,15 @@ impl Attempt {
         })
     }
 
-    /// Waits before the next check. An older peer forgets a verification unless it is asked often.
-    async fn pause(&self, is_verifying: bool) {
+    /// Returns the pause before the next check. An older peer forgets a verification unless it is
+    /// asked often.
+    fn pause(&self, is_verifying: bool) -> Duration {
         let max = if is_verifying {
             POLL_BACKOFF.max()
         } else {
             MAX_PAUSE
         };
-        sleep((self.since.elapsed() / 4).clamp(MIN_PAUSE, max)).await;
+        (self.since.elapsed() / 4).clamp(MIN_PAUSE, max)
     }
 }
 
@@ -288,8 +293,9 @@ impl Controller {
         Arc::new(Self {
             writer: Writer::start(Arc::clone(&context.consensus), &tasks),
             copies: Copies::new(Arc::clone(&context), tasks.clone()),
+            arrivals: Arrivals::new(Arc::clone(&context), tasks.clone()),
             failed_targets: FailedTargets::default(),
-            probes: Semaphore::new(MAX_PROBES),
+            probes: Semaphore::new(MAX_CONCURRENT_PINS),
             permits: Permits::new(),
             waits: Waits::default(),
             windows: std::array::from_fn(|_| Arc::new(Semaphore::new(WINDOW))),
@@ -403,8 +409,10 @@ impl Controller {
         let repairs = context.is_repair_enabled() && !context.config.repair.dry_run;
         let mut attempt = Attempt::new();
         let wait = self.waits.entry(cid);
+        let mut arrivals = self.arrivals.subscribe(&cid);
 
         loop {
+            arrivals.clear();
             let move_request = context.moves.of(&cid)?;
             let is_move = move_request.is_some();
             let read = context.consensus.pinset().stored(&cid)?;
@@ -454,24 +462,26 @@ impl Controller {
                         .begin_waiting(slot, attempt.has_source || is_move)
                         .await;
                     waiting.map_err(|obstacle| attempt.explain(&cid, obstacle))?;
-                    attempt.pause(is_verifying).await;
+                    arrivals.expect(if is_verifying { &[] } else { &attempt.fetching });
+                    arrivals.wait(attempt.pause(is_verifying)).await;
                     continue;
                 }
             };
 
             if let Some(planned) = &mut attempt.planned {
-                if Box::pin(planned.admit()).await > MIN_PAUSE {
-                    // The cluster may have changed while the rate limit delayed this step, so the
-                    // step is planned again.
+                if Box::pin(planned.admit(&mut arrivals)).await > MIN_PAUSE {
+                    // The cluster may have changed while this step was delayed, so it is planned again.
                     continue;
                 }
                 Box::pin(planned.begin(&read.pin)).await;
             }
 
             let before = read.pin.allocations.clone().unwrap_or_default();
+            let had_source = attempt.has_source;
+            let is_replacing = Replication::of(&read.pin).is_some_and(|r| peers.len() > r.max);
             let replacement = reallocation(read, peers, permit.as_deref())?;
             if !self.writer.replace(replacement).await {
-                attempt.pause(false).await;
+                sleep(attempt.pause(false)).await;
                 continue;
             }
             self.on_written(&cid, &before, peers, is_move, &mut attempt);
@@ -481,6 +491,14 @@ impl Controller {
             {
                 let reason = attempt.failure.take().unwrap_or_default();
                 context.moves.finish(move_request, Some(reason)).await?;
+            }
+
+            // Peers that were just added have nothing to report yet. Without surplus peers, the
+            // pin may need no further step.
+            if had_source && is_replacing && !attempt.added.is_empty() {
+                let waiting = self.begin_waiting(slot, true).await;
+                waiting.map_err(|obstacle| attempt.explain(&cid, obstacle))?;
+                arrivals.wait(MIN_PAUSE).await;
             }
         }
     }
@@ -513,8 +531,7 @@ impl Controller {
         };
 
         let _probe = self.probes.acquire().await;
-        let evidence = self.context.replicas_of(&pin.cid, peers).await;
-        peers.iter().copied().zip(evidence).collect()
+        self.context.batches.replicas(pin.cid, peers).await
     }
 
     /// Asks the allocated peers, plans the next step, and puts it to the release rule.
@@ -664,9 +681,13 @@ impl Controller {
         }
 
         let mut replicas = Replicas::default();
+        attempt.fetching.clear();
         for (peer, evidence) in evidence {
             let health = attempt.health(peer, evidence, view.peer(peer), grace);
-            replicas.healths.insert(*peer, health);
+            let is_repeated = replicas.healths.insert(*peer, health).is_some();
+            if health == Health::Fetching && !is_repeated {
+                attempt.fetching.push(*peer);
+            }
             if matches!(evidence.replica, Replica::Lost | Replica::Missing) {
                 replicas.lost.push(*peer);
             }

@@ -10,13 +10,14 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use wire::replicas::Evidence;
 
+use super::arrivals::Subscription;
+use super::batches::MAX_CONCURRENT_PINS;
 use super::context::Context;
 use super::rate_limit::{Charge, RateLimit};
 use super::sizes;
 use super::space::{Demand, Reservations};
 
-/// Maximum number of sizes that are looked up concurrently, and of copies that are measured.
-const MAX_LOOKUPS: usize = 32;
+/// Maximum number of copies that are measured concurrently.
 const MAX_MEASUREMENTS: usize = 4;
 
 /// A copy that cannot be measured is charged for its stated size, as far as 10 Gbit/s could have
@@ -52,7 +53,7 @@ impl Copies {
         Arc::new(Self {
             rate_limit: RateLimit::new(&context.config.repair),
             reservations: Reservations::new(context.membership.turn()),
-            lookups: Semaphore::new(MAX_LOOKUPS),
+            lookups: Semaphore::new(MAX_CONCURRENT_PINS),
             measurements: Semaphore::new(MAX_MEASUREMENTS),
             context,
             tasks,
@@ -114,9 +115,11 @@ impl NewReplicas {
         self.charge.take()
     }
 
-    /// Waits until the rate limit admits the copy, and returns the time spent waiting.
-    pub(super) async fn admit(&mut self) -> Duration {
+    /// Waits until the targets and the rate limit admit the copy, and returns the time spent
+    /// waiting.
+    pub(super) async fn admit(&mut self, arrivals: &mut Subscription<'_>) -> Duration {
         let started = Instant::now();
+        arrivals.enqueue(&self.targets).await;
         if self.charge.is_none() {
             let n_targets = self.targets.len() as u64;
             let n_bytes = self.n_bytes.map(|n| n.saturating_mul(n_targets));

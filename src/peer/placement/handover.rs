@@ -97,8 +97,7 @@ async fn judge(context: &Context, pin: &Pin) -> Handover {
     };
 
     let mut question = question(pin, context.peer);
-    let asked = [(pin.cid, question.staying.clone())];
-    let evidence = context.replicas_among(&asked).await.concat();
+    let evidence = context.batches.replicas(pin.cid, &question.staying).await;
     let view = context.view();
 
     // A lower Rust cluster keeps a claim for each upper peer. Any other daemon has a single pin.
@@ -139,7 +138,7 @@ async fn release(
     permit: Permit,
 ) -> Result<Handover, kubo::Error> {
     // An allocated peer may have known the new ID of a shared daemon before this one did.
-    if context.tracker.identify_daemon().await? != Some(daemon) {
+    if context.batches.identify_daemon(&context.tracker).await? != Some(daemon) {
         return Ok(Handover::unconfirmed(pin));
     }
 

@@ -17,6 +17,8 @@
 //!   this one began.
 //! - Every write is conditional on the pin that was read. A concurrent write by a user wins.
 
+mod arrivals;
+mod batches;
 mod closest;
 mod conditions;
 mod context;

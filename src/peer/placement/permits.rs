@@ -10,13 +10,11 @@ use state::consensus::Replacement;
 use tokio::sync::Semaphore;
 use wire::replicas::Evidence;
 
+use super::batches::MAX_CONCURRENT_PINS;
 use super::context::Context;
 use super::inquiry::{Explanation, Inquiry, Question, possession_in};
 use super::plan::{Obstacle, Step, without};
 use super::view::ClusterView;
-
-/// Maximum number of pins for which evidence is collected concurrently.
-const MAX_INQUIRIES: usize = 32;
 
 /// Why new allocations cannot be written.
 #[derive(Debug, thiserror::Error)]
@@ -107,7 +105,7 @@ pub(super) struct Permits {
 impl Permits {
     pub(super) const fn new() -> Self {
         Self {
-            inquiries: Semaphore::const_new(MAX_INQUIRIES),
+            inquiries: Semaphore::const_new(MAX_CONCURRENT_PINS),
         }
     }
 

@@ -17,6 +17,10 @@ const MAX_COST: Duration = Duration::from_hours(24 * 365);
 /// Burst size of the rate limiter, as the amount of idle time that can be saved up.
 const BURST: Duration = Duration::from_secs(1);
 
+/// A pin that has to wait does so for this much longer. The time is saved up, so the pins behind it
+/// start together with it, and share their requests.
+const GRAIN: Duration = Duration::from_millis(640);
+
 /// A token bucket over pins and bytes. Callers are served in FIFO order.
 ///
 /// A pin is charged in advance for the size that its root block states. That may be any number, so
@@ -72,7 +76,7 @@ impl RateLimit {
     pub(super) async fn admit(self: &Arc<Self>, n_bytes: Option<u64>) -> Charge {
         let _turn = self.turn.acquire().await;
         while let Some(at) = self.unpaid_until() {
-            let _ = timeout_at(at, self.corrected.notified()).await;
+            let _ = timeout_at(at + GRAIN, self.corrected.notified()).await;
         }
 
         let cost = self.cost(n_bytes);

@@ -22,6 +22,7 @@ use tokio::sync::{Notify, watch};
 use tracker::Tracker;
 
 use super::MemberPrivacy;
+use super::batches::Batches;
 use super::conditions::Conditions;
 use super::context::Context;
 use super::controller::{Controller, Lane};
@@ -129,7 +130,8 @@ impl Placement {
         let membership = Arc::new(membership);
         let probe = Probe::new(rpc.clone(), Arc::clone(&membership));
 
-        let context = Arc::new(Context {
+        let context = Arc::new_cyclic(|context| Context {
+            batches: Batches::new(context.clone()),
             directives: Directives::load(db.clone(), peer),
             statements: Statements::load(db.clone(), peer),
             reports: Reports::new(peer, config.monitor_ping_interval.to_std(), monitor.clone()),

@@ -102,7 +102,13 @@ pub(super) async fn size_of(
     let mut needs_download = false;
     let mut last_error = SizeError::NoHolderOnline;
     for holder in holders {
-        match timeout(HOLDER_TIMEOUT, ask(context, holder, pin)).await {
+        let is_batched = holder != context.peer && context.consensus.is_trusted(&holder);
+        if is_batched && let Some(size) = context.batches.size(holder, pin.cid).await {
+            return Ok(size);
+        }
+
+        let query = async { timeout(HOLDER_TIMEOUT, ask(context, holder, pin)).await };
+        match context.batches.alone(holder, Box::pin(query)).await {
             Ok(Ok(size)) => return Ok(size),
             Ok(Err(Failure::Unsupported)) => needs_download = true,
             Ok(Err(cause)) => {

@@ -19,9 +19,6 @@ use super::context::Context;
 use super::coverage::{self, Goal, Pages};
 use super::inquiry::Inquiry;
 
-/// Number of replicas that are verified concurrently for one peer.
-const MAX_VERIFYING: usize = 4;
-
 /// The pauses between two questions to a peer that is still reading.
 pub(super) const POLL_BACKOFF: Policy =
     Policy::new(Duration::from_millis(250), Duration::from_secs(10));
@@ -105,6 +102,6 @@ pub(super) fn verify(
         .and_then(begin)
         .try_flatten()
         .map_ok(decide)
-        .try_buffer_unordered(MAX_VERIFYING)
+        .try_buffer_unordered(MAX_ASKED)
         .boxed()
 }

@@ -30,7 +30,7 @@ use std::collections::BTreeSet;
 use store::{Error, KvRead, KvWrite, Table};
 
 pub use self::build::{Build, ValueOf};
-pub(super) use self::by_key::by_key_prefix;
+pub(super) use self::by_key::{KeyedPins, by_key_prefix, count_user_pins};
 pub(super) use self::criteria::Criteria;
 pub(super) use self::in_memory_sort::by_name_substring;
 pub use self::indexer::{Indexer, Suspension};

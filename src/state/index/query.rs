@@ -226,7 +226,7 @@ impl<'q> PageScan<'q> {
     fn through_pinset(mut self, view: &dyn KvRead) -> Result<Page<Pin>, Error> {
         let start = self
             .position
-            .map(|position| [b"/", position.get(1..).unwrap_or_default()].concat());
+            .map(|position| crate::Cursor::at_position(position).as_bytes().to_vec());
         let is_descending = self.query.is_descending;
 
         let mut visit = |key: &[u8], value: &[u8]| {

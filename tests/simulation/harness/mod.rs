@@ -91,6 +91,11 @@ pub(crate) struct Sim {
 }
 
 impl Sim {
+    /// Returns the number of RPC calls between all peers so far.
+    pub(crate) fn n_calls(&self) -> usize {
+        self.switch.n_calls()
+    }
+
     /// Creates machines whose peers know each other's addresses. They have the default
     /// configuration, except that repair is on. Their daemons run, but their peers do not.
     pub(crate) fn new(n_machines: usize) -> Self {

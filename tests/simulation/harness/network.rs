@@ -67,6 +67,8 @@ struct Wiring {
     apart: BTreeSet<PeerId>,
     /// The peers that lack the RPC methods that only Rust peers have.
     go_peers: BTreeSet<PeerId>,
+    /// Number of RPC calls between all peers so far.
+    n_calls: usize,
 }
 
 impl Wiring {
@@ -132,6 +134,10 @@ pub(super) struct Switch {
 }
 
 impl Switch {
+    pub(super) fn n_calls(&self) -> usize {
+        self.wiring.lock().n_calls
+    }
+
     pub(super) fn new(tasks: Tasks) -> Arc<Self> {
         Arc::new(Self {
             wiring: Mutex::default(),
@@ -398,6 +404,7 @@ impl ClusterNetwork for Port {
                 cut: Box::pin(link.clone().cancelled_owned()),
             })
         };
+        self.switch.wiring.lock().n_calls += 1;
         let (own, theirs) = tokio::io::duplex(STREAM_BYTES);
         let calls = self.switch.wiring.lock().hosts[&peer].calls.clone();
         calls

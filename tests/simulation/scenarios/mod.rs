@@ -11,6 +11,7 @@ mod first_sync;
 mod guests;
 mod handover;
 mod hardware;
+mod lists;
 mod members;
 mod moves;
 mod names;

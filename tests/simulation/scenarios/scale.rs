@@ -108,3 +108,31 @@ fn fifty_peers_replace_a_lost_one() {
         assert_eq!(sim.peer(0).missing_peers().await.unwrap().len(), 1);
     });
 }
+
+#[test]
+fn drain_needs_fewer_calls_than_pins_and_only_makes_progress() {
+    const N_PINS: usize = 1000;
+    simulate(0, async {
+        let sim = Sim::started(3).await;
+        let contents = sim.store(0, 0..N_PINS, on(&[0, 1])).await;
+        sim.ipfs.set_block_time(2, Duration::from_millis(100));
+        sleep(mins(3)).await;
+        let n_calls_before = sim.n_calls();
+
+        let mut left = sim.drain(0, 0).await.unwrap().left.unwrap();
+        for _ in 0..40 {
+            sleep(secs(3)).await;
+            assert_eq!(sim.health(1).await.state, HealthState::Healthy);
+            let now = sim.drain_of(0, 0).await.unwrap().left.unwrap_or(left);
+            assert!(now <= left, "the pins left rose from {left} to {now}");
+            left = now;
+            if left == 0 {
+                break;
+            }
+        }
+
+        sim.until_on(&contents, &[1, 2], secs(5)).await;
+        let n_calls = sim.n_calls() - n_calls_before;
+        assert!(n_calls < N_PINS, "{n_calls} calls");
+    });
+}

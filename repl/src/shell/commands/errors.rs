@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use cluster_client::{RestClient, status_filter};
+use cluster_types::api::phrases::INCOMPLETE_LIST;
 use cluster_types::text::one_line;
 use cluster_types::{Cid, HealthState, TrackerStatus};
 use futures::{StreamExt as _, stream};
@@ -57,29 +58,46 @@ pub(crate) async fn run(
 ) -> CommandResult {
     match args {
         [] => {
-            *groups = fetch_groups(host).await?;
-            show(groups, pipe)?;
-            report_health(host, groups.is_empty(), pipe).await;
-            Ok(())
+            let completeness;
+            (*groups, completeness) = fetch_groups(host).await?;
+            let has_no_failures = groups.is_empty() && completeness.is_ok();
+            if has_no_failures || !groups.is_empty() {
+                show(groups, pipe)?;
+            }
+            report_health(host, has_no_failures, pipe).await;
+            completeness
         }
         ["retry", which @ ..] if which.len() < 2 => {
             let which = which.first().copied();
             let is_dry_run = run.flags.bool(DRY_RUN);
-            retry(host, groups, confirmer, which, is_dry_run, pipe).await
+            let mut completeness = Ok(());
+            if groups.is_empty() || which.is_none() {
+                (*groups, completeness) = fetch_groups(host).await?;
+            }
+            retry(host, groups, confirmer, which, is_dry_run, pipe).await?;
+            completeness
         }
         _ => Err(CommandError::Usage("usage: errors [retry [N]]".into())),
     }
 }
 
-/// Fetches all failed pins and returns them in groups, largest group first.
-async fn fetch_groups(host: &mut Host) -> Result<Vec<ErrorGroup>, CommandError> {
+/// Fetches all failed pins and returns them in groups, largest group first. Also returns the error
+/// if a peer has not listed its pins, which must not hide those of the others.
+async fn fetch_groups(host: &mut Host) -> Result<(Vec<ErrorGroup>, CommandResult), CommandError> {
     let client = host.client.clone();
     let mut groups: BTreeMap<(String, u64, String), ErrorGroup> = BTreeMap::new();
     let mut n_stored = 0;
+    let mut completeness = Ok(());
 
     let mut items = client.status_all(&status_filter(FAILED), false);
     while let Some(item) = items.next().await {
-        let info = host.track(item)?;
+        let info = match item {
+            Err(cause) if cause.message.contains(INCOMPLETE_LIST) => {
+                completeness = Err(cause.into());
+                break;
+            }
+            item => host.track(item)?,
+        };
         for (id, short) in info
             .peer_map
             .iter()
@@ -115,7 +133,7 @@ async fn fetch_groups(host: &mut Host) -> Result<Vec<ErrorGroup>, CommandError> 
 
     let mut groups: Vec<ErrorGroup> = groups.into_values().collect();
     groups.sort_by_key(|group| std::cmp::Reverse(group.n_pins));
-    Ok(groups)
+    Ok((groups, completeness))
 }
 
 /// Removes the pin-specific parts of an error message (CIDs, peer IDs and retry counters), so that
@@ -246,16 +264,12 @@ async fn report_without_summary(host: &Host, cause: &str, pipe: &mut Pipe) {
 /// Runs the `errors retry` command.
 async fn retry(
     host: &mut Host,
-    groups: &mut Vec<ErrorGroup>,
+    groups: &[ErrorGroup],
     confirmer: Confirmer<'_>,
     which: Option<&str>,
     is_dry_run: bool,
     pipe: &mut Pipe,
 ) -> CommandResult {
-    if groups.is_empty() || which.is_none() {
-        *groups = fetch_groups(host).await?;
-    }
-
     let selected: Vec<&ErrorGroup> = match which {
         None => groups.iter().collect(),
         Some(number) => vec![numbered(groups, number)?],

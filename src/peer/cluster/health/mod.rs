@@ -13,6 +13,7 @@
 mod adopted;
 mod assess;
 mod census;
+mod confirmations;
 mod counter;
 mod facts;
 mod replicas;
@@ -22,9 +23,11 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster_api::Result;
+use cluster_api::listing::Confirmations;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, HealthSummary, PeerId, PinAtRisk};
 use net::monitor::Monitor;
@@ -67,6 +70,7 @@ pub(crate) struct Health {
     readiness: Arc<Readiness>,
     counter: Arc<PinCounter>,
     reports: Arc<Reports>,
+    n_changes: AtomicU64,
     pub(super) shard_keeper: Arc<ShardKeeper>,
 }
 
@@ -90,6 +94,7 @@ impl Health {
             readiness: Arc::clone(readiness),
             counter: PinCounter::new(handles.consensus.pinset(), handles.tasks.clone()),
             reports: Reports::new(handles, db, members, mfs, daemon_connector),
+            n_changes: AtomicU64::new(0),
             shard_keeper: Arc::clone(shard_keeper),
         })
     }
@@ -98,6 +103,24 @@ impl Health {
     pub(super) fn on_change(&self, cid: Option<&Cid>) {
         self.counter.on_change(cid);
         self.reports.on_change();
+        self.n_changes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns how many changes of the pinset have been recorded.
+    pub(super) fn n_changes(&self) -> u64 {
+        self.n_changes.load(Ordering::Relaxed)
+    }
+
+    /// Returns what the members confirm, or `None` if the report of a working member is incomplete.
+    pub(super) async fn confirmations(self: &Arc<Self>) -> Result<Option<Confirmations>> {
+        let asked = self.peers_to_ask();
+        tokio::join!(self.counter.refresh(), self.reports.wait_for(&asked));
+
+        let this = Arc::clone(self);
+        let evaluate = move || this.evaluate(&asked, false, |facts, _| confirmations::of(facts));
+        base::task::spawn_blocking(evaluate)
+            .await
+            .map_err(internal_error)?
     }
 
     /// Sets the source of the IPFS node's network fault. Only the first call has an effect.

@@ -261,6 +261,13 @@ impl Daemons {
             Query::Verify(cid) => {
                 serde_json::to_string(&Box::pin(self.tracker.verify_replica(&cid)).await)
             }
+            Query::VerifyAll(cids) => {
+                serde_json::to_string(&Box::pin(self.tracker.verify_replicas(&cids)).await)
+            }
+            Query::Sizes(cids) => serde_json::to_string(&self.ipfs.stored_sizes_of(cids).await),
+            Query::Finished(after) => {
+                serde_json::to_string(&self.tracker.finished_after(after).await)
+            }
             Query::Failures(after) => serde_json::to_string(&self.placement.own_failures(after)),
             Query::Lost(cid) => {
                 self.tracker.on_lost_elsewhere(&cid);

@@ -44,9 +44,13 @@ pub(crate) const MAX_CONCURRENT_REQUESTS: usize = 256 + net::monitor::MAX_UNTRUS
 /// pins.
 const MAX_EXTRA_ROWS: usize = 4096;
 
+/// A trusted member may send this many rows, or twice as many as the pinset has pins. That stops an
+/// endless list. The limit is high because a Go peer can queue a million operations.
+const MAX_TRUSTED_ROWS: usize = 1 << 24;
+
 /// Each list row that an untrusted member sends extends the time allowed for its response by this
 /// much.
-const TIME_PER_ROW: Duration = Duration::from_millis(2);
+pub(crate) const TIME_PER_ROW: Duration = Duration::from_millis(2);
 
 /// The remaining time that this peer will wait for an untrusted member. The budget starts at
 /// [`REQUEST_TIMEOUT`] and each completed step refills it a little, so the member can neither stall
@@ -178,12 +182,7 @@ impl MemberClient {
         let replies = self.rpc.stream(peer, call, arguments);
 
         if !self.consensus.is_trusted(&peer) {
-            let n_pins = self
-                .consensus
-                .pinset()
-                .len()
-                .map_or(0, |n| usize::try_from(n).unwrap_or(usize::MAX));
-            return limit_replies(replies, n_pins.saturating_add(MAX_EXTRA_ROWS));
+            return limit_replies(replies, self.max_rows(&peer));
         }
 
         stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
@@ -196,6 +195,18 @@ impl MemberClient {
             Some((reply, Some((this, replies))))
         })
         .boxed()
+    }
+
+    /// Returns the maximum number of rows in a member's list of its pins.
+    pub(crate) fn max_rows(&self, peer: &PeerId) -> usize {
+        let n_pins = self.consensus.pinset().len().unwrap_or(0);
+        let n_pins = usize::try_from(n_pins).unwrap_or(usize::MAX);
+
+        if *peer == self.peer || self.consensus.is_trusted(peer) {
+            n_pins.saturating_mul(2).max(MAX_TRUSTED_ROWS)
+        } else {
+            n_pins.saturating_add(MAX_EXTRA_ROWS)
+        }
     }
 
     /// Resolves when a peer's last ping has expired, by its clock or by the local one, but not

@@ -104,13 +104,25 @@ impl PinReader {
     /// Streams the pins of the given types. Waits first until the memory budget for list responses
     /// allows another one.
     pub(crate) fn allocations(&self, types: PinTypes) -> Items<Pin> {
-        let pinset = self.consensus.pinset();
+        let pins = self.consensus.pinset().of_types(types);
+        self.within_budget(pins.map_err(internal_error).boxed())
+    }
+
+    /// Like [`Self::allocations`], for the pins after a cursor that may have a metadata key.
+    pub(crate) fn with_key(&self, key: String, after: Option<state::Cursor>) -> Items<Pin> {
+        let pages = self.consensus.pinset().pages_with_key(key, after);
+        let pins = pages
+            .map_err(internal_error)
+            .map_ok(|pins| stream::iter(pins).map(Ok));
+        self.within_budget(pins.try_flatten().boxed())
+    }
+
+    fn within_budget(&self, pins: Items<Pin>) -> Items<Pin> {
         let memory = self.list_memory.clone();
         let list = async move {
             let share = memory.take(LIST_BYTES).await;
             let mut n_largest = 0;
 
-            let pins = pinset.of_types(types).map_err(internal_error);
             pins.inspect_ok(move |pin| {
                 if pin.excess_bytes() > n_largest {
                     n_largest = pin.excess_bytes();

@@ -1,7 +1,7 @@
 //! Replication audits: which pins have too few or too many replicas.
 
 use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use cluster_api::{Error, Items};
 use cluster_config as config;
@@ -14,8 +14,8 @@ use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc::Call;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
-use tracker::Tracker;
 use wire::orphan::Wanted;
+use wire::statements::fingerprint;
 
 use super::status::StatusQueries;
 use crate::cluster::handles::Handles;
@@ -27,8 +27,7 @@ use crate::cluster::refuse_follower;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
-/// Maximum number of pins for which one audit tracks replicas on unallocated peers. Each takes
-/// about 150 bytes.
+/// Maximum number of replicas on unallocated peers that one audit tracks. Each takes 8 bytes.
 const MAX_STRAYS: usize = 1_000_000;
 
 /// An audit has a time budget for waiting on untrusted members. Each status request for a direct
@@ -39,8 +38,9 @@ const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_milli
 struct Audit {
     auditor: Arc<Auditor>,
     missing: Vec<MissingPeer>,
-    /// For each CID, the peers whose IPFS daemons pin it although it is not allocated to them.
-    strays: HashMap<Cid, Vec<PeerId>>,
+    /// For each peer, the sorted fingerprints of the CIDs that its IPFS daemon pins although they
+    /// are allocated to others.
+    strays: HashMap<PeerId, Vec<u64>>,
     /// The roots of sharded pins, whose rows come last. The lock is never held across an await.
     sharded: Mutex<Vec<Pin>>,
     /// Pins that have expired by this time need no replicas.
@@ -55,19 +55,27 @@ impl Audit {
             auditor.placement.membership().missing_peers()
         };
 
-        let mut strays = HashMap::<Cid, Vec<PeerId>>::new();
+        let mut strays = HashMap::<PeerId, Vec<u64>>::new();
+        let mut n_strays = 0;
         // Errors are ignored here, because a member that cannot list its pins also appears as
         // failed in the audit rows.
         let mut orphans = auditor.orphans.orphans_of_members(Wanted::default(), false);
         while let Some(orphan) = orphans.next().await
-            && strays.len() < MAX_STRAYS
+            && n_strays < MAX_STRAYS
         {
             if let Ok(orphan) = orphan
                 && let Some(cid) = orphan.cid
                 && matches!(auditor.reader.get_local(&cid), Ok(Some(_)))
             {
-                strays.entry(cid).or_default().push(orphan.peer);
+                strays
+                    .entry(orphan.peer)
+                    .or_default()
+                    .push(fingerprint(&cid));
+                n_strays += 1;
             }
+        }
+        for cids in strays.values_mut() {
+            cids.sort_unstable();
         }
 
         Self {
@@ -115,9 +123,14 @@ impl Audit {
     /// Shows a pin as pinned on the peers whose daemons pin it although it is not allocated to
     /// them, unless they retain it on purpose.
     fn mark_strays_pinned(&self, pin: &Pin, info: &mut GlobalPinInfo) {
-        let Some(peers) = self.strays.get(&pin.cid) else {
+        if self.strays.is_empty() {
             return;
-        };
+        }
+        let cid = fingerprint(&pin.cid);
+        let holders = self
+            .strays
+            .iter()
+            .filter(|(_, cids)| cids.binary_search(&cid).is_ok());
 
         // The pin on a daemon that an allocated peer uses too is the replica of that peer.
         let view = self.auditor.placement.view();
@@ -125,7 +138,7 @@ impl Audit {
         let is_stray =
             |peer: &&PeerId| pin.is_remote(peer) && !view.has_twin_among(peer, allocated);
 
-        for peer in peers.iter().filter(is_stray) {
+        for peer in holders.map(|(peer, _)| peer).filter(is_stray) {
             if let Some(short) = info.peer_map.get(&peer.to_string())
                 && short.retained.is_none()
             {
@@ -180,7 +193,6 @@ pub(crate) struct Auditor {
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
     sync: Arc<PinsetSync>,
-    tracker: Tracker,
     placement: Placement,
     members: Arc<MemberClient>,
     reader: Arc<PinReader>,
@@ -203,7 +215,6 @@ impl Auditor {
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
             sync: Arc::clone(&handles.sync),
-            tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
             members: Arc::clone(members),
             reader: Arc::clone(reader),
@@ -240,23 +251,6 @@ impl Auditor {
 
     /// Lists every pin of the pinset with its status on all members.
     fn pins_with_statuses(self: &Arc<Self>) -> Items<(Pin, GlobalPinInfo)> {
-        // A failure of the local listing must end the stream with an error, or the result would
-        // look like a smaller pinset.
-        let failure = Arc::new(OnceLock::new());
-        let own = self.tracker.status_of_pinset().inspect({
-            let failure = Arc::clone(&failure);
-            move |item| {
-                if let Err(cause) = item {
-                    failure.get_or_init(|| cause.to_string());
-                }
-            }
-        });
-
-        let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
-        let infos = self
-            .statuses
-            .gather_lists(own.boxed(), Call::StatusAll, vec![filter]);
-
         let auditor = Arc::clone(self);
         let budget = Arc::new(Mutex::new(WaitBudget::new(TIME_PER_DIRECT_PIN)));
         let with_pin = move |mut info: GlobalPinInfo| {
@@ -279,12 +273,8 @@ impl Auditor {
             }
         };
 
-        let end =
-            stream::once(async move { failure.get().map(|cause| Err(Error::internal(cause))) });
-        infos
-            .try_filter_map(with_pin)
-            .chain(end.filter_map(future::ready))
-            .boxed()
+        let infos = self.statuses.status_of_pinset();
+        infos.try_filter_map(with_pin).boxed()
     }
 
     /// Queries the status of a direct pin again on the members that listed it as lost. Go peers

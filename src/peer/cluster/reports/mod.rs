@@ -2,5 +2,4 @@
 
 pub(super) mod audit;
 pub(super) mod diagnostics;
-pub(super) mod merge;
 pub(super) mod status;

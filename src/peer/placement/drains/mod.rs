@@ -35,6 +35,9 @@ const PASS_EVERY: Duration = Duration::from_secs(3600);
 /// Maximum pause between two passes over a drained peer's pins. The pause lets newly allocated pins
 /// accumulate for the next pass.
 const MAX_PASS_PAUSE: Duration = Duration::from_secs(10);
+/// Below that maximum, the pause is at least this long for each pin that the pass has read.
+const PASS_PAUSE_PER_PIN: Duration = Duration::from_millis(5);
+
 /// How long a peer waits for the others to announce their shares of a new drain.
 const SHARING_DELAY: Duration = Duration::from_millis(300);
 /// How long a drain command waits for an exact count of what is left.
@@ -43,6 +46,9 @@ const FIRST_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 const MIN_COUNT_PAUSE: Duration = Duration::from_millis(250);
 /// After a count, the coordinator pauses for at least this multiple of the time that it took.
 const COUNT_IDLE_FACTOR: u32 = 10;
+
+/// It also pauses this long for each pin that is left, up to a ping interval.
+const COUNT_PAUSE_PER_PIN: Duration = Duration::from_micros(500);
 
 /// Maximum length of the reason in a share's report.
 const MAX_REASON_CHARS: usize = 700;
@@ -64,8 +70,8 @@ struct ActiveDrain {
 /// What one pass over the pins of a drained peer has found.
 #[derive(Default)]
 struct Pass {
-    /// Whether any pin is still allocated to the drained peer.
-    has_pins: bool,
+    /// Number of pins that were read, all of which are allocated to the drained peer.
+    n_read: usize,
     /// Whether some pin has no online replica to copy from.
     lacks_sources: bool,
     /// Number of pins of this peer's share that are blocked.
@@ -340,24 +346,26 @@ impl Drains {
         sleep(SHARING_DELAY).await;
         loop {
             let started = Instant::now();
-            let has_pins = self.pass(peer, drain).await.unwrap_or_else(|cause| {
+            let n_read = self.pass(peer, drain).await.unwrap_or_else(|cause| {
                 warn!(target: "cluster", "moving the pins of {peer}: {cause}");
-                true
+                1
             });
 
             // Each pass reads all pins of the drained peer, so pause to let newly allocated pins
             // accumulate for the next pass.
-            sleep((started.elapsed() * 4).clamp(SHARING_DELAY, MAX_PASS_PAUSE)).await;
+            let for_pins = PASS_PAUSE_PER_PIN * u32::try_from(n_read).unwrap_or(u32::MAX);
+            let pause = for_pins.max(started.elapsed() * 4);
+            sleep(pause.clamp(SHARING_DELAY, MAX_PASS_PAUSE)).await;
 
             let grace = self.context.membership.detector().base_grace();
-            let max_wait = if has_pins { grace } else { PASS_EVERY };
+            let max_wait = if n_read > 0 { grace } else { PASS_EVERY };
             let _ = timeout(max_wait, drain.pass_due.notified()).await;
         }
     }
 
-    /// Submits this peer's share of the pins, those without a source last. Returns whether any pin
-    /// is still allocated to the drained peer.
-    async fn pass(&self, peer: PeerId, drain: &ActiveDrain) -> Result<bool, state::Error> {
+    /// Submits this peer's share of the pins, those without a source last. Returns how many pins
+    /// of the drained peer it has read.
+    async fn pass(&self, peer: PeerId, drain: &ActiveDrain) -> Result<usize, state::Error> {
         let mut pass = Pass::default();
         self.submit_share(peer, drain, true, &mut pass).await?;
         if pass.lacks_sources {
@@ -368,7 +376,7 @@ impl Drains {
         drain.stuck.lock().0 = pass.n_stuck;
         self.context.report_due.notify_one();
         drain.count_due.notify_one();
-        Ok(pass.has_pins)
+        Ok(pass.n_read)
     }
 
     /// Submits those pins of this peer's share that have a source, or those that have none, and
@@ -382,7 +390,7 @@ impl Drains {
     ) -> Result<(), state::Error> {
         let context = &self.context;
         let Pass {
-            has_pins,
+            n_read,
             lacks_sources,
             n_stuck,
         } = pass;
@@ -392,7 +400,7 @@ impl Drains {
             let helpers = self.helpers(&peer);
             let has_source =
                 |pin: &Pin| Replication::of(pin).is_some_and(|r| r.n_sources(&view) > 0);
-            *has_pins |= !page.is_empty();
+            *n_read += page.len();
             *lacks_sources |= !page.iter().all(has_source);
 
             let own = page.iter().filter(|pin| {
@@ -470,6 +478,8 @@ impl Drains {
             if n_unchanged == 0 {
                 idle_for = idle_for.min(started.elapsed().max(ping_every));
             }
+            let for_pins = COUNT_PAUSE_PER_PIN * u32::try_from(n_pins).unwrap_or(u32::MAX);
+            idle_for = idle_for.max(for_pins.min(ping_every));
             sleep(idle_for.max(MIN_COUNT_PAUSE)).await;
             if timeout(pause, drain.count_due.notified()).await.is_ok() {
                 n_unchanged = 0;

@@ -1,7 +1,14 @@
 //! Pin status across the members: of one CID, of all pins, after a recover, and where two peers
 //! disagree. Go: `cluster.go`, `globalPinInfoCid` and `RecoverAll`.
 
+mod batch;
+mod list;
+mod merge;
+mod pages;
+mod spool;
+
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_api::{Error, Items, Result};
@@ -12,14 +19,14 @@ use cluster_types::{
 };
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
-use net::rpc;
 use net::rpc::Call;
+use net::{SharedNetwork, rpc};
 use state::consensus::Consensus;
 use tracing::{debug, error};
 use tracker::Tracker;
 use wire::msgpack::Writer;
 
-use super::merge::{RowError, Rows, merge_rows};
+use self::batch::Prefetched;
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use crate::cluster::pins::reader::PinReader;
@@ -47,6 +54,25 @@ const PENDING_OR_FAILED: TrackerStatus = TrackerStatus(
 /// Maximum number of concurrent status requests when the pins of two peers are compared.
 const MAX_CONCURRENT: usize = 32;
 
+/// The reason why a member has not sent a status.
+#[derive(Debug, Clone)]
+pub(crate) enum RowError {
+    /// The member does not authorize the call. It has no rows, and this is not reported as a
+    /// failure.
+    Refused,
+    /// The request to a member failed with this error message.
+    Failed(String),
+}
+
+impl RowError {
+    fn failed(cause: impl ToString) -> Self {
+        Self::Failed(cause.to_string())
+    }
+}
+
+/// The status rows of one member, in any order. The stream ends after an error.
+type Rows = BoxStream<'static, Result<PinInfo, RowError>>;
+
 /// Collects pin statuses from the members.
 pub(crate) struct StatusQueries {
     peer: PeerId,
@@ -58,6 +84,9 @@ pub(crate) struct StatusQueries {
     members: Arc<MemberClient>,
     reader: Arc<PinReader>,
     shards: Arc<ShardedPins>,
+    network: SharedNetwork,
+    /// The directory for temporary files.
+    scratch: PathBuf,
 }
 
 impl StatusQueries {
@@ -66,6 +95,7 @@ impl StatusQueries {
         members: &Arc<MemberClient>,
         reader: &Arc<PinReader>,
         shards: &Arc<ShardedPins>,
+        scratch: PathBuf,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -77,20 +107,14 @@ impl StatusQueries {
             members: Arc::clone(members),
             reader: Arc::clone(reader),
             shards: Arc::clone(shards),
+            network: Arc::clone(&handles.network),
+            scratch,
         })
     }
 
     pub(crate) async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
-        self.status_with(cid, local, self.tracker.status(&cid))
+        self.status_with(cid, local, self.tracker.status(&cid), &Prefetched::new())
             .await
-    }
-
-    pub(crate) async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
-        let own = self.tracker.statuses(cids).await;
-        let statuses = own
-            .into_iter()
-            .map(|own| self.status_with(own.cid, local, future::ready(own)));
-        future::join_all(statuses).await
     }
 
     /// Returns the status of a CID, using `own` as this peer's row.
@@ -99,6 +123,7 @@ impl StatusQueries {
         cid: Cid,
         local: bool,
         own: impl Future<Output = PinInfo>,
+        prefetched: &Prefetched,
     ) -> Result<GlobalPinInfo> {
         if local {
             return Ok(own.await.into_global());
@@ -106,28 +131,10 @@ impl StatusQueries {
         match self.reader.get_local(&cid)? {
             None => self.unpinned_status(cid).await,
             Some(pin) => {
-                self.gather_status(&pin, Call::Status, async { Ok(own.await) })
+                self.gather_status(&pin, Call::Status, async { Ok(own.await) }, prefetched)
                     .await
             }
         }
-    }
-
-    pub(crate) fn status_all(
-        self: &Arc<Self>,
-        filter: TrackerStatus,
-        local: bool,
-    ) -> Items<GlobalPinInfo> {
-        let own = self.tracker.status_all(filter);
-        if local {
-            return own
-                .map(|item| item.map(PinInfo::into_global).map_err(internal_error))
-                .boxed();
-        }
-        self.gather_lists(
-            own,
-            Call::StatusAll,
-            vec![wire::status::encode_filter(filter)],
-        )
     }
 
     /// Collects the status of a pin from the members. Allocated peers are queried with `call`, and
@@ -137,6 +144,7 @@ impl StatusQueries {
         pin: &Pin,
         call: Call,
         own: impl Future<Output = Result<PinInfo>>,
+        prefetched: &Prefetched,
     ) -> Result<GlobalPinInfo> {
         let members = self.members.visible_members().await?;
         let is_everywhere = pin.is_pin_everywhere() || self.config.follower_mode;
@@ -157,7 +165,12 @@ impl StatusQueries {
             .copied()
             .collect();
         let others = stream::iter(others)
-            .map(|peer| async move { (peer, self.request_row(peer, call, &pin.cid).await) })
+            .map(|peer| async move {
+                match prefetched.get(&(peer, pin.cid)) {
+                    Some(row) => (peer, row.clone()),
+                    None => (peer, Box::pin(self.request_row(peer, call, &pin.cid)).await),
+                }
+            })
             .buffer_unordered(MAX_CONCURRENT_REQUESTS)
             .collect::<Vec<_>>();
 
@@ -250,39 +263,6 @@ impl StatusQueries {
         wire::status::decode(&reply, peer).map_err(|cause| RowError::Failed(cause.to_string()))
     }
 
-    /// Requests a status list from every other member with `call`, and merges the lists with this
-    /// peer's list `own`.
-    pub(crate) fn gather_lists(
-        self: &Arc<Self>,
-        own: BoxStream<'static, Result<PinInfo, tracker::Error>>,
-        call: Call,
-        arguments: Vec<Vec<u8>>,
-    ) -> Items<GlobalPinInfo> {
-        let this = Arc::clone(self);
-        let me = self.peer;
-        let own: Rows = own
-            .map(|item| item.map_err(|cause| RowError::Failed(cause.to_string())))
-            .boxed();
-
-        let list = async move {
-            let members = match this.members.visible_members().await {
-                Ok(members) => members,
-                Err(cause) => return stream::iter([Err(cause)]).boxed(),
-            };
-            let mut lists = vec![(me, log_failure(me, me, own))];
-            for peer in members.into_iter().filter(|peer| *peer != me) {
-                let rows = this.request_rows(peer, call, arguments.clone());
-                lists.push((peer, log_failure(me, peer, rows)));
-            }
-
-            let placeholder_row = move |peer: &PeerId, cause| {
-                this.placeholder_status(peer, TrackerStatus::CLUSTER_ERROR, cause)
-            };
-            merge_rows(me, lists, placeholder_row).map(Ok).boxed()
-        };
-        stream::once(list).flatten().boxed()
-    }
-
     /// Streams a member's status rows. The stream ends after the first error.
     fn request_rows(self: &Arc<Self>, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Rows {
         let replies = self.members.request_list(peer, call, arguments);
@@ -313,7 +293,7 @@ impl StatusQueries {
     }
 
     /// Whether an untrusted member's row is much larger than its pin. Such rows are rejected,
-    /// because rows are buffered in memory until the other members' rows arrive.
+    /// because rows are kept until the other members' rows arrive.
     fn is_oversized(&self, row: &PinInfo, n_bytes: usize) -> bool {
         if n_bytes <= MAX_ROW_BYTES || self.consensus.is_trusted(&row.peer) {
             return false;
@@ -398,8 +378,13 @@ impl StatusQueries {
         match self.reader.get_local(&cid)? {
             None => self.unpinned_status(cid).await,
             Some(pin) => {
-                self.gather_status(&pin, Call::Recover, self.recover_local(&cid))
-                    .await
+                self.gather_status(
+                    &pin,
+                    Call::Recover,
+                    self.recover_local(&cid),
+                    &Prefetched::new(),
+                )
+                .await
             }
         }
     }
@@ -411,18 +396,6 @@ impl StatusQueries {
             return self.shards.recover_meta(&pin).await;
         }
         self.tracker.recover(cid).await.map_err(internal_error)
-    }
-
-    /// Queues every failed operation again, on this peer or on all members, and lists the affected
-    /// pins.
-    pub(crate) fn recover_all(self: &Arc<Self>, local: bool) -> Items<GlobalPinInfo> {
-        let own = self.tracker.recover_all();
-        if local {
-            return own
-                .map(|item| item.map(PinInfo::into_global).map_err(internal_error))
-                .boxed();
-        }
-        self.gather_lists(own, Call::RecoverAllLocal, Vec::new())
     }
 
     /// Lists the pins whose status differs between this peer and `other`, with the rows of both. If
@@ -529,17 +502,6 @@ fn to_row_error(cause: rpc::Error) -> RowError {
     } else {
         RowError::Failed(cause.to_string())
     }
-}
-
-/// Wraps a member's rows so that a failure is logged.
-fn log_failure(me: PeerId, peer: PeerId, lists: Rows) -> Rows {
-    lists
-        .inspect(move |item| {
-            if let Err(RowError::Failed(cause)) = item {
-                log_broadcast_error(me, peer, cause);
-            }
-        })
-        .boxed()
 }
 
 fn log_broadcast_error(me: PeerId, peer: PeerId, cause: &str) {
