@@ -134,21 +134,33 @@ class Ipfs(Process):
 class Peer(Process):
     """A cluster peer of the side that is being measured. It runs once `start` has been called."""
 
-    def __init__(self, lab: "Lab", ipfs: Ipfs, changes: dict[str, Any] | None = None, consensus: str = "crdt") -> None:
+    def __init__(self, lab: "Lab", ipfs: Ipfs | None, changes: dict[str, Any] | None = None,
+                 consensus: str = "crdt") -> None:
+        """Without `ipfs`, the peer has an embedded node."""
         assert lab.service
         self.lab, (self.directory, port) = lab, lab.allocate()
         self.service: list[str | Path] = [lab.service, "-c", self.directory]
         self.rest, self.proxy = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{port + 1}/api/v0"
+        self.pinsvc = f"http://127.0.0.1:{port + 2}"
+        self.swarm_port = port + 3
+        api_port = ipfs.api_port if ipfs else port + 4
+        self.rpc = f"http://127.0.0.1:{api_port}/api/v0"
         run(*self.service, "init", "--consensus", consensus)
         rest, proxy, pinsvc, swarm, daemon = (
-            f"/ip4/127.0.0.1/tcp/{number}" for number in (port, port + 1, port + 2, port + 3, ipfs.api_port))
+            f"/ip4/127.0.0.1/tcp/{number}" for number in (port, port + 1, port + 2, port + 3, api_port))
+        if not ipfs:
+            edit_json(self.directory / "service.json", {"ipfs_connector.embedded": {
+                "api_listen_multiaddress": [daemon], "swarm_listen_multiaddress": [f"/ip4/127.0.0.1/tcp/{port + 5}"],
+                "gateway_listen_multiaddress": [], "bootstrap": [], "mdns": False, "storage_max_bytes": 10**11,
+            }})
         edit_json(self.directory / "service.json", {
             "cluster.secret": "ab" * 32, "cluster.listen_multiaddress": swarm, "cluster.mdns_interval": "0s",
             "api.restapi.http_listen_multiaddress": rest, "api.pinsvcapi.http_listen_multiaddress": pinsvc,
             "api.ipfsproxy.listen_multiaddress": proxy, "api.ipfsproxy.node_multiaddress": daemon,
             "ipfs_connector.ipfshttp.node_multiaddress": daemon, **(changes or {}),
         })
-        self.addr = f"{swarm}/p2p/{json.loads((self.directory / 'identity.json').read_text())['id']}"
+        self.id: str = json.loads((self.directory / "identity.json").read_text())["id"]
+        self.addr = f"{swarm}/p2p/{self.id}"
 
     def start(self, *args: str) -> "Peer":
         super().__init__(self.lab, self.directory, [*self.service, "daemon", *args], {})
