@@ -351,8 +351,8 @@ async fn failures_keep_their_status() {
             format!("{{\"error\":{{\"reason\":\"{reason}\"}}}}\n"),
         );
         for (call, method, target, body) in [
-            ("status_all", "GET", "/pins".to_owned(), None),
-            ("status_all", "GET", "/pins?limit=100000".to_owned(), None),
+            ("status", "GET", "/pins".to_owned(), None),
+            ("allocations", "GET", "/pins?limit=100000".to_owned(), None),
             ("status", "GET", format!("/pins?cid={CID}"), None),
             ("status", "GET", format!("/pins/{CID}"), None),
             ("unpin", "DELETE", format!("/pins/{CID}"), None),
@@ -492,7 +492,7 @@ async fn pagination_lists_each_pin_once_despite_equal_timestamps() {
             .fake
             .calls()
             .iter()
-            .filter(|call| *call == "status_all")
+            .filter(|call| *call == "allocations")
             .count();
         let seen = page_through(&server, query, truncate_to(n_digits)).await;
         assert_eq!(seen.len(), 1200, "{query}, {n_digits} digits");

@@ -419,6 +419,7 @@ impl Gateway {
         }
 
         let source = cluster_only::source(&self.core, is_offline)
+            .sharing(Arc::clone(&request.budget.decoders))
             .filtered(filter)
             .recording();
         if !is_cached {

@@ -122,7 +122,7 @@ impl Tracker {
                         .transpose(),
                     Err(e) => {
                         error!(target: "pintracker", "{e}");
-                        None
+                        Some(Err(e))
                     }
                 }
             }

@@ -11,6 +11,9 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use super::convert;
 use super::types::Status;
 
+/// Maximum number of batches of statuses that one request asks for at a time.
+const MAX_CONCURRENT_BATCHES: usize = 4;
+
 /// A pin with the options that one client sees, its statuses on the peers, and its status in this
 /// API.
 pub(super) struct Found {
@@ -59,7 +62,8 @@ impl Lookup {
 
         let lookup = self.clone();
         in_batches(pins.boxed())
-            .and_then(move |pins| lookup.clone().judge_batch(pins))
+            .map_ok(move |pins| lookup.clone().judge_batch(pins))
+            .try_buffered(MAX_CONCURRENT_BATCHES)
             .map_ok(|found| stream::iter(found).map(Ok))
             .try_flatten()
             .boxed()

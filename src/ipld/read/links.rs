@@ -75,6 +75,11 @@ impl<T> LinkList<T> {
         self.items.len()
     }
 
+    /// Returns the memory that the list has allocated.
+    pub(super) fn allocated_bytes(&self) -> usize {
+        self.bytes.capacity() + self.items.capacity() * size_of::<Item<T>>()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
     }

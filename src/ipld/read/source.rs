@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_types::{Block, Cid};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Error;
 use super::path::{Namespace, Path, Resolved};
@@ -88,6 +88,8 @@ pub struct Source {
     filter: Option<Arc<dyn Filter>>,
     /// CIDs requested so far, if recording is enabled. The lock is never held across an await.
     recorded: Option<Arc<Mutex<Vec<Cid>>>>,
+    /// Limits the large documents that several requests decode at a time.
+    decoders: Option<Arc<Semaphore>>,
     request: Arc<Request>,
 }
 
@@ -113,6 +115,7 @@ impl Source {
             blocks,
             filter: None,
             recorded: None,
+            decoders: None,
             request: Arc::new(request),
         }
     }
@@ -128,6 +131,15 @@ impl Source {
     /// Makes the source refuse what `filter` denies.
     pub fn filtered(self, filter: Option<Arc<dyn Filter>>) -> Self {
         Self { filter, ..self }
+    }
+
+    /// Makes the source load and decode a large block only with a permit of `decoders`. That does
+    /// not apply to dag-pb, which is decoded link by link.
+    pub fn sharing(self, decoders: Arc<Semaphore>) -> Self {
+        Self {
+            decoders: Some(decoders),
+            ..self
+        }
     }
 
     pub(super) fn filter(&self) -> Option<&dyn Filter> {
@@ -257,7 +269,23 @@ impl Source {
         cid: Cid,
         decode: impl FnOnce(Bytes) -> Result<R, Error> + Send + 'static,
     ) -> Result<R, Error> {
+        let permit = Box::pin(self.decoder_for(cid)).await?;
+        let decode = move |block| {
+            let _permit = permit;
+            decode(block)
+        };
         self.decode_loaded(self.block(cid).await?, decode).await
+    }
+
+    /// Waits for the permit that a block needs, if any. A missing block is fetched before that.
+    async fn decoder_for(&self, cid: Cid) -> Result<Option<OwnedSemaphorePermit>, Error> {
+        let Some(decoders) = &self.decoders else {
+            return Ok(None);
+        };
+        if cid.codec() == crate::DAG_PB || self.size(cid).await? <= MAX_INLINE_BYTES as u64 {
+            return Ok(None);
+        }
+        Ok(Arc::clone(decoders).acquire_owned().await.ok())
     }
 
     pub(super) async fn decode_loaded<R: Send + 'static>(

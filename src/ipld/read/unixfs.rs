@@ -24,19 +24,30 @@ const MAX_DEPTH: usize = 128;
 /// The number of blocks of a file that are read at a time. Clones share it, so it can follow the
 /// pace of the reader.
 #[derive(Clone)]
-pub struct Prefetch(Arc<AtomicUsize>);
+pub struct Prefetch {
+    n_blocks: Arc<AtomicUsize>,
+    link_bytes: Arc<AtomicUsize>,
+}
 
 impl Prefetch {
     pub fn new(n_blocks: usize) -> Self {
-        Self(Arc::new(AtomicUsize::new(n_blocks)))
+        Self {
+            n_blocks: Arc::new(AtomicUsize::new(n_blocks)),
+            link_bytes: Arc::default(),
+        }
     }
 
     pub fn set(&self, n_blocks: usize) {
-        self.0.store(n_blocks, Ordering::Relaxed);
+        self.n_blocks.store(n_blocks, Ordering::Relaxed);
     }
 
     pub fn get(&self) -> usize {
-        self.0.load(Ordering::Relaxed).max(1)
+        self.n_blocks.load(Ordering::Relaxed).max(1)
+    }
+
+    /// Returns the memory of the links to the blocks that are still to be read.
+    pub fn link_bytes(&self) -> usize {
+        self.link_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -294,6 +305,11 @@ impl FileReader {
                 self.walk.push(&cid, position)?;
             }
             self.walk.pending.push_reversed(children)?;
+
+            let link_bytes = self.walk.pending.allocated_bytes();
+            self.prefetch
+                .link_bytes
+                .store(link_bytes, Ordering::Relaxed);
         }
         Ok(data)
     }

@@ -82,6 +82,14 @@ impl Source {
         }
     }
 
+    /// See [`read::Source::sharing`].
+    pub(crate) fn sharing(self, decoders: Arc<tokio::sync::Semaphore>) -> Self {
+        Self {
+            reader: self.reader.sharing(decoders),
+            ..self
+        }
+    }
+
     pub(crate) fn filter(&self) -> Option<&Filter> {
         self.filter.as_deref()
     }

@@ -37,17 +37,19 @@ const FREE_BYTES: u64 = 32 << 10;
 /// The largest short response, which is also the largest block.
 const SHORT_BYTES: u64 = 2 << 20;
 /// The share of an archive until the size of its blocks is known.
-const ARCHIVE_BYTES: u64 = HELD_BLOCKS * SHORT_BYTES;
+const ARCHIVE_BYTES: u64 = HELD_BLOCKS << 20;
 /// The files that are read ahead may take the pool of long responses divided by this number.
 const READ_AHEAD_DIVISOR: u64 = 4;
+/// One large document may be decoded at a time for this much of the budget.
+const BYTES_PER_DECODER: u64 = 512 << 20;
 
-/// How long a new client may acknowledge nothing. At 8 kB/s, it takes about 12 s to read enough of
+/// How long a new client may acknowledge nothing. At 8 kB/s, it takes about 16 s to read enough of
 /// an ordinary receive buffer.
-const FIRST_PAUSE: Duration = Duration::from_secs(15);
+const FIRST_PAUSE: Duration = Duration::from_secs(20);
 
 /// How long a request waits for memory. It is below the timeout of the request, whose message
 /// blames the content.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The memory that the responses of all gateway listeners share.
 pub(crate) struct Budget {
@@ -55,6 +57,9 @@ pub(crate) struct Budget {
     long: Pool,
     /// Limits the downloads of files that read ahead.
     read_ahead: Arc<Semaphore>,
+    /// Limits the large documents that are decoded. A path through one is resolved before its
+    /// response reserves memory.
+    pub(super) decoders: Arc<Semaphore>,
 }
 
 /// What a response needs memory for.
@@ -85,11 +90,13 @@ impl Budget {
         let n_short = n_bytes / SHORT_DIVISOR;
         let n_long = n_bytes - n_short;
         let n_ahead = (n_long / READ_AHEAD_DIVISOR / ARCHIVE_BYTES).clamp(2, u16::MAX.into());
+        let n_decoders = (n_bytes / BYTES_PER_DECODER).clamp(1, u16::MAX.into());
 
         Self {
             short: Pool::new(resource, n_short),
             long: Pool::new(resource, n_long),
             read_ahead: Arc::new(Semaphore::new(n_ahead as usize)),
+            decoders: Arc::new(Semaphore::new(n_decoders as usize)),
         }
     }
 
@@ -110,8 +117,7 @@ impl Budget {
                 range, prefetch, ..
             } => {
                 let permits = Arc::clone(&self.read_ahead);
-                let starts_at_block = range.start == 0 && range.end >= SHORT_BYTES;
-                let pace = Pace::new(prefetch.clone(), starts_at_block, permits);
+                let pace = Pace::new(prefetch.clone(), range.clone(), permits);
                 (&self.long, SHORT_BYTES, Kind::File(pace))
             }
         };
@@ -241,6 +247,27 @@ mod tests {
             }
             assert_eq!(prefetch.get(), expected, "{millis} ms for each block");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_range_stays_charged_for_the_largest_block() {
+        let budget = Budget::new(8 << 20);
+        let prefetch = Prefetch::new(1);
+        let need = Need::File {
+            size: u64::MAX,
+            range: &(10..30),
+            prefetch: &prefetch,
+        };
+        let reservation = budget.reserve(need).await.unwrap().unwrap();
+        let pieces = [(); 2].map(|()| Ok(Frame::data(Bytes::from_static(&BLOCK[..10]))));
+        let mut body = reservation
+            .attach(Response::new(Body::frames(stream::iter(pieces))))
+            .into_body();
+
+        drop(body.frame().await);
+        let _unsent = body.frame().await;
+
+        assert!(budget.long.take(1 << 20).now_or_never().is_none());
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! The download of a file holds one block, and reads the next only when that has been sent. It
 //! reads ahead only while its client is fast and the budget has memory to spare.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,9 +27,6 @@ pub(super) const CONNECTION_BYTES: u64 = 64 << 10;
 /// The smallest block size that is assumed. It is the default chunk size of files.
 const MIN_BLOCK_BYTES: u64 = 256 << 10;
 
-/// The first bytes of an archive may be headers, so they say little about its blocks.
-const ARCHIVE_SAMPLE_BYTES: u64 = 2 << 20;
-
 /// A client is fast if it takes a block within the first time, and slow if it needs the second.
 const FAST_WITHIN: Duration = Duration::from_millis(100);
 const SLOW_AFTER: Duration = Duration::from_millis(500);
@@ -51,8 +49,7 @@ pub(super) enum Kind {
 /// The read-ahead of a file.
 pub(super) struct Pace {
     prefetch: Prefetch,
-    /// Whether the first piece is a whole block, and so shows the size of the blocks.
-    starts_at_block: bool,
+    range: Range<u64>,
     /// Limits the downloads that read ahead.
     permits: Arc<Semaphore>,
     permit: Option<OwnedSemaphorePermit>,
@@ -61,10 +58,10 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn new(prefetch: Prefetch, starts_at_block: bool, permits: Arc<Semaphore>) -> Self {
+    pub(super) fn new(prefetch: Prefetch, range: Range<u64>, permits: Arc<Semaphore>) -> Self {
         Self {
             prefetch,
-            starts_at_block,
+            range,
             permits,
             permit: None,
             n_blocks: 1,
@@ -168,16 +165,27 @@ impl Sending {
         Some(frame.map(|frame| frame.map_data(|data| self.pass_on(data))))
     }
 
+    /// Returns what the response holds with its next piece, if the piece shows that.
+    fn held_with(&self, n_bytes: u64) -> Option<u64> {
+        let n_passed = self.n_sent + n_bytes;
+        match &self.kind {
+            Kind::Whole => None,
+            // The first pieces of an archive may be headers.
+            Kind::Archive if n_passed < MIN_BLOCK_BYTES => None,
+            Kind::Archive => Some(HELD_BLOCKS * self.block_bytes),
+            // A piece at either end of a range keeps a block that may be larger.
+            Kind::File(pace) if self.n_sent == 0 && pace.range.start > 0 => None,
+            Kind::File(pace) if pace.range.start + n_passed >= pace.range.end => None,
+            Kind::File(pace) => {
+                Some(pace.n_blocks * self.block_bytes + pace.prefetch.link_bytes() as u64)
+            }
+        }
+    }
+
     fn pass_on(&mut self, data: Bytes) -> Bytes {
         self.block_bytes = self.block_bytes.max(data.len() as u64);
-        let n_blocks = match &self.kind {
-            Kind::Archive if self.n_sent >= ARCHIVE_SAMPLE_BYTES => Some(HELD_BLOCKS),
-            Kind::File(pace) if pace.starts_at_block || self.n_sent > 0 => Some(pace.n_blocks),
-            Kind::Whole | Kind::Archive | Kind::File(_) => None,
-        };
-
-        if let Some(n_blocks) = n_blocks {
-            let n_held = n_blocks * self.block_bytes + CONNECTION_BYTES;
+        if let Some(n_content) = self.held_with(data.len() as u64) {
+            let n_held = n_content + CONNECTION_BYTES;
             if std::mem::replace(&mut self.n_charged, n_held) != n_held {
                 self.share.borrow().resize(n_held);
             }

@@ -19,7 +19,7 @@ use wire::custody::{Query, Verification};
 use wire::replicas::{Evidence, MAX_ASKED};
 
 use super::context::{Context, OFFLINE};
-use super::probe::STATUS_TIMEOUT;
+use super::probe::BATCH_TIMEOUT;
 use super::sizes::{Failure, query_json};
 
 /// Maximum number of pins that take the same step concurrently. It fills several batches.
@@ -152,15 +152,10 @@ async fn query_all<T: DeserializeOwned>(
     }
 
     let command = query(cids).to_command();
-    match timeout(
-        STATUS_TIMEOUT,
-        query_json::<Vec<T>>(context, peer, &command),
-    )
-    .await
-    {
+    match timeout(BATCH_TIMEOUT, query_json::<Vec<T>>(context, peer, &command)).await {
         Ok(Ok(answers)) if answers.len() == n_asked => Ok(answers),
         Ok(Ok(_) | Err(Failure::Unsupported)) => Ok(Vec::new()),
         Ok(Err(cause)) => Err(cause),
-        Err(_elapsed) => Err(Failure::Unreachable(rpc::Error::Deadline(STATUS_TIMEOUT))),
+        Err(_elapsed) => Err(Failure::Unreachable(rpc::Error::Deadline(BATCH_TIMEOUT))),
     }
 }

@@ -637,13 +637,8 @@ async fn failed_daemon_listing_yields_only_an_error() {
     let expected =
         format!("could not get pinset from IPFS: IPFS error ({path}). Code: 500. Message: no");
     assert_eq!((listed.len(), error), (1, expected));
-    assert!(
-        lab.tracker
-            .recover_all()
-            .collect::<Vec<_>>()
-            .await
-            .is_empty()
-    );
+    let recovered: Vec<_> = lab.tracker.recover_all().collect().await;
+    assert!(matches!(recovered[..], [Err(_)]));
 }
 
 #[tokio::test]

@@ -140,6 +140,7 @@ async fn start_alone(gateway: &Gateway, change: impl Fn(&mut Value)) -> Members 
         Peer::init_member(daemon, SECRET, |config| {
             config["ipfs_connector"]["embedded"] =
                 json!({"swarm_listen_multiaddress": ["/ip4/127.0.0.1/tcp/0"], "bootstrap": [], "mdns": false});
+            config["cluster"]["memory_limit"] = "128MiB".into();
             gateway.configure(config);
             change(&mut config["ipfs_connector"]);
         })
@@ -582,7 +583,7 @@ async fn unread_downloads_are_closed_and_keep_nobody_out() {
         "publish docs video --raw-leaves --chunker size-1048576",
     );
 
-    // At most 48 of these downloads fit into one client's share of the gateway's memory.
+    // At most 33 of these downloads fit into one client's share of the gateway's memory.
     let mut unread = Vec::new();
     for _ in 0..50 {
         unread.push(start_unread_download(&gateway).await);

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use cluster_compat::api::{ClusterApi as _, Items};
 use cluster_compat::types::{Cid, GlobalPinInfo, Party, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use crate::harness::{Sim, mins, on, simulate};
+use crate::harness::{Sim, mins, on, secs, simulate};
 
 /// More pins than fit into a page.
 const N_PINS: usize = 600;
@@ -120,5 +120,28 @@ fn token_without_pins_asks_no_peer() {
 
         assert_eq!(read(list).await, (0, false));
         assert_eq!(sim.n_calls(), n_calls);
+    });
+}
+
+#[test]
+fn unreachable_member_gets_error_rows_and_is_waited_for_once() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        let contents = sim.store(0, 0..100, on(&[0, 1])).await;
+        let cids: Vec<Cid> = contents.iter().map(|content| content.cid).collect();
+        sim.partition(&[1]);
+
+        let list = sim.peer(0).status_all(TrackerStatus::UNDEFINED, false);
+        let mut infos: Vec<_> = list.collect().await;
+        let began = Instant::now();
+        for batch in cids.chunks(5) {
+            infos.extend(sim.peer(0).statuses(batch, false).await);
+        }
+
+        assert!(began.elapsed() < secs(16), "{:?}", began.elapsed());
+        assert_eq!(infos.len(), 2 * cids.len());
+        for info in infos {
+            assert!(info.unwrap().matches(TrackerStatus::CLUSTER_ERROR));
+        }
     });
 }

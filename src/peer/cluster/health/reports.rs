@@ -216,24 +216,25 @@ impl Reports {
     /// Fills in the size of the IPFS repository and the unconfirmed replicas, or why they are
     /// unknown.
     async fn add_daemon_state(&self, report: &mut Report) {
-        let queried = timeout(DAEMON_TIMEOUT, async {
-            let repo = self.ipfs.repo_stat().await?;
-            Ok::<_, kubo::Error>((repo, self.tracker.unconfirmed().await))
-        });
-
+        let deadline = Instant::now() + DAEMON_TIMEOUT;
         report.unconfirmed = Some(Vec::new());
-        match queried.await {
-            Ok(Ok((repo, Ok(listed)))) => {
-                report.repo = repo;
+        match timeout_at(deadline, self.ipfs.repo_stat()).await {
+            Ok(Ok(repo)) => report.repo = repo,
+            Ok(Err(cause)) => report.daemon_error = cause.to_string(),
+            Err(_) => report.daemon_error = format!("no response within {DAEMON_TIMEOUT:?}"),
+        }
+        if !report.daemon_error.is_empty() {
+            return;
+        }
+
+        // The daemon has just responded, so a late list does not show that it is offline.
+        match timeout_at(deadline, self.tracker.unconfirmed()).await {
+            Ok(Ok(listed)) => {
                 report.unconfirmed = Some(listed.pins);
                 report.gap = listed.gap;
             }
-            Ok(Ok((repo, Err(cause)))) => {
-                report.repo = repo;
-                report.gap = shortened(&cause.to_string());
-            }
-            Ok(Err(cause)) => report.daemon_error = cause.to_string(),
-            Err(_) => report.daemon_error = format!("no response within {DAEMON_TIMEOUT:?}"),
+            Ok(Err(cause)) => report.gap = shortened(&cause.to_string()),
+            Err(_) => report.gap = format!("it has not listed them within {DAEMON_TIMEOUT:?}"),
         }
     }
 

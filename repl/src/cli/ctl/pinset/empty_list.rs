@@ -56,6 +56,19 @@ pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> R
     Ok(())
 }
 
+/// Returns the result of a list, but prefers [`explain`] to the peer's own error if all daemons are
+/// down.
+pub(super) async fn check(
+    listed: Result<(), Failure>,
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    if matches!(&listed, Err(Failure::Call(cause)) if cause.code == 500) {
+        explain(request, output).await?;
+    }
+    listed
+}
+
 /// Returns the error that prevents a member from querying its IPFS daemon, if any.
 fn failure(member: &Id) -> Option<String> {
     let cause = [&member.error, &member.ipfs.error]

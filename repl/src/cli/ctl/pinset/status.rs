@@ -48,11 +48,13 @@ async fn list(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Fail
         }
         Some(query) => {
             let statuses = client.every_status(&query, &filter, is_local);
-            request.stream(statuses, output).await?;
+            let listed = request.stream(statuses, output).await;
+            empty_list::check(listed, request, output).await?;
         }
         None => {
             let statuses = client.status_all(&filter, is_local);
-            request.stream(statuses, output).await?;
+            let listed = request.stream(statuses, output).await;
+            empty_list::check(listed, request, output).await?;
         }
     }
 
@@ -68,7 +70,8 @@ pub(crate) async fn recover(request: &Request<'_>, output: &mut Output<'_>) -> R
     match request.arg(0).as_str() {
         "" => {
             let statuses = request.client.recover_all(request.local());
-            request.stream(statuses, output).await?;
+            let listed = request.stream(statuses, output).await;
+            empty_list::check(listed, request, output).await?;
             empty_list::explain(request, output).await
         }
         text => {
@@ -86,10 +89,12 @@ pub(crate) async fn sync(request: &Request<'_>, output: &mut Output<'_>) -> Resu
 
     let mut queued = request.client.recover_all(request.local());
     while let Some(item) = queued.next().await {
-        item?;
+        let queued = item.map(drop).map_err(Failure::Call);
+        empty_list::check(queued, request, output).await?;
     }
 
     let statuses = request.client.status_all("", request.local());
-    request.stream(statuses, output).await?;
+    let listed = request.stream(statuses, output).await;
+    empty_list::check(listed, request, output).await?;
     empty_list::explain(request, output).await
 }

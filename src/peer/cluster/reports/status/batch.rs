@@ -1,10 +1,17 @@
 //! The statuses of a few dozen given pins, with one request to each of their peers.
+//!
+//! A list consists of many such batches. A peer that has failed slowly is left out of the next ones
+//! (a circuit breaker), or each would wait for it again.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use cluster_api::Result;
-use cluster_types::{Cid, GlobalPinInfo, PeerId, PinInfo};
-use futures::future;
+use cluster_types::{Cid, GlobalPinInfo, PeerId, PinInfo, TrackerStatus};
+use futures::{StreamExt as _, future, stream};
+use net::rpc::Call;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 use wire::replicas::MAX_ASKED;
 use wire::status_page::Request;
 
@@ -16,6 +23,25 @@ const MAX_EXCESS_BYTES: usize = 8 << 10;
 
 /// The rows that members have already sent. Any other row needs a request of its own.
 pub(super) type Prefetched = HashMap<(PeerId, Cid), Result<PinInfo, RowError>>;
+
+/// Maximum number of concurrent requests to a peer that must be asked about each pin.
+const MAX_SINGLE_REQUESTS: usize = 16;
+
+/// A failure is slow if it took this long. The peer is then left out for the second time.
+const SLOW_AFTER: Duration = Duration::from_millis(500);
+const LEFT_OUT_FOR: Duration = Duration::from_secs(5);
+
+/// The recent slow failures. The lock is never held across an await.
+#[derive(Default)]
+pub(super) struct Breakers(Mutex<HashMap<PeerId, (Instant, RowError)>>);
+
+impl Breakers {
+    fn failure_of(&self, peer: &PeerId) -> Option<RowError> {
+        let mut failures = self.0.lock();
+        failures.retain(|_, (at, _)| at.elapsed() < LEFT_OUT_FOR);
+        failures.get(peer).map(|(_, cause)| cause.clone())
+    }
+}
 
 impl StatusQueries {
     pub(crate) async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
@@ -43,7 +69,14 @@ impl StatusQueries {
             if pin.excess_bytes() > MAX_EXCESS_BYTES {
                 continue;
             }
-            for peer in members.iter().filter(|peer| !pin.is_remote(peer)) {
+
+            let allocated = pin.allocations.as_deref().unwrap_or_default();
+            let holders = if pin.is_pin_everywhere() {
+                &members
+            } else {
+                allocated
+            };
+            for peer in holders {
                 asked.entry(*peer).or_default().push(*cid);
             }
         }
@@ -57,23 +90,57 @@ impl StatusQueries {
     }
 
     async fn rows_of(&self, peer: PeerId, cids: Vec<Cid>) -> Prefetched {
-        if !self.may_offer_pages(&peer) {
-            return Prefetched::new();
+        let mut rows = Vec::new();
+        let mut failure = self.breakers.failure_of(&peer);
+        if failure.is_none() {
+            let began = Instant::now();
+            failure = self.request_batch(peer, &cids, &mut rows).await.err();
+            if let Some(cause) = failure.clone().filter(|_| began.elapsed() >= SLOW_AFTER) {
+                self.breakers.0.lock().insert(peer, (Instant::now(), cause));
+            }
         }
 
-        let request = Request::Cids(cids.clone());
-        match self
-            .request_page(peer, &request, Some(REQUEST_TIMEOUT))
-            .await
-        {
-            Ok(page) => {
-                let rows = page.unwrap_or_default().rows.into_iter();
-                rows.map(|row| ((peer, row.cid), Ok(row))).collect()
-            }
-            Err(cause) => cids
-                .iter()
-                .map(|cid| ((peer, *cid), Err(cause.clone())))
-                .collect(),
+        let mut prefetched = Prefetched::new();
+        if let Some(cause) = failure {
+            prefetched.extend(cids.iter().map(|cid| ((peer, *cid), Err(cause.clone()))));
         }
+        prefetched.extend(rows.into_iter().map(|row| ((peer, row.cid), Ok(row))));
+        prefetched
     }
+
+    /// Adds a peer's statuses of `cids` to `rows`, until it or its daemon fails.
+    async fn request_batch(
+        &self,
+        peer: PeerId,
+        cids: &[Cid],
+        rows: &mut Vec<PinInfo>,
+    ) -> Result<(), RowError> {
+        let request = Request::Cids(cids.to_vec());
+        if self.may_offer_pages(&peer)
+            && let Some(page) = self
+                .request_page(peer, &request, Some(REQUEST_TIMEOUT))
+                .await?
+        {
+            *rows = page.rows;
+            return rows.iter().try_for_each(check_daemon);
+        }
+
+        let mut responses = stream::iter(cids.to_vec())
+            .map(|cid| async move { self.request_row(peer, Call::Status, &cid).await })
+            .buffer_unordered(MAX_SINGLE_REQUESTS);
+        while let Some(row) = responses.next().await {
+            let row = row?;
+            check_daemon(&row)?;
+            rows.push(row);
+        }
+        Ok(())
+    }
+}
+
+/// Fails if a row says that its peer could not ask its daemon.
+fn check_daemon(row: &PinInfo) -> Result<(), RowError> {
+    if row.short.status == TrackerStatus::CLUSTER_ERROR {
+        return Err(RowError::failed(&row.short.error));
+    }
+    Ok(())
 }

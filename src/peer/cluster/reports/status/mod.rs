@@ -6,6 +6,8 @@ mod list;
 mod merge;
 mod pages;
 mod spool;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -26,7 +28,7 @@ use tracing::{debug, error};
 use tracker::Tracker;
 use wire::msgpack::Writer;
 
-use self::batch::Prefetched;
+use self::batch::{Breakers, Prefetched};
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use crate::cluster::pins::reader::PinReader;
@@ -85,6 +87,7 @@ pub(crate) struct StatusQueries {
     reader: Arc<PinReader>,
     shards: Arc<ShardedPins>,
     network: SharedNetwork,
+    breakers: Breakers,
     /// The directory for temporary files.
     scratch: PathBuf,
 }
@@ -108,6 +111,7 @@ impl StatusQueries {
             reader: Arc::clone(reader),
             shards: Arc::clone(shards),
             network: Arc::clone(&handles.network),
+            breakers: Breakers::default(),
             scratch,
         })
     }
