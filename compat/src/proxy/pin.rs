@@ -25,6 +25,9 @@ use super::lines::streamed;
 use super::provide::Provide;
 use super::{args, claims, error, ok, options, path, pin_ls_status};
 
+/// Number of keys of a `pin/ls` response that are sorted in memory. The rest follow unsorted.
+const MAX_SORTED_KEYS: usize = 25_000;
+
 #[derive(Serialize)]
 struct Pins {
     #[serde(rename = "Pins")]
@@ -285,7 +288,7 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
         return if filter.streams {
             stream_all(pins, filter)
         } else {
-            list_all(pins, &filter).await
+            list_all(pins, filter).await
         };
     }
 
@@ -368,16 +371,43 @@ fn document(mut keys: Vec<(String, Key)>) -> Vec<u8> {
     text
 }
 
-async fn list_all(mut pins: Items<Pin>, filter: &Filter) -> Response {
+async fn list_all(mut pins: Items<Pin>, filter: Filter) -> Response {
     let mut keys = Vec::new();
     while let Some(pin) = pins.next().await {
         match pin {
-            Ok(pin) if filter.matches(&pin) => keys.push(key(filter, &pin)),
+            Ok(pin) if filter.matches(&pin) => keys.push(key(&filter, &pin)),
             Ok(_) => {}
             Err(e) => return error::from_api(&e),
         }
+        if keys.len() == MAX_SORTED_KEYS {
+            return stream_document(keys, pins, filter);
+        }
     }
     ok(document(keys))
+}
+
+/// Streams a long `Keys` map, which begins with `first`. A late error aborts the connection.
+fn stream_document(first: Vec<(String, Key)>, rest: Items<Pin>, filter: Filter) -> Response {
+    let mut start = document(first);
+    let end = start.split_off(start.len() - "}}".len());
+
+    let members = rest.map(move |pin| {
+        let pin = pin.map_err(|cause| Box::new(cause) as BodyError)?;
+        let mut text = Vec::new();
+        if filter.matches(&pin) {
+            let (cid, key) = key(&filter, &pin);
+            text.push(b',');
+            json::write_into(&mut text, &cid);
+            text.push(b':');
+            json::write_into(&mut text, &key);
+        }
+        Ok::<_, BodyError>(text)
+    });
+
+    let pieces = stream::iter([Ok(start)])
+        .chain(members)
+        .chain(stream::iter([Ok(end)]));
+    streamed(pieces.map(|piece| piece.map(|text| Frame::data(Bytes::from(text)))))
 }
 
 fn stream_all(pins: Items<Pin>, filter: Filter) -> Response {

@@ -33,7 +33,9 @@ const MAX_IDLE_PEERS: usize = 256;
 
 /// The open batches of all peers. The lock is never held across an await.
 pub(super) struct Batches {
-    context: Weak<Context>,
+    /// Upgrades a weak reference. As a closure, it keeps the type of the context from being
+    /// recursive.
+    context: Box<dyn Fn() -> Option<Arc<Context>> + Send + Sync>,
     by_peer: Mutex<HashMap<PeerId, Arc<PeerBatches>>>,
     daemon_id: Batcher<(), Result<Option<PeerId>, kubo::Error>>,
 }
@@ -48,7 +50,7 @@ struct PeerBatches {
 impl Batches {
     pub(super) fn new(context: Weak<Context>) -> Self {
         Self {
-            context,
+            context: Box::new(move || context.upgrade()),
             by_peer: Mutex::default(),
             daemon_id: Batcher::new(MAX_ASKED),
         }
@@ -64,7 +66,7 @@ impl Batches {
     }
 
     async fn replica(&self, peer: PeerId, cid: Cid) -> Option<Evidence> {
-        let context = self.context.upgrade()?;
+        let context = (self.context)()?;
         if !context.membership.is_online(&peer) {
             return None;
         }
@@ -73,10 +75,10 @@ impl Batches {
         self.of(peer).replicas.ask(cid, send).await
     }
 
-    /// Has a peer's daemon read its replica of a CID. Returns `None` if the peer must be asked about
-    /// this pin alone.
+    /// Has a peer's daemon read its replica of a CID. Returns `None` if the peer must be asked
+    /// about this pin alone.
     pub(super) async fn verify(&self, peer: PeerId, cid: Cid) -> Option<Verification> {
-        let context = self.context.upgrade()?;
+        let context = (self.context)()?;
         let send = move |cids: Vec<Cid>| async move {
             if peer == context.peer {
                 return context.tracker.verify_replicas(&cids).await;
@@ -93,7 +95,7 @@ impl Batches {
     /// Returns the size that a root block on another peer states. Returns `None` if the peer must
     /// be asked about this pin alone, which also shows why the size is unknown.
     pub(super) async fn size(&self, peer: PeerId, cid: Cid) -> Option<u64> {
-        let context = self.context.upgrade()?;
+        let context = (self.context)()?;
         let send = move |cids| async move {
             let sizes = query_all(&context, peer, cids, Query::Sizes).await;
             sizes.unwrap_or_default()

@@ -470,7 +470,8 @@ impl Controller {
 
             if let Some(planned) = &mut attempt.planned {
                 if Box::pin(planned.admit(&mut arrivals)).await > MIN_PAUSE {
-                    // The cluster may have changed while this step was delayed, so it is planned again.
+                    // The cluster may have changed while this step was delayed, so it is planned
+                    // again.
                     continue;
                 }
                 Box::pin(planned.begin(&read.pin)).await;
