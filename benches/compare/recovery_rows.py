@@ -105,7 +105,7 @@ class Cluster:
     def measure(self, action: Callable[[], object], old: Peer | None) -> Figures:
         """Runs `action`, and waits until every pin has two copies without the peer `old`."""
         staying = [peer for peer in self.members if peer is not old]
-        pause = max(0.1, len(self.cids) / 2000)
+        pause = max(0.25, len(self.cids) / 2000)
         before = self.costs()
         deadline = time.monotonic() + WAIT_SECONDS
 
