@@ -174,9 +174,11 @@ def figures_of(lab: Lab, phase: str) -> Figures:
     for load in LOADS:
         with_kubo = phases_of(lab, load, False)[phase]
         embedded = phases_of(lab, load, not is_go(lab))[phase]
-        for name in ("first copy to last, s", "CPU of the peers, s", "CPU of Kubo, s", "MB between peers"):
+        # A few large copies end at the same time, so the span between them says nothing.
+        span = ["first copy to last, s"] if load == "small" else []
+        for name in (*span, "CPU of the peers, s", "CPU of Kubo, s", "MB between peers"):
             figures[f"{load} pins: {name}"] = with_kubo[name]
-        for name in ("first copy to last, s", "all CPU, s"):
+        for name in (*span, "all CPU, s"):
             figures[f"{load} pins, embedded node: {name}"] = embedded[name]
     return figures
 
