@@ -351,7 +351,7 @@ async fn failures_keep_their_status() {
             format!("{{\"error\":{{\"reason\":\"{reason}\"}}}}\n"),
         );
         for (call, method, target, body) in [
-            ("status", "GET", "/pins".to_owned(), None),
+            ("allocations", "GET", "/pins".to_owned(), None),
             ("allocations", "GET", "/pins?limit=100000".to_owned(), None),
             ("status", "GET", format!("/pins?cid={CID}"), None),
             ("status", "GET", format!("/pins/{CID}"), None),
@@ -501,7 +501,7 @@ async fn pagination_lists_each_pin_once_despite_equal_timestamps() {
             .fake
             .calls()
             .iter()
-            .filter(|call| *call == "status_all")
+            .filter(|call| *call == "allocations")
             .count()
             - n_before;
         // The server scans all pins for the first page. For later pages it scans again only if that
@@ -611,6 +611,18 @@ async fn pagination_works_without_a_cached_listing() {
 }
 
 #[tokio::test]
+async fn list_fails_if_the_status_of_a_pin_fails() {
+    let server = Served::pinsvc(&HttpApi::pinsvc()).await;
+    let created = Time::from_unix(1, 0);
+    server.fake.insert_pin(pin(cid_of(0), "", created));
+    server.fake.fail("status", api::Error::internal("broken"));
+
+    let (code, response) = send(&server, "GET", "/pins", None).await;
+    assert_eq!(code, 500);
+    assert!(response.contains("broken"), "{response}");
+}
+
+#[tokio::test]
 async fn later_pages_omit_pins_removed_after_the_first_page() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for n in 0..30 {
@@ -631,7 +643,7 @@ async fn later_pages_omit_pins_removed_after_the_first_page() {
             .fake
             .calls()
             .iter()
-            .filter(|call| *call == "status_all")
+            .filter(|call| *call == "allocations")
             .count()
     };
     let next = |last: &(String, String)| format!("limit=2&before={}", last.1);
