@@ -8,11 +8,10 @@
 use std::ops::ControlFlow;
 
 use store::{KvRead, Table, blocks};
-use wire::crdt_pb;
 use wire::crdt_pb::Element;
 use wire::key::encode_key;
 
-use super::{Error, Row, causal_context, keys};
+use super::{Error, Row, causal_context, elements, keys};
 pub use crate::protocol::set_pb::Add;
 
 /// An add (one write of a key) whose value is borrowed from the database or from a snapshot frame,
@@ -131,20 +130,9 @@ pub(super) fn read<'a>(
     };
 
     if let Some(block) = blocks::get(view, node)? {
-        let decoded = crdt_pb::decode_node(block.data);
-        let delta = decoded
-            .map_err(|e| Error::Damaged(format!("node {}: {e}", encode_key(node))))?
-            .delta;
-
-        let elements = delta
-            .elements
-            .iter()
-            .filter(|element| keys::clean(element.key) == key);
-        let element = elements
-            .max_by_key(|element| element.value)
-            .copied()
-            .unwrap_or_default();
-        return Ok(Some(AddRef::of_element(node, delta.priority, &element)));
+        let (priority, element) = elements::find(node, block.data, key)
+            .map_err(|e| Error::Damaged(format!("node {}: {e}", encode_key(node))))?;
+        return Ok(Some(AddRef::of_element(node, priority, &element)));
     }
 
     if let Some(add) = view

@@ -29,6 +29,7 @@ mod compaction_tests;
 mod conditional_add;
 mod damage;
 mod effects;
+mod elements;
 mod error;
 #[cfg(test)]
 mod goldens;
