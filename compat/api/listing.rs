@@ -12,7 +12,7 @@ use crate::{ClusterApi, Error, Items, Result};
 /// A batch ends early once its pins have this many excess bytes.
 const MAX_BATCH_EXCESS_BYTES: usize = 512 << 10;
 
-/// The pinset as a whole.
+/// A summary of the pinset, including its version and size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PinsetOutline {
     /// Changes whenever the pinset does.

@@ -26,8 +26,9 @@ pub(super) struct Walk {
     peer: PeerId,
     /// The next page, or `None` after the last.
     range: Option<Range>,
-    /// Whether this peer's own walk goes on if its daemon fails, and the error once it has.
+    /// Whether the listing of local pins continues if the daemon fails.
     tolerates_daemon_failure: bool,
+    /// The daemon's error, once it has failed.
     daemon_failure: Option<String>,
     /// The time that an untrusted member has.
     budget: WaitBudget,
