@@ -25,7 +25,7 @@
 //! - `spill` and `remotes`: backpressure. Work that does not fit into the table waits in the
 //!   outbox.
 //! - `handover`: keeps the replica of a pin that is allocated to other peers until it may go.
-//! - `finished` and `reconfirm`: keep a pin that moves from waiting for polls and queues.
+//! - `completion_log` and `reconfirm`: keep a pin that moves from waiting for polls and queues.
 //! - `status` and `status_pages`: the status of one pin, of all, and of a page.
 //! - `ledger` and `vouch`: what this peer possesses, and whether a replica can be read.
 //! - `replicas` and `daemon_watch`: which replicas this peer confirms, and when it withdraws its
@@ -42,12 +42,12 @@
 mod aborted;
 mod activity;
 mod collection;
+mod completion_log;
 mod daemon_watch;
 mod damage;
 mod depth;
 mod failing;
 mod fingerprints;
-mod finished;
 mod handover;
 mod healing;
 mod history;
@@ -244,7 +244,7 @@ struct Shared {
     replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
     /// The checks of replicas for other peers.
     checks: vouch::Checks,
-    finished: finished::FinishedPins,
+    finished: completion_log::FinishedPins,
     reconfirmations: reconfirm::Reconfirmations,
     /// Asks whether the daemon has pins that are allocated to other peers.
     remote_lookups: Batcher<Cid, Option<bool>>,
@@ -433,7 +433,7 @@ impl Shared {
             reports: OnceLock::new(),
             replica_check: OnceLock::new(),
             checks: vouch::Checks::new(),
-            finished: finished::FinishedPins::default(),
+            finished: completion_log::FinishedPins::default(),
             reconfirmations: reconfirm::Reconfirmations::default(),
             remote_lookups: Batcher::new(wire::replicas::MAX_ASKED),
             remote_requests: Semaphore::new(worker::MAX_REMOTE_REQUESTS),

@@ -3,7 +3,7 @@
 //! - A response reserves its memory before it reads content, but after the root of the content has
 //!   been found. Requests for absent content therefore hold none.
 //! - Short responses have a pool of their own, so that pages never queue behind long downloads.
-//! - The reservation is the most that the response may need. [`holding`](super::holding) then
+//! - The reservation is the most that the response may need. [`Reservation`] then
 //!   corrects it.
 //! - A share lasts until the last byte of its response has left the process. A request that waits
 //!   for one closes the connections of clients that have stopped reading, and no others.
@@ -20,7 +20,7 @@ use http::StatusCode;
 use ipld::read::unixfs::{PREFETCH, Prefetch};
 use tokio::sync::Semaphore;
 
-use super::holding::{CONNECTION_BYTES, HELD_BLOCKS, Kind, Pace, Reservation};
+use super::reservation::{CONNECTION_BYTES, HELD_BLOCKS, Kind, Pace, Reservation};
 use super::response::{GatewayError, text_response};
 
 /// The budget is `memory_limit` divided by this number.

@@ -19,10 +19,10 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 use wire::replicas::{Evidence, Reason};
 
-use super::arrivals::Arrivals;
 use super::batches::MAX_CONCURRENT_PINS;
 use super::context::Context;
 use super::copies::{Copies, NewReplicas};
+use super::download_events::Arrivals;
 use super::failed_targets::{AVOIDED_FOR, FailedTargets, LAST_RESORT_AFTER};
 use super::inquiry::Explanation;
 use super::permits::{Judged, Observed, Permits, ReallocationError, reallocation};

@@ -10,9 +10,9 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use wire::replicas::Evidence;
 
-use super::arrivals::Subscription;
 use super::batches::MAX_CONCURRENT_PINS;
 use super::context::Context;
+use super::download_events::Subscription;
 use super::rate_limit::{Charge, RateLimit};
 use super::sizes;
 use super::space::{Demand, Reservations};

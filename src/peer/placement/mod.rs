@@ -17,7 +17,6 @@
 //!   this one began.
 //! - Every write is conditional on the pin that was read. A concurrent write by a user wins.
 
-mod arrivals;
 mod batches;
 mod closest;
 mod conditions;
@@ -27,6 +26,7 @@ mod copies;
 mod coverage;
 mod depth;
 mod directives;
+mod download_events;
 mod drains;
 mod exchange;
 mod failed_replicas;
