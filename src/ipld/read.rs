@@ -25,7 +25,9 @@ pub mod walk;
 use cluster_types::Cid;
 use cluster_types::rpc::Failure;
 
-pub use self::source::{BlockSource, Filter, NewBlockSource, NewFilter, Source, compute};
+pub use self::source::{
+    BlockSource, DOCUMENT_PERMITS, Filter, NewBlockSource, NewFilter, Source, compute,
+};
 
 /// An error while reading. Messages match Kubo's if Kubo has the same error.
 #[derive(Debug, Clone, thiserror::Error)]

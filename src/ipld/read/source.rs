@@ -21,6 +21,10 @@ const MAX_INLINE_BYTES: usize = 32 << 10;
 /// the depth of a file times its read-ahead.
 pub(super) const MAX_READS_WITHOUT_PROGRESS: usize = 8192;
 
+/// Number of shared permits that a large document takes while it is decoded. A large dag-pb block
+/// takes one, because it is decoded link by link.
+pub const DOCUMENT_PERMITS: u32 = 8;
+
 /// Supplies verified blocks.
 #[async_trait]
 pub trait BlockSource: Send + Sync {
@@ -28,6 +32,11 @@ pub trait BlockSource: Send + Sync {
 
     async fn size(&self, cid: Cid) -> Result<u64, Error> {
         Ok(self.block(cid).await?.len() as u64)
+    }
+
+    /// Returns whether the block is known, without waiting, to have at most `n_bytes`.
+    fn is_within(&self, _cid: &Cid, _n_bytes: u64) -> bool {
+        false
     }
 
     /// Names the blocks that will be needed next, in order. A source that waits for each block may
@@ -88,7 +97,7 @@ pub struct Source {
     filter: Option<Arc<dyn Filter>>,
     /// CIDs requested so far, if recording is enabled. The lock is never held across an await.
     recorded: Option<Arc<Mutex<Vec<Cid>>>>,
-    /// Limits the large documents that several requests decode at a time.
+    /// Limits the large blocks that several requests decode at a time.
     decoders: Option<Arc<Semaphore>>,
     request: Arc<Request>,
 }
@@ -133,8 +142,8 @@ impl Source {
         Self { filter, ..self }
     }
 
-    /// Makes the source load and decode a large block only with a permit of `decoders`. That does
-    /// not apply to dag-pb, which is decoded link by link.
+    /// Makes the source load and decode a large block only with permits of `decoders`, which must
+    /// have at least [`DOCUMENT_PERMITS`].
     pub fn sharing(self, decoders: Arc<Semaphore>) -> Self {
         Self {
             decoders: Some(decoders),
@@ -282,10 +291,18 @@ impl Source {
         let Some(decoders) = &self.decoders else {
             return Ok(None);
         };
-        if cid.codec() == crate::DAG_PB || self.size(cid).await? <= MAX_INLINE_BYTES as u64 {
+
+        let limit = MAX_INLINE_BYTES as u64;
+        if self.blocks.is_within(&cid, limit) || self.size(cid).await? <= limit {
             return Ok(None);
         }
-        Ok(Arc::clone(decoders).acquire_owned().await.ok())
+
+        let n_permits = match cid.codec() {
+            crate::DAG_PB => 1,
+            _ => DOCUMENT_PERMITS,
+        };
+        let permits = Arc::clone(decoders).acquire_many_owned(n_permits);
+        Ok(permits.await.ok())
     }
 
     pub(super) async fn decode_loaded<R: Send + 'static>(

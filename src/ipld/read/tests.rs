@@ -288,3 +288,21 @@ fn each_distinct_block_is_visited_once_whatever_the_shape() {
             });
     });
 }
+
+#[tokio::test]
+async fn wide_root_is_loaded_only_with_a_shared_permit() {
+    let mut dag = Dag::default();
+    let leaf = dag.leaf(b"x");
+    let wide = dag.file(&vec![(leaf, 1); 2000]);
+    let decoders = std::sync::Arc::new(tokio::sync::Semaphore::new(0));
+    let source = source(&dag.0)
+        .sharing(decoders.clone())
+        .with_recording(true);
+
+    assert_eq!(unixfs::stat(&source, leaf).await.unwrap().size, 1);
+    assert!(unixfs::stat(&source, wide).now_or_never().is_none());
+    assert_eq!(source.recorded(), [leaf]);
+
+    decoders.add_permits(1);
+    assert_eq!(unixfs::stat(&source, wide).await.unwrap().size, 2000);
+}

@@ -282,6 +282,10 @@ impl BlockSource for Blocks {
         }
     }
 
+    fn is_within(&self, cid: &Cid, n_bytes: u64) -> bool {
+        self.repo.peek_size(cid).is_some_and(|size| size <= n_bytes)
+    }
+
     fn prefetch(&self, cids: &mut dyn Iterator<Item = Cid>) {
         if let Some(other) = &self.elsewhere {
             other.prefetch(&mut cids.filter(|cid| self.repo.peek_size(cid).is_none()));

@@ -17,6 +17,7 @@ use cluster_config::Limits;
 use cluster_http::admission::{self, Admission, Pool};
 use cluster_http::conn::{Handler, PeerAddr, Request};
 use http::StatusCode;
+use ipld::read::DOCUMENT_PERMITS;
 use ipld::read::unixfs::{PREFETCH, Prefetch};
 use tokio::sync::Semaphore;
 
@@ -57,7 +58,7 @@ pub(crate) struct Budget {
     long: Pool,
     /// Limits the downloads of files that read ahead.
     read_ahead: Arc<Semaphore>,
-    /// Limits the large documents that are decoded. A path through one is resolved before its
+    /// Limits the large blocks that are decoded. A path through one is resolved before its
     /// response reserves memory.
     pub(super) decoders: Arc<Semaphore>,
 }
@@ -96,7 +97,9 @@ impl Budget {
             short: Pool::new(resource, n_short),
             long: Pool::new(resource, n_long),
             read_ahead: Arc::new(Semaphore::new(n_ahead as usize)),
-            decoders: Arc::new(Semaphore::new(n_decoders as usize)),
+            decoders: Arc::new(Semaphore::new(
+                n_decoders as usize * DOCUMENT_PERMITS as usize,
+            )),
         }
     }
 
