@@ -19,10 +19,11 @@ use object_store::prefix::PrefixStore;
 use object_store::{GetOptions, ObjectStoreExt as _, PutPayload};
 
 use crate::aws::{self, Env};
+use crate::location::{self, Location};
 use crate::multipart::{PART_BYTES, Uploads};
 use crate::requests::{self, Failed, Requests};
 use crate::scratch::Scratch;
-use crate::{Error, Progress, Result, signer};
+use crate::{Error, Progress, Result, manifest, pack, signer};
 
 /// Number of pieces in which the rest of an unreadable file is read.
 const SALVAGED_PIECES: u64 = 32;
@@ -129,29 +130,8 @@ impl Archive {
         env: Env<'_>,
         http: impl HttpConnector,
     ) -> Result<Self> {
-        // A remote location of another tool, such as `sftp:host:/path`, must not become a local
-        // directory.
-        let scheme = location
-            .split_once(':')
-            .filter(|(scheme, rest)| !scheme.contains('/') || rest.starts_with("//"));
-        let Some((scheme, rest)) = scheme else {
+        let Location::Bucket { bucket, prefix } = Location::parse(location)? else {
             return Self::open_dir(location, creates);
-        };
-
-        let address = rest
-            .strip_prefix("//")
-            .filter(|_| scheme == "s3")
-            .unwrap_or_default();
-        let (bucket, prefix) = address.split_once('/').unwrap_or((address, ""));
-        // The location is not quoted, because it may contain credentials.
-        let is_valid = aws::is_plain(bucket, "-_.") && !prefix.contains(['@', '?']);
-        let Some(prefix) = Path::parse(prefix).ok().filter(|_| is_valid) else {
-            return Err(Error::Invalid(
-                "the archive must be a directory or s3://BUCKET/PREFIX; give the server in \
-                 AWS_ENDPOINT_URL, and credentials in AWS_ACCESS_KEY_ID and \
-                 AWS_SECRET_ACCESS_KEY; put ./ before a directory with a colon"
-                    .into(),
-            ));
         };
 
         let (builder, secrets) = aws::configure(bucket, env).map_err(Error::Invalid)?;
@@ -174,6 +154,7 @@ impl Archive {
         };
         let dir = PathBuf::from(location);
         if creates {
+            location::refuse_alias(location)?;
             std::fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
@@ -476,7 +457,9 @@ impl Archive {
                 let name = file.file_name().to_string_lossy().into_owned();
                 let is_unfinished = name
                     .rsplit_once('#')
-                    .is_some_and(|(name, n)| name.ends_with(suffix) && n.parse::<u64>().is_ok());
+                    .filter(|(_, n)| n.parse::<u64>().is_ok())
+                    .and_then(|(name, _)| name.strip_suffix(suffix))
+                    .is_some_and(|name| pack::is_name(name) || manifest::is_id(name));
                 if is_unfinished {
                     std::fs::remove_file(file.path())
                         .map_err(|cause| Error::Storage(self.describe("delete", &name, &cause)))?;
@@ -527,6 +510,21 @@ mod tests {
                 "{message}"
             );
         }
+    }
+
+    #[test]
+    fn only_unfinished_files_of_the_archive_are_deleted() {
+        let dir = tempfile::tempdir().unwrap();
+        let ours = dir.path().join(format!("cars/{}.car#1", pack::new_name()));
+        let foreign = dir.path().join("cars/mine.car#1");
+        std::fs::create_dir(dir.path().join("cars")).unwrap();
+        std::fs::write(&ours, "").unwrap();
+        std::fs::write(&foreign, "").unwrap();
+
+        let archive = Archive::open_dir(dir.path().to_str().unwrap(), false).unwrap();
+        archive.delete_unfinished().unwrap();
+
+        assert!(foreign.exists() && !ours.exists());
     }
 
     #[test]

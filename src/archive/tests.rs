@@ -421,7 +421,10 @@ async fn prune_frees_what_only_removed_runs_need() {
     world.set_pins(&files.iter().copied().step_by(2).collect::<Vec<_>>());
     world.n_transferred().await;
     let before = world.n_bytes();
-    let unfinished = world.dir.path().join("cars/a.car#1");
+    let unfinished = world
+        .dir
+        .path()
+        .join(format!("cars/{}.car#1", crate::pack::new_name()));
     let planned = world.prune(true).await.unwrap();
     assert_eq!((world.n_bytes(), world.files("runs").len()), (before, 2));
 

@@ -183,6 +183,10 @@ struct Command<'a, 'b> {
 
 impl<'a> Command<'a, '_> {
     fn open(&self, creates: bool) -> Result<Archive, Failure> {
+        if creates && let Some(note) = archive::new_directory_note(self.location) {
+            self.reporter.warn(&note);
+        }
+
         Ok(Archive::open(self.location, creates, self.env)
             .map_err(failure)?
             .warn_with(self.reporter.warner()))
