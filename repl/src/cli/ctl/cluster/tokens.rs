@@ -14,6 +14,7 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::{command, group};
 use crate::cli::table::{Command, Flag, Values};
+use crate::shell::parse::quote;
 
 /// Maximum size of a token file. The API refuses longer headers by default.
 const MAX_FILE_BYTES: usize = 8192;
@@ -22,7 +23,7 @@ const MAX_FILE_BYTES: usize = 8192;
 pub(crate) fn command_group() -> Command {
     let create = command(
         "create",
-        " ",
+        "[name]",
         "Create a token and print its secret",
         "
 The token works on the REST API, the IPFS proxy and the pinning service of every Rust
@@ -40,7 +41,7 @@ A token with --publish can only publish, list and roll back the given names.
         vec![
             Flag::string(
                 "name, n",
-                "Name of the token in logs and events (required)",
+                "Name of the token in logs and events, in place of the argument",
                 "",
             ),
             Flag::string(
@@ -85,6 +86,7 @@ A token with --publish can only publish, list and roll back the given names.
 
 /// Runs the `token create` command.
 pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let name = new_name(request)?;
     let flag = |name: &str| request.flags.string(name);
     let names = request.flags.list("publish");
     if !names.is_empty() && !flag("scope").is_empty() {
@@ -100,14 +102,16 @@ pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
     } else {
         "read"
     };
-    if !request.args.is_empty() || flag("name").is_empty() || scope.is_empty() {
-        return Err(Failure::new(
-            "",
-            "usage: token create --name NAME --scope own|read|add|write|admin [--expire-in 30d]",
-        ));
+    if scope.is_empty() {
+        let cause = format!(
+            "say what the token may do: \"token create {} --scope add\" (or own, read, write, \
+             admin), or --publish SITE in place of --scope",
+            quote(&name)
+        );
+        return Err(Failure::new("", cause));
     }
 
-    let wanted = TokenRequest::parse(flag("name"), scope, flag("expire-in"));
+    let wanted = TokenRequest::parse(&name, scope, flag("expire-in"));
     let wanted = wanted.map_err(|cause| Failure::new("", cause))?;
 
     let client = &request.client;
@@ -126,6 +130,18 @@ pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
     output.show(&created)?;
     warn(output, &created.warning);
     Ok(())
+}
+
+/// Returns the name of a new token, which is either the argument or the value of `--name`.
+fn new_name(request: &Request<'_>) -> Result<String, Failure> {
+    match (request.args, request.flags.string("name")) {
+        ([_], "") => Ok(request.arg(0)),
+        ([], name) if !name.is_empty() => Ok(name.to_owned()),
+        _ => Err(Failure::new(
+            "",
+            "usage: token create NAME --scope own|read|add|write|admin [--expire-in 30d]",
+        )),
+    }
 }
 
 /// Runs the `token ls` command.

@@ -22,12 +22,13 @@ use super::blocks::{self, BlockStream};
 use super::journal::Journal;
 use super::saver::Saver;
 use super::staging::Staging;
-use super::{local_failure, source, tree};
+use super::{cat, local_failure, source, tree};
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::output::format::{Lines, Text};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::ctl::upload::add::progress_bar;
+use crate::shell::parse::quote;
 
 const ERROR_CONTEXT: &str = "downloading";
 /// Maximum number of entries in a download. A small DAG can describe an endless number.
@@ -48,21 +49,22 @@ pub(in crate::cli::ctl) async fn get(
     request: &Request<'_>,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
-    let given = match (request.args.get(1), request.flags.string("output")) {
-        (Some(target), "") => Path::new(target),
-        (Some(_), _) => {
-            return Err(Failure::new(
-                "",
-                "give the target as an argument or with --output, not both",
-            ));
-        }
-        (None, target) => Path::new(target),
-    };
+    let given = given_target(request)?;
+    if given.as_os_str() == "-" {
+        let without_target = Request {
+            client: request.client.clone(),
+            flags: request.flags,
+            args: request.args.get(..1).unwrap_or_default(),
+        };
+        return Box::pin(cat(&without_target, output)).await;
+    }
 
-    let (path, name) = source(request, 2, output).await?;
+    let is_forced = request.flags.bool("force");
+    let command = |path: &str, name: &[u8]| command_line(path, given, name, is_forced);
+    let (path, name) = source(request, 2, command, output).await?;
     let entry = request.client.content_stat(&path).await?;
     let target = target(given, &name)?;
-    let may_replace = request.flags.bool("force") && entry.kind != FileKind::Directory;
+    let may_replace = is_forced && entry.kind != FileKind::Directory;
     check_free(&target, may_replace)?;
 
     let unreadable = |cause| Failure::new(ERROR_CONTEXT, cause);
@@ -113,6 +115,30 @@ pub(in crate::cli::ctl) async fn get(
         files: download.n_files,
         bytes: bar.position(),
     })
+}
+
+/// Returns the second argument or the value of `--output`. It is empty if there is neither.
+fn given_target<'a>(request: &Request<'a>) -> Result<&'a Path, Failure> {
+    match (request.args.get(1), request.flags.string("output")) {
+        (Some(target), "") => Ok(Path::new(target)),
+        (Some(_), _) => Err(Failure::new(
+            "",
+            "give the target as an argument or with --output, not both",
+        )),
+        (None, target) => Ok(Path::new(target)),
+    }
+}
+
+/// Returns the command that saves `path`, which starts with a CID, where `name` would have been
+/// saved. If that place is taken, the command saves it next to it.
+fn command_line(path: &str, given: &Path, name: &[u8], is_forced: bool) -> String {
+    let mut target = target(given, name).unwrap_or_else(|_| given.to_owned());
+    if check_free(&target, is_forced).is_err() {
+        target.as_mut_os_string().push(".restored");
+    }
+
+    let verb = if is_forced { "get --force" } else { "get" };
+    format!("{verb} {path} {}", quote(&target.to_string_lossy()))
 }
 
 /// Chooses the path of the download as `cp` does. `name` is untrusted.

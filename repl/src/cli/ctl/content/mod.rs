@@ -27,9 +27,6 @@ use crate::cli::declare::command;
 use crate::cli::exit;
 use crate::cli::table::{Command, Flag};
 
-/// The names of the commands.
-pub(super) const NAMES: [&str; 3] = ["ls", "cat", "get"];
-
 pub(super) fn ls_command() -> Command {
     command(
         "ls",
@@ -67,7 +64,9 @@ pub(super) fn get_command() -> Command {
         "Download a stored file or directory",
         "
 Saves the content as the target, or in it if the target is a directory. The default
-is the current directory. The names are those that \"ls\" accepts.
+is the current directory, and - is standard output. The names are those that \"ls\"
+accepts. Permissions and times are restored if \"add\" has stored them, with
+--preserve-mode and --preserve-mtime.
 
 The target appears only when it is complete. If the download is interrupted, run the
 same command again to resume it.
@@ -89,7 +88,12 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
         return file_info::list_stored(request, output).await;
     }
 
-    let (path, name) = source(request, 1, output).await?;
+    let verb = if request.flags.bool("recursive") {
+        "ls -r"
+    } else {
+        "ls"
+    };
+    let (path, name) = source(request, 1, |path, _| format!("{verb} {path}"), output).await?;
     let entry = request.client.content_stat(&path).await?;
     if entry.kind != FileKind::Directory {
         let named = ContentEntry::new(&name, entry.cid, entry.kind, entry.size);
@@ -125,7 +129,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 /// Runs the `cat` command.
 pub(super) async fn cat(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let printed = async {
-        let (path, _) = source(request, 1, output).await?;
+        let (path, _) = source(request, 1, |path, _| format!("cat {path}"), output).await?;
         let mut transfer = Transfer::new(&request.client, path);
         // The bytes of a character or a line that the next piece completes.
         let mut rest = Vec::new();
@@ -143,14 +147,16 @@ pub(super) async fn cat(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 }
 
 /// Resolves the first of at most `max_args` arguments to a path and a name for its content.
+/// `command` is that of [`names::content_path_for`].
 async fn source(
     request: &Request<'_>,
     max_args: usize,
+    command: impl FnOnce(&str, &[u8]) -> String,
     output: &mut Output<'_>,
 ) -> Result<(ContentPath, Vec<u8>), Failure> {
     match request.args {
         [text, ..] if !text.is_empty() && request.args.len() <= max_args => {
-            names::content_path(&request.client, text, output).await
+            names::content_path_for(&request.client, text, command, output).await
         }
         _ => Err(Failure::new(
             "",

@@ -14,6 +14,7 @@ use super::arguments::{self, Argument};
 use super::labels;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::table::Run;
+use crate::shell::parse::quote;
 
 /// Maximum number of pins that are compared to find the newest of an ambiguous name.
 pub(crate) const MAX_CANDIDATES: usize = 1000;
@@ -151,6 +152,17 @@ pub(crate) async fn content_path(
     argument: &OsStr,
     output: &mut Output<'_>,
 ) -> Result<(ContentPath, Vec<u8>), Failure> {
+    content_path_for(client, argument, |path, _| format!("ls {path}"), output).await
+}
+
+/// Like [`content_path`]. If the name has several versions, the error suggests a command line, which
+/// `command` builds from the quoted path of the latest version and the content's name.
+pub(crate) async fn content_path_for(
+    client: &RestClient,
+    argument: &OsStr,
+    command: impl FnOnce(&str, &[u8]) -> String,
+    output: &mut Output<'_>,
+) -> Result<(ContentPath, Vec<u8>), Failure> {
     let text = argument.as_bytes();
     let failure = |cause: &str| {
         Failure::new(
@@ -196,9 +208,29 @@ pub(crate) async fn content_path(
         [(root, end)] => Ok((ContentPath::below(root, &text[end..]), name)),
         _ => {
             let roots: Vec<Cid> = possible.iter().map(|(root, _)| *root).collect();
-            let candidates = labels::pins_of(client, &roots).await?;
-            Err(ambiguous(&argument.to_string_lossy(), candidates, output))
+            let mut candidates = labels::pins_of(client, &roots).await?;
+            let mut cause = list_candidates(&argument.to_string_lossy(), &mut candidates, output);
+
+            if let Some(first) = candidates.first()
+                && let Some((root, end)) = possible.iter().find(|(root, _)| *root == first.pin.cid)
+            {
+                let path = quote(&format!("{root}{}", String::from_utf8_lossy(&text[*end..])));
+                let which = describe_first(&candidates);
+                cause.push_str(&format!(". For {which}, run: {}", command(&path, &name)));
+            }
+            Err(Failure::new(ERROR_CONTEXT, cause))
         }
+    }
+}
+
+/// Calls the first of the sorted candidates the latest, if that is certain.
+fn describe_first(candidates: &[FilePin]) -> &'static str {
+    let is_tied =
+        matches!(candidates, [first, second, ..] if first.pin.timestamp == second.pin.timestamp);
+    if is_tied || candidates.len() >= MAX_CANDIDATES {
+        "the first"
+    } else {
+        "the latest"
     }
 }
 
@@ -355,6 +387,11 @@ async fn first_matches(
 ///
 /// A restore renews the time of a pin, so the first in the list need not be the newest version.
 pub(crate) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output<'_>) -> Failure {
+    Failure::new(ERROR_CONTEXT, list_candidates(text, &mut found, output))
+}
+
+/// Sorts and prints the pins that `text` matches. Returns the cause of the error that follows them.
+fn list_candidates(text: &str, found: &mut [FilePin], output: &mut Output<'_>) -> String {
     found.sort_by_key(|found| std::cmp::Reverse(found.pin.timestamp.unix_nanos()));
     for found in found.iter().take(MAX_LISTED) {
         let size = found
@@ -376,9 +413,8 @@ pub(crate) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output
     } else {
         "listed above".to_owned()
     };
-    let cause = format!(
+    format!(
         "{text:?} matches several pins, {listed} with the time when each was last pinned or \
          restored; give the CID of one in place of its name"
-    );
-    Failure::new(ERROR_CONTEXT, cause)
+    )
 }
