@@ -50,6 +50,22 @@ impl RestClient {
         stream::once(outputs).try_flatten().boxed()
     }
 
+    /// Returns whether the peer honours `preserve-mode` and `preserve-mtime` in an upload. Go peers
+    /// and early Rust peers ignore them without an error.
+    pub async fn can_preserve_metadata(&self) -> Result<bool> {
+        let api: serde_json::Value = match self.document(Method::GET, "/openapi.json").await {
+            Ok(api) => api,
+            Err(error) if error.code == 404 => return Ok(false),
+            // A token with the scope `own` may read only `/about`. That scope is newer than the
+            // parameters.
+            Err(error) if error.code == 403 => return self.about().await.map(|_| true),
+            Err(error) => return Err(error),
+        };
+
+        let parameters = api["paths"]["/add"]["post"]["parameters"].as_array();
+        Ok(parameters.is_some_and(|all| all.iter().any(|one| one["name"] == "preserve-mode")))
+    }
+
     /// Checks that the root of an upload is in the pinset. The errors omit the CID, which scripts
     /// may take for success.
     async fn confirm_pin(&self, root: Cid) -> Result<()> {

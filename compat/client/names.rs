@@ -27,6 +27,18 @@ impl RestClient {
             .map_err(explain_unknown_route)
     }
 
+    /// Returns the host names under which the peer serves a published name (`GET /names/{name}`),
+    /// or `None` if the peer is too old to tell.
+    pub async fn site_hosts(&self, name: &str) -> Result<Option<Vec<String>>> {
+        #[derive(serde::Deserialize)]
+        struct Site {
+            hosts: Option<Vec<String>>,
+        }
+
+        let site: Result<Site> = self.document(Method::GET, &path(name)?).await;
+        Ok(site.map_err(explain_unknown_route)?.hosts)
+    }
+
     /// Adds a version to a name (`POST /names/{name}`). `query` has the parameters of an add and
     /// optionally `keep`. Without an upload it must have `cid`.
     pub async fn publish_version(

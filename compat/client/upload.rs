@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use cluster_api::{self as api, EntryKind, Upload};
+use cluster_types::FileMetadata;
 use cluster_types::go::query::{escape, escape_raw};
 use futures::stream::{self, BoxStream, StreamExt};
 use http_body::Frame;
@@ -107,12 +108,26 @@ impl MultipartEncoder {
             out.extend_from_slice(format!("Abspath-Encoded: {}\r\n", escape(path)).as_bytes());
         }
         let name = escape_raw(&entry.path);
+        let field = form_name(self.upload.metadata());
         let head = format!(
-            "Content-Disposition: form-data; name=\"file\"; filename=\"{name}\"\r\nContent-Type: \
-             {kind}\r\n\r\n"
+            "Content-Disposition: form-data; name=\"{field}\"; filename=\"{name}\"\r\n\
+             Content-Type: {kind}\r\n\r\n"
         );
         out.extend_from_slice(head.as_bytes());
         out.extend_from_slice(content);
         Ok(out.freeze())
+    }
+}
+
+/// Returns the form name of a part, which carries the entry's mode and time as in Kubo's API.
+fn form_name(metadata: FileMetadata) -> String {
+    let mode = metadata.mode;
+    match metadata.mtime {
+        Some((seconds, nanos)) => {
+            format!("file?mode=0{mode:o}&mtime={seconds}&mtime-nsecs={nanos}")
+        }
+        // A missing `mtime` would mean the Unix epoch, but an empty one means none.
+        None if mode != 0 => format!("file?mode=0{mode:o}&mtime="),
+        None => "file".to_owned(),
     }
 }

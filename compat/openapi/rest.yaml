@@ -1869,6 +1869,7 @@ components:
         keep: { type: integer }
         current: { nullable: true, allOf: [{ $ref: "#/components/schemas/NameVersion" }] }
         versions: { type: array, description: The highest number first, items: { $ref: "#/components/schemas/NameVersion" } }
+        hosts: { type: array, description: "The host names under which this peer serves the name. Absent in the list of all names.", items: { type: string } }
         ipns:
           type: object
           description: The IPNS record with which this peer follows the name. Absent if the peer has no key for it.

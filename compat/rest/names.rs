@@ -5,8 +5,9 @@ use cluster_api::{Publication, resolve_allocations};
 use cluster_http::multipart::Multipart;
 use cluster_http::respond;
 use cluster_types::go::quote::quote;
-use cluster_types::{AddParams, MAX_KEEP, NOT_UTF8, Pin, PinOptions, parse_cid};
+use cluster_types::{AddParams, MAX_KEEP, NOT_UTF8, Pin, PinOptions, PublishedName, parse_cid};
 use http::StatusCode;
+use serde::Serialize;
 
 use super::error::Failure;
 use super::{Answer, Call};
@@ -20,16 +21,37 @@ pub(super) async fn list(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &names))
 }
 
-/// Handles `GET /names/{name}`: returns one name with its versions.
+#[derive(Serialize)]
+struct NameResponse {
+    #[serde(flatten)]
+    published: PublishedName,
+    /// `GET /about` has them too, but a token that is limited to names cannot read it.
+    hosts: Vec<String>,
+}
+
+/// Handles `GET /names/{name}`: returns one name with its versions and its hosts on this peer.
 pub(super) async fn get(call: Call) -> Answer {
-    match call.api.names()?.get(call.params.get("name")).await {
+    let published = match call.api.names()?.get(call.params.get("name")).await {
         // Clients ask this about every name of a pin, so the answer is not logged as an error.
-        Err(error) if error.status() == StatusCode::NOT_FOUND => Ok(respond::document(
-            error.status(),
-            super::error::unlogged_document(error.status(), &error.message),
-        )),
-        found => Ok(respond::json(StatusCode::OK, &found?)),
-    }
+        Err(error) if error.status() == StatusCode::NOT_FOUND => {
+            let document = super::error::unlogged_document(error.status(), &error.message);
+            return Ok(respond::document(error.status(), document));
+        }
+        found => found?,
+    };
+
+    let mut sites = call
+        .cluster()
+        .file_info()
+        .map(|files| files.public_hosts().sites)
+        .unwrap_or_default();
+    sites.retain(|_, name| *name == published.name);
+    let hosts = sites.into_keys().collect();
+
+    Ok(respond::json(
+        StatusCode::OK,
+        &NameResponse { published, hosts },
+    ))
 }
 
 /// Handles `POST /names/{name}`: adds a version, which is either the uploaded files or the

@@ -320,7 +320,7 @@ async fn broken_build_is_refused_and_skipped_files_are_named() {
     let stderr = String::from_utf8(stderr).unwrap();
     assert!(stdout.contains(&cid), "{stdout}{stderr}");
     assert!(
-        stderr.contains("\"result/.well-known\"") && stderr.ends_with("Published 2 files, 18 B.\n"),
+        stderr.contains("\"result/.well-known\"") && stderr.contains("Published 2 files, 18 B.\n"),
         "{stderr}"
     );
     assert!(

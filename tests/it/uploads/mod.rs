@@ -4,6 +4,7 @@ mod add;
 pub(crate) mod add_faults;
 mod add_pins;
 pub(crate) mod car_attacks;
+mod ctl_flags;
 mod import_content;
 pub(crate) mod multipart_attacks;
 pub(crate) mod sharded;

@@ -22,10 +22,13 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::pinset::pin::{POLL_INTERVAL, expire_at};
 use crate::cli::ctl::pinset::{pin, wait};
 use crate::cli::ctl::request::{Request, metadata};
-use crate::cli::table::Values;
+use crate::cli::table::{Flag, Values};
 
 /// Default value of the `--hash` flag.
 const DEFAULT_HASH: &str = "sha2-256";
+
+/// The flags that store modes and times. The REST API's parameters have the same names.
+const PRESERVE_FLAGS: [&str; 2] = ["preserve-mode", "preserve-mtime"];
 
 /// Maximum number of pins that `--wait` polls concurrently.
 const MAX_CONCURRENT_WAITS: usize = 8;
@@ -62,6 +65,26 @@ impl Serialize for Added {
     }
 }
 
+/// Declares flags of `add` that the Go implementation lacks, and that `publish` has too.
+pub(crate) fn extension_flags() -> Vec<Flag> {
+    vec![
+        Flag::int(
+            "replication",
+            "`NUMBER` of replicas, in place of --rmin and --rmax",
+            0,
+        ),
+        Flag::list(
+            "exclude",
+            "Leave out a `PATTERN`, such as '*.tmp' or /build. Can be repeated",
+        ),
+        Flag::bool("preserve-mode", "Store permissions, which changes the CID"),
+        Flag::bool(
+            "preserve-mtime",
+            "Store modification times, which changes the CID",
+        ),
+    ]
+}
+
 /// Runs the `add` command.
 pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flags = request.flags;
@@ -78,6 +101,16 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 
     let joins_cars = is_car && request.args.len() > 1;
     let mut files = sources(request, &params).await?;
+    if let Some(flag) = preserve_flag(flags)
+        && !request.client.can_preserve_metadata().await?
+    {
+        let cause = format!(
+            "this peer cannot store permissions or times; choose a current Rust peer with --host, \
+             or leave out --{flag}"
+        );
+        return Err(Failure::new("", cause));
+    }
+
     if !joins_cars {
         files
             .check_names()
@@ -113,7 +146,7 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that
     // it is pinned.
     let Response { printed, awaited } = response?;
-    if let Some(note) = tally.lock().hidden_note() {
+    for note in tally.lock().notes() {
         output.note(&note);
     }
     if let Some(root) = printed.last() {
@@ -134,11 +167,12 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 }
 
 /// Validates the paths and URLs to upload.
-async fn sources(request: &Request<'_>, params: &AddParams) -> Result<Files, Failure> {
+pub(super) async fn sources(request: &Request<'_>, params: &AddParams) -> Result<Files, Failure> {
     let options = FileOptions {
         recursive: params.recursive,
         hidden: params.hidden,
         no_copy: params.no_copy,
+        sends_metadata: preserve_flag(request.flags).is_some(),
     };
     let name = Some(request.flags.string("stdin-name"))
         .filter(|name| !name.is_empty())
@@ -149,7 +183,50 @@ async fn sources(request: &Request<'_>, params: &AddParams) -> Result<Files, Fai
     };
 
     let files = Files::new(request.args, options, stdin).await;
-    files.map_err(|error| Failure::new("", error))
+    let mut files = files.map_err(|error| Failure::new("", error))?;
+    files
+        .exclude(request.flags.list("exclude"))
+        .map_err(|error| Failure::new("", error))?;
+    Ok(files)
+}
+
+/// Returns the first of the [`PRESERVE_FLAGS`] that is on.
+fn preserve_flag(flags: &Values) -> Option<&'static str> {
+    PRESERVE_FLAGS.into_iter().find(|flag| flags.bool(flag))
+}
+
+/// Fails if one flag would take away the effect of another.
+fn check_conflicts(flags: &Values) -> Result<(), String> {
+    let has_factor = flags.is_set("replication-min") || flags.is_set("replication-max");
+    if flags.is_set("replication") && has_factor {
+        return Err("--replication sets both factors; leave out --rmin and --rmax".into());
+    }
+
+    let exclude = flags.is_set("exclude").then_some("exclude");
+    if flags.string("format") == "car"
+        && let Some(flag) = preserve_flag(flags).or(exclude)
+    {
+        return Err(format!(
+            "--format car imports blocks unchanged; leave out --{flag}"
+        ));
+    }
+
+    if flags.bool("raw-leaves")
+        && let Some(flag) = preserve_flag(flags)
+    {
+        return Err(format!(
+            "a raw block cannot store permissions or times; leave out --raw-leaves or --{flag}"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the minimum and the maximum replication factor.
+fn factors(flags: &Values) -> (i64, i64) {
+    match flags.int("replication") {
+        0 => (flags.int("replication-min"), flags.int("replication-max")),
+        both => (both, both),
+    }
 }
 
 fn shows_progress(flags: &Values, output: &Output<'_>) -> bool {
@@ -321,6 +398,9 @@ pub(crate) fn is_shard_metadata(output: &AddedOutput, name: &str) -> bool {
 /// unchecked, because the peer validates them.
 pub(crate) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Failure> {
     let flags = request.flags;
+    check_conflicts(flags).map_err(|cause| Failure::new("", cause))?;
+
+    let (replication_factor_min, replication_factor_max) = factors(flags);
     let user_allocations = peer_names::ids(flags.string("allocations"))?;
     let defaults = AddParams::default();
     let no_copy = flags.bool("nocopy");
@@ -330,11 +410,12 @@ pub(crate) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Fa
     } else {
         1
     };
+    let implies_raw_leaves = (cid_version > 0 || no_copy) && preserve_flag(flags).is_none();
 
     let params = AddParams {
         options: PinOptions {
-            replication_factor_min: flags.int("replication-min"),
-            replication_factor_max: flags.int("replication-max"),
+            replication_factor_min,
+            replication_factor_max,
             name: flags.string("name").into(),
             expire_at: expire_at(flags.string("expire-in"))?,
             metadata: Some(metadata(flags.list("metadata"))?),
@@ -347,7 +428,7 @@ pub(crate) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Fa
         recursive: flags.bool("recursive"),
         local: flags.bool("local"),
         chunker: flags.string("chunker").into(),
-        raw_leaves: flags.bool("raw-leaves") || cid_version > 0 || no_copy,
+        raw_leaves: flags.bool("raw-leaves") || implies_raw_leaves,
         hidden: flags.bool("hidden"),
         wrap_with_directory: flags.bool("wrap-with-directory")
             || request.args.len() > 1 && flags.string("format") != "car",
@@ -360,6 +441,11 @@ pub(crate) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Fa
     let mut query = params.to_query();
     query.set("format", flags.string("format"));
     query.set("layout", flags.string("layout"));
+    for flag in PRESERVE_FLAGS {
+        if flags.bool(flag) {
+            query.set(flag, "true");
+        }
+    }
     Ok((params, query))
 }
 

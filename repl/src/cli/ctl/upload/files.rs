@@ -5,6 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs::Metadata;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use cluster_api::{self as api, Entry, EntryKind, Upload};
 use cluster_http::inflate::Inflate;
+use cluster_types::FileMetadata;
 use cluster_types::go::system::error_text;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -19,8 +21,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
+use super::exclude::Excludes;
 use super::local_file::LocalFile;
 use super::name_clash::{self, NamedOrigin};
+use super::tally::Tally;
 
 /// The argument that selects standard input, provided that no file has this name.
 const STDIN: &str = "-";
@@ -38,9 +42,6 @@ pub(crate) const READ_BYTES: usize = 256 * 1024;
 /// bar.
 const MAX_SCANNED: usize = 100_000;
 
-/// Maximum number of skipped hidden files that are named.
-const MAX_NAMED: usize = 10;
-
 /// Progress bar template for the time after the last byte is sent, while the peer still writes
 /// blocks.
 const SENT_TEMPLATE: &str = "{spinner} {bytes} sent, waiting for the peer, {elapsed}";
@@ -54,6 +55,8 @@ pub(crate) struct FileOptions {
     pub(crate) hidden: bool,
     /// Whether `--nocopy` is set, which allows only URLs.
     pub(crate) no_copy: bool,
+    /// Whether modes and modification times are sent, which only local files have.
+    pub(crate) sends_metadata: bool,
 }
 
 /// Standard input as an upload source.
@@ -63,58 +66,18 @@ pub(crate) struct Stdin {
     pub(crate) reader: Box<dyn AsyncBufRead + Send + Unpin>,
 }
 
-/// What an upload has sent and skipped so far.
-#[derive(Default)]
-pub(crate) struct Tally {
-    pub(crate) n_files: u64,
-    pub(crate) n_bytes: u64,
-    pub(crate) n_links: u64,
-    n_hidden: usize,
-    /// The first [`MAX_NAMED`] skipped paths. Those of `.well-known` come first, because sites need
-    /// it.
-    hidden: Vec<String>,
-}
-
-impl Tally {
-    fn skip(&mut self, path: &[u8]) {
-        self.n_hidden += 1;
-        let at = if path.ends_with(b"/.well-known") {
-            0
-        } else {
-            self.hidden.len()
-        };
-        self.hidden
-            .insert(at, format!("{:?}", String::from_utf8_lossy(path)));
-        self.hidden.truncate(MAX_NAMED);
-    }
-
-    /// Returns the sentences that name the skipped hidden files, if there are any.
-    pub(crate) fn hidden_note(&self) -> Option<String> {
-        if self.n_hidden == 0 {
-            return None;
-        }
-
-        let more = match self.n_hidden - self.hidden.len() {
-            0 => String::new(),
-            n_more => format!(" and {n_more} more"),
-        };
-        let named = self.hidden.join(", ");
-        Some(format!(
-            "Skipped hidden files: {named}{more}. --hidden includes them."
-        ))
-    }
-}
-
 /// An upload that opens and reads its sources lazily.
 pub(crate) struct Files {
     options: FileOptions,
+    excludes: Excludes,
     /// Stack of sources that have not been sent yet. The next source is at the end.
     pending: Vec<Source>,
     stdin: Stdin,
     current: Content,
+    current_metadata: FileMetadata,
     progress: Option<ProgressBar>,
     /// The lock is never held across an await.
-    pub(crate) tally: Arc<Mutex<Tally>>,
+    pub(super) tally: Arc<Mutex<Tally>>,
 }
 
 /// A source to upload. `name` is its path inside the upload.
@@ -142,7 +105,7 @@ impl Files {
     ) -> Result<Self, String> {
         let mut pending = Vec::with_capacity(arguments.len());
         for argument in arguments {
-            pending.push(match argument.to_str() {
+            let source = match argument.to_str() {
                 Some(url) if has_http_scheme(url) => Source::Web {
                     url: url.to_owned(),
                     name: url_base(url).into_bytes(),
@@ -161,18 +124,64 @@ impl Files {
                     }
                 }
                 _ => local(argument, options)?,
-            });
+            };
+
+            if options.sends_metadata && !matches!(source, Source::Local { .. }) {
+                return Err(format!(
+                    "{argument:?} is not a local file, so it has no permissions or time; add it \
+                     without --preserve-mode and --preserve-mtime"
+                ));
+            }
+            pending.push(source);
         }
 
         pending.reverse();
         Ok(Self {
             options,
+            excludes: Excludes::default(),
             pending,
             stdin,
             current: Content::None,
+            current_metadata: FileMetadata::default(),
             progress: None,
             tally: Arc::default(),
         })
+    }
+
+    /// Leaves out the directory entries that the patterns of `--exclude` match. Fails if they match
+    /// an argument, because the user has then asked both for and against it.
+    pub(super) fn exclude(&mut self, patterns: &[String]) -> Result<(), String> {
+        self.excludes = Excludes::parse(patterns)?;
+        self.tally.lock().unmatched = patterns.iter().cloned().collect();
+
+        for (path, name) in self.local_roots() {
+            // With a single directory, even `*` can only mean its entries.
+            let is_whole_upload = self.pending.len() == 1 && path.is_dir();
+            if !is_whole_upload && let Some(pattern) = self.excludes.find(path, name) {
+                return Err(format!(
+                    "{path:?} is an argument, but --exclude {pattern:?} matches it; leave it out, \
+                     or give the directory that contains it"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the directory entry at `path`, which would be uploaded as `name`, is sent.
+    pub(super) fn includes(&self, path: &Path, name: &[u8]) -> bool {
+        let is_hidden = path.file_name().is_some_and(is_hidden);
+        (self.options.hidden || !is_hidden) && self.excludes.find(path, name).is_none()
+    }
+
+    /// Returns the entries of a directory that are sent, like [`children`].
+    pub(super) fn included_children(
+        &self,
+        path: &Path,
+        name: &[u8],
+    ) -> io::Result<Vec<(PathBuf, Vec<u8>)>> {
+        let mut children = children(path, name)?;
+        children.retain(|(path, name)| self.includes(path, name));
+        Ok(children)
     }
 
     /// Fails if different files would get the same name, because the peer would keep only the last
@@ -183,8 +192,8 @@ impl Files {
             match source {
                 // The entries of a directory without a name, such as `..`, stand beside the other
                 // arguments.
-                Source::Local { path, .. } if path.file_name().is_none() => {
-                    entries.extend(name_clash::entries_of(path, self.options.hidden)?);
+                Source::Local { path, name } if path.file_name().is_none() => {
+                    entries.extend(name_clash::entries_of(self, path, name)?);
                 }
                 Source::Local { path, name } => entries.push((name.clone(), path.into())),
                 Source::Web { url, name } => entries.push((name.clone(), url.into())),
@@ -192,7 +201,7 @@ impl Files {
             }
         }
 
-        name_clash::check(entries, self.options.hidden)
+        name_clash::check(self, entries)
     }
 
     /// Returns a warning for each argument that is a symbolic link. Fails for a link that stands
@@ -248,23 +257,22 @@ impl Files {
     /// Returns the total size of the local files. Returns `None` if the upload includes a URL or
     /// standard input, or has too many files to scan in advance.
     pub(crate) fn local_bytes(&self) -> Option<u64> {
-        let mut paths: Vec<PathBuf> = Vec::new();
+        let mut paths = Vec::new();
         for source in &self.pending {
-            let Source::Local { path, .. } = source else {
+            let Source::Local { path, name } = source else {
                 return None;
             };
-            paths.push(path.clone());
+            paths.push((path.clone(), name.clone()));
         }
 
         let mut total = 0;
         let mut n_seen = 0;
 
-        while let Some(path) = paths.pop() {
+        while let Some((path, name)) = paths.pop() {
             n_seen += 1;
             let file_metadata = std::fs::symlink_metadata(&path).ok()?;
             if file_metadata.is_dir() {
-                let names = list(&path, self.options.hidden).ok()?;
-                paths.extend(names.into_iter().map(|name| path.join(name)));
+                paths.extend(self.included_children(&path, &name).ok()?);
             } else if file_metadata.is_file() {
                 total += file_metadata.len();
             }
@@ -284,6 +292,10 @@ impl Files {
     /// Opens a local entry. The children of a directory are queued to be sent next.
     async fn open(&mut self, path: PathBuf, name: Vec<u8>) -> api::Result<Entry> {
         let file_metadata = file_metadata(&path).map_err(api::Error::internal)?;
+        if self.options.sends_metadata {
+            self.current_metadata = to_upload_metadata(&file_metadata);
+        }
+
         let kind = if file_metadata.is_symlink() {
             let target =
                 std::fs::read_link(&path).map_err(|error| io_error("readlink", &path, &error))?;
@@ -307,19 +319,24 @@ impl Files {
 
     /// Queues the entries of the directory at `path`, which is uploaded as `name`, in sorted order.
     fn queue_children(&mut self, path: &Path, name: &[u8]) -> api::Result<()> {
-        let mut children = list(path, true).map_err(|error| io_error("open", path, &error))?;
-        children.sort();
+        let children = children(path, name).map_err(|error| io_error("open", path, &error))?;
 
-        let name_of = |child: &OsStr| [name, b"/", child.as_bytes()].concat();
-        for hidden in children.extract_if(.., |child| !self.options.hidden && is_hidden(child)) {
-            self.tally.lock().skip(&name_of(&hidden));
+        let mut included = Vec::new();
+        for (path, name) in children {
+            for pattern in self.excludes.matching(&path, &name) {
+                self.tally.lock().unmatched.remove(pattern);
+            }
+
+            if self.includes(&path, &name) {
+                included.push(Source::Local { path, name });
+            } else if self.excludes.find(&path, &name).is_some() {
+                self.tally.lock().excluded.push(&name);
+            } else {
+                self.tally.lock().hidden.push(&name);
+            }
         }
 
-        self.pending
-            .extend(children.into_iter().rev().map(|child| Source::Local {
-                path: path.join(&child),
-                name: name_of(&child),
-            }));
+        self.pending.extend(included.into_iter().rev());
         Ok(())
     }
 }
@@ -404,6 +421,23 @@ impl Upload for Files {
         }
         Ok(chunk)
     }
+
+    fn metadata(&self) -> FileMetadata {
+        self.current_metadata
+    }
+}
+
+/// Returns the mode and time as Kubo sends them. Go's `fs.FileMode` has the directory, setuid,
+/// setgid and sticky bits in other places than POSIX.
+fn to_upload_metadata(local: &Metadata) -> FileMetadata {
+    let directory = u32::from(local.is_dir()) << 31;
+    let set_ids = (local.mode() & 0o6000) << 12;
+    let sticky = (local.mode() & 0o1000) << 11;
+
+    FileMetadata {
+        mode: directory | set_ids | sticky | (local.mode() & 0o777),
+        mtime: Some((local.mtime(), local.mtime_nsec() as u32)),
+    }
 }
 
 /// Resolves a local path argument to an upload source.
@@ -442,19 +476,23 @@ fn file_metadata(path: &Path) -> Result<Metadata, String> {
     } else {
         Err(format!(
             "unrecognized file type for {}: a socket, pipe or device cannot be stored; move it \
-             or leave it out",
+             or leave it out with --exclude",
             path.display()
         ))
     }
 }
 
-/// Returns the entry names of a directory, including dot files only if `hidden` is set.
-pub(crate) fn list(directory: &Path, hidden: bool) -> io::Result<Vec<OsString>> {
-    let names = std::fs::read_dir(directory)?.map(|entry| entry.map(|entry| entry.file_name()));
-    let is_wanted = |name: &OsString| hidden || !is_hidden(name);
-    names
-        .filter(|name| name.as_ref().map_or(true, is_wanted))
-        .collect()
+/// Returns the local and the uploaded path of each entry of the directory at `path`, which is
+/// uploaded as `name`, in sorted order.
+fn children(path: &Path, name: &[u8]) -> io::Result<Vec<(PathBuf, Vec<u8>)>> {
+    let mut children = Vec::new();
+    for entry in std::fs::read_dir(path)? {
+        let child = entry?.file_name();
+        children.push((path.join(&child), [name, b"/", child.as_bytes()].concat()));
+    }
+
+    children.sort_by(|(_, one), (_, other)| one.cmp(other));
+    Ok(children)
 }
 
 fn is_hidden(name: &OsStr) -> bool {

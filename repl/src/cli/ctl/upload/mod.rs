@@ -1,12 +1,14 @@
 //! Commands that upload local content, [`add`] and [`publish`], and the sources that they read.
 //!
 //! [`files`] turns paths, URLs and standard input into the entries of an upload. It reads each file
-//! through [`local_file`], and checks the names with [`name_clash`]. [`car_files`] reads CAR files,
-//! for `pin import` too.
+//! through [`local_file`], leaves out what [`exclude`] matches, and checks the names with
+//! [`name_clash`]. [`car_files`] reads CAR files, for `pin import` too.
 
 pub(super) mod add;
 pub(super) mod car_files;
+mod exclude;
 pub(super) mod files;
 mod local_file;
 mod name_clash;
 pub(super) mod publish;
+mod tally;

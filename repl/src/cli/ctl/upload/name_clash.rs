@@ -3,44 +3,50 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use cluster_types::go::system::error_text;
 
-use super::files::{clean, list};
+use super::files::{Files, clean};
 
-/// The name that something gets in the upload, and its path or URL.
+/// The path that something gets in the upload, and its local path or URL.
 pub(super) type NamedOrigin = (Vec<u8>, OsString);
 
-/// Returns the entries of a local directory.
-pub(super) fn entries_of(directory: &Path, hidden: bool) -> Result<Vec<NamedOrigin>, String> {
-    let names = list(directory, hidden)
+/// Returns the entries that are sent of a local directory, which is uploaded as `name`.
+pub(super) fn entries_of(
+    files: &Files,
+    directory: &Path,
+    name: &[u8],
+) -> Result<Vec<NamedOrigin>, String> {
+    let children = files
+        .included_children(directory, name)
         .map_err(|error| format!("open {}: {}", directory.display(), error_text(&error)))?;
-    let entry = |name: OsString| {
-        (
-            name.as_bytes().to_vec(),
-            clean(&directory.join(name)).into_os_string(),
-        )
-    };
-    Ok(names.into_iter().map(entry).collect())
+    let entries = children
+        .into_iter()
+        .map(|(path, name)| (name, clean(&path).into_os_string()));
+    Ok(entries.collect())
 }
 
 /// Fails if two of the `entries` have the same name. The peer merges directories, so their own
 /// entries decide.
-pub(super) fn check(entries: Vec<NamedOrigin>, hidden: bool) -> Result<(), String> {
-    let mut by_name: BTreeMap<Vec<u8>, Vec<OsString>> = BTreeMap::new();
-    for (name, origin) in entries {
-        let origins = by_name.entry(name).or_default();
-        if !origins.contains(&origin) {
-            origins.push(origin);
+pub(super) fn check(files: &Files, entries: Vec<NamedOrigin>) -> Result<(), String> {
+    let mut by_name: BTreeMap<Vec<u8>, Vec<NamedOrigin>> = BTreeMap::new();
+    for (path, origin) in entries {
+        // The entries of `..` and `/` are stored at the top.
+        let name = path
+            .strip_prefix(b"../")
+            .or_else(|| path.strip_prefix(b"//"));
+        let origins = by_name.entry(name.unwrap_or(&path).to_vec()).or_default();
+        if origins.iter().all(|(_, known)| *known != origin) {
+            origins.push((path, origin));
         }
     }
 
-    let is_directory =
-        |origin: &OsString| std::fs::symlink_metadata(origin).is_ok_and(|found| found.is_dir());
+    let is_directory = |(_, origin): &NamedOrigin| {
+        std::fs::symlink_metadata(origin).is_ok_and(|found| found.is_dir())
+    };
     for (name, origins) in by_name {
-        let [first, second, ..] = origins.as_slice() else {
+        let [(_, first), (_, second), ..] = origins.as_slice() else {
             continue;
         };
         if !origins.iter().all(is_directory) {
@@ -52,10 +58,10 @@ pub(super) fn check(entries: Vec<NamedOrigin>, hidden: bool) -> Result<(), Strin
         }
 
         let mut merged = Vec::new();
-        for origin in &origins {
-            merged.extend(entries_of(Path::new(origin), hidden)?);
+        for (path, origin) in &origins {
+            merged.extend(entries_of(files, Path::new(origin), path)?);
         }
-        check(merged, hidden)?;
+        check(files, merged)?;
     }
     Ok(())
 }

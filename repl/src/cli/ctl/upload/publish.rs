@@ -1,8 +1,8 @@
 //! Published names: `publish`, `names ls`, `names rollback` and `names rm`.
 
+mod address;
 mod check;
 
-use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,11 +10,10 @@ use cluster_types::go::query::Query;
 use cluster_types::go::size;
 use cluster_types::go::time::{self, Time};
 use cluster_types::{AddParams, NameVersion, PublishedName, VersionState, check_published_name};
-use tokio::io::BufReader;
 use tokio::time::{Instant, sleep};
 
-use super::add::{parameters, progress_bar};
-use super::files::{FileOptions, Files, Stdin, Tally};
+use super::add::{parameters, progress_bar, sources};
+use super::tally::Tally;
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
 use crate::cli::ctl::output::{Failure, Output};
@@ -24,7 +23,7 @@ use crate::cli::exit;
 use crate::cli::table::{Command, Flag};
 
 /// The flags of `add` that describe how files are imported.
-const IMPORT_FLAGS: [&str; 8] = [
+const IMPORT_FLAGS: [&str; 11] = [
     "wrap-with-directory",
     "format",
     "layout",
@@ -33,11 +32,15 @@ const IMPORT_FLAGS: [&str; 8] = [
     "raw-leaves",
     "cid-version",
     "hash",
+    "exclude",
+    "preserve-mode",
+    "preserve-mtime",
 ];
 
 /// The other flags of `add` that `publish` has too.
-const PIN_FLAGS: [&str; 5] = [
+const PIN_FLAGS: [&str; 6] = [
     "quieter",
+    "replication",
     "replication-min",
     "replication-max",
     "allocations",
@@ -87,7 +90,7 @@ pub(crate) fn publish_command(add: Command) -> Command {
 
     command(
         "publish",
-        "<name> <path>",
+        "<name> <path>...",
         "Upload a new version of a name, and switch to it",
         "
 Uploads a file or directory as \"add -r\" does. The name switches to the new version
@@ -154,11 +157,13 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     }
 
     let name = name(request)?;
-    let (params, mut query) = parameters(&Request {
+    let upload = Request {
         client: request.client.clone(),
         flags,
         args: paths,
-    })?;
+    };
+    let (mut params, mut query) = parameters(&upload)?;
+    params.recursive = true;
     if flags.is_set("keep") {
         query.set("keep", flags.int("keep").to_string());
     }
@@ -170,7 +175,7 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     };
     let (version, summary) = match given_cid {
         Some(text) => publish_cid(request, output, &name, query, text).await?,
-        None => publish_files(request, output, &name, &query, &params, paths).await?,
+        None => publish_files(&upload, output, &name, &query, &params).await?,
     };
 
     let version = wait_for_switch(request, output, version).await?;
@@ -180,6 +185,12 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     output.show(&version)?;
     if let Some(summary) = summary {
         output.note(&summary);
+    }
+
+    // The version is published, so a failure here must not fail the command.
+    match address::describe(&request.client, &name).await {
+        Ok(line) => output.note(&line),
+        Err(cause) => output.note(&format!("The address of {name} is unknown: {cause}")),
     }
     Ok(())
 }
@@ -240,28 +251,15 @@ async fn publish_cid(
     Ok((version, summary))
 }
 
-/// Uploads a version. Returns it with a sentence about its files.
+/// Uploads the arguments as a version. Returns it with a sentence about its files.
 async fn publish_files(
     request: &Request<'_>,
     output: &mut Output<'_>,
     name: &str,
     query: &Query,
     params: &AddParams,
-    paths: &[OsString],
 ) -> Result<(NameVersion, Option<String>), Failure> {
-    let options = FileOptions {
-        recursive: true,
-        hidden: params.hidden,
-        no_copy: false,
-    };
-    let stdin = Stdin {
-        name: None,
-        reader: Box::new(BufReader::new(tokio::io::stdin())),
-    };
-
-    let mut files = Files::new(paths, options, stdin)
-        .await
-        .map_err(|error| Failure::new("", error))?;
+    let mut files = sources(request, params).await?;
     files
         .check_names()
         .map_err(|error| Failure::new("", error))?;
@@ -306,9 +304,9 @@ async fn publish_files(
     Ok((version, Some(summary)))
 }
 
-/// Says which parts of a build the gateway will not serve: hidden files and symbolic links.
+/// Says which parts of a build the gateway will not serve: skipped files and symbolic links.
 fn note_unpublished(tally: &Tally, output: &mut Output<'_>) {
-    if let Some(note) = tally.hidden_note() {
+    for note in tally.notes() {
         output.note(&note);
     }
     if tally.n_links > 0 {

@@ -16,7 +16,7 @@ use super::super::files::Files;
 const REDIRECTS: &str = "_redirects";
 const INDEX: &str = "index.html";
 const EMPTY: &str =
-    "the build is empty: it has no file with content, apart from any skipped hidden files";
+    "the build is empty: it has no file with content, apart from any hidden or excluded files";
 
 /// Timeout for reading the top of content that is published by its CID.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,7 +28,9 @@ pub(super) fn upload(files: &Files, is_wrapped: bool) -> Option<String> {
             if is_wrapped {
                 (name == wanted.as_bytes()).then(|| path.to_owned())
             } else {
-                Some(path.join(wanted))
+                let path = path.join(wanted);
+                let name = [name, b"/", wanted.as_bytes()].concat();
+                files.includes(&path, &name).then_some(path)
             }
         })?;
         let is_file = path.symlink_metadata().ok()?.is_file();

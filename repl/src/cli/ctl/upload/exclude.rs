@@ -1,0 +1,162 @@
+//! The patterns of `--exclude`.
+//!
+//! Their syntax is that of `.gitignore`. As in restic and rsync, a pattern with a slash in the
+//! middle matches at any depth, and a local path is a pattern too.
+
+use std::path::Path;
+
+use glob::{MatchOptions, Pattern};
+
+use super::files::clean;
+
+const MATCHING: MatchOptions = MatchOptions {
+    case_sensitive: true,
+    require_literal_separator: true,
+    require_literal_leading_dot: false,
+};
+
+/// The patterns in the order of the command line.
+#[derive(Default)]
+pub(super) struct Excludes(Vec<Rule>);
+
+struct Rule {
+    text: String,
+    is_negated: bool,
+    needs_directory: bool,
+    /// Matches the path in the upload, which starts with the name of the added directory.
+    uploaded: Pattern,
+    /// Matches the whole path on this machine.
+    local: Pattern,
+}
+
+impl Excludes {
+    pub(super) fn parse(patterns: &[String]) -> Result<Self, String> {
+        let mut rules = Vec::new();
+        for text in patterns {
+            rules.push(Rule::parse(text).map_err(|cause| {
+                format!(
+                    "--exclude {text:?} is not a pattern such as '*.tmp' or '**/cache': {cause}"
+                )
+            })?);
+        }
+        Ok(Self(rules))
+    }
+
+    /// Returns the pattern that excludes the entry at `path`, which is uploaded as `name`. The last
+    /// match decides. Performs blocking I/O.
+    pub(super) fn find(&self, path: &Path, name: &[u8]) -> Option<&str> {
+        let rule = self.0.iter().rfind(|rule| rule.matches(path, name))?;
+        (!rule.is_negated).then_some(&rule.text)
+    }
+
+    /// Returns all patterns that match an entry. Performs blocking I/O.
+    pub(super) fn matching(&self, path: &Path, name: &[u8]) -> impl Iterator<Item = &str> {
+        let rules = self.0.iter().filter(move |rule| rule.matches(path, name));
+        rules.map(|rule| rule.text.as_str())
+    }
+}
+
+impl Rule {
+    fn parse(text: &str) -> Result<Self, &'static str> {
+        let glob = to_glob(text.strip_prefix('!').unwrap_or(text).trim_end_matches('/'))?;
+        if glob.is_empty() {
+            return Err("it names no file");
+        }
+
+        let relative = glob.strip_prefix("./");
+        let uploaded = match relative.or_else(|| glob.strip_prefix('/')) {
+            Some(anchored) => format!("*/{anchored}"),
+            None => format!("**/{glob}"),
+        };
+
+        Ok(Self {
+            text: text.to_owned(),
+            is_negated: text.starts_with('!'),
+            needs_directory: text.ends_with('/'),
+            uploaded: Pattern::new(&uploaded).map_err(|error| error.msg)?,
+            local: Pattern::new(relative.unwrap_or(&glob)).map_err(|error| error.msg)?,
+        })
+    }
+
+    fn matches(&self, path: &Path, name: &[u8]) -> bool {
+        let name = String::from_utf8_lossy(name);
+        if !self.uploaded.matches_with(&name, MATCHING) && !self.matches_local(path) {
+            return false;
+        }
+
+        !self.needs_directory || path.symlink_metadata().is_ok_and(|found| found.is_dir())
+    }
+
+    fn matches_local(&self, path: &Path) -> bool {
+        let matches = |path: &Path| self.local.matches_with(&path.to_string_lossy(), MATCHING);
+        if self.local.as_str().starts_with('/') {
+            return std::path::absolute(path).is_ok_and(|path| matches(&clean(&path)));
+        }
+
+        // `**/tmp/**` must not exclude a whole upload that happens to be below `/tmp`.
+        path.is_relative() && matches(path)
+    }
+}
+
+/// Rewrites backslash escapes and `[^…]`, which the `glob` crate spells differently.
+fn to_glob(pattern: &str) -> Result<String, &'static str> {
+    let mut glob = String::new();
+    let mut chars = pattern.chars().peekable();
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' => {
+                let escaped = chars.next().ok_or("it ends with a backslash")?;
+                glob.push_str(&Pattern::escape(&escaped.to_string()));
+            }
+            '[' if chars.next_if_eq(&'^').is_some() => glob.push_str("[!"),
+            '[' if chars.peek() == Some(&':') => {
+                return Err("write a class as a range, like [0-9]");
+            }
+            _ => glob.push(c),
+        }
+    }
+    Ok(glob)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn excludes(patterns: &str, root: &str, entry: &str) -> bool {
+        let patterns: Vec<String> = patterns.split(' ').map(Into::into).collect();
+        let name = format!("site/{entry}");
+        let excludes = Excludes::parse(&patterns).unwrap();
+        excludes
+            .find(&Path::new(root).join(entry), name.as_bytes())
+            .is_some()
+    }
+
+    #[test]
+    fn patterns_of_git_and_restic_match() {
+        for (patterns, excluded, kept) in [
+            ("*.tmp", "a/.b.tmp", "a.tmpl"),
+            ("cache", "a/cache", "mycache"),
+            ("/build", "build", "a/build"),
+            ("./build", "build", "a/build"),
+            ("a/*.o", "x/a/b.o", "a/x/b.o"),
+            ("a/**/b", "a/b", "b"),
+            ("**/tmp/**", "tmp/a/b", "tmp"),
+            ("site/raw", "raw", "a/raw"),
+            ("/tmp/site/raw", "raw", "a/raw"),
+            ("*.log !keep.log", "a.log", "keep.log"),
+            ("[^a]?", "bc", "ac"),
+            (r"\!\*", "!*", "!a"),
+        ] {
+            assert!(excludes(patterns, "/tmp/site", excluded), "{patterns}");
+            assert!(!excludes(patterns, "/tmp/site", kept), "{patterns}");
+        }
+        assert!(excludes("./www/site/raw", "www/site", "raw"));
+    }
+
+    #[test]
+    fn malformed_patterns_are_refused() {
+        for pattern in ["", "!", "/", "[a", "a\\", "a**", "[[:digit:]]"] {
+            assert!(Excludes::parse(&[pattern.into()]).is_err(), "{pattern}");
+        }
+    }
+}
