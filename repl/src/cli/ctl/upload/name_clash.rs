@@ -32,10 +32,10 @@ pub(super) fn entries_of(
 pub(super) fn check(files: &Files, entries: Vec<NamedOrigin>) -> Result<(), String> {
     let mut by_name: BTreeMap<Vec<u8>, Vec<NamedOrigin>> = BTreeMap::new();
     for (path, origin) in entries {
-        // The entries of `..` and `/` are stored at the top.
-        let name = path
-            .strip_prefix(b"../")
-            .or_else(|| path.strip_prefix(b"//"));
+        // The entries of `.`, `..` and `/` are stored at the top.
+        let name = ["./", "../", "//"]
+            .iter()
+            .find_map(|top| path.strip_prefix(top.as_bytes()));
         let origins = by_name.entry(name.unwrap_or(&path).to_vec()).or_default();
         if origins.iter().all(|(_, known)| *known != origin) {
             origins.push((path, origin));
