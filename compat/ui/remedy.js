@@ -13,7 +13,8 @@ export function remedy(status, error) {
   if (status === 'unexpectedly_unpinned') return 'The IPFS daemon has lost this pin. “Try again” pins it again.';
   if (status === 'cluster_error') return 'The peer does not respond. Check that it is running, and check the addresses and firewalls between the peers.';
   if (holds('no space left', 'maximum storage limit exceeded', 'disk quota')) {
-    return 'The peer has no space left. Run “ipfs gc” to delete the content of removed pins. If that frees too little, remove pins, free disk space, raise the limit with “up --storage”, or add a machine.';
+    return 'The peer has no space left. Run “ipfs gc” to delete the content of removed pins. If that frees too little, remove pins, free disk space, or raise the limit with “up --storage”. '
+      + 'More machines add space only for pins that have fewer copies than there are peers.';
   }
   if (holds('connection refused', 'no such file or directory', 'connect:')) return 'The IPFS daemon does not respond. Start it, and the pins are retried automatically.';
   if (holds('queue is full')) return 'The pin queue is full. Wait, or raise max_pin_queue_size.';

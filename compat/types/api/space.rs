@@ -76,8 +76,9 @@ impl SpaceRemedy {
             }
             Self::Grow => {
                 "Run \"ipfs gc\" to delete the content of removed pins. If that frees too \
-                 little, remove pins, free disk space, raise the limit with \"up --storage\", or \
-                 add a machine."
+                 little, remove pins, free disk space, or raise the limit with \"up --storage\". \
+                 More machines add space only for pins that have fewer replicas than there are \
+                 peers; \"pin edit --replication\" sets that number."
             }
         }
     }
@@ -204,6 +205,14 @@ mod tests {
             },
         ] {
             assert_eq!(remedy(&[peer(100, 3), other]), Some(SpaceRemedy::Grow));
+        }
+    }
+
+    #[test]
+    fn more_machines_are_advised_only_with_fewer_replicas() {
+        let advice = SpaceRemedy::Grow.advice();
+        for sentence in advice.split(". ").filter(|text| text.contains("machine")) {
+            assert!(sentence.contains("fewer replicas"), "{sentence}");
         }
     }
 
