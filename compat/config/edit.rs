@@ -60,9 +60,14 @@ fn replacement<'a>(json: &'a Json<'a>, path: &[&str], value: &str) -> Option<(&'
     // A missing key becomes the first entry of the object.
     let opening_brace = json.raw.get(..1)?;
     let comma = if entries.is_empty() { "" } else { "," };
+
+    // In an indented file, it gets a line of its own.
+    let inside = json.raw.get(1..)?;
+    let space = inside.strip_suffix(inside.trim_start())?;
+    let indent = if space.contains('\n') { space } else { "" };
     Some((
         opening_brace,
-        format!("{{\"{key}\": {}{comma}", nest(rest, value)),
+        format!("{{{indent}\"{key}\": {}{comma}", nest(rest, value)),
     ))
 }
 

@@ -48,7 +48,9 @@ pub mod pem;
 mod provide;
 mod proxy;
 mod raft;
+mod remote;
 mod section;
+mod settings;
 mod source;
 mod source_cache;
 mod tracker;
@@ -94,12 +96,15 @@ pub use self::observe::{Metrics, Tracing};
 pub use self::provide::ProvideStrategy;
 pub use self::proxy::Proxy;
 pub use self::raft::Raft;
+pub use self::remote::RemoteApi;
 use self::section::DynComponent;
 pub use self::section::{Env, Section};
+pub use self::settings::{Setting, SettingKind};
 pub use self::source::display_source;
 pub use self::tracker::Stateless;
 pub use self::undo::Undo;
 use self::unknown::Shape;
+pub use self::unknown::suggest_key;
 pub use self::verify::Verify;
 
 /// A failure to load or save a configuration or an identity. Messages match the Go
@@ -196,6 +201,8 @@ pub struct Config {
     pub raft: Section<Raft>,
     /// Settings of the REST API (`api.restapi`).
     pub restapi: Section<HttpApi>,
+    /// Addresses of the REST API for other machines (`api.remote`).
+    pub remote: Section<RemoteApi>,
     /// Settings of the pinning service API (`api.pinsvcapi`).
     pub pinsvcapi: Section<HttpApi>,
     /// Settings of the IPFS proxy (`api.ipfsproxy`).
@@ -388,6 +395,7 @@ impl Config {
         config.verify.present = false;
         config.undo.present = false;
         config.limits.present = false;
+        config.remote.present = false;
 
         config.raft.present = consensus == Consensus::Raft;
         config.crdt.present = consensus == Consensus::Crdt;
@@ -523,6 +531,7 @@ impl Config {
             },
             ipfsproxy: Section::default(),
             limits: Section::default(),
+            remote: Section::default(),
             embedded: Section::default(),
             blockstore: Section::default(),
             network: Section::default(),
@@ -580,6 +589,7 @@ impl Config {
             (1, &mut self.ipfsproxy),
             (1, &mut self.limits),
             (1, &mut self.pinsvcapi),
+            (1, &mut self.remote),
             (1, &mut self.restapi),
             (2, &mut self.blockstore),
             (2, &mut self.embedded),

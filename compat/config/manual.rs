@@ -8,10 +8,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::file::SECTIONS;
-use super::json::Writer;
-use super::section::{Component, Key, Table as _};
-use super::value::Value;
 use super::{Config, section};
 
 const TABLE_HEADER: &str = "| key | default | variable | meaning |";
@@ -31,7 +27,7 @@ const MAX_DEFAULT: usize = 200;
 
 /// One row of a table in the configuration manual.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct ManualRow {
+struct ManualRow {
     /// The key's path within its component, such as `batching.max_batch_size`.
     name: String,
     /// The default as written in the file, without quotes. Empty if there is none.
@@ -39,46 +35,8 @@ pub(super) struct ManualRow {
     variable: String,
 }
 
-/// Returns a component's keys with their current values, in file order.
-pub(super) fn list<C: Component>(component: &C) -> Vec<ManualRow> {
-    let mut keys = Vec::new();
-    list_table(
-        component.to_table(true).keys(),
-        "",
-        &component.env_prefix(),
-        &mut keys,
-    );
-    keys
-}
-
-fn list_table(
-    table: Vec<(Key, &mut dyn Value)>,
-    above: &str,
-    prefix: &str,
-    keys: &mut Vec<ManualRow>,
-) {
-    for (key, value) in table {
-        let name = format!("{above}{}", key.name);
-        let variable = format!("{prefix}_{}", key.go.to_ascii_uppercase());
-        let default = shown(value);
-        let inner = value.inner();
-        if inner.is_empty() {
-            keys.push(ManualRow {
-                name,
-                default,
-                variable,
-            });
-        } else {
-            list_table(inner, &format!("{name}."), &variable, keys);
-        }
-    }
-}
-
 /// Formats a value on one line: lists of strings without brackets, and strings without quotes.
-fn shown(value: &mut dyn Value) -> String {
-    let mut out = Writer::new("");
-    value.write(&mut out, false);
-    let json: serde_json::Value = serde_json::from_str(&out.finish()).unwrap();
+fn shown(json: serde_json::Value) -> String {
     match json {
         serde_json::Value::Null => String::new(),
         serde_json::Value::String(text) => text,
@@ -114,15 +72,17 @@ fn computed_defaults(config: &Config) -> BTreeMap<&'static str, String> {
 
 /// Returns the keys of every component, indexed by the component's path in the file.
 fn components() -> BTreeMap<String, Vec<ManualRow>> {
-    let mut config = Config::absent(Path::new(""));
+    let config = Config::absent(Path::new(""));
     let computed_defaults = computed_defaults(&config);
-    let mut found = BTreeMap::from([("cluster".to_owned(), list(&config.cluster))]);
-    found.extend(config.components_mut().iter().map(|(at, part)| {
-        (
-            format!("{}.{}", SECTIONS[*at], part.key()),
-            part.manual_rows(),
-        )
-    }));
+    let mut found: BTreeMap<String, Vec<ManualRow>> = BTreeMap::new();
+    for setting in config.settings() {
+        found.entry(setting.section).or_default().push(ManualRow {
+            name: setting.name,
+            default: shown(setting.value),
+            variable: setting.variable,
+        });
+    }
+
     let mut n_computed = 0;
     for (component, keys) in &mut found {
         for key in keys {

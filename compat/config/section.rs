@@ -16,6 +16,7 @@ use cluster_types::{Multiaddr, parse_multiaddr};
 
 use super::declare::TableMapping;
 use super::json::{Json, Kind, Writer};
+use super::settings::{self, Setting};
 use super::unknown::Shape;
 use super::value::{Value, mismatch};
 
@@ -111,9 +112,8 @@ pub(super) trait DynComponent {
     fn write(&self, out: &mut Writer, display: bool);
     fn shape(&self) -> Shape;
 
-    /// Returns the component's keys with their current values, for the manual.
-    #[cfg(test)]
-    fn manual_rows(&self) -> Vec<super::manual::ManualRow>;
+    /// Returns the component's keys with their current values. `section` is its path in the file.
+    fn settings(&self, section: &str) -> Vec<Setting>;
 }
 
 impl<T: Component> DynComponent for Section<T> {
@@ -149,9 +149,8 @@ impl<T: Component> DynComponent for Section<T> {
         shape_of(&mut self.value.to_table(false))
     }
 
-    #[cfg(test)]
-    fn manual_rows(&self) -> Vec<super::manual::ManualRow> {
-        super::manual::list(&self.value)
+    fn settings(&self, section: &str) -> Vec<Setting> {
+        settings::list(&self.value, section)
     }
 }
 

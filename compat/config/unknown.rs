@@ -4,7 +4,9 @@
 //! restricts access.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
+use super::Config;
 use super::json::{Json, Kind};
 
 /// Maximum number of unknown keys that are logged individually. An unrelated JSON file could have
@@ -246,6 +248,19 @@ fn unknown_key_warning(name: &str, prefix: &str, known: &[String]) -> Option<Str
     })
 }
 
+/// Returns the key or section that was probably meant by a path such as `clutser.peer-name`.
+pub fn suggest_key(path: &str) -> Option<String> {
+    let mut known = Vec::new();
+    list(&Config::absent(Path::new("")).shape(), "", &mut known);
+
+    let mut prefix = String::new();
+    for name in path.split('.') {
+        prefix = format!("{}.", suggestion(name, &prefix, &known)?);
+    }
+    prefix.pop();
+    Some(prefix)
+}
+
 /// Suggests a valid key for the unknown key `name` in the object at `prefix`. The candidates are,
 /// in order: a sibling with similar spelling, a sibling that starts with `name`, and a key of the
 /// same name elsewhere.
@@ -280,9 +295,7 @@ fn suggestion<'a>(name: &str, prefix: &str, known: &'a [String]) -> Option<&'a S
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
-    use super::super::{Config, Env, json};
+    use super::super::{Env, json};
     use super::*;
 
     fn found(text: &str) -> Vec<String> {

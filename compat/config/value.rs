@@ -10,6 +10,7 @@ use cluster_types::go::size::{exact_bytes, parse_bytes};
 
 use super::json::{Json, Kind, Writer};
 use super::section::{Env, Key, Table, read_env_table, read_table, shape_of, write_table};
+use super::settings::SettingKind;
 use super::unknown::Shape;
 
 /// The raw value of a configuration key.
@@ -33,8 +34,12 @@ pub(super) trait Value {
         Shape::Any
     }
 
-    /// Returns the nested keys and their values, for the manual.
-    #[cfg(test)]
+    /// Returns the type of the value.
+    fn kind(&self) -> SettingKind {
+        SettingKind::Json
+    }
+
+    /// Returns the nested keys and their values.
     fn inner(&mut self) -> Vec<(Key, &mut dyn Value)> {
         Vec::new()
     }
@@ -58,6 +63,10 @@ fn env_error(name: &str, key: &Key, value: &str, go_type: &str, details: &str) -
 }
 
 impl Value for String {
+    fn kind(&self) -> SettingKind {
+        SettingKind::Text
+    }
+
     fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
         match &json.kind {
             Kind::String(text) => self.clone_from(text),
@@ -94,6 +103,10 @@ impl Default for DefaultTrue {
 }
 
 impl Value for DefaultTrue {
+    fn kind(&self) -> SettingKind {
+        SettingKind::Bool
+    }
+
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         self.0.read(json, table, path)
     }
@@ -112,6 +125,10 @@ impl Value for DefaultTrue {
 }
 
 impl Value for bool {
+    fn kind(&self) -> SettingKind {
+        SettingKind::Bool
+    }
+
     fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
         match json.kind {
             Kind::Bool(value) => *self = value,
@@ -154,6 +171,10 @@ impl Value for bool {
 macro_rules! integer {
     ($type:ty, $go:literal, $signed:literal, $parser:literal) => {
         impl Value for $type {
+            fn kind(&self) -> SettingKind {
+                SettingKind::Number
+            }
+
             fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
                 match &json.kind {
                     Kind::Number(text) => {
@@ -206,6 +227,10 @@ pub(super) struct Size(pub(super) u64);
 const SIZES: &str = "a size is a number of bytes, or one with a unit: 512MB, 2GiB";
 
 impl Value for Size {
+    fn kind(&self) -> SettingKind {
+        SettingKind::Text
+    }
+
     fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
         let text = match &json.kind {
             Kind::Number(text) => *text,
@@ -237,6 +262,10 @@ impl Value for Size {
 }
 
 impl Value for f64 {
+    fn kind(&self) -> SettingKind {
+        SettingKind::Number
+    }
+
     fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
         match &json.kind {
             Kind::Number(text) => {
@@ -305,6 +334,10 @@ fn read_texts(items: &[Json<'_>], table: &str, path: &str) -> Result<Vec<String>
 }
 
 impl Value for Vec<String> {
+    fn kind(&self) -> SettingKind {
+        SettingKind::List
+    }
+
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match &json.kind {
             Kind::Array(items) => *self = read_texts(items, table, path)?,
@@ -336,6 +369,10 @@ impl Value for Vec<String> {
 pub(super) struct StringOrList(pub(super) Vec<String>);
 
 impl Value for StringOrList {
+    fn kind(&self) -> SettingKind {
+        SettingKind::List
+    }
+
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match &json.kind {
             Kind::Array(items) => self.0 = read_texts(items, table, path)?,
@@ -370,12 +407,16 @@ pub(super) trait MapItem: Value + Default {
     /// The Go type of the map, as it appears in errors.
     const GO_MAP: &'static str;
 
+    /// The type of a setting that holds the map.
+    const MAP_KIND: SettingKind;
+
     /// Parses the value part of a `key:value` pair in an environment variable.
     fn from_env(text: &str) -> Self;
 }
 
 impl MapItem for String {
     const GO_MAP: &'static str = "map[string]string";
+    const MAP_KIND: SettingKind = SettingKind::Map;
 
     fn from_env(text: &str) -> Self {
         text.to_owned()
@@ -384,6 +425,7 @@ impl MapItem for String {
 
 impl MapItem for Vec<String> {
     const GO_MAP: &'static str = "map[string][]string";
+    const MAP_KIND: SettingKind = SettingKind::Json;
 
     fn from_env(text: &str) -> Self {
         env_items(text).map(str::to_owned).collect()
@@ -391,6 +433,10 @@ impl MapItem for Vec<String> {
 }
 
 impl<T: MapItem> Value for Map<T> {
+    fn kind(&self) -> SettingKind {
+        T::MAP_KIND
+    }
+
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match &json.kind {
             Kind::Object(entries) => {
@@ -474,7 +520,6 @@ impl<T: Table + Default> Value for Nested<T> {
         shape_of(&mut T::default())
     }
 
-    #[cfg(test)]
     fn inner(&mut self) -> Vec<(Key, &mut dyn Value)> {
         self.0.keys()
     }
@@ -489,6 +534,10 @@ pub(super) struct Nested<T>(pub(super) T);
 pub(super) struct Optional<T>(pub(super) Option<T>);
 
 impl<T: Value + Default> Value for Optional<T> {
+    fn kind(&self) -> SettingKind {
+        T::default().kind()
+    }
+
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match json.kind {
             Kind::Null => Ok(()),
@@ -544,7 +593,6 @@ impl<T: Table + Default> Value for Option<Nested<T>> {
         shape_of(&mut T::default())
     }
 
-    #[cfg(test)]
     fn inner(&mut self) -> Vec<(Key, &mut dyn Value)> {
         self.get_or_insert_default().0.keys()
     }
