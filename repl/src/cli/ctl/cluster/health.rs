@@ -2,6 +2,7 @@
 //! `assume-synced`) and `ipfs gc`.
 
 use std::io::Write as _;
+use std::path::Path;
 
 use cluster_types::GlobalRepoGc;
 use cluster_types::go::system::error_text;
@@ -9,6 +10,7 @@ use cluster_types::go::system::error_text;
 use super::graph::dot;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
+use crate::cli::overwrite::{self, Format};
 
 /// Runs the `health graph` command.
 pub(crate) async fn graph(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -16,7 +18,7 @@ pub(crate) async fn graph(request: &Request<'_>, output: &mut Output<'_>) -> Res
     let text = dot(&graph, request.flags.bool("all-ipfs-peers"));
     match request.flags.string("file") {
         "" => output.raw(&text),
-        path => write_file(path, text.as_bytes()),
+        path => write_graph(path, text.as_bytes(), request.flags.bool("force")),
     }
 }
 
@@ -90,8 +92,11 @@ fn check_gc(gc: &GlobalRepoGc) -> Result<(), Failure> {
     }
 }
 
-/// Creates or truncates a file and writes `content` to it.
-fn write_file(path: &str, content: &[u8]) -> Result<(), Failure> {
+/// Writes a graph to a new file, or over an earlier graph.
+fn write_graph(path: &str, content: &[u8], is_forced: bool) -> Result<(), Failure> {
+    overwrite::check(Path::new(path), Format::PeerGraph, is_forced)
+        .map_err(|cause| Failure::new("creating output file", cause))?;
+
     std::fs::File::create(path)
         .and_then(|mut file| file.write_all(content))
         .map_err(|error| {

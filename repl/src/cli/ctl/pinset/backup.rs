@@ -11,6 +11,7 @@ use futures::StreamExt as _;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
+use crate::cli::overwrite::{self, Format};
 use crate::cli::table::{Command, Flag};
 
 const ERROR_CONTEXT: &str = "making the backup";
@@ -22,6 +23,11 @@ const UNSUPPORTED: &str = "this peer does not offer backups: it runs the Go impl
 const NO_CONTENT: &str =
     "Note: a backup saves no content, only the list of pins. \"archive create\" saves both.";
 
+/// Advice for a user who names the data to save, as with restic.
+const TO_SAVE_FILES: &str = "\"backup\" writes the list of pins into the file that you name. To \
+    store your files in the cluster, use \"add -r PATH\". To save the cluster with its content, \
+    use \"archive create\".";
+
 /// Declares the `backup` command.
 pub(crate) fn backup_command() -> Command {
     command(
@@ -31,7 +37,8 @@ pub(crate) fn backup_command() -> Command {
         "
 Saves the pinset of the contacted peer, as it was at one point in time, while the peer
 keeps running. An existing file is replaced only by a complete backup. If the pinset is
-empty, a file that may hold pins is replaced only with --allow-empty.
+empty, a file that may hold pins is replaced only with --allow-empty. A file that is
+neither a backup nor an export is replaced only with --force.
 
 A backup has no content: it lists the pins, but cannot bring back their files. To save
 both, use \"archive create\".
@@ -41,10 +48,13 @@ a majority of the peers, the backup is saved with a warning on standard error.
 
 Restore it with \"ipfs-cluster-service state import <file>\".
 ",
-        vec![Flag::bool(
-            "allow-empty",
-            "replace the file even if the pinset is empty",
-        )],
+        vec![
+            Flag::bool(
+                "allow-empty",
+                "replace the file even if the pinset is empty",
+            ),
+            Flag::bool("force", "replace the file even if it is not a list of pins"),
+        ],
     )
 }
 
@@ -54,6 +64,8 @@ pub(crate) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         [path] if !path.is_empty() && path != "-" => Path::new(path),
         _ => return Err(Failure::new("", "backup takes the name of one file")),
     };
+
+    check_target(path, request.flags.bool("force"))?;
 
     let unwritable = |cause| {
         Failure::new(
@@ -104,4 +116,14 @@ pub(crate) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         summary.n_pins,
         path.display()
     ))
+}
+
+/// Fails if `path` is the user's own data, and not a place for a backup.
+fn check_target(path: &Path, is_forced: bool) -> Result<(), Failure> {
+    let refusal = |cause| Failure::new(ERROR_CONTEXT, format!("{cause}. {TO_SAVE_FILES}"));
+    if path.is_dir() {
+        return Err(refusal(format!("{} is a directory", path.display())));
+    }
+
+    overwrite::check(path, Format::Pinset, is_forced).map_err(refusal)
 }
