@@ -4,6 +4,9 @@ use cluster_compat::http::listen::{Endpoint, Stream, endpoint};
 use cluster_compat::types::Multiaddr;
 use tracing::info;
 
+/// The label of the web UI's URLs.
+pub(super) const WEB_UI: &str = "The cluster in a browser";
+
 /// Browser URLs, each with a label.
 #[derive(Default)]
 pub(super) struct Addresses(Vec<(&'static str, String)>);
@@ -17,6 +20,12 @@ impl Addresses {
             self.0
                 .push((label, format!("{scheme}://{socket_addr}{path}")));
         }
+    }
+
+    /// Returns the first URL of the web UI.
+    pub(super) fn web_ui(&self) -> Option<&str> {
+        let (_, url) = self.0.iter().find(|(label, _)| *label == WEB_UI)?;
+        Some(url)
     }
 
     pub(super) fn log(&self) {

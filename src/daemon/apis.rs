@@ -24,6 +24,7 @@ use super::{Error, RunArgs};
 pub(super) struct ApiSockets {
     pub(super) rest: Vec<Listener>,
     rest_tunnels: Vec<Tunnel>,
+    remote: Vec<Listener>,
     pinsvc: Vec<Listener>,
     pinsvc_tunnel: Option<Tunnel>,
     proxy: Vec<Listener>,
@@ -43,6 +44,9 @@ impl ApiSockets {
         let rest = bind(rest_addrs, "creating REST API component").await?;
         let rest_tunnels = Tunnel::for_rest(config, network, tasks).await;
         let rest_tunnels = rest_tunnels.map_err(Error::step("creating REST API component"))?;
+
+        let remote_addrs = Some(&config.remote.listen_multiaddress);
+        let remote = bind(remote_addrs, "creating REST API component").await?;
 
         let pinsvc_addrs = config
             .pinsvcapi
@@ -65,6 +69,7 @@ impl ApiSockets {
         Ok(Self {
             rest,
             rest_tunnels,
+            remote,
             pinsvc,
             pinsvc_tunnel,
             proxy,
@@ -95,6 +100,14 @@ impl ApiSockets {
                 );
             }
             apis.spawn("rest api", rest.serve(self.rest, apis.token()));
+        }
+
+        if !self.remote.is_empty() {
+            let remote = Rest::new(&remote_settings(config), folder, Arc::clone(&api));
+            let remote = remote
+                .map_err(Error::step("creating REST API component"))?
+                .layered(layer);
+            apis.spawn("remote rest api", remote.serve(self.remote, apis.token()));
         }
 
         if config.pinsvcapi.present {
@@ -130,6 +143,17 @@ impl ApiSockets {
         }
 
         Ok(())
+    }
+}
+
+/// Returns the settings of the REST API on the addresses of `api.remote`.
+fn remote_settings(config: &Config) -> HttpApi {
+    HttpApi {
+        http_listen_multiaddress: config.remote.listen_multiaddress.clone(),
+        require_token: true,
+        // The host check stops DNS rebinding, which gains nothing without credentials.
+        allowed_hosts: Vec::new(),
+        ..config.restapi.value.clone()
     }
 }
 

@@ -24,12 +24,12 @@ use tokio::sync::mpsc;
 use tracing::{info, warn};
 use tracker::{Tracker, TrackerArgs};
 
-use super::addresses::Addresses;
+use super::addresses::{Addresses, WEB_UI};
 use super::apis::{ApiSockets, bind};
 use super::consensus::{self, ConsensusDeps, StartedConsensus};
 use super::peerstore::PeerstoreWriter;
 use super::takeover::{self, GoDatastore};
-use super::{Error, RunArgs, data, metrics, notify, ports};
+use super::{Error, OnReady, RunArgs, data, metrics, notify, ports};
 
 /// The pin tracker's queues may use `memory_limit` divided by this number. The rest is for the
 /// requests of clients.
@@ -328,7 +328,7 @@ fn browser_addresses(
         let has_tls = config.restapi.tls_paths(folder).is_some();
         addresses.add("REST API", &addr, has_tls, "/id");
         if config.restapi.ui {
-            addresses.add("The cluster in a browser", &addr, has_tls, "/ui/");
+            addresses.add(WEB_UI, &addr, has_tls, "/ui/");
         }
     }
 
@@ -378,7 +378,7 @@ impl RunningPeer {
 
     /// Notifies systemd and logs the browser URLs when the peer is ready. If that takes long, logs
     /// what the peer is waiting for. Never returns.
-    pub(super) async fn announce_and_wait(&self) {
+    pub(super) async fn announce_and_wait(&self, on_ready: OnReady<'_>) {
         if tokio::time::timeout(SLOW_START_WARNING_AFTER, self.cluster.ready())
             .await
             .is_err()
@@ -392,6 +392,7 @@ impl RunningPeer {
         }
 
         self.addresses.log();
+        on_ready(self.addresses.web_ui());
         notify_ready("The peer is ready");
         std::future::pending::<()>().await;
     }

@@ -208,10 +208,18 @@ pub(crate) async fn run_node_with(
     }
 }
 
+/// A function that is called after the log of the startup, with the URL of the web UI, if any.
+pub(crate) type OnReady<'a> = &'a (dyn Fn(Option<&str>) + Sync);
+
 /// Runs a peer until a signal stops it.
 pub async fn run(args: RunArgs) -> Result<Ended, Error> {
+    run_announcing(args, &|_| ()).await
+}
+
+/// Like [`run`], and calls `on_ready` when the peer is ready.
+pub(crate) async fn run_announcing(args: RunArgs, on_ready: OnReady<'_>) -> Result<Ended, Error> {
     let signals = signals::Signals::listen().map_err(Error::step("listening for signals"))?;
-    run_until(args, signals).await
+    supervise(args, signals, |_| std::future::pending(), on_ready).await
 }
 
 /// Like [`run`], with signal handlers that the caller has already installed.
@@ -223,8 +231,18 @@ pub async fn run_until(args: RunArgs, signals: signals::Signals) -> Result<Ended
 /// the peer when a signal arrives or that future completes.
 pub async fn run_beside<F: Future<Output = ()>>(
     args: RunArgs,
+    signals: signals::Signals,
+    foreground: impl FnOnce(Arc<dyn ClusterApi>) -> F,
+) -> Result<Ended, Error> {
+    supervise(args, signals, foreground, &|_| ()).await
+}
+
+/// Builds a peer, waits for a reason to stop it, and stops it.
+async fn supervise<F: Future<Output = ()>>(
+    args: RunArgs,
     mut signals: signals::Signals,
     foreground: impl FnOnce(Arc<dyn ClusterApi>) -> F,
+    on_ready: OnReady<'_>,
 ) -> Result<Ended, Error> {
     tracing::info!(target: "service", "Starting {}", cluster_compat::build());
     allow_open_files();
@@ -252,7 +270,7 @@ pub async fn run_beside<F: Future<Output = ()>>(
             End::NotReady => Err(Error::NotReady),
         },
         () = foreground(Arc::new(running.cluster.clone())) => Ok(Ended::Stopped),
-        () = running.announce_and_wait() => Ok(Ended::Stopped),
+        () = running.announce_and_wait(on_ready) => Ok(Ended::Stopped),
     };
 
     tokio::select! {

@@ -138,6 +138,12 @@ fn listen_settings(config: &Config) -> Vec<ListenSetting<'_>> {
             addrs: &rest.http_listen_multiaddress,
         });
     }
+    listen_settings.push(ListenSetting {
+        step: "creating REST API component",
+        key: "api.remote.listen_multiaddress",
+        variable: "CLUSTER_REMOTE_LISTENMULTIADDRESS",
+        addrs: &config.remote.listen_multiaddress,
+    });
     if pinsvc.present {
         listen_settings.push(ListenSetting {
             step: "creating Pinning Service API component",

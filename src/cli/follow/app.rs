@@ -123,9 +123,9 @@ fn parse_cluster(
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Action, Done> {
     let app = cluster(&name);
-    let rest = parse_flags(&[], &mut Values::default(), args, false)
+    let words = parse_flags(&[], &mut Values::default(), args, false)
         .map_err(|stop| stopped(stop, &Page::Cluster(&app)))?;
-    let mut rest = rest.into_iter();
+    let mut rest = words.iter().cloned();
     let word = rest
         .next()
         .unwrap_or_default()
@@ -141,7 +141,7 @@ fn parse_cluster(
             name,
             command: "info",
             flags: Values::default(),
-            args: Vec::new(),
+            args: words,
         });
     };
 

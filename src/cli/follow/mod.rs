@@ -30,11 +30,12 @@ use base::observe::log::{LogArgs, Program};
 use cluster_compat::client::{Options, RestClient};
 use cluster_compat::config::{Config, Env, Error, Identity};
 use cluster_compat::types::{Multiaddr, parse_multiaddr};
+use cluster_repl::cli::arity;
 
 use self::app::{Action, NAME, Request};
 use super::exit::{self, Failure, failed, print};
 use super::paths;
-use super::table::Values;
+use super::table::{Run, Values};
 
 /// Environment variable that overrides the address of the peer's REST API. Go: `getClient`.
 const API_VARIABLE: &str = "CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS";
@@ -174,6 +175,14 @@ fn start(request: Request, env: &dyn Fn(&str) -> Option<String>) -> Result<(), F
         } => (name, command, flags, args),
     };
 
+    let run = Run {
+        path: vec![command],
+        globals: Values::default(),
+        flags,
+        args,
+    };
+    arity::check(&app::cluster(&name), &run, true)?;
+
     // A name that is an absolute path would replace `parent`.
     let directory = Path::new(&name);
     let directory = directory.strip_prefix("/").unwrap_or(directory);
@@ -185,15 +194,16 @@ fn start(request: Request, env: &dyn Fn(&str) -> Option<String>) -> Result<(), F
     };
 
     if command == "init" {
-        let url = args
+        let url = run
+            .args
             .first()
             .map(|url| url.to_string_lossy().into_owned())
             .unwrap_or_default();
-        return init::init(&follower, &flags, &url);
+        return init::init(&follower, &run.flags, &url);
     }
 
     let runtime = tokio::runtime::Runtime::new().map_err(failed("starting the runtime"))?;
-    let result = runtime.block_on(dispatch(&follower, command, &flags, env));
+    let result = runtime.block_on(dispatch(&follower, command, &run.flags, env));
     // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for
     // it.
     runtime.shutdown_background();

@@ -176,6 +176,7 @@ fn apply_follower_settings(follower: &Follower, config: &mut Config) -> Result<(
         value: api,
     };
 
+    config.remote = Section::default();
     config.pinsvcapi.present = false;
     config.ipfsproxy.present = false;
     config.metrics.value = Metrics {
@@ -224,10 +225,12 @@ mod tests {
         config.metrics.enable_stats = true;
         config.tracing.enable_tracing = true;
         config.restapi.http_listen_multiaddress = vec!["/ip4/0.0.0.0/tcp/9094".parse().unwrap()];
+        config.remote.listen_multiaddress = config.restapi.http_listen_multiaddress.clone();
         let one = follower(folder.path(), &[]);
         apply_follower_settings(&one, &mut config).unwrap();
         assert!(config.cluster.follower_mode && config.consensus() == Some(Consensus::Crdt));
         assert!(config.restapi.present && !config.pinsvcapi.present && !config.ipfsproxy.present);
+        assert!(config.remote.listen_multiaddress.is_empty());
         assert!(!config.metrics.enable_stats && !config.tracing.enable_tracing);
         assert_eq!(
             config.restapi.http_listen_multiaddress,

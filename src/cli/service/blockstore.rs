@@ -16,6 +16,7 @@ pub(super) fn commands() -> Command {
         commands: vec![Command {
             name: "rebuild-index",
             usage: "rebuild the index of the blocks from the pack files",
+            args_usage: " ",
             description: help::REBUILD_INDEX,
             ..Command::default()
         }],

@@ -17,6 +17,10 @@ Start a cluster, then print the command that joins another machine to it:
 $ ipfs-cluster-service up
 $ ipfs-cluster-service invite
 
+Change a setting:
+
+$ ipfs-cluster-service config set cluster.peername nas
+
 Make a configuration, then run the peer:
 
 $ ipfs-cluster-service init
@@ -41,6 +45,7 @@ IPFS proxy in kubo mode, and APIs that accept only this machine's host name,
 localhost and IP addresses. CLUSTER_* environment variables override these
 settings. Later runs keep the configuration, and fail if a flag or the
 invitation contradicts it. The same command line therefore starts the peer again.
+To change a setting later, use \"config set\".
 
 The embedded node stores up to 10 GB and collects garbage automatically.
 --storage sets another limit, and saves it even if the peer exists already. A
@@ -101,7 +106,8 @@ not start with only an \"lmdb\" section.
 pub(super) const EXPORT: &str = "
 Writes the pinset of this peer as JSON, one pin per line, to standard output or
 to a file: for backups and for moving pins to another peer. If the pinset is
-empty, a file that may hold pins is replaced only with --allow-empty.
+empty, a file that may hold pins is replaced only with --allow-empty. A file that
+is neither an export nor a backup is replaced only with --force.
 ";
 
 pub(super) const IMPORT: &str = "

@@ -41,6 +41,7 @@ pub(super) fn commands() -> Command {
             Command {
                 name: "list",
                 usage: "print the IPNS name and the name of each key",
+                args_usage: " ",
                 ..Command::default()
             },
             Command {

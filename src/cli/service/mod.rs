@@ -7,6 +7,7 @@
 
 mod adopt;
 mod blockstore;
+mod config;
 mod demo;
 mod doctor;
 mod domain;
@@ -15,6 +16,7 @@ mod init;
 mod invitation;
 mod invite;
 mod key;
+mod next_steps;
 mod node;
 mod owner;
 mod prompt;
@@ -30,7 +32,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use base::observe::log::{LogArgs, Program};
-use cluster_compat::config::{self, Config, Env, Identity, Lmdb, make_folder};
+use cluster_compat::config::{Config, Env, Error, Identity, Lmdb, make_folder};
+use cluster_repl::cli::arity;
 
 use super::exit::{self, Failure, failed};
 use super::table::{App, Command, Flag, Parsed, Run, Values};
@@ -88,10 +91,7 @@ impl Context {
         self.with_identity(Config::load_to_run(&self.service_json(), &self.env).await)
     }
 
-    fn with_identity(
-        &self,
-        config: Result<Config, config::Error>,
-    ) -> Result<(Config, Identity), Failure> {
+    fn with_identity(&self, config: Result<Config, Error>) -> Result<(Config, Identity), Failure> {
         let operation = "loading configurations";
         let config = config.map_err(failed(operation))?;
         let (identity, is_extracted) =
@@ -128,15 +128,34 @@ pub fn main() -> ExitCode {
     super::set_build_commit();
     let env = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
     let app = app(&paths::home(".ipfs-cluster"));
-    let run = match app.parse(std::env::args_os().skip(1).collect::<Vec<OsString>>(), &env) {
+    let args: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let run = match app.parse(config::normalize(&app, args), &env) {
         Parsed::Done(done) => return exit::done(&done),
         Parsed::Run(run) => run,
     };
+    if let Err(failure) = check_arguments(&app, &run) {
+        return exit::finish(Err(failure));
+    }
 
     match complete::answer(&self::app(Path::new("~/.ipfs-cluster")), &run, false) {
         Some(answer) => exit::finish(answer.map(|text| exit::print(&text))),
         None => exit::finish(start(&run, &env)),
     }
+}
+
+/// Refuses or reports the arguments that a command does not take.
+fn check_arguments(app: &App, run: &Run) -> Result<(), Failure> {
+    match run.path[..] {
+        // These name the flag that was meant. `up` must not quote what may be an invitation.
+        ["up" | "invite"] => Ok(()),
+        ["init" | "daemon" | "state" | "version", ..] => arity::check(app, run, true),
+        _ => arity::check(app, run, false),
+    }
+}
+
+/// Returns whether `--force` stands before or after the command.
+fn is_forced(run: &Run) -> bool {
+    run.globals.bool("force") || run.flags.bool("force")
 }
 
 fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure> {
@@ -191,6 +210,8 @@ async fn dispatch(context: &Context, run: &Run) -> Result<(), Failure> {
         ["up"] => up::run(context, run).await,
         ["invite"] => invite::run(context, run).await,
         ["doctor"] => doctor::run(context, run).await,
+        ["config", "get"] => config::get(context, run).await,
+        ["config", "set"] => config::set(context, run),
         ["init"] => init::run(context, run),
         ["daemon"] => run::run(context, run).await,
         ["node"] => node::run(context).await,
@@ -248,6 +269,7 @@ pub(super) fn app(folder: &Path) -> App {
             Command {
                 name: "up",
                 usage: "Runs a peer with the recommended settings, and creates it if necessary",
+                args_usage: " ",
                 description: help::UP,
                 flags: vec![
                     Flag::string(
@@ -297,6 +319,7 @@ pub(super) fn app(folder: &Path) -> App {
             Command {
                 name: "invite",
                 usage: "Prints the command with which another machine joins this cluster",
+                args_usage: " ",
                 description: help::INVITE,
                 flags: vec![Flag::list(
                     "address",
@@ -307,6 +330,7 @@ pub(super) fn app(folder: &Path) -> App {
             Command {
                 name: "doctor",
                 usage: "Checks this peer and its connections, and suggests fixes",
+                args_usage: " ",
                 description: help::DOCTOR,
                 flags: vec![Flag::string(
                     "cid",
@@ -315,6 +339,7 @@ pub(super) fn app(folder: &Path) -> App {
                 )],
                 ..Command::default()
             },
+            config::commands(),
             Command {
                 name: "init",
                 usage: "Creates a configuration and generates an identity",
@@ -352,6 +377,7 @@ pub(super) fn app(folder: &Path) -> App {
             Command {
                 name: "daemon",
                 usage: "Runs the IPFS Cluster peer",
+                args_usage: " ",
                 flags: vec![
                     Flag::bool(
                         "upgrade, u",
@@ -393,12 +419,14 @@ pub(super) fn app(folder: &Path) -> App {
             Command {
                 name: "node",
                 usage: "Runs the embedded IPFS node alone",
+                args_usage: " ",
                 description: help::NODE,
                 ..Command::default()
             },
             Command {
                 name: "demo",
                 usage: "Runs a cluster of several peers in one process, to try things out",
+                args_usage: " ",
                 description: help::DEMO,
                 flags: vec![
                     Flag::int("peers", "number of peers", 3),
@@ -413,6 +441,7 @@ pub(super) fn app(folder: &Path) -> App {
             Command {
                 name: "version",
                 usage: "Prints the ipfs-cluster version",
+                args_usage: " ",
                 flags: vec![Flag::bool(
                     "all",
                     "also print the version of this implementation",
@@ -437,6 +466,7 @@ fn state_commands() -> Command {
             Command {
                 name: "export",
                 usage: "save the state to a JSON file",
+                args_usage: " ",
                 description: help::EXPORT,
                 flags: vec![
                     Flag::string("file, f", "writes to an output file", ""),
@@ -444,12 +474,17 @@ fn state_commands() -> Command {
                         "allow-empty",
                         "replaces the file even if the pinset is empty",
                     ),
+                    Flag::bool(
+                        "force",
+                        "replaces the file even if it is not a list of pins",
+                    ),
                 ],
                 ..Command::default()
             },
             Command {
                 name: "import",
                 usage: "load the state from a file produced by 'export'",
+                args_usage: "[file]",
                 description: help::IMPORT,
                 flags: vec![
                     force("skips confirmation prompt"),
@@ -475,6 +510,7 @@ fn state_commands() -> Command {
             Command {
                 name: "cleanup",
                 usage: "remove persistent data",
+                args_usage: " ",
                 description: help::CLEANUP,
                 flags: vec![force("skip confirmation prompt")],
                 ..Command::default()
@@ -488,6 +524,7 @@ fn crdt_commands() -> Command {
     let plain = |name, usage| Command {
         name,
         usage,
+        args_usage: " ",
         ..Command::default()
     };
     Command {
@@ -498,11 +535,11 @@ fn crdt_commands() -> Command {
             Command {
                 name: "dot",
                 usage: "Write the CRDT-DAG as DOT file",
-                flags: vec![Flag::string(
-                    "file, f",
-                    "writes to file instead of stdout",
-                    "",
-                )],
+                args_usage: " ",
+                flags: vec![
+                    Flag::string("file, f", "writes to file instead of stdout", ""),
+                    Flag::bool("force", "replaces the file even if it is not such a graph"),
+                ],
                 ..Command::default()
             },
             plain("mark-dirty", "Marks the CRDT-store as dirty"),

@@ -10,10 +10,11 @@ use cluster_compat::backup::may_hold_pins;
 use cluster_compat::config::{Config, Consensus, go_error};
 use cluster_compat::file::open_private;
 use cluster_compat::types::{PeerId, parse_peer_id};
+use cluster_repl::cli::overwrite::{self, Format};
 use state::consensus::Overrides;
 
 use super::owner::as_caller;
-use super::{Context, prompt, release_lock};
+use super::{Context, is_forced, prompt, release_lock};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::Run;
 use crate::daemon::offline::{self, Offline};
@@ -37,6 +38,7 @@ async fn write_export(context: &Context, run: &Run) -> Result<(), Failure> {
     // earlier export.
     let mut source = Exported::open(&config)?;
     let file = run.flags.string("file");
+    protect_other_file(run, Format::Pinset)?;
     protect_earlier_export(&mut source, file, run.flags.bool("allow-empty"))?;
 
     let create = |path: &Path| open_private(File::options().write(true).truncate(true), path);
@@ -46,6 +48,13 @@ async fn write_export(context: &Context, run: &Run) -> Result<(), Failure> {
 
     tracing::info!(target: "service", n_pins, "state successfully exported");
     Ok(())
+}
+
+/// Fails if `--file` names an existing file that is not in `format`.
+fn protect_other_file(run: &Run, format: Format) -> Result<(), Failure> {
+    let path = Path::new(run.flags.string("file"));
+    as_caller(|| overwrite::check(path, format, is_forced(run)).map_err(std::io::Error::other))
+        .map_err(failed("creating output file"))
 }
 
 /// Fails if `file` may hold pins, and would be replaced by an empty or incomplete pinset.
@@ -246,6 +255,7 @@ fn run_crdt_command(config: &Config, run: &Run, command: &str) -> Result<(), Fai
             ));
         }
         "dot" => {
+            protect_other_file(run, Format::CrdtGraph)?;
             let out = output(run.flags.string("file"), |path| File::create(path))?;
             open(config)?.dot(out).map_err(failed("generating graph"))?;
         }

@@ -17,7 +17,15 @@ const ENVIRONMENT_FILE: &str = "/etc/default/ipfs-cluster";
 
 /// The commands that work on an existing peer. The others create or run one, so they never choose
 /// the unit's directory.
-const MANAGING: [&str; 6] = ["doctor", "invite", "state", "key", "blockstore", "adopt"];
+const MANAGING: [&str; 7] = [
+    "config",
+    "doctor",
+    "invite",
+    "state",
+    "key",
+    "blockstore",
+    "adopt",
+];
 
 /// Returns the context of `command`, and whether its directory is the unit's. `is_chosen` says that
 /// the user has named `folder`.
@@ -208,7 +216,7 @@ mod tests {
         std::fs::write(&file, "CLUSTER_OF_THE_UNIT=yes\n").unwrap();
         assert_eq!(find(false, "doctor").folder, home);
         create_peer(&service);
-        for command in ["doctor", "invite", "state"] {
+        for command in ["config", "doctor", "invite", "state"] {
             let context = find(false, command);
             assert_eq!(
                 (&context.folder, context.env.get("CLUSTER_OF_THE_UNIT")),

@@ -18,7 +18,7 @@ use super::invitation::{self, Invitation, consensus_name, parse_consensus};
 use super::invite::is_host_name;
 use super::run::check_sections;
 use super::storage::{self, LIMIT_VARIABLE, StorageLimit};
-use super::{Context, NAME, init, release_lock};
+use super::{Context, NAME, init, next_steps, release_lock};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::{Run, Values};
 use crate::daemon::{self, RunArgs};
@@ -97,7 +97,9 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
         embedded: false,
         follows: false,
     };
-    daemon::run(args).await.map(drop).map_err(|cause| Failure {
+    let on_ready = |web_ui: Option<&str>| print(&next_steps::text(context, web_ui));
+    let ended = daemon::run_announcing(args, &on_ready).await;
+    ended.map(drop).map_err(|cause| Failure {
         line: cause.to_string(),
         code: 1,
     })
@@ -122,8 +124,8 @@ fn name_missing_identity(context: &Context, failure: Failure) -> Failure {
 /// Returns what to do if the request contradicts the saved configuration.
 fn conflict_advice(context: &Context, request: &Request) -> String {
     let mut advice = format!(
-        "Change the command, the CLUSTER_* environment variables or {}. For a new peer, choose \
-         another directory with --config.",
+        "Change the command, the CLUSTER_* environment variables or {} (with `{NAME} config \
+         set`). For a new peer, choose another directory with --config.",
         context.service_json().display()
     );
     if request.invitation.is_some() {
@@ -550,9 +552,9 @@ fn summary(
     });
 
     if config.cluster.disable_repinning {
-        lines.push(
-            "Repair is off. To turn it on, set cluster.disable_repinning to false.".to_owned(),
-        );
+        lines.push(format!(
+            "Repair is off. To turn it on, run `{NAME} config set cluster.disable_repinning false`."
+        ));
     }
 
     let is_restricted = config.consensus() == Some(Consensus::Crdt) && !config.crdt.trust_all;
@@ -560,8 +562,7 @@ fn summary(
         // These settings may change after the join, so a difference must not prevent a restart.
         if invitation.replication != factors(config) {
             lines.push(
-                "Warning: the invitation has other replication factors. The peer keeps its own."
-                    .to_owned(),
+                "The invitation has other replication factors. The peer keeps its own.".to_owned(),
             );
         }
         let own_trusted = is_restricted.then_some(&config.crdt.trusted_peers);
@@ -580,7 +581,7 @@ fn summary(
     }
 
     lines.push(format!(
-        "To add a machine, run `{NAME} invite`. If something fails, run `{NAME} doctor`.\n"
+        "If the peer does not become ready, run `{NAME} doctor`.\n"
     ));
     lines.join("\n")
 }

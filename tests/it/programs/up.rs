@@ -796,3 +796,64 @@ async fn index_is_rebuilt_only_for_a_stopped_node() {
     std::fs::remove_file(machine.dir.path().join("service.json")).unwrap();
     assert!(machine.run(&REBUILD, 0).contains("Rebuilt the index: "));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn next_steps_follow_the_log_of_the_start() {
+    let mut machine = Machine::new();
+    machine.up(&["--private"], &[]).await;
+    machine
+        .wait_until("the advice is printed", async || {
+            machine.read("log").contains("Open the web UI")
+        })
+        .await;
+
+    let log = machine.read("log");
+    let (_, advice) = log.split_once("Files in a browser").unwrap();
+    let add = format!("--host http://127.0.0.1:{} add FILE", machine.rest_port);
+    assert!(
+        advice.contains(&add) && advice.contains(" invite\n"),
+        "{log}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn remote_port_needs_a_token_and_the_local_one_does_not() {
+    let mut machine = Machine::new();
+    machine.up(&["--private"], &[]).await;
+    let port = free_port();
+    let key = "api.remote.listen_multiaddress";
+    let report = machine.run(&["config", "set", key, &on_loopback(port)], 0);
+    assert!(report.contains("Restart the peer"), "{report}");
+    machine.up(&["--private"], &[]).await;
+
+    let url = format!(
+        "http://127.0.0.1:{}/tokens?name=a&scope=read",
+        machine.rest_port
+    );
+    let created = client().post(url).send().await.unwrap();
+    let created: Value = serde_json::from_str(&created.text().await.unwrap()).unwrap();
+    let token = created["token"].as_str().unwrap();
+
+    let request = || {
+        client()
+            .get(format!("http://127.0.0.1:{port}/id"))
+            .header("host", "nas.example")
+    };
+    assert_eq!(request().send().await.unwrap().status(), 401);
+    assert_eq!(
+        request().bearer_auth(token).send().await.unwrap().status(),
+        200
+    );
+}
+
+#[test]
+fn further_arguments_are_reported_but_an_invitation_is_not_quoted() {
+    let machine = Machine::new();
+    assert!(machine.run(&["version", "surplus"], 0).contains("surplus"));
+    assert!(
+        machine
+            .run(&["key", "list", "surplus"], 1)
+            .contains("surplus")
+    );
+    assert!(!machine.run(&["up", "surplus"], 1).contains("surplus"));
+}

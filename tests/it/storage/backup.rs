@@ -247,7 +247,8 @@ async fn raft_backup_warns_if_no_quorum_confirms_it() {
 async fn failed_backup_keeps_the_previous_file() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("pins.backup");
-    fs::write(&file, "earlier").unwrap();
+    let earlier = r#"{"ipfs_cluster_backup":1,"peer":"earlier"}"#;
+    fs::write(&file, earlier).unwrap();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let host = format!(
         "/ip4/127.0.0.1/tcp/{}",
@@ -288,9 +289,48 @@ async fn failed_backup_keeps_the_previous_file() {
             !output.status.success() && String::from_utf8_lossy(message).contains(expected),
             "{output:?}"
         );
-        assert_eq!(fs::read_to_string(&file).unwrap(), "earlier");
+        assert_eq!(fs::read_to_string(&file).unwrap(), earlier);
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_of_another_format_is_replaced_only_by_force() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = peer_of("lmdb", &daemon, |_| {});
+    import(&peer, "pins", 1);
+    let host = format!("/unix{}", peer.path("rest").display());
+    let file = peer.path("thesis.pdf").display().to_string();
+
+    let check = |program: &dyn Fn(&[&str]) -> Output, args: &[&str]| {
+        fs::write(&file, "%PDF").unwrap();
+        let refused = program(args);
+        assert!(!refused.status.success());
+        assert!(String::from_utf8_lossy(&refused.stderr).contains("--force"));
+        assert_eq!(fs::read_to_string(&file).unwrap(), "%PDF");
+
+        succeeded(program(&[args, &["--force"]].concat()));
+        succeeded(program(args));
+    };
+    check(
+        &|args| peer.service(args),
+        &["state", "export", "-f", &file],
+    );
+    check(
+        &|args| peer.service(args),
+        &["state", "crdt", "dot", "-f", &file],
+    );
+
+    peer.start().await;
+    let ctl = |args: &[&str]| {
+        let mut ctl = std::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
+        ctl.args(["--host", &host]).args(args).output().unwrap()
+    };
+    check(&ctl, &["backup", &file]);
+    check(&ctl, &["health", "graph", "--file", &file]);
+
+    let refusal = String::from_utf8(ctl(&["backup", "."]).stderr).unwrap();
+    assert!(refusal.contains("add -r") && refusal.contains("archive create"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

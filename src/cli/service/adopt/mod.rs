@@ -144,15 +144,9 @@ fn on_threads(
 }
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
-    let dir = match &run.args[..] {
-        [] => std::env::var_os("IPFS_PATH").map_or_else(|| paths::home(".ipfs"), PathBuf::from),
-        [dir] => PathBuf::from(dir),
-        _ => {
-            return Err(Failure::new(
-                OPERATION,
-                "give one directory, and put the flags before it",
-            ));
-        }
+    let dir = match run.args.first() {
+        Some(dir) => PathBuf::from(dir),
+        None => std::env::var_os("IPFS_PATH").map_or_else(|| paths::home(".ipfs"), PathBuf::from),
     };
     let dir = std::path::absolute(&dir)
         .map_err(in_file(&dir))

@@ -115,9 +115,6 @@ impl Report {
 }
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
-    if !run.args.is_empty() {
-        return Err(Failure::new(OPERATION, "doctor takes no arguments"));
-    }
     let cid = cid_flag(run)?;
 
     let mut report = Report::default();
