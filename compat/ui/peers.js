@@ -46,8 +46,8 @@ export function peers({ root, signal, onEvent }) {
   const list = table('Peers', ['Name', 'State', 'Free space', 'Waiting', 'Failed pins', 'Connected to'],
     (/** @type {Row} */ row) => row.id, cells);
   const drawing = el('div');
-  const others = el('div');
-  root.append(el('h1', {}, 'Peers'), tiles, list.node, others, drawing);
+  const joining = howToJoin();
+  root.append(el('h1', {}, 'Peers'), tiles, list.node, joining, drawing);
   const known = { ...nothing };
 
   function draw() {
@@ -62,8 +62,7 @@ export function peers({ root, signal, onEvent }) {
       summary ? problemTile(summary) : tile('Problems', '…'));
     list.draw(rows, 'Asking the peers');
     fill(drawing, ...picture(rows));
-    fill(others, rows.length === 1 && may('admin') && el('p', { class: 'soft' },
-      'This is the only peer. To get an invitation for another, run ', el('code', {}, 'ipfs-cluster-service invite'), ' on its machine.'));
+    joining.hidden = !may('admin');
   }
 
   // The requests are independent, so an unresponsive peer delays only the figures that depend on it.
@@ -100,6 +99,15 @@ export function peers({ root, signal, onEvent }) {
   onEvent(renew);
   const timer = setInterval(renew, 15000);
   signal.addEventListener('abort', () => clearInterval(timer));
+}
+
+/** Explains how to add a machine. The page cannot show an invitation, because no API serves the cluster secret. */
+function howToJoin() {
+  return el('div', {}, el('h2', {}, 'Add a machine'), el('div', { class: 'card' },
+    el('p', {}, 'Run ', el('code', {}, 'ipfs-cluster-service invite'), ' on a machine of this cluster. It prints one command. ',
+      'Run that command on the new machine, which then appears in this list.'),
+    el('p', { class: 'soft' }, 'The command contains the cluster secret, so treat it like a password. ',
+      'While every peer stores every pin, a new machine adds a copy, but no space.')));
 }
 
 /** @param {Row} row */

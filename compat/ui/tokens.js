@@ -8,6 +8,16 @@ import { apiDuration } from './values.js';
 
 /** @typedef {import('./types.js').Token} Token */
 
+/** What a token of each scope allows, and whom it suits. @type {Record<string, string>} */
+const SCOPES = {
+  read: 'Lists and downloads all files, and changes nothing. For monitoring.',
+  add: 'Also uploads and pins, but cannot remove. For a backup job.',
+  write: 'Also edits, removes and publishes. For a person who manages the files.',
+  admin: 'Does everything, including managing peers and tokens. For you.',
+  own: 'Uploads, and sees and removes only its own files. For a friend.',
+  publish: 'Publishes only the sites that you name. For a CI job.',
+};
+
 /** @param {import('./types.js').View} view */
 export function tokens({ root, signal }) {
   const secret = el('div', { role: 'status' });
@@ -26,7 +36,9 @@ export function tokens({ root, signal }) {
   });
   const create = action('Create token', renew, async () => {
     const name = el('input', { name: 'name', required: true, maxlength: 64, autocomplete: 'off' });
-    const scope = el('select', { name: 'scope' }, ['read', 'add', 'write', 'admin', 'own', 'publish'].map((one) => el('option', {}, one)));
+    const scope = el('select', { name: 'scope', 'aria-describedby': 'scopes' }, Object.keys(SCOPES).map((one) => el('option', {}, one)));
+    const meanings = el('div', { id: 'scopes', class: 'soft' },
+      Object.entries(SCOPES).map(([one, meaning]) => el('div', {}, el('strong', {}, one), `: ${meaning}`)));
     const lifetime = el('input', { name: 'lifetime', placeholder: '12h or 30d', autocomplete: 'off' });
     const published = el('input', { name: 'publish', placeholder: 'docs, blog', autocomplete: 'off' });
     const publishedField = field('Names that it may publish', published);
@@ -36,7 +48,7 @@ export function tokens({ root, signal }) {
     };
     scope.addEventListener('change', showScope);
     showScope();
-    const fields = [field('Name', name), field('Scope', scope), publishedField, field('Lifetime (optional)', lifetime)];
+    const fields = [field('Name', name), field('Scope', scope), meanings, publishedField, field('Lifetime (optional)', lifetime)];
     return formDialog('Create a token', 'A token gives a program or a person limited access to the API.', 'Create', fields, async () => {
       const query = new URLSearchParams({ name: name.value.trim() });
       if (scope.value === 'publish') query.set('publish', published.value.trim().split(/[\s,]+/).join(','));

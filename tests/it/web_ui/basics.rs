@@ -160,6 +160,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.wait("location.pathname === '/ui/'");
     browser.wait("document.querySelector('[data-health]')");
     browser.go("#/peers");
+    browser.wait_for("ipfs-cluster-service invite");
     browser.wait("[...document.querySelectorAll('tbody tr')].filter((row) => row.innerText.includes('online')).length === 3");
     browser.wait("document.getElementById('live').textContent === 'Live'");
 

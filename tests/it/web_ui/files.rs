@@ -74,6 +74,7 @@ fn use_token(browser: &mut Browser, token: &str) {
 fn create_token(browser: &mut Browser, scope: &str, published: &str) -> String {
     browser.go("#/tokens");
     browser.press("Create token");
+    browser.wait_for("sees and removes only its own files");
     browser.fill("#question [name=name]", "guest");
     browser.eval(&format!(
         "{{ const form = document.querySelector('#question form').elements; form.scope.value = '{scope}'; \
