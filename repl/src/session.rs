@@ -444,8 +444,16 @@ impl Session {
             screen: &self.screen,
         };
 
-        let run =
-            &resolve::resolve_arguments(host, &local_paths::expand(run, words)?, pipe).await?;
+        let run = local_paths::expand(run, words)?;
+        if let Err(refusal) = catalog::check_arity(&self.app, &run) {
+            // A script must not run the lines after `exit 1`.
+            if run.path == ["exit"] {
+                self.keep_going = false;
+            }
+            return Err(CommandError::Usage(refusal));
+        }
+
+        let run = &resolve::resolve_arguments(host, &run, pipe).await?;
         let args: Vec<_> = run.args.iter().map(|arg| arg.to_string_lossy()).collect();
         let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
 

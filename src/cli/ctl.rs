@@ -9,10 +9,12 @@
 
 mod libp2p;
 
+use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use base::observe::log;
+use cluster_repl::cli::arity;
 use cluster_repl::cli::ctl::output::{Failure, Output};
 use cluster_repl::cli::ctl::{app, blame_host_variable, connect, run_archive, run_command};
 
@@ -20,22 +22,14 @@ pub(in crate::cli) use self::libp2p::dialer;
 use crate::cli::table::Parsed;
 use crate::cli::{complete, exit, offers};
 
+const NOTHING_CHECKED: &str =
+    "Nothing was checked. To check the cluster, run \"ipfs-cluster-ctl health summary\".\n";
+
 /// Runs `ipfs-cluster-ctl` with the arguments of the process.
 pub fn main() -> ExitCode {
     super::set_build_commit();
     let env = |name: &str| std::env::var(name).ok();
-    let mut args: Vec<_> = std::env::args_os().skip(1).collect();
-
-    // Scripts get the help page for a bare `health`, as from the Go implementation.
-    let wants_summary = std::io::stdout().is_terminal()
-        && app()
-            .globals(args.clone(), &env)
-            .is_ok_and(|(_, rest)| rest == ["health"]);
-    if wants_summary {
-        args.push("summary".into());
-    }
-
-    let run = match app().parse(args, &env) {
+    let run = match parse(std::env::args_os().skip(1).collect(), &env) {
         Parsed::Done(done) => return exit::done(&done),
         Parsed::Run(run) => run,
     };
@@ -44,6 +38,7 @@ pub fn main() -> ExitCode {
         return exit::finish(offers::print(&app(), &line, &env, &dialer));
     }
     if let Some(answer) = complete::answer(&app(), &run, true) {
+        let answer = arity::check(&app(), &run, false).and(answer);
         return exit::finish(answer.map(|text| exit::print(&text)));
     }
 
@@ -86,6 +81,24 @@ pub fn main() -> ExitCode {
     // it.
     runtime.shutdown_background();
     ExitCode::from(code)
+}
+
+/// Parses the command line. A bare `health` shows the summary on a terminal. Scripts get Go's help
+/// page and exit code, so they also get a warning.
+fn parse(args: Vec<OsString>, env: &dyn Fn(&str) -> Option<String>) -> Parsed {
+    let app = app();
+    let mut done = match app.parse(args.clone(), env) {
+        Parsed::Done(done) if done.code == 0 => done,
+        other => return other,
+    };
+
+    if let Parsed::Run(run) = app.parse([args, vec!["summary".into()]].concat(), env) {
+        if std::io::stdout().is_terminal() {
+            return Parsed::Run(run);
+        }
+        done.stderr.push_str(NOTHING_CHECKED);
+    }
+    Parsed::Done(done)
 }
 
 /// Sets up logging. The interactive shell draws on the terminal, so it logs only if the user asks

@@ -25,6 +25,18 @@ pub struct App {
     pub needs_command: bool,
 }
 
+impl App {
+    /// Returns the command or group at `path`.
+    pub(crate) fn command(&self, path: &[&str]) -> Option<&Command> {
+        let (name, above) = path.split_last()?;
+        let siblings = match above {
+            [] => &self.commands,
+            _ => &self.command(above)?.commands,
+        };
+        siblings.iter().find(|command| command.name == *name)
+    }
+}
+
 /// The declaration of a command or of a group of subcommands.
 #[derive(Debug, Clone, Default)]
 pub struct Command {
@@ -33,6 +45,7 @@ pub struct Command {
     /// One-line summary of the command.
     pub usage: &'static str,
     /// Synopsis of the positional arguments. If it is empty, the help page shows `[arguments...]`.
+    /// It also declares [how many the command takes](super::arity).
     pub args_usage: &'static str,
     /// Long description for the help page. It starts and ends with a newline.
     pub description: &'static str,

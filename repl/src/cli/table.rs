@@ -1,8 +1,8 @@
 //! The table-driven command-line parser. The same declarations drive parsing, help pages and tests.
 //!
 //! Syntax and error messages match Go's `flag` package and urfave/cli v1. `-name` is equivalent to
-//! `--name`, short flags cannot be bundled, a command's flags may appear anywhere among its
-//! arguments, and `--` ends the flags.
+//! `--name`, a command's flags may appear anywhere among its arguments, and `--` ends the flags.
+//! `habits` adds further spellings, and hints.
 //!
 //! Parsing has no side effects. [`App::parse`] returns either the command to run, or text to print
 //! with an exit code.
@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 pub use super::declare::{App, Command, Flag, Kind};
+use super::habits::{hints, spelling};
 use super::help;
 pub use super::values::Values;
 
@@ -107,13 +108,18 @@ pub fn parse_flags(
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (body, None),
         };
-        let Some(flag) = flags.iter().find(|flag| flag.names.contains(&name)) else {
+        let Some(flag) = spelling::find(flags, name) else {
             if name == "help" || name == "h" {
                 return Err(Stop::Help);
             }
-            return Err(Stop::Usage(format!(
-                "flag provided but not defined: -{name}"
-            )));
+
+            let switches = spelling::bundle(flags, &text)
+                .ok_or_else(|| Stop::Usage(format!("flag provided but not defined: -{name}")))?;
+            for switch in switches {
+                values.put_bool(switch.name(), true);
+                values.mark_as_argument(switch);
+            }
+            continue;
         };
 
         let value = match (inline, &flag.kind) {
@@ -180,6 +186,25 @@ enum Page<'a> {
     Leaf(&'a [&'a Command]),
 }
 
+impl Page<'_> {
+    fn names(&self) -> Vec<&'static str> {
+        match self {
+            Self::App => Vec::new(),
+            Self::Group(path) | Self::Leaf(path) => {
+                path.iter().map(|command| command.name).collect()
+            }
+        }
+    }
+
+    /// Returns the words with which Go begins a usage error.
+    fn error_prefix(&self) -> &'static str {
+        match self {
+            Self::Leaf(_) => "Incorrect Usage:",
+            Self::App | Self::Group(_) => "Incorrect Usage.",
+        }
+    }
+}
+
 impl App {
     /// Parses a command line. `args` excludes the program name.
     pub fn parse(&self, args: Vec<OsString>, env: &dyn Fn(&str) -> Option<String>) -> Parsed {
@@ -190,6 +215,7 @@ impl App {
     }
 
     fn walk(&self, args: Vec<OsString>, env: &dyn Fn(&str) -> Option<String>) -> Result<Run, Done> {
+        let args = spelling::with_globals_first(self, args);
         let (globals, rest) = self.globals(args, env)?;
         self.descend(globals, rest)
     }
@@ -207,8 +233,7 @@ impl App {
         let mut own = self.flags.clone();
         own.push(Flag::bool("version, v", ""));
         globals.declare("version");
-        let rest = parse_flags(&own, &mut globals, args, false)
-            .map_err(|stop| self.stop_output(stop, &Page::App))?;
+        let rest = self.flags_of(&Page::App, &own, &mut globals, &args)?;
 
         if globals.bool("version") {
             return Err(printed(format!("{} version {}\n", self.name, self.version)));
@@ -238,24 +263,16 @@ impl App {
 
             let word = rest.remove(0).to_string_lossy().into_owned();
             if word == "help" || word == "h" {
-                return Err(self.help_on(&path, commands, &page, rest.first()));
+                return Err(self.help_on(&path, commands, &page, &rest));
             }
             let Some(command) = commands.iter().find(|command| command.name == word) else {
-                if path.is_empty() && self.needs_command {
-                    return Err(Done {
-                        stdout: self.page(&page),
-                        code: 1,
-                        ..Done::default()
-                    });
-                }
-                return Err(unknown_command(&word, commands));
+                return Err(self.refuse_command(&page, &word, commands));
             };
 
             path.push(command);
             if command.commands.is_empty() {
                 let mut flags = Values::defaults(&command.flags);
-                let args = parse_flags(&command.flags, &mut flags, rest, true)
-                    .map_err(|stop| self.stop_output(stop, &Page::Leaf(&path)))?;
+                let args = self.flags_of(&Page::Leaf(&path), &command.flags, &mut flags, &rest)?;
                 let path = path.iter().map(|command| command.name).collect();
                 return Ok(Run {
                     path,
@@ -265,10 +282,59 @@ impl App {
                 });
             }
 
-            rest = parse_flags(&[], &mut Values::default(), rest, false)
-                .map_err(|stop| self.stop_output(stop, &Page::Group(&path)))?;
+            rest = self.flags_of(&Page::Group(&path), &[], &mut Values::default(), &rest)?;
             commands = &command.commands;
         }
+    }
+
+    /// Parses the flags of the program, a group or a command. If there is a hint for an unknown
+    /// flag, it replaces the help page.
+    fn flags_of(
+        &self,
+        page: &Page<'_>,
+        flags: &[Flag],
+        values: &mut Values,
+        args: &[OsString],
+    ) -> Result<Vec<OsString>, Done> {
+        let is_leaf = matches!(page, Page::Leaf(_));
+        let reason = match parse_flags(flags, values, args.to_vec(), is_leaf) {
+            Ok(rest) => return Ok(rest),
+            Err(Stop::Usage(reason)) => reason,
+            Err(stop) => return Err(self.stop_output(stop, page)),
+        };
+
+        if let Some(hint) = hints::for_flag(self, &page.names(), flags, args) {
+            return Err(Done {
+                stdout: format!("{} {reason}\n", page.error_prefix()),
+                stderr: format!("{hint}\n"),
+                code: 1,
+            });
+        }
+
+        let mut done = self.stop_output(Stop::Usage(reason), page);
+        if let Some(name) = hints::nearest_flag(flags, args) {
+            done.stdout.push_str(&format!("Did you mean --{name}?\n"));
+        }
+        Err(done)
+    }
+
+    /// Returns the error for a `word` that is none of `commands`.
+    fn refuse_command(&self, page: &Page<'_>, word: &str, commands: &[Command]) -> Done {
+        let prints_help = matches!(page, Page::App) && self.needs_command;
+        let mut done = match hints::for_command(self, &page.names(), word) {
+            Some(hint) => {
+                let mut done = no_topic(word);
+                done.stderr.push_str(&format!("{hint}\n"));
+                done
+            }
+            None if prints_help => printed(self.page(page)),
+            None => unknown_command(word, commands),
+        };
+
+        if prints_help {
+            done.code = 1;
+        }
+        done
     }
 
     /// Handles `help` and `help COMMAND`. If `COMMAND` is a command group, its page uses the layout
@@ -278,15 +344,19 @@ impl App {
         path: &[&'a Command],
         commands: &'a [Command],
         page: &Page<'_>,
-        topic: Option<&OsString>,
+        topics: &[OsString],
     ) -> Done {
-        let Some(topic) = topic else {
+        let Some((topic, below)) = topics.split_first() else {
             return printed(self.page(page));
         };
         let topic = topic.to_string_lossy();
         match commands.iter().find(|command| command.name == topic) {
             Some(command) => {
                 let path: Vec<&Command> = path.iter().copied().chain([command]).collect();
+                let is_named = |sub: &Command| below.first().is_some_and(|word| word == sub.name);
+                if command.commands.iter().any(is_named) {
+                    return self.help_on(&path, &command.commands, page, below);
+                }
                 printed(self.page(&Page::Leaf(&path)))
             }
             None => unknown_command(&topic, commands),
@@ -295,22 +365,18 @@ impl App {
 
     fn stop_output(&self, stop: Stop, page: &Page<'_>) -> Done {
         let help = self.page(page);
-        let mark = if matches!(page, Page::Leaf(_)) {
-            ':'
-        } else {
-            '.'
-        };
+        let prefix = page.error_prefix();
 
         let stdout = match stop {
             Stop::Help => return printed(help),
             Stop::Value { reason, advice } => {
-                format!("Incorrect Usage{mark} {reason}\n{advice}.\n")
+                format!("{prefix} {reason}\n{advice}.\n")
             }
             Stop::TwoForms(text) => match page {
                 Page::Leaf(_) => format!("Incorrect Usage: {text}\n\n{help}"),
                 Page::App | Page::Group(_) => format!("{text}\n{help}"),
             },
-            Stop::Usage(reason) => format!("Incorrect Usage{mark} {reason}\n\n{help}"),
+            Stop::Usage(reason) => format!("{prefix} {reason}\n\n{help}"),
         };
 
         Done {
@@ -662,6 +728,7 @@ mod tests {
             ("peers", "prog peers - group"),
             ("peers -h", "prog peers - group"),
             ("peers help", "prog peers - group"),
+            ("help peers ls", "prog peers ls - lists"),
             ("peers h ls", "prog peers ls - lists"),
         ] {
             let done = done(line);

@@ -3,8 +3,10 @@
 
 use std::ffi::OsString;
 
+use crate::cli::arity::Surplus;
 use crate::cli::ctl;
 use crate::cli::declare::command;
+use crate::cli::habits::hints;
 use crate::cli::table::{App, Command, Flag, Run, Stop, Values, nearest, parse_flags};
 use crate::render::view::excerpt;
 use crate::shell::parse::Word;
@@ -112,7 +114,7 @@ fn shell_commands() -> Vec<Command> {
         ),
         command(
             "watch",
-            "COMMAND",
+            "COMMAND...",
             "Run a command repeatedly",
             "
 Changed lines are marked with *. With --until STATUS, watch ends when all peers have
@@ -128,7 +130,7 @@ that status. With --until TEXT, it ends when the output contains the text.
         ),
         command(
             "pins",
-            "[where CONDITION] [sort FIELD [desc]] [limit N]",
+            "[where CONDITION...] [sort FIELD [desc]] [limit N]",
             "List or search the pinset",
             WHERE,
             vec![],
@@ -150,7 +152,7 @@ that status. With --until TEXT, it ends when the output contains the text.
         ),
         command(
             "find",
-            "TEXT",
+            "TEXT...",
             "Search pins by part of their name, metadata or CID",
             "",
             vec![],
@@ -234,7 +236,7 @@ Flags of this program, such as --basic-auth, apply to it too.
         ),
         command(
             "history",
-            "[TEXT]",
+            "[TEXT...]",
             "List the lines that you typed",
             "",
             vec![],
@@ -327,6 +329,23 @@ pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
     (writes(path) && !is_excepted) || path == ["errors"]
 }
 
+/// Returns whether the shell runs a command of ctl once for each argument.
+pub(crate) fn repeats(path: &[&str]) -> bool {
+    matches!(
+        path,
+        ["pin", "add" | "rm" | "ls" | "edit" | "move"] | ["recover" | "sync" | "why"]
+    )
+}
+
+/// Fails if a command has more arguments than it takes in the shell.
+pub(crate) fn check_arity(app: &App, run: &Run) -> Result<(), String> {
+    // Scripts end with `exit 0`, which asks for what `exit` does.
+    if repeats(&run.path) || (run.path == ["exit"] && run.args == ["0"]) {
+        return Ok(());
+    }
+    Surplus::of(app, run).map_or(Ok(()), |surplus| Err(surplus.refusal()))
+}
+
 /// Looks up the command that `words` name and parses its flags. Errors are one-line messages.
 pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     let texts: Vec<String> = words.iter().map(Word::to_string).collect();
@@ -355,7 +374,7 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
             name => name,
         };
         let Some(command) = commands.iter().find(|command| command.name == name) else {
-            return Err(unknown_command(&at, name, commands));
+            return Err(unknown_command(app, &path, name, commands));
         };
 
         rest = others;
@@ -381,10 +400,12 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
         )),
         Err(Stop::Usage(reason) | Stop::TwoForms(reason)) => {
             let name = path.join(" ");
-            Err(format!(
-                "{name}: {}; help {name} shows its flags",
-                excerpt(&reason, 200)
-            ))
+            let reason = excerpt(&reason, 200);
+            let args: Vec<OsString> = rest.iter().map(OsString::from).collect();
+            Err(match hints::for_flag(app, &path, &command.flags, &args) {
+                Some(hint) => format!("{name}: {reason}. {hint}"),
+                None => format!("{name}: {reason}; help {name} shows its flags"),
+            })
         }
     }
 }
@@ -453,14 +474,17 @@ fn parse_watch_flags(
     Ok(rest)
 }
 
-fn unknown_command(at: &str, name: &str, commands: &[Command]) -> String {
+fn unknown_command(app: &App, path: &[&str], name: &str, commands: &[Command]) -> String {
     let shown = excerpt(name, 40);
     let nearest = nearest(name, commands.iter().map(|command| command.name));
-    let group = if at.is_empty() {
+    let group = if path.is_empty() {
         String::new()
     } else {
-        format!(" {at}")
+        format!(" {}", path.join(" "))
     };
+    if let Some(hint) = hints::for_command(app, path, name) {
+        return format!("there is no command{group} {shown}. {hint}");
+    }
 
     match nearest {
         Some(near) => format!("there is no command{group} {shown}; did you mean{group} {near}?"),

@@ -27,7 +27,9 @@ const KEY: &str =
 
 /// The recorded commands, by recording name and step number, whose results deliberately differ from
 /// Go's. `compat/DEVIATIONS.md` gives the reasons.
-const DEVIATIONS: [(&str, usize); 9] = [
+const DEVIATIONS: [(&str, usize); 11] = [
+    ("ctl-usage-errors", 11),
+    ("ctl-usage-errors", 18),
     ("state-crdt-tools", 4),
     ("config-init-environment", 9),
     ("config-source", 32),
@@ -37,6 +39,17 @@ const DEVIATIONS: [(&str, usize); 9] = [
     ("config-daemon-bad-structure", 48),
     ("state-import-errors", 33),
     ("state-import-errors", 45),
+];
+
+/// The recorded commands whose standard error has a hint after Go's text, with a part of that hint.
+const HINTS: [(&str, usize, &str); 7] = [
+    ("follow-init", 16, "ignores"),
+    ("follow-init", 22, "ignores"),
+    ("follow-usage-errors", 5, "ignores"),
+    ("service-help", 20, "ignores"),
+    ("ctl-help", 35, "health summary"),
+    ("ctl-usage-errors", 2, "ipfs-cluster-service invite"),
+    ("ctl-usage-errors", 28, "--host http://foo:9094"),
 ];
 
 fn regex(pattern: &str) -> Regex {
@@ -501,6 +514,12 @@ fn replay(name: &str) {
             .is_some_and(|line| line.ends_with(": parse error"))
         {
             expected["offers"] = json!([]);
+        }
+        if let Some((.., hint)) = HINTS.iter().find(|row| (row.0, row.1) == (name, number)) {
+            let stderr = result["stderr"].as_str().unwrap();
+            let added = stderr.strip_prefix(expected["stderr"].as_str().unwrap().trim_end());
+            assert!(added.is_some_and(|text| text.contains(hint)), "{stderr}");
+            expected["stderr"] = stderr.into();
         }
         let got = comparable(&without_extra_offers(result, &expected), step);
         let wanted = comparable(&expected, step);

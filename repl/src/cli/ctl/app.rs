@@ -21,7 +21,7 @@ pub(super) const DEFAULT_HOST: &str = "/ip4/127.0.0.1/tcp/9094";
 
 const ABOUT: &str = "
 ipfs-cluster-ctl sends requests to the REST API of a cluster peer and prints the
-responses as text or, with --encoding json, as JSON.
+responses as text or, with --json, as JSON.
 
   add -r photos         store a folder, or a newer version of it
   ls                    list what is stored, with the date and CID of each version
@@ -190,7 +190,7 @@ Each event has an ID. Use --after to resume where an earlier run ended.
             ),
             command(
                 "shell",
-                "[COMMAND]",
+                "[COMMAND]...",
                 "Open an interactive shell with these commands and more",
                 "\nRuns the shell of ipfs-cluster-repl, connected to the same peer.\n",
                 script_flags(),
@@ -323,9 +323,9 @@ The other peers should be online, so that all of them learn of the removal.
 }
 
 fn add() -> Command {
-    command(
+    let mut add = command(
         "add",
-        "<path>",
+        "<path>...",
         "Add a file or directory to ipfs and pin it in the cluster",
         "
 Uploads local files and directories, or the content of URLs. The peer splits them
@@ -427,7 +427,10 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
                 DEFAULT_SHARD_SIZE,
             ),
         ],
-    )
+    );
+
+    add.flags.extend(super::upload::add::extension_flags());
+    add
 }
 
 fn wait_flags(wait: &'static str, no_status: &'static str) -> [Flag; 4] {
@@ -491,10 +494,10 @@ fn pin() -> Vec<Command> {
     vec![
         command(
             "add",
-            "<CID|Path>",
+            "<CID|Path>...",
             "Pin an item in the cluster",
             "
-Adds a CID, or the target of a path, to the pinset and shows its status.
+Adds each CID, or the target of each path, to the pinset and shows its status.
 The IPFS daemons of the allocated peers continue pinning in the background.
 
 A replication factor of -1 means all peers, and 0 means the cluster's default.
@@ -650,6 +653,7 @@ fn health() -> Vec<Command> {
                     "all-ipfs-peers",
                     "causes the graph to mark nodes for ipfs peers not directly in the cluster",
                 ),
+                Flag::bool("force", "replace the file even if it is not a graph"),
             ],
         ),
         command(

@@ -62,8 +62,9 @@ use self::pinset::{backup, file_info, pin, removed, status, unpin, why};
 use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
 use self::upload::{add, publish};
+use crate::cli::arity::Surplus;
 use crate::cli::exit;
-use crate::cli::table::{Command, Run, Values};
+use crate::cli::table::{Run, Values};
 
 /// How long a peer may take to show that the address in `CLUSTER_HOST` is its own.
 const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -74,6 +75,7 @@ pub async fn run_command(
     run: &Run,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
+    let run = &without_surplus(run, output)?;
     let run = &peer_names::resolve_peers(&client, run, output).await?;
     let args = Box::pin(names::resolve_pins(&client, run, output)).await?;
     let request = Request {
@@ -157,6 +159,29 @@ pub async fn run_command(
             format!("{} does nothing yet", run.path.join(" ")),
         )),
     }
+}
+
+/// Returns the command with the arguments that it takes. A command of the Go implementation warns
+/// of further ones, and any other refuses them.
+fn without_surplus(run: &Run, output: &mut Output<'_>) -> Result<Run, Failure> {
+    let mut args = run.args.clone();
+    if let Some(surplus) = Surplus::of(&app(), run) {
+        match run.path[..] {
+            ["pin", "rm"] => {
+                output.note("pin rm removes only its first argument. The others are still pinned.");
+            }
+            _ if is_from_go(&run.path) => output.note(&surplus.warning()),
+            _ => return Err(Failure::new("reading the arguments", surplus.refusal())),
+        }
+        args.truncate(surplus.n_taken);
+    }
+
+    Ok(Run {
+        path: run.path.clone(),
+        globals: run.globals.clone(),
+        flags: run.flags.clone(),
+        args,
+    })
 }
 
 /// Creates the dialer for libp2p API addresses from the optional cluster secret.
@@ -261,8 +286,10 @@ fn hosts(globals: &Values, https: bool) -> Result<Vec<Host>, Failure> {
     for text in list.split(',') {
         // Text that is neither a URL nor host:port gets the error of the Go implementation.
         if text.trim_start().starts_with('/') || !text.contains(':') {
-            let address = parse_multiaddr(text)
-                .map_err(|error| invalid(Failure::new("parsing host multiaddress", error)))?;
+            let address = parse_multiaddr(text).map_err(|error| {
+                let cause = format!("{error}{}", port_hint(text));
+                invalid(Failure::new("parsing host multiaddress", cause))
+            })?;
             hosts.push(Host::Multiaddr(address));
         } else {
             let url = ApiUrl::parse(text)
@@ -274,6 +301,16 @@ fn hosts(globals: &Values, https: bool) -> Result<Vec<Host>, Failure> {
     }
 
     Ok(hosts)
+}
+
+/// Returns advice for a host name without a port. Such a name is not accepted, because other
+/// programs put one in `CLUSTER_HOST`, and that host would get the credentials.
+fn port_hint(text: &str) -> String {
+    let is_name_character = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+    if text.is_empty() || !text.chars().all(is_name_character) {
+        return String::new();
+    }
+    format!("; for a host name, write --host http://{text}:9094")
 }
 
 /// Creates the TLS client for a host, or returns `None` if the host is not reached with HTTPS.
@@ -324,58 +361,38 @@ fn hex_secret(text: &str) -> Result<Vec<u8>, String> {
     hex::decode(text).map_err(|_| "encoding/hex: odd length hex string".into())
 }
 
-/// Returns whether the Go implementation lacks the command or subcommand `name`.
-pub(crate) fn is_extension(name: &str) -> bool {
-    const OTHERS: [&str; 22] = [
-        "activity",
-        "archive",
-        "assume-synced",
-        "audit",
-        "backup",
-        "capacity",
-        "completion",
-        "edit",
-        "events",
-        "import",
-        "man",
-        "member",
-        "names",
-        "orphans",
-        "publish",
-        "raft",
-        "restore-mfs",
-        "shell",
-        "summary",
-        "sync",
-        "token",
-        "why",
-    ];
-    moves::NAMES.contains(&name) || removed::NAMES.contains(&name) || OTHERS.contains(&name)
+/// The commands and groups that the Go implementation has, in its order.
+const GO_COMMANDS: [&str; 21] = [
+    "id",
+    "peers",
+    "peers ls",
+    "peers rm",
+    "add",
+    "pin",
+    "pin add",
+    "pin rm",
+    "pin update",
+    "pin ls",
+    "status",
+    "recover",
+    "version",
+    "health",
+    "health graph",
+    "health metrics",
+    "health alerts",
+    "health bandwidth",
+    "ipfs",
+    "ipfs gc",
+    "commands",
+];
+
+fn is_from_go(path: &[&str]) -> bool {
+    GO_COMMANDS.contains(&path.join(" ").as_str())
 }
 
 /// Lists the full name of every command that the Go implementation has, one per line.
 fn commands() -> String {
-    fn walk(parent: &str, commands: &[Command], out: &mut String) {
-        for command in commands
-            .iter()
-            .filter(|command| !is_extension(command.name))
-        {
-            // The Go implementation has subcommands with some of these names.
-            if !parent.contains(' ') && content::NAMES.contains(&command.name) {
-                continue;
-            }
-
-            let path = format!("{parent} {}", command.name);
-            out.push_str(&path);
-            out.push('\n');
-            walk(&path, &command.commands, out);
-        }
-    }
-
-    let app = app::app();
-    let mut out = String::new();
-    walk(&app.name, &app.commands, &mut out);
-    out.push_str(&app.name);
-    out.push_str(" help\n");
-    out
+    let program = app().name;
+    let names = GO_COMMANDS.iter().chain(&["help"]);
+    names.map(|name| format!("{program} {name}\n")).collect()
 }

@@ -646,3 +646,34 @@ fn output_that_cannot_be_written_gives_the_reason_unless_the_pipe_is_closed() {
         Err(Failure::Gone)
     ));
 }
+
+#[tokio::test]
+async fn pin_add_pins_all_arguments_unless_one_is_invalid() {
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+
+    assert_eq!(ctl(&host, &["pin", "add", "--ns", CID, "junk"]).await.0, 1);
+    assert!(cluster.pins().is_empty());
+
+    let (code, text) = ctl(&host, &["pin", "add", "--ns", CID, "bafkqaaa"]).await;
+    assert_eq!((code, text.lines().count()), (0, 2), "{text}");
+    assert_eq!(cluster.pins().len(), 2);
+}
+
+#[tokio::test]
+async fn own_commands_refuse_further_arguments_before_any_request() {
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+
+    for line in [
+        &["pin", "edit", "--name", "x", CID, CID][..],
+        &["peers", "drain", PEER, OTHER],
+        &["peers", "replace", PEER, OTHER, OTHER],
+        &["rebalance", PEER],
+        &["why", CID, CID],
+    ] {
+        assert_eq!(ctl(&host, line).await.0, 1, "{line:?}");
+        assert!(cluster.calls().is_empty(), "{line:?}");
+    }
+    assert_eq!(ctl(&host, &["id", "ignored"]).await.0, 0);
+}

@@ -91,7 +91,7 @@ fn batches(run: &Run, is_dry_run: bool) -> Vec<&[OsString]> {
     }
 
     let size = match run.path[..] {
-        ["pin", "add" | "rm" | "ls" | "edit" | "move"] | ["recover" | "sync"] => 1,
+        _ if catalog::repeats(&run.path) => 1,
         // In a dry run, a command ends at its first request.
         ["orphans", "rm"] | ["moves", "cancel"] | ["pin", "restore" | "forget"] if is_dry_run => 1,
         // The CIDs are sent in the URL, so they are split into batches. The last batch must not be

@@ -6,6 +6,7 @@ use cluster_client::{RestClient, Wait, parse_path};
 use cluster_types::go::time::Time;
 use cluster_types::values::parse_duration;
 use cluster_types::{Pin, PinEdit, PinMode, PinOptions, PinTypes, TrackerStatus, parse_cid};
+use tokio::time::Instant;
 
 use super::query;
 use crate::cli::ctl::lookup::peer_names;
@@ -37,13 +38,45 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         ..PinOptions::default()
     };
 
-    let path = path(&request.arg(0))?;
-    let pin = request.client.pin_path(&path, &options).await?;
+    // An unset variable of a script gives an empty argument, which names nothing.
+    let mut paths = vec![path(&request.arg(0))?];
+    for arg in request.args.iter().skip(1).filter(|arg| !arg.is_empty()) {
+        let text = arg.to_string_lossy();
+        let refused = |cause| Failure::new("", format!("{text:?}: {cause}; nothing was pinned"));
+        paths.push(parse_path(&text).map_err(refused)?);
+    }
+    add_paths(request, &paths, &options, output).await
+}
 
-    let allocated = pin.allocations.as_deref().unwrap_or_default();
-    peer_names::warn_unallocated(options.user_allocations.as_deref(), allocated, output);
-    warn_overruled(&pin, options.expire_at, options.factors(), output);
-    finish_write(request, output, &pin, TrackerStatus::PINNED).await
+/// Pins all paths before it waits for any. A path that fails does not hold back the others.
+async fn add_paths(
+    request: &Request<'_>,
+    paths: &[String],
+    options: &PinOptions,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let mut pins = Vec::new();
+    let mut result = Ok(());
+    for path in paths {
+        match request.client.pin_path(path, options).await {
+            Ok(pin) => pins.push(pin),
+            Err(error) => {
+                if paths.len() > 1 {
+                    output.note(&format!("Pinning {path} failed: {}", error.message));
+                }
+                result = result.and(Err(error.into()));
+            }
+        }
+    }
+
+    let written_at = Instant::now();
+    for pin in &pins {
+        let allocated = pin.allocations.as_deref().unwrap_or_default();
+        peer_names::warn_unallocated(options.user_allocations.as_deref(), allocated, output);
+        warn_overruled(pin, options.expire_at, options.factors(), output);
+        finish_write(request, output, pin, TrackerStatus::PINNED, written_at).await?;
+    }
+    result
 }
 
 /// Runs the `pin update` command.
@@ -60,7 +93,7 @@ pub(crate) async fn update(request: &Request<'_>, output: &mut Output<'_>) -> Re
     let path = path(&request.arg(1))?;
     let pin = request.client.pin_path(&path, &options).await?;
     warn_overruled(&pin, options.expire_at, options.factors(), output);
-    finish_write(request, output, &pin, TrackerStatus::PINNED).await
+    finish_write(request, output, &pin, TrackerStatus::PINNED, Instant::now()).await
 }
 
 /// Runs the `pin ls` command.
@@ -204,6 +237,7 @@ pub(super) async fn finish_write(
     output: &mut Output<'_>,
     pin: &Pin,
     target: TrackerStatus,
+    written_at: Instant,
 ) -> Result<(), Failure> {
     let flags = request.flags;
     let mut status = None;
@@ -234,7 +268,7 @@ pub(super) async fn finish_write(
     let status = match status {
         Some(status) => status,
         None => {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep_until(written_at + POLL_INTERVAL).await;
             match request.client.status(pin.cid, false).await {
                 // A token with the scope `own` no longer sees a pin that it has removed.
                 Err(error) if error.code == 404 && target == TrackerStatus::UNPINNED => {

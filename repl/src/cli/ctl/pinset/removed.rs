@@ -17,9 +17,6 @@ use crate::cli::declare::command;
 use crate::cli::exit;
 use crate::cli::table::{Command, Flag};
 
-/// Names of these commands, which the Go implementation does not have.
-pub(crate) const NAMES: [&str; 3] = ["removed", "restore", "forget"];
-
 /// Exit code if the peer returned an error for some of the pins that it should forget.
 const NOT_FORGOTTEN: u8 = 2;
 
@@ -94,13 +91,6 @@ be told; run it again when that member is online.
 
 /// Runs the `pin removed` command.
 pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    if !request.args.is_empty() {
-        return Err(Failure::new(
-            "",
-            "pin removed takes no argument; use --since 1h to list recent removals",
-        ));
-    }
-
     let client = &request.client;
     let since = since(request)?;
     if request.flags.bool("long") {

@@ -4,6 +4,7 @@ use std::io::IsTerminal as _;
 
 use cluster_client::RestClient;
 use cluster_types::{Cid, Claim, PartyKind, Pin, TrackerStatus, parse_cid};
+use tokio::time::Instant;
 
 use super::pin::{finish_write, path};
 use crate::cli::ctl::output::{Failure, Output};
@@ -23,9 +24,6 @@ pub(crate) async fn rm(
         confirm_takedown(client, &path, output).await?;
         client.unpin_path(&path).await?
     };
-    if request.args.len() > 1 {
-        output.note("pin rm removes only its first argument. The others are still pinned.");
-    }
 
     let claims = removed.claims();
     let may_stay = removed.has_versions() || claims.iter().any(is_of_token);
@@ -61,7 +59,16 @@ pub(crate) async fn rm(
 
     match left {
         Some(left) => output.show(&left),
-        None => finish_write(request, output, &removed, TrackerStatus::UNPINNED).await,
+        None => {
+            finish_write(
+                request,
+                output,
+                &removed,
+                TrackerStatus::UNPINNED,
+                Instant::now(),
+            )
+            .await
+        }
     }
 }
 

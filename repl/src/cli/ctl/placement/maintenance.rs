@@ -70,13 +70,7 @@ pub(crate) async fn set(request: &Request<'_>, output: &mut Output<'_>) -> Resul
             let contacted = request.client.id().await?;
             contacted.id.map(|id| id.to_string()).unwrap_or_default()
         }
-        2 => peer(request, 1)?,
-        _ => {
-            return Err(Failure::new(
-                "",
-                "peers maintenance takes one peer at a time",
-            ));
-        }
+        _ => peer(request, 1)?,
     };
 
     output.show(&request.client.set_maintenance(&peer, is_on).await?)
@@ -87,13 +81,6 @@ pub(crate) async fn safe_to_stop(
     request: &Request<'_>,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
-    if request.args.len() > 1 {
-        return Err(Failure::new(
-            "",
-            "peers safe-to-stop takes one peer at a time",
-        ));
-    }
-
     let peer = peer(request, 0)?;
     let allows_shortfall = request.flags.bool("allow-shortfall");
     let mut n_pins = 0_u64;

@@ -15,18 +15,6 @@ use crate::cli::ctl::request::{Request, cid};
 use crate::cli::declare::{command, group};
 use crate::cli::table::{Command, Flag};
 
-/// Names of the move and maintenance commands, which the Go implementation does not have.
-pub(crate) const NAMES: [&str; 8] = [
-    "drain",
-    "undrain",
-    "replace",
-    "move",
-    "rebalance",
-    "moves",
-    "maintenance",
-    "safe-to-stop",
-];
-
 /// Declares the `drain`, `undrain` and `replace` subcommands of `peers`.
 pub(crate) fn peers_subcommands() -> Vec<Command> {
     vec![
@@ -117,7 +105,7 @@ pub(crate) fn moves_command() -> Command {
     );
     let cancel = command(
         "cancel",
-        "[CID]",
+        "[CID]...",
         "cancel the move of a pin, or all moves",
         "\nFinished moves stay as they are. Unfinished ones leave the replica on its old peer.\n",
         vec![],
