@@ -820,3 +820,18 @@ async fn uri_arguments_are_treated_as_paths() {
     send(&server, "POST", "/api/v0/pin/rm", FORM, form.as_bytes()).await;
     assert!(server.fake.pins().is_empty());
 }
+
+#[tokio::test]
+async fn pin_ls_is_one_complete_document_beyond_the_keys_that_it_sorts() {
+    const N_PINS: usize = 25_010;
+    let (server, _kubo) = with_kubo().await;
+    for number in 0..N_PINS {
+        let cid = format!("f01550004{number:08x}");
+        server.fake.insert_pin(pin(&cid, PinMode::Recursive, ""));
+    }
+
+    let response = post(&server, "/api/v0/pin/ls").await;
+
+    let document: serde_json::Value = serde_json::from_str(text(&response)).unwrap();
+    assert_eq!(document["Keys"].as_object().unwrap().len(), N_PINS);
+}
