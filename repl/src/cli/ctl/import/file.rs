@@ -4,14 +4,14 @@
 //! modes, and the reasons why a CID needs no pin. Each CID becomes an entry, or is skipped or
 //! rejected with a reason.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ffi::OsStr;
 
 use cluster_types::text::to_utf8;
 use cluster_types::{Cid, PinMode};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use super::labels::{Fault, Labels};
+use super::labels::{Fault, Labels, Verdict};
 use super::listing::{Entry, Listing};
 use super::progress::Progress;
 use super::{json, lines, scan};
@@ -19,6 +19,9 @@ use crate::render::view::excerpt;
 
 /// Maximum size of a file, which is held in memory.
 const MAX_FILE_BYTES: u64 = 1 << 30;
+
+/// Maximum number of fields that are named. A map from file names to CIDs has one for each file.
+const MAX_NAMED_FIELDS: usize = 100;
 
 /// The codecs of a CAR file and of a Filecoin piece, and the hash functions of pieces. No IPFS node
 /// has such blocks.
@@ -77,15 +80,16 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
 
     let mut labels = Labels::default();
     let is_json = json::is_json(&text);
-    if is_json {
-        json::read(&text, &mut labels, listing);
+    let pages = if is_json {
+        json::read(&text, &mut labels, listing)
     } else {
-        lines::read(&text, &mut labels, note);
-    }
-    labels.check_indirect_pins();
+        Some(lines::read(&text, &mut labels, note))
+    };
+    labels.finish();
+    let n_unconfirmed = pages.and_then(|pages| pages.account(listing));
 
     for (number, line) in (1_usize..).zip(text.lines()) {
-        let is_comment = !is_json && lines::is_comment(line);
+        let is_comment = (!is_json || line.starts_with('#')) && lines::is_comment(line);
         account_line(number, line, is_comment, &mut labels, listing)?;
     }
 
@@ -93,12 +97,52 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
     for fault in labels.bad_lines.values() {
         listing.reject("the end of the file", fault.to_string());
     }
-    for cid in labels.subjects.keys().chain(labels.companions.keys()) {
+    for cid in labels.by_cid.keys() {
         if !listing.knows(cid) {
             account(*cid, Position::Plain, &labels, listing)?;
         }
     }
+
+    name_fields(&labels, listing, note);
+    if let Some(n) = n_unconfirmed.filter(|_| is_json) {
+        note(&format!(
+            "No total was recognised. Check that the source has as many records: {n}"
+        ));
+    }
     Ok(())
+}
+
+/// Passes each field that supplied or excluded pins to `note`.
+fn name_fields(labels: &Labels, listing: &Listing, note: &mut dyn FnMut(&str)) {
+    let mut counts: BTreeMap<(bool, &str), usize> = BTreeMap::new();
+    for (cid, label) in &labels.by_cid {
+        if !label.field.is_empty() {
+            *counts
+                .entry((!listing.is_listed(cid), &label.field))
+                .or_default() += 1;
+        }
+    }
+
+    for ((is_excluded, field), n) in counts.iter().take(MAX_NAMED_FIELDS) {
+        let verb = if *is_excluded { "excluded" } else { "supplied" };
+        let noun = if *n == 1 { "CID" } else { "CIDs" };
+        note(&format!(
+            "The field {} {verb} {n} {noun}",
+            excerpt(field, 120)
+        ));
+    }
+    if counts.len() > MAX_NAMED_FIELDS {
+        note(&format!(
+            "Further fields with CIDs: {}",
+            counts.len() - MAX_NAMED_FIELDS
+        ));
+    }
+
+    for field in labels.foreign.values().take(MAX_NAMED_FIELDS) {
+        note(&format!(
+            "Records in which {field} are pinned too, because that field does not seem to describe pins"
+        ));
+    }
 }
 
 /// Accounts for the IPNS names, the CIDs and the fault of one line.
@@ -173,48 +217,43 @@ fn account(
     labels: &Labels,
     listing: &mut Listing,
 ) -> Result<(), String> {
-    let subject = labels.subjects.get(&cid);
-    let companion = labels.companions.get(&cid);
-    let (name, mode) = subject
-        .cloned()
-        .unwrap_or((companion.cloned().unwrap_or_default(), PinMode::Recursive));
+    let label = labels.by_cid.get(&cid);
     let entry = Entry {
         cid,
-        name,
-        mode,
+        name: label.map(|label| label.name.clone()).unwrap_or_default(),
+        mode: label.map_or(PinMode::Recursive, |label| label.mode),
         ..Entry::default()
     };
 
     let is_container =
         CONTAINER_CODECS.contains(&cid.codec()) || PIECE_HASHES.contains(&cid.hash().code());
     let is_name = position == Position::InIpnsLink || cid.codec() == ipld::LIBP2P_KEY;
-    let excuse = if subject.is_none() {
-        labels.excuses.get(&cid)
-    } else {
-        None
-    };
+    let reason = label.map_or("", |label| &label.reason);
 
-    match excuse {
+    match label.map(|label| label.verdict) {
         _ if position == Position::StartOfComment => listing.skip(&entry, "it is commented out"),
         _ if position == Position::InComment => listing.refuse(
             &entry,
             "it is in a comment; give it a line of its own, or remove it",
         ),
-        Some(excuse) => listing.skip(&entry, excuse),
-        None if is_container && subject.is_none() && companion.is_some() => {
+        Some(Verdict::Historical | Verdict::NotKept | Verdict::Excused) => {
+            listing.skip(&entry, reason);
+        }
+        Some(Verdict::Unclear) => listing.refuse(&entry, reason),
+        Some(Verdict::Companion) if is_container => {
             listing.skip(
                 &entry,
                 "it names a CAR file or a Filecoin piece that holds the listed content",
             );
         }
-        None if is_container => {
+        _ if is_container => {
             listing.refuse(
                 &entry,
                 "it names a CAR file or a Filecoin piece; download and import that file",
             );
         }
-        None if is_name => listing.refuse(&entry, IPNS_NAME),
-        None => listing.add(entry)?,
+        _ if is_name => listing.refuse(&entry, IPNS_NAME),
+        _ => listing.add(entry)?,
     }
     Ok(())
 }
@@ -250,5 +289,7 @@ fn decode(bytes: Vec<u8>, note: &mut dyn FnMut(&str)) -> Result<String, String> 
         .replace(['\u{feff}', '\u{1a}'], ""))
 }
 
+#[cfg(test)]
+mod export_tests;
 #[cfg(test)]
 mod tests;

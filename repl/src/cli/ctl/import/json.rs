@@ -1,87 +1,113 @@
-//! Finds the names of the CIDs in JSON of any schema: one document, or one after another.
+//! Labels the CIDs in JSON of any schema: one document, or one after another.
+
+mod layout;
+
+use std::borrow::Cow;
 
 use serde_json::{Map, Value};
 
+use self::layout::{Layout, has_cid, has_own_cid, is_list, scalars};
+use super::field::{MIN_UNIX_TIME, join};
 use super::labels::{
-    CID_HEADINGS, Fault, Labels, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers,
+    CID_HEADINGS, Fault, Labels, Mention, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers,
 };
 use super::listing::Listing;
-use super::scan;
-use crate::render::view::excerpt;
+use super::pages::Pages;
+use super::state::{self, State};
+use super::{scan, sign};
 
 /// What the enclosing objects say about a value.
-#[derive(Clone, Copy, Default)]
-struct Record<'a> {
-    name: &'a str,
-    kind: &'a str,
+#[derive(Clone, Default)]
+struct Record {
+    mention: Mention,
     has_subject: bool,
     /// Whether the value is in the `peer_map` of a cluster's status, in which `ipfs` is the ID of a
     /// daemon.
     is_in_peer_map: bool,
 }
 
-/// Returns whether a text begins like a JSON object or array.
+/// Returns whether the first CID of a text is in JSON. An error page may precede the list, and
+/// need not have its format.
 pub(super) fn is_json(text: &str) -> bool {
-    let mut start = text.chars().filter(|c| !c.is_whitespace());
-    matches!(
-        (start.next(), start.next()),
-        (Some('{'), Some('"' | '}')) | (Some('['), Some('{' | '"' | '[' | ']'))
-    )
+    let text = text.trim_start();
+    let first = scan::tokens(text).find(|token| token.cid.is_some());
+    let before = first.map_or(text, |token| token.before);
+    let is_quoted = before
+        .rsplit('\n')
+        .next()
+        .is_some_and(|line| line.contains('"'));
+
+    // JSON after a delimiter is a cell of a table, or a part of a line in a log.
+    let is_document = |at: usize| {
+        !before[..at].ends_with([' ', '\t', ',', ';', '|', '"', '\'', '=', ':', '(', '['])
+    };
+    is_quoted && starts(before).any(is_document)
 }
 
-/// Labels the CIDs of a text. Records whose CID is invalid, and signs that the list is partial, are
-/// rejected in `listing`.
-pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
+/// Returns the positions at which a text looks like the start of a JSON object or array.
+fn starts(text: &str) -> impl Iterator<Item = usize> {
+    text.match_indices(['{', '[']).filter_map(|(at, bracket)| {
+        let next = text[at + 1..].trim_start().chars().next()?;
+        let is_start = matches!(
+            (bracket, next),
+            ("{", '"' | '}') | ("[", '{' | '"' | '[' | ']')
+        );
+        is_start.then_some(at)
+    })
+}
+
+/// Labels the CIDs of a text, and returns its pages unless it is damaged. Records whose CID is
+/// invalid are rejected in `listing`.
+pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) -> Option<Pages> {
+    let comments = text.lines().filter(|line| line.starts_with('#'));
+    let mut layout = Layout::default();
+    let text = without_comments(text);
+
     // The parser limits the depth, and so the recursion of `visit`.
-    for document in serde_json::Deserializer::from_str(text).into_iter::<Value>() {
+    let mut documents = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
+    while let Some(document) = documents.next() {
         match document {
-            Ok(value) => visit(&value, "", Record::default(), labels, listing),
+            Ok(value) => {
+                layout.add_document(&value);
+                visit(&value, "", &Record::default(), labels, listing);
+            }
             Err(cause) => {
                 labels
                     .bad_lines
                     .insert(cause.line().max(1), Fault::DamagedJson(cause));
-                return;
+                salvage(text.get(documents.byte_offset()..)?, labels, listing);
+                return None;
             }
         }
     }
 
-    let n_counted = labels.n_counted;
-    let n_paged = labels.n_paged;
-    if n_paged < n_counted {
-        let reason = format!(
-            "the list counts {n_counted} records, but has {n_paged}; put all of its pages into \
-             one file"
-        );
-        listing.reject("the other pages", reason);
-    } else if labels.has_next_page {
-        let reason = "the list ends with a next_page_token; append the further pages, up to one \
-            without a token";
-        listing.reject("the other pages", reason.to_owned());
-    }
+    let mut pages = layout.into_pages();
+    pages.describe(comments.flat_map(sign::in_remark).collect());
+    Some(pages)
 }
 
-/// Records what an object says about the completeness of the list.
-fn check_extent(object: &Map<String, Value>, labels: &mut Labels, listing: &mut Listing) {
-    let page = ["rows", "results"]
-        .into_iter()
-        .find_map(|key| object.get(key)?.as_array());
-    if let Some((page, count)) = page.zip(object.get("count").and_then(Value::as_u64)) {
-        labels.n_counted = labels.n_counted.max(count);
-        labels.n_paged += page.len() as u64;
+/// Empties the lines that begin with `#`.
+fn without_comments(text: &str) -> Cow<'_, str> {
+    if !text.lines().any(|line| line.starts_with('#')) {
+        return text.into();
     }
+    let lines = text
+        .lines()
+        .map(|line| if line.starts_with('#') { "" } else { line });
+    lines.collect::<Vec<_>>().join("\n").into()
+}
 
-    if let Some(token) = object.get("next_page_token") {
-        labels.has_next_page = token.as_str().is_some_and(|token| !token.is_empty());
-    }
-
-    // Kubo ends a stream that fails with such an object.
-    if object.get("Type").and_then(Value::as_str) == Some("error")
-        && let Some(message) = object.get("Message").and_then(Value::as_str)
-    {
-        listing.reject(
-            "the rest of the list",
-            format!("the export failed: {:?}", excerpt(message, 120)),
-        );
+/// Labels the intact parts of damaged JSON, so that the removed records in them are not pinned.
+fn salvage(text: &str, labels: &mut Labels, listing: &mut Listing) {
+    let mut end = 0;
+    for at in starts(text) {
+        let mut values = serde_json::Deserializer::from_str(&text[at..]).into_iter::<Value>();
+        if at >= end
+            && let Some(Ok(value)) = values.next()
+        {
+            visit(&value, "", &Record::default(), labels, listing);
+            end = at + values.byte_offset();
+        }
     }
 }
 
@@ -103,55 +129,80 @@ fn field<'a>(object: &'a Map<String, Value>, headings: &[&str]) -> Option<&'a st
     ranked.min().map(|(_, text)| text)
 }
 
+fn has_subject(object: &Map<String, Value>) -> bool {
+    field(object, &CID_HEADINGS).is_some_and(|text| scan::cids(text).next().is_some())
+}
+
 /// Returns the record that an object describes.
-fn describe<'a>(object: &'a Map<String, Value>, outer: Record<'a>) -> Record<'a> {
-    let has_subject =
-        field(object, &CID_HEADINGS).is_some_and(|text| scan::cids(text).next().is_some());
+fn describe(object: &Map<String, Value>, outer: &Record, labels: &mut Labels) -> Record {
+    let mut record = outer.clone();
+    if has_subject(object) {
+        record.has_subject = true;
+        record.mention.name.clear();
+    }
+
     let mut nested = ["metadata", "pinataMetadata", "meta"].into_iter();
     let name = field(object, &NAME_HEADINGS)
         .or_else(|| nested.find_map(|key| field(object.get(key)?.as_object()?, &NAME_HEADINGS)));
+    if let Some(name) = name {
+        name.clone_into(&mut record.mention.name);
+    }
 
     // In other schemas, the type "direct" does not mean that only the root block is wanted.
     let is_kubo_pin = object
         .keys()
         .all(|key| matches!(heading(key).as_str(), "cid" | "name" | "type"));
+    if is_kubo_pin && let Some(kind) = field(object, &["type"]) {
+        kind.clone_into(&mut record.mention.kind);
+    }
 
-    Record {
-        name: name.unwrap_or(if has_subject { "" } else { outer.name }),
-        kind: field(object, &[if is_kubo_pin { "type" } else { "status" }]).unwrap_or(outer.kind),
-        has_subject: has_subject || outer.has_subject,
-        is_in_peer_map: outer.is_in_peer_map,
+    let state = read_state(object, &outer.mention.field, labels);
+    if state.outweighs(&outer.mention.state) {
+        record.mention.state = state;
+        record.mention.state_at.clone_from(&outer.mention.field);
+    }
+    record
+}
+
+/// Returns what the object at `path` says about the CIDs in it.
+fn read_state(object: &Map<String, Value>, path: &str, labels: &mut Labels) -> State {
+    let mut fields = scalars(object);
+    // Beside a list, `"deleted": 1` counts records.
+    if object.values().any(is_list) && !has_subject(object) {
+        fields.retain(|field| field.number().is_none_or(|n| n >= MIN_UNIX_TIME));
+    }
+
+    // In the Pinning Service API, the status stands beside the pin.
+    let is_request = object.get("pin").is_some_and(Value::is_object) && !has_subject(object);
+    match labels.read_state(path, &fields) {
+        State::Status(status) if is_request => State::of_status(status, true),
+        state => state,
     }
 }
 
 /// `key` is the heading under which `value` stands.
-fn visit<'a>(
-    value: &'a Value,
-    key: &str,
-    record: Record<'a>,
-    labels: &mut Labels,
-    listing: &mut Listing,
-) {
+fn visit(value: &Value, key: &str, record: &Record, labels: &mut Labels, listing: &mut Listing) {
     match value {
         Value::String(text) if names_peers(key) || record.is_in_peer_map && key == "ipfs" => {
-            labels.excuse(text, PEER_ID);
+            labels.excuse(&record.mention.field, text, PEER_ID);
         }
         Value::String(text) => {
             for cid in scan::cids(text) {
-                if record.has_subject && !CID_HEADINGS.contains(&key) {
-                    labels.companion(cid, record.name);
-                } else {
-                    labels.subject(cid, record.name, record.kind);
-                }
+                let mention = Mention {
+                    is_companion: record.has_subject && !CID_HEADINGS.contains(&key),
+                    ..record.mention.clone()
+                };
+                labels.mention(cid, &mention);
             }
 
             // Other headings, such as `hash`, are also used for other things. The scan reports
             // damaged CIDs.
             let needs_cid =
                 key.ends_with("cid") && CID_HEADINGS.contains(&key) || key == "ipfspinhash";
-            if needs_cid && record.kind != "failed" && scan::tokens(text).next().is_none() {
+            let is_wanted = record.mention.state.needs_cid() && record.mention.historical.is_none();
+            if needs_cid && is_wanted && scan::tokens(text).next().is_none() {
                 listing.reject(
-                    &format!("the record {:?}", record.name),
+                    &format!("the record {:?}", record.mention.name),
                     Fault::not_a_cid(text).to_string(),
                 );
             }
@@ -161,59 +212,81 @@ fn visit<'a>(
                 visit(item, key, record, labels, listing);
             }
         }
+        Value::Object(object) if key == "peermap" => {
+            let record = Record {
+                is_in_peer_map: true,
+                ..record.clone()
+            };
+            for (peer, status) in object {
+                labels.excuse(&record.mention.field, peer, PEER_ID);
+                visit(status, "", &record, labels, listing);
+            }
+        }
         Value::Object(object) => visit_object(object, key, record, labels, listing),
         _ => {}
     }
 }
 
 /// Labels the CIDs in the keys and the values of an object that stands under the heading `key`.
-fn visit_object<'a>(
-    object: &'a Map<String, Value>,
+fn visit_object(
+    object: &Map<String, Value>,
     key: &str,
-    outer: Record<'a>,
+    outer: &Record,
     labels: &mut Labels,
     listing: &mut Listing,
 ) {
-    check_extent(object, labels, listing);
-    let record = describe(object, outer);
-
-    if key == "peermap" {
-        let record = Record {
-            is_in_peer_map: true,
-            ..record
-        };
-        for (peer, status) in object {
-            labels.excuse(peer, PEER_ID);
-            visit(status, "", record, labels, listing);
-        }
-        return;
-    }
+    let mut record = describe(object, outer, labels);
+    let path = &outer.mention.field;
 
     // A cluster uses the CID as the request ID, so a record without another CID needs it.
     let pin = object.get("pin").and_then(Value::as_object);
-    let has_cid = pin.map_or(record, |pin| describe(pin, record)).has_subject;
+    let is_record = record.has_subject || pin.is_some_and(has_subject);
+    let is_page = !is_record && object.values().any(is_list) && !has_own_cid(object);
+
+    // If an object has only `versions`, those are its content.
+    let is_current = |(key, value): (&String, &Value)| {
+        has_cid(value) && !sign::is_about_list(key) && state::historical(key, false).is_none()
+    };
+    let has_current = is_record || object.iter().any(is_current);
 
     for (inner_key, inner) in object {
-        // In Kubo's `pin/ls`, the CIDs are the keys.
-        for cid in scan::cids(inner_key) {
-            let own = match inner.as_object() {
-                Some(inner) => describe(inner, Record::default()),
-                None => Record {
-                    name: inner.as_str().unwrap_or_default(),
-                    ..record
-                },
-            };
-            labels.subject(cid, own.name, own.kind);
-        }
-
-        let inner_key = if inner_key == "/" {
-            key.to_owned()
-        } else {
-            heading(inner_key)
+        let is_index = inner_key.parse::<u64>().is_ok() || scan::cids(inner_key).next().is_some();
+        let (field, inner_heading) = match inner_key.as_str() {
+            "/" => (path.clone(), key.to_owned()),
+            _ if is_index => (join(path, "*"), String::new()),
+            _ => (join(path, inner_key), heading(inner_key)),
         };
+        let historical = if is_page && sign::is_about_list(inner_key) && !is_list(inner) {
+            Some("it is in a cursor or a message")
+        } else if has_current && has_cid(inner) {
+            state::historical(inner_key, is_record)
+        } else {
+            None
+        };
+        record.mention.field = field;
+        record.mention.historical = outer.mention.historical.or(historical);
+
+        label_key(inner_key, inner, &record, labels);
         match inner.as_str() {
-            Some(id) if has_cid && inner_key == "requestid" => labels.excuse(id, REQUEST_ID),
-            _ => visit(inner, &inner_key, record, labels, listing),
+            Some(id) if is_record && inner_heading == "requestid" => {
+                labels.excuse(&record.mention.field, id, REQUEST_ID);
+            }
+            _ => visit(inner, &inner_heading, &record, labels, listing),
         }
+    }
+}
+
+/// Labels a CID that is the key of its record or its name, as in Kubo's `pin/ls`.
+fn label_key(key: &str, value: &Value, outer: &Record, labels: &mut Labels) {
+    for cid in scan::cids(key) {
+        let mut record = outer.clone();
+        value
+            .as_str()
+            .unwrap_or_default()
+            .clone_into(&mut record.mention.name);
+        if let Some(object) = value.as_object() {
+            record = describe(object, &record, labels);
+        }
+        labels.mention(cid, &record.mention);
     }
 }

@@ -1,13 +1,16 @@
 //! What the format of a file says about its CIDs. It cannot hide a CID, because the scan finds them
 //! all.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
+use std::rc::Rc;
 
 use cluster_types::{Cid, PinMode};
 
+use super::field::{Field, join};
 use super::listing::FAILED;
 use super::scan;
+use super::state::{self, State};
 use crate::render::view::excerpt;
 
 /// Headings of the CID and of the name in a table or a JSON object, in order of preference, as
@@ -68,68 +71,174 @@ impl fmt::Display for Fault {
     }
 }
 
+/// What a file says about a CID in one place.
+#[derive(Clone, Default)]
+pub(super) struct Mention {
+    /// The path of the field that has the CID. It is empty in a file without headings.
+    pub(super) field: String,
+    pub(super) name: String,
+    /// Kubo's pin type, or empty.
+    pub(super) kind: String,
+    /// Whether the record is mainly about another CID.
+    pub(super) is_companion: bool,
+    pub(super) state: State,
+    /// The path of the object that has the field of the `state`.
+    pub(super) state_at: String,
+    /// Why the field needs no pins, if it is a historical one.
+    pub(super) historical: Option<&'static str>,
+}
+
+/// What becomes of a CID. If it is mentioned several times, the last of these verdicts wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Verdict {
+    Historical,
+    NotKept,
+    Unclear,
+    Companion,
+    /// It is an ID, or a part of another pin.
+    Excused,
+    Subject,
+}
+
+pub(super) struct Label {
+    pub(super) verdict: Verdict,
+    /// The field that supplied or excluded the CID, or empty.
+    pub(super) field: Rc<str>,
+    pub(super) name: String,
+    pub(super) mode: PinMode,
+    /// Why the CID is not pinned, or empty.
+    pub(super) reason: String,
+}
+
 #[derive(Default)]
 pub(super) struct Labels {
-    /// The name and the mode of each CID that is the subject of a record.
-    pub(super) subjects: HashMap<Cid, (String, PinMode)>,
-    /// The other CIDs of such records, each with the name of the first.
-    pub(super) companions: HashMap<Cid, String>,
-    /// Why a CID needs no pin, unless it is also a subject.
-    pub(super) excuses: HashMap<Cid, &'static str>,
+    pub(super) by_cid: HashMap<Cid, Label>,
     /// What is wrong with lines, by their numbers.
     pub(super) bad_lines: BTreeMap<usize, Fault>,
-    /// The highest total that a page of a service's list states, and the number of records on all
-    /// pages.
-    pub(super) n_counted: u64,
-    pub(super) n_paged: u64,
-    /// Whether the last page names a next one, which may be empty.
-    pub(super) has_next_page: bool,
+    /// An example of each field that seems to speak against a pin, but is not about pins.
+    pub(super) foreign: BTreeMap<String, Field>,
+    /// The paths of the fields, which many labels share.
+    fields: HashSet<Rc<str>>,
+    /// The paths of the status fields that describe pins.
+    pin_statuses: HashSet<String>,
+    /// The mentions with a status whose meaning depends on the other records.
+    undecided: Vec<(Cid, Mention)>,
 }
 
 impl Labels {
-    /// Records the subject of a record. `kind` is Kubo's pin type, a service's status, or empty.
-    pub(super) fn subject(&mut self, cid: Cid, name: &str, kind: &str) {
-        if let "indirect" | "failed" = kind {
-            self.excuses
-                .insert(cid, if kind == "failed" { FAILED } else { INDIRECT });
-            return;
+    /// Returns the state of a record at the path `at`, and learns which fields describe pins.
+    pub(super) fn read_state(&mut self, at: &str, fields: &[Field]) -> State {
+        for field in fields.iter().filter(|field| state::is_pin_status(field)) {
+            self.pin_statuses.insert(join(at, &field.path));
         }
-
-        let (first_name, mode) = self
-            .subjects
-            .entry(cid)
-            .or_insert((String::new(), PinMode::Direct));
-        if first_name.is_empty() {
-            name.clone_into(first_name);
-        }
-        if kind != "direct" {
-            *mode = PinMode::Recursive;
-        }
+        State::of(fields)
     }
 
-    pub(super) fn companion(&mut self, cid: Cid, name: &str) {
-        self.companions
-            .entry(cid)
-            .or_insert_with(|| name.to_owned());
+    pub(super) fn mention(&mut self, cid: Cid, mention: &Mention) {
+        let own = mention.field.clone();
+        let path = |marker: &Field| join(&mention.state_at, &marker.path);
+
+        let (verdict, field, reason) = match (&mention.state, mention.historical) {
+            (_, Some(reason)) => {
+                let reason = format!("{reason}: it is only in {}", excerpt(&own, 80));
+                (Verdict::Historical, own, reason)
+            }
+            (State::Status(_), _) => return self.undecided.push((cid, mention.clone())),
+            (State::Removed(marker), _) => {
+                let reason = format!("it was removed at the source: {marker}");
+                (Verdict::NotKept, path(marker), reason)
+            }
+            (State::Failed(marker), _) => (Verdict::NotKept, path(marker), FAILED.to_owned()),
+            (State::Unclear(marker), _) => {
+                let reason = format!(
+                    "{marker}, which may mean that it was removed; delete that value to pin it, \
+                     or else the record"
+                );
+                (Verdict::Unclear, path(marker), reason)
+            }
+            _ if mention.is_companion => (Verdict::Companion, own, String::new()),
+            _ if mention.kind == "indirect" => (Verdict::Excused, own, INDIRECT.to_owned()),
+            _ => (Verdict::Subject, own, String::new()),
+        };
+
+        if let State::Foreign(marker) = &mention.state {
+            self.foreign
+                .entry(marker.path.clone())
+                .or_insert_with(|| marker.clone());
+        }
+
+        let is_direct = verdict == Verdict::Subject && mention.kind == "direct";
+        let label = Label {
+            verdict,
+            field: self.share(&field),
+            name: mention.name.clone(),
+            mode: if is_direct {
+                PinMode::Direct
+            } else {
+                PinMode::Recursive
+            },
+            reason,
+        };
+        self.insert(cid, label);
     }
 
-    /// Records that the CIDs of a text identify something other than content.
-    pub(super) fn excuse(&mut self, text: &str, reason: &'static str) {
+    /// Records that the CIDs in the text of a field identify something other than content.
+    pub(super) fn excuse(&mut self, field: &str, text: &str, reason: &'static str) {
         for cid in scan::cids(text) {
-            self.excuses.entry(cid).or_insert(reason);
+            let label = Label {
+                verdict: Verdict::Excused,
+                field: self.share(field),
+                name: String::new(),
+                mode: PinMode::Recursive,
+                reason: reason.to_owned(),
+            };
+            self.insert(cid, label);
         }
     }
 
-    /// Withdraws the excuse of indirect pins if the file has no recursive pin that they could be a
-    /// part of.
-    pub(super) fn check_indirect_pins(&mut self) {
-        let are_all_direct = self
-            .subjects
-            .values()
-            .all(|(_, mode)| *mode == PinMode::Direct);
-        if are_all_direct {
-            self.excuses.retain(|_, excuse| *excuse != INDIRECT);
+    /// Makes the decisions that depend on the whole file.
+    pub(super) fn finish(&mut self) {
+        for (cid, mut mention) in std::mem::take(&mut self.undecided) {
+            if let State::Status(status) = mention.state {
+                let path = join(&mention.state_at, &status.path);
+                mention.state = State::of_status(status, self.pin_statuses.contains(&path));
+            }
+            self.mention(cid, &mention);
         }
+
+        // An indirect pin needs a recursive pin that it could be a part of.
+        let is_recursive_pin =
+            |label: &Label| label.verdict == Verdict::Subject && label.mode == PinMode::Recursive;
+        if !self.by_cid.values().any(is_recursive_pin) {
+            self.by_cid.retain(|_, label| label.reason != INDIRECT);
+        }
+    }
+
+    fn insert(&mut self, cid: Cid, label: Label) {
+        match self.by_cid.get_mut(&cid) {
+            Some(first) if first.verdict > label.verdict => {}
+            Some(first) if first.verdict == label.verdict => {
+                if first.name.is_empty() {
+                    first.name = label.name;
+                }
+                if label.mode == PinMode::Recursive {
+                    first.mode = label.mode;
+                }
+            }
+            _ => {
+                self.by_cid.insert(cid, label);
+            }
+        }
+    }
+
+    fn share(&mut self, field: &str) -> Rc<str> {
+        let shared = self
+            .fields
+            .get(field)
+            .cloned()
+            .unwrap_or_else(|| field.into());
+        self.fields.insert(Rc::clone(&shared));
+        shared
     }
 }
 

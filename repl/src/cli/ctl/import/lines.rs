@@ -4,19 +4,25 @@
 //! A line without a CID is an error, unless it is empty, a comment, a header or a title above the
 //! header.
 
+mod pager;
+
 use cluster_types::Cid;
 
+use self::pager::Pager;
+use super::field::Field;
 use super::labels::{
-    CID_HEADINGS, Fault, Labels, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers,
+    CID_HEADINGS, Fault, Labels, Mention, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers,
 };
-use super::scan;
+use super::pages::Pages;
+use super::state::{self, State};
+use super::{scan, sign};
 use crate::render::view::excerpt;
 
 const DELIMITERS: [char; 4] = ['\t', ';', ',', '|'];
 
-/// Labels the CIDs of a text, and records its bad lines. Each guess about the text is passed to
-/// `note`.
-pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) {
+/// Labels the CIDs of a text, records its bad lines, and returns its pages. Each guess about the
+/// text is passed to `note`.
+pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) -> Pages {
     let lines = || {
         text.lines()
             .enumerate()
@@ -28,7 +34,7 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
 
     let start = header.map_or(first_at, |(at, _)| at);
     for (at, line) in above.take_while(|(at, _)| *at < start) {
-        if header.is_none() || words(line).any(resembles_cid) {
+        if header.is_none() || words(line).any(resembles_cid) || sign::is_error_page(line) {
             labels.bad_lines.insert(at + 1, Fault::not_a_cid(line));
         } else {
             note(&format!(
@@ -37,6 +43,11 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
                 excerpt(line, 80)
             ));
         }
+    }
+
+    // An error without a line break at its end becomes a part of the header.
+    if let Some((at, line)) = header.filter(|(_, line)| line.starts_with(['<', '{'])) {
+        labels.bad_lines.insert(at + 1, Fault::not_a_cid(line));
     }
 
     let data = lines().filter(|(at, _)| *at >= start + usize::from(header.is_some()));
@@ -48,13 +59,19 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
             .and_then(|(_, line)| delimiter_beside_cid(line)),
     };
 
+    let mut pager = Pager::new(text, start);
     if let Some(delimiter) = delimiter {
-        parse_table(text, start, header.is_some(), delimiter, labels);
+        parse_table(text, start, header.is_some(), delimiter, labels, &mut pager);
     } else {
         // Files that were joined repeat the header.
         let header = header.map(|(_, line)| line);
-        parse_plain(data.filter(|(_, line)| header != Some(*line)), labels);
+        let rows = data.filter(|(_, line)| header != Some(*line));
+        for (at, line) in rows.clone() {
+            pager.add_row(at + 1, &[], &line);
+        }
+        parse_plain(rows, labels);
     }
+    pager.into_pages()
 }
 
 /// Returns the header and its index, among the lines `above` the `first` line that has a CID.
@@ -198,9 +215,14 @@ fn split_plain(line: &str) -> Option<(Cid, &str)> {
 
 /// Records the subject of a row, and gives its name to the other CIDs in `text`.
 fn label(labels: &mut Labels, text: &str, subject: Cid, name: &str, kind: &str) {
-    labels.subject(subject, name, kind);
-    for cid in scan::cids(text).filter(|cid| *cid != subject) {
-        labels.companion(cid, name);
+    for cid in scan::cids(text) {
+        let mention = Mention {
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+            is_companion: cid != subject,
+            ..Mention::default()
+        };
+        labels.mention(cid, &mention);
     }
 }
 
@@ -245,8 +267,15 @@ fn parse_plain<'a>(lines: impl Iterator<Item = (usize, &'a str)> + Clone, labels
     }
 }
 
-/// The fields of a CSV record without the empty ones at its end, and the number of its first line.
-type Row = (usize, Vec<String>);
+/// A CSV record.
+struct Row {
+    /// The number of its first line.
+    number: usize,
+    /// Its fields, without the empty ones at its end.
+    fields: Vec<String>,
+    /// The number of all its fields.
+    width: usize,
+}
 
 /// The positions of the CID and of the name in rows of `width` fields.
 struct Columns {
@@ -258,7 +287,14 @@ struct Columns {
 }
 
 /// Reads delimited rows, from the line with the index `start`.
-fn parse_table(text: &str, start: usize, has_header: bool, delimiter: char, labels: &mut Labels) {
+fn parse_table(
+    text: &str,
+    start: usize,
+    has_header: bool,
+    delimiter: char,
+    labels: &mut Labels,
+    pager: &mut Pager,
+) {
     // Comments are emptied first, because they may have unpaired quotes.
     let is_comment = |line: &str| line.trim_start().starts_with('#') && is_comment(line);
     let kept = text.lines().enumerate().map(|(at, line)| {
@@ -282,25 +318,42 @@ fn parse_table(text: &str, start: usize, has_header: bool, delimiter: char, labe
             .into_records()
             .flatten();
         let rows = records.map(|record| to_row(&record, &text));
-        rows.filter(|(_, fields): &Row| {
-            let line = fields.join(",");
+        rows.filter(|row: &Row| {
+            let line = row.fields.join(",");
             line.contains(char::is_alphanumeric) && (has_cid(&line) || !is_comment(&line))
         })
     };
 
-    let header = match rows().next() {
-        Some((_, fields)) if has_header => fields,
-        _ => Vec::new(),
+    let (header, width) = match rows().next() {
+        Some(row) if has_header => (row.fields, row.width),
+        _ => (Vec::new(), usize::MAX),
     };
-    let data = || rows().filter(|(_, fields)| *fields != header);
+    let data = || {
+        rows()
+            .map(|row| row.fields)
+            .filter(|fields| *fields != header)
+    };
     let columns = Columns::find(&header, &data);
-    let headings: Vec<String> = header.iter().map(String::as_str).map(heading).collect();
 
-    for (number, fields) in data() {
-        if let Err(cause) = columns.label(&fields, delimiter, labels) {
-            labels.bad_lines.insert(number, cause);
-        } else if fields.get(columns.cid).is_some_and(|field| has_cid(field)) {
-            excuse_ids(&headings, &fields, labels);
+    for row in rows() {
+        if row.fields == header {
+            pager.add_header();
+            continue;
+        }
+
+        let cells = columns.cells(&header, &row.fields);
+        pager.add_row(row.number, &cells, &row.fields);
+
+        // An unquoted delimiter may have moved a value under the heading of a marker.
+        let state = match labels.read_state("", &cells) {
+            State::Removed(marker) if row.width > width => State::Unclear(marker),
+            State::Status(status) if columns.has_status && delimiter == '\t' => {
+                State::of_status(status, true)
+            }
+            state => state,
+        };
+        if let Err(cause) = columns.label(&row, &cells, state, delimiter, labels) {
+            labels.bad_lines.insert(row.number, cause);
         }
     }
 }
@@ -319,7 +372,11 @@ fn to_row(record: &csv::StringRecord, text: &str) -> Row {
         .skip(byte)
         .take_while(|byte| *byte == b'\n')
         .count();
-    (line + n_empty_lines, fields)
+    Row {
+        number: line + n_empty_lines,
+        fields,
+        width: record.len(),
+    }
 }
 
 /// Returns the position of the column with the most preferred of the `headings`.
@@ -329,21 +386,43 @@ fn column_titled(header: &[String], headings: &[&str]) -> Option<usize> {
         .find_map(|wanted| header.iter().position(|field| heading(field) == *wanted))
 }
 
-/// Records the peer IDs and request IDs of a row.
-fn excuse_ids(headings: &[String], fields: &[String], labels: &mut Labels) {
-    for (at, field) in fields.iter().enumerate() {
-        // Surplus fields may have shifted the columns.
-        let title = if fields.len() <= headings.len() {
-            headings[at].as_str()
+/// Labels the CIDs in the cells of a `record`. The headings count only if the row `is_aligned`.
+fn label_cells(
+    cells: &[Field],
+    subject: Option<Cid>,
+    is_aligned: bool,
+    record: &Mention,
+    labels: &mut Labels,
+) {
+    let cells: Vec<&Field> = cells.iter().filter(|cell| has_cid(&cell.text)).collect();
+    let has_current = cells
+        .iter()
+        .any(|cell| state::historical(&cell.path, true).is_none());
+
+    for cell in cells {
+        let title = if is_aligned && has_current {
+            cell.path.as_str()
         } else {
             ""
         };
+        let historical = state::historical(title, true);
+        let title = heading(title);
 
         // The output of `ipfs-cluster-ctl pin ls` has no header.
-        if names_peers(title) || field.starts_with(" Allocations: [") {
-            labels.excuse(field, PEER_ID);
-        } else if title == "requestid" {
-            labels.excuse(field, REQUEST_ID);
+        if subject.is_some() && (names_peers(&title) || cell.text.starts_with("Allocations: [")) {
+            labels.excuse(&cell.path, &cell.text, PEER_ID);
+        } else if subject.is_some() && title == "requestid" {
+            labels.excuse(&cell.path, &cell.text, REQUEST_ID);
+        }
+
+        for cid in scan::cids(&cell.text) {
+            let mention = Mention {
+                field: cell.path.clone(),
+                is_companion: subject.is_some_and(|subject| subject != cid),
+                historical,
+                ..record.clone()
+            };
+            labels.mention(cid, &mention);
         }
     }
 }
@@ -351,22 +430,18 @@ fn excuse_ids(headings: &[String], fields: &[String], labels: &mut Labels) {
 impl Columns {
     /// Finds the columns by their headings, or else by their content. `rows` starts a pass over the
     /// data.
-    fn find<I: Iterator<Item = Row>>(header: &[String], rows: &impl Fn() -> I) -> Self {
+    fn find<I: Iterator<Item = Vec<String>>>(header: &[String], rows: &impl Fn() -> I) -> Self {
         // A column with the heading `hash` may have other hashes.
-        let is_used = |at: &usize| {
-            rows().any(|(_, fields)| fields.get(*at).is_some_and(|field| has_cid(field)))
-        };
+        let is_used =
+            |at: &usize| rows().any(|fields| fields.get(*at).is_some_and(|field| has_cid(field)));
         let at = column_titled(header, &CID_HEADINGS)
             .filter(is_used)
             .or_else(|| {
-                rows().find_map(|(_, fields)| fields.iter().position(|field| cid(field).is_some()))
+                rows().find_map(|fields| fields.iter().position(|field| cid(field).is_some()))
             })
             .unwrap_or(0);
-        let with_cid = || {
-            rows()
-                .map(|(_, fields)| fields)
-                .filter(|row| row.get(at).is_some_and(|field| cid(field).is_some()))
-        };
+        let with_cid =
+            || rows().filter(|row| row.get(at).is_some_and(|field| cid(field).is_some()));
 
         if !header.is_empty() {
             // Of two columns, one with an unknown heading is the name, unless it has only numbers.
@@ -397,7 +472,7 @@ impl Columns {
             .unwrap_or(2);
 
         // `ipfs pin remote ls` prints the status before the name.
-        let statuses = ["queued", "pinning", "pinned", "failed"];
+        let statuses = ["queued", "pinning", "pinned", "failed", "unpinned"];
         let has_status = |row: Vec<String>| {
             row.get(1)
                 .is_some_and(|field| statuses.contains(&field.trim()))
@@ -422,13 +497,35 @@ impl Columns {
         }
     }
 
+    /// Gives each field of a row its heading.
+    fn cells(&self, header: &[String], fields: &[String]) -> Vec<Field> {
+        let cell = |at: usize| {
+            let implied = if self.has_status && at == 1 {
+                "status"
+            } else {
+                ""
+            };
+            let title = header.get(at).map_or(implied, String::as_str);
+            Field::new(title, fields.get(at).map_or("", String::as_str))
+        };
+        (0..header.len().max(fields.len())).map(cell).collect()
+    }
+
     /// Labels the CIDs of a row, or returns what is wrong with it.
-    fn label(&self, fields: &[String], delimiter: char, labels: &mut Labels) -> Result<(), Fault> {
-        let row = fields.join(" ");
+    fn label(
+        &self,
+        row: &Row,
+        cells: &[Field],
+        state: State,
+        delimiter: char,
+        labels: &mut Labels,
+    ) -> Result<(), Fault> {
+        let fields = row.fields.as_slice();
         let text = fields.get(self.cid).map_or("", String::as_str);
 
         // A hand-written list may mix its separators.
         if let [line] = fields
+            && (row.width == 1 || cid(line).is_none())
             && !line.contains('\n')
             && let Some((cid, name)) = split_plain(line)
         {
@@ -436,25 +533,26 @@ impl Columns {
             return Ok(());
         }
 
-        let Some(subject) = scan::cids(text).next() else {
-            return if text.trim().is_empty() && has_cid(&row) {
-                Ok(())
-            } else {
-                Err(Fault::not_a_cid(text))
-            };
-        };
-
         let name = self.name_in(fields, delimiter);
         // A quote that is not closed puts the following lines into one field.
         let is_name = cid(&name).is_none() && !name.lines().skip(1).any(has_cid);
-        let name = if is_name { &name } else { "" };
-        let status = match fields.get(1) {
-            Some(status) if self.has_status => status.trim(),
-            _ => "",
+        let record = Mention {
+            name: if is_name { name } else { String::new() },
+            state,
+            ..Mention::default()
         };
 
-        label(labels, &row, subject, name, status);
-        Ok(())
+        let subject = scan::cids(text).next();
+        // Surplus fields may have shifted the columns.
+        label_cells(cells, subject, fields.len() <= self.width, &record, labels);
+
+        let may_be_empty =
+            || !record.state.needs_cid() || fields.iter().any(|field| has_cid(field));
+        if subject.is_some() || text.trim().is_empty() && may_be_empty() {
+            Ok(())
+        } else {
+            Err(Fault::not_a_cid(text))
+        }
     }
 
     /// Returns the text in the name column of a row.

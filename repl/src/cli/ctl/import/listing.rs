@@ -153,6 +153,10 @@ impl Listing {
         self.positions.contains_key(cid) || self.left_out_at.contains_key(cid)
     }
 
+    pub(super) fn is_listed(&self, cid: &Cid) -> bool {
+        self.positions.contains_key(cid)
+    }
+
     /// Fails if no further entry fits.
     pub(super) fn check_space(&self) -> Result<(), String> {
         if self.entries.len() + self.rejected.len() + self.left_out.len() < MAX_ENTRIES {

@@ -13,16 +13,20 @@
 mod arrival;
 mod cars;
 mod content;
+mod field;
 mod file;
 mod json;
 mod kubo;
 mod labels;
 mod lines;
 mod listing;
+mod pages;
 mod progress;
 mod remote;
 mod scan;
 mod service;
+mod sign;
+mod state;
 mod submit;
 #[cfg(test)]
 mod tests;
@@ -66,7 +70,11 @@ whose MFS is imported too. A file is plain text, CSV or JSON, and every CID in i
 is pinned or reported. The file - means standard input. CAR files, or directories
 of them, also supply the content.
 
-The exit code is 4 if a pin did not arrive, or part of the source was unreadable.
+Records that an export marks as removed, and earlier versions, are skipped.
+Standard error names each field that supplied or excluded pins.
+
+The exit code is 4 if a pin did not arrive, part of the source was unreadable, or
+an export shows that pages are missing.
 ",
         vec![
             Flag::string(
