@@ -40,8 +40,10 @@ fn has_extension(path: &Path, wanted: &str) -> bool {
 }
 
 fn all_rust_files() -> Vec<PathBuf> {
-    let directories =
-        ["src", "compat", "repl", "tests", "benches", "fuzz"].map(|name| root().join(name));
+    let directories = [
+        "src", "compat", "repl", "tests", "benches", "examples", "fuzz",
+    ]
+    .map(|name| root().join(name));
     let mut files = all_files();
     files.retain(|path| {
         has_extension(path, "rs") && directories.iter().any(|dir| path.starts_with(dir))
