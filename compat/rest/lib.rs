@@ -51,6 +51,7 @@ use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;
 
 use self::error::Failure;
+pub use self::tokens::mark_as_operator_only;
 
 /// The result of a request handler.
 type Answer = Result<Response, Failure>;

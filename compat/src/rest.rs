@@ -23,6 +23,13 @@ impl Rest {
         let front: Option<Layer> = config.ui.then_some(ui::layer);
         cluster_rest::server(config, base_dir, api, front).map(Self)
     }
+
+    /// Declares that the holders of tokens use another server, which requires them. A new token
+    /// then comes without the warning that it can be omitted.
+    #[must_use]
+    pub fn only_for_operator(self) -> Self {
+        self.layered(cluster_rest::mark_as_operator_only)
+    }
 }
 
 server_methods!(Rest, cluster_rest::permissions);

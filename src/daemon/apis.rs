@@ -17,6 +17,7 @@ use cluster_compat::types::Multiaddr;
 use net::Network;
 use peer::cluster::Cluster;
 
+use super::exposure::open_addresses;
 use super::tunnel::Tunnel;
 use super::{Error, RunArgs};
 
@@ -90,9 +91,14 @@ impl ApiSockets {
 
         if config.restapi.present {
             let rest = Rest::new(&config.restapi, folder, Arc::clone(&api));
-            let rest = rest
+            let mut rest = rest
                 .map_err(Error::step("creating REST API component"))?
                 .layered(layer);
+            // Without `api.remote`, a reverse proxy may bring other machines to a local address.
+            if !self.remote.is_empty() && open_addresses(config).is_empty() {
+                rest = rest.only_for_operator();
+            }
+
             for tunnel in self.rest_tunnels {
                 apis.spawn(
                     "rest api over libp2p",

@@ -20,6 +20,7 @@ mod consensus;
 mod data;
 pub mod demo;
 mod embedded;
+pub(crate) mod exposure;
 pub mod lock;
 mod metrics;
 mod names;

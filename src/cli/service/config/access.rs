@@ -1,9 +1,9 @@
 //! Keeps a change from opening the peer to everyone by surprise.
 
-use cluster_compat::config::{Authorizations, Config, HttpApi};
-use cluster_compat::http::listen::is_local;
+use cluster_compat::config::Config;
 
 use super::NAME;
+use crate::daemon::exposure::open_addresses;
 
 /// Fails if `after` lets strangers in by a way that `before` does not. `before` is `None` if the
 /// earlier configuration was invalid.
@@ -20,39 +20,10 @@ pub(super) fn check(before: Option<&Config>, after: &Config) -> Result<(), Strin
     }
 }
 
-pub(super) fn needs_credentials(api: &HttpApi) -> bool {
-    api.require_token || api.basic_auth_credentials.is_some()
-}
-
 /// Describes each way in which other machines can control the peer without credentials.
 fn openings(config: &Config) -> Vec<String> {
-    let mut open_addrs = Vec::new();
-    for api in [&config.restapi, &config.pinsvcapi] {
-        if api.present && !needs_credentials(api) {
-            let addrs = api
-                .http_listen_multiaddress
-                .iter()
-                .chain(&api.libp2p_listen_multiaddress);
-            open_addrs.extend(addrs.map(|addr| (api.key, addr)));
-        }
-    }
-
-    let proxy = &config.ipfsproxy;
-    let is_proxy_guarded = proxy.require_token
-        || !proxy.basic_auth_credentials.is_empty()
-        || proxy.authorizations != Authorizations::default()
-        || (config.embedded.present && !config.embedded.api_token.is_empty());
-    if proxy.present && !is_proxy_guarded {
-        open_addrs.extend(
-            proxy
-                .listen_multiaddress
-                .iter()
-                .map(|addr| ("ipfsproxy", addr)),
-        );
-    }
-
     let mut openings = Vec::new();
-    for (api, addr) in open_addrs.into_iter().filter(|(_, addr)| !is_local(addr)) {
+    for (api, addr) in open_addresses(config) {
         let remedy = match api {
             "restapi" => format!(
                 "Open a port that needs a token instead:\n  {NAME} config set \

@@ -4,7 +4,7 @@ use cluster_compat::config::{Config, Consensus, Engine, Env, Setting, display_so
 use libp2p::multiaddr::Protocol;
 use serde_json::Value;
 
-use super::access::{self, needs_credentials};
+use super::access;
 use super::edit::Draft;
 use super::keys::{Target, is_turned_off, lookup};
 use super::{Context, HIDDEN, NAME, file, override_note, require_peer, values};
@@ -12,6 +12,7 @@ use crate::cli::exit::{Failure, failed, print, print_error};
 use crate::cli::service::is_forced;
 use crate::cli::service::run::check_sections;
 use crate::cli::table::Run;
+use crate::daemon::exposure::needs_credentials;
 use crate::daemon::lock::Lock;
 
 const USAGE: &str = "give a value after each key, as in `config set cluster.peername nas`";
