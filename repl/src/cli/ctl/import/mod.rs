@@ -58,7 +58,7 @@ const TOKEN_VARIABLE: &str = "CLUSTER_SOURCE_TOKEN";
 pub(super) fn pin_subcommands() -> Vec<Command> {
     vec![command(
         "import",
-        "<file|URL|multiaddress>",
+        "<file|URL|multiaddress>...",
         "Pin everything from a pinning service, a Kubo daemon, a list or CAR files",
         "
 Pins what the source lists, waits for the content, and ends with the pins that did
