@@ -52,11 +52,17 @@ impl RestClient {
             max_header_bytes: MAX_HEADER_BYTES,
             ..HttpApi::rest()
         };
-        let server =
-            cluster_rest::server(&config, Path::new("/"), api, None).map_err(|error| Error {
-                code: 0,
-                message: error.to_string(),
-            })?;
+        let server = cluster_rest::server(
+            &config,
+            Path::new("/"),
+            api,
+            None,
+            cluster_rest::OtherServers::default(),
+        )
+        .map_err(|error| Error {
+            code: 0,
+            message: error.to_string(),
+        })?;
 
         let dialer = Dialer::new(move |_| {
             let server = server.clone();

@@ -28,15 +28,24 @@ impl RestClient {
     }
 
     /// Returns the host names under which the peer serves a published name (`GET /names/{name}`),
-    /// or `None` if the peer is too old to tell.
+    /// or `None` if the peer is too old to tell. They have the form `HOST:PORT` if other machines
+    /// reach them without a reverse proxy.
     pub async fn site_hosts(&self, name: &str) -> Result<Option<Vec<String>>> {
         #[derive(serde::Deserialize)]
         struct Site {
             hosts: Option<Vec<String>>,
+            port: Option<u16>,
         }
 
         let site: Result<Site> = self.document(Method::GET, &path(name)?).await;
-        Ok(site.map_err(explain_unknown_route)?.hosts)
+        let mut site = site.map_err(explain_unknown_route)?;
+
+        if let Some(port) = site.port {
+            for host in site.hosts.iter_mut().flatten() {
+                *host = format!("{host}:{port}");
+            }
+        }
+        Ok(site.hosts)
     }
 
     /// Adds a version to a name (`POST /names/{name}`). `query` has the parameters of an add and

@@ -1870,6 +1870,7 @@ components:
         current: { nullable: true, allOf: [{ $ref: "#/components/schemas/NameVersion" }] }
         versions: { type: array, description: The highest number first, items: { $ref: "#/components/schemas/NameVersion" } }
         hosts: { type: array, description: "The host names under which this peer serves the name. Absent in the list of all names.", items: { type: string } }
+        port: { type: integer, description: The port on which other machines reach these hosts with plain HTTP. Absent without such a port for sites. }
         ipns:
           type: object
           description: The IPNS record with which this peer follows the name. Absent if the peer has no key for it.

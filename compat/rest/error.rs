@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use cluster_api as api;
+use cluster_http::conn::Request;
 use cluster_http::respond::{self, Response};
 use cluster_types::go::json;
 use http::StatusCode;
@@ -83,4 +84,16 @@ pub(super) fn unlogged_document(status: StatusCode, message: &str) -> Bytes {
     });
     document.push(b'\n');
     document.into()
+}
+
+/// Refuses `ipfs pin remote`, which would read this API's `/pins` as an empty list. The error has
+/// the format of the Pinning Service API, so that Kubo shows it.
+pub(super) fn refuse_pinning_client(request: &Request) -> Option<Response> {
+    if request.headers().get(http::header::USER_AGENT)? != "go-pinning-service-http-client" {
+        return None;
+    }
+
+    let details = "this is the REST API; use the port of the Pinning Service API, 9097 by default";
+    let body = serde_json::json!({ "error": { "reason": "BAD_REQUEST", "details": details } });
+    Some(respond::json(StatusCode::BAD_REQUEST, &body))
 }

@@ -51,10 +51,20 @@ use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;
 
 use self::error::Failure;
-pub use self::tokens::mark_as_operator_only;
 
 /// The result of a request handler.
 type Answer = Result<Response, Failure>;
+
+/// What the responses say about the peer's other servers.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct OtherServers {
+    /// Whether other machines come through a server that requires credentials, and through no
+    /// other. A new token then has no warning that it can be omitted.
+    pub is_remote_guarded: bool,
+    /// The port on which other machines get the published sites without a reverse proxy.
+    pub site_port: Option<u16>,
+}
 
 /// A request that has been matched to a route.
 struct Call {
@@ -62,6 +72,7 @@ struct Call {
     params: Params,
     query: Query,
     request: Request,
+    others: OtherServers,
 }
 
 /// The API of the cluster itself, which the session of a token may hide. It is an extension of
@@ -400,12 +411,13 @@ pub fn server(
     base_dir: &Path,
     api: Arc<dyn ClusterApi>,
     front: Option<Layer>,
+    others: OtherServers,
 ) -> Result<Server, Error> {
     let cluster = Some(Arc::clone(&api));
     let site = Site {
         facility: Facility::RestApi,
         routes: &ROUTES,
-        answer: Arc::new(move |endpoint, call| handle(&api, endpoint, call)),
+        answer: Arc::new(move |endpoint, call| handle(&api, others, endpoint, call)),
         document: error::document,
         front,
     };
@@ -416,10 +428,15 @@ pub fn server(
 /// Runs the handler of `endpoint` with the view of the cluster that the caller is allowed.
 fn handle(
     api: &Arc<dyn ClusterApi>,
+    others: OtherServers,
     endpoint: Endpoint,
     call: server::Call,
 ) -> BoxFuture<'static, Response> {
     let mut request = call.request;
+    if let Some(refusal) = error::refuse_pinning_client(&request) {
+        return std::future::ready(refusal).boxed();
+    }
+
     request
         .extensions_mut()
         .insert(WholeCluster(Arc::clone(api)));
@@ -430,6 +447,7 @@ fn handle(
         params: call.params,
         query: call.query,
         request,
+        others,
     });
 
     let cluster = Arc::clone(api);

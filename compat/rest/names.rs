@@ -27,6 +27,8 @@ struct NameResponse {
     published: PublishedName,
     /// `GET /about` has them too, but a token that is limited to names cannot read it.
     hosts: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    port: Option<u16>,
 }
 
 /// Handles `GET /names/{name}`: returns one name with its versions and its hosts on this peer.
@@ -50,7 +52,11 @@ pub(super) async fn get(call: Call) -> Answer {
 
     Ok(respond::json(
         StatusCode::OK,
-        &NameResponse { published, hosts },
+        &NameResponse {
+            published,
+            hosts,
+            port: call.others.site_port,
+        },
     ))
 }
 
@@ -62,6 +68,7 @@ pub(super) async fn publish(call: Call) -> Answer {
         params,
         query,
         request,
+        ..
     } = call;
 
     let keep = if query.contains("keep") {

@@ -1,9 +1,6 @@
 //! Handlers that list, create and revoke scoped tokens (`/tokens`).
 
-use std::sync::Arc;
-
 use cluster_api::access::Caller;
-use cluster_http::conn::{Handler, Request};
 use cluster_http::{Cutoff, respond};
 use cluster_types::{CreatedToken, Scope, TokenRequest};
 use http::StatusCode;
@@ -13,19 +10,8 @@ use super::error::Failure;
 use super::{Answer, Call};
 
 const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit \
-    the token; set basic_auth_credentials or require_token for each API that others can reach";
-
-/// Marks a request to a server that the holders of tokens do not use.
-#[derive(Clone)]
-struct OperatorOnly;
-
-/// Wraps the handler of a server that the holders of tokens do not use.
-pub fn mark_as_operator_only(handler: Handler) -> Handler {
-    Arc::new(move |mut request: Request, peer| {
-        request.extensions_mut().insert(OperatorOnly);
-        handler(request, peer)
-    })
-}
+    the token; set basic_auth_credentials or require_token for each API that others can reach, or \
+    give them only the port of api.remote.listen_multiaddress";
 
 /// The response to `POST /tokens`.
 #[derive(serde::Serialize)]
@@ -88,8 +74,7 @@ pub(super) async fn create(call: Call) -> Answer {
         call.api.create_token_as(request, &creator).await?
     };
 
-    let is_operator_only = call.request.extensions().get::<OperatorOnly>().is_some();
-    if Caller::of(&call.request).is_none() && !is_operator_only {
+    if Caller::of(&call.request).is_none() && !call.others.is_remote_guarded {
         let separator = if created.warning.is_empty() {
             ""
         } else {

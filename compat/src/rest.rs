@@ -8,6 +8,7 @@ pub use cluster_api::server::Error;
 use cluster_api::server::Server;
 use cluster_config::HttpApi;
 use cluster_http::conn::Layer;
+pub use cluster_rest::OtherServers;
 
 use crate::server::server_methods;
 use crate::ui;
@@ -20,15 +21,18 @@ impl Rest {
     /// Creates a server on top of `api`. Relative paths in `config` are resolved against
     /// `base_dir`.
     pub fn new(config: &HttpApi, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
-        let front: Option<Layer> = config.ui.then_some(ui::layer);
-        cluster_rest::server(config, base_dir, api, front).map(Self)
+        Self::beside(OtherServers::default(), config, base_dir, api)
     }
 
-    /// Declares that the holders of tokens use another server, which requires them. A new token
-    /// then comes without the warning that it can be omitted.
-    #[must_use]
-    pub fn only_for_operator(self) -> Self {
-        self.layered(cluster_rest::mark_as_operator_only)
+    /// Like [`Self::new`], for a peer that has other servers too.
+    pub fn beside(
+        others: OtherServers,
+        config: &HttpApi,
+        base_dir: &Path,
+        api: Arc<dyn ClusterApi>,
+    ) -> Result<Self, Error> {
+        let front: Option<Layer> = config.ui.then_some(ui::layer);
+        cluster_rest::server(config, base_dir, api, front, others).map(Self)
     }
 }
 

@@ -89,9 +89,16 @@ pub(crate) fn refuse_alias(text: &str) -> Result<()> {
     }
 }
 
-/// Returns a note if `location` would become a new local directory, although it also reads as
-/// `ALIAS/BUCKET`. Performs blocking I/O.
+/// Returns a note if a new archive at `location` may not be what the user means: the directory has
+/// other files, or the path also reads as `ALIAS/BUCKET`. Performs blocking I/O.
 pub fn new_directory_note(location: &str) -> Option<String> {
+    if has_only_other_files(Path::new(location)) {
+        return Some(format!(
+            "the whole cluster is archived into {location}, beside the files that are there; to \
+             store those files in the cluster, run \"add -r {location}\""
+        ));
+    }
+
     let (alias, address) = split_alias(location)?;
     if !Path::new(alias).is_dir() || Path::new(location).exists() {
         return None;
@@ -100,6 +107,14 @@ pub fn new_directory_note(location: &str) -> Option<String> {
     Some(format!(
         "the new archive is the local directory ./{location}; for a bucket, write s3://{address}"
     ))
+}
+
+fn has_only_other_files(directory: &Path) -> bool {
+    let mut entries = directory.read_dir().into_iter().flatten().flatten();
+    let is_archive = ["runs", "cars", "locks"]
+        .iter()
+        .any(|name| directory.join(name).is_dir());
+    !is_archive && entries.any(|entry| entry.file_name() != "lost+found")
 }
 
 #[cfg(test)]
@@ -139,15 +154,13 @@ mod tests {
     }
 
     #[test]
+    fn directory_of_other_files_gets_a_note() {
+        assert!(new_directory_note("tests").unwrap().contains("add -r"));
+    }
+
+    #[test]
     fn plain_paths_are_accepted_without_a_note() {
-        for path in [
-            "offsite",
-            "offsite/",
-            "./a/b",
-            "../a/b",
-            "/a/b",
-            "tests/bucket",
-        ] {
+        for path in ["offsite", "offsite/", "./a/b", "../a/b", "/a/b"] {
             assert!(refuse_alias(path).is_ok(), "{path}");
             assert_eq!(new_directory_note(path), None);
         }

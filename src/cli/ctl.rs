@@ -15,7 +15,7 @@ use std::process::ExitCode;
 
 use base::observe::log;
 use cluster_repl::cli::arity;
-use cluster_repl::cli::ctl::output::{Failure, Output};
+use cluster_repl::cli::ctl::output::{Failure, Output, advice};
 use cluster_repl::cli::ctl::{app, blame_host_variable, connect, run_archive, run_command};
 
 pub(in crate::cli) use self::libp2p::dialer;
@@ -72,7 +72,14 @@ pub fn main() -> ExitCode {
         run_command(client, &run, &mut output).await
     });
 
+    let advice = result
+        .as_ref()
+        .err()
+        .and_then(|failure| advice(&run, failure));
     let code = output.finish(result);
+    if let Some(advice) = advice {
+        exit::print_error(&format!("{advice}\n"));
+    }
     if code != 0 {
         runtime.block_on(blame_host_variable(&run.globals, &dialer));
     }

@@ -17,7 +17,7 @@ use cluster_compat::types::Multiaddr;
 use net::Network;
 use peer::cluster::Cluster;
 
-use super::exposure::open_addresses;
+use super::exposure::other_servers;
 use super::tunnel::Tunnel;
 use super::{Error, RunArgs};
 
@@ -88,17 +88,13 @@ impl ApiSockets {
     ) -> Result<(), Error> {
         let RunArgs { config, folder, .. } = args;
         let api: Arc<dyn ClusterApi> = Arc::new(cluster.clone());
+        let others = other_servers(config);
 
         if config.restapi.present {
-            let rest = Rest::new(&config.restapi, folder, Arc::clone(&api));
-            let mut rest = rest
+            let rest = Rest::beside(others, &config.restapi, folder, Arc::clone(&api));
+            let rest = rest
                 .map_err(Error::step("creating REST API component"))?
                 .layered(layer);
-            // Without `api.remote`, a reverse proxy may bring other machines to a local address.
-            if !self.remote.is_empty() && open_addresses(config).is_empty() {
-                rest = rest.only_for_operator();
-            }
-
             for tunnel in self.rest_tunnels {
                 apis.spawn(
                     "rest api over libp2p",
@@ -109,7 +105,7 @@ impl ApiSockets {
         }
 
         if !self.remote.is_empty() {
-            let remote = Rest::new(&remote_settings(config), folder, Arc::clone(&api));
+            let remote = Rest::beside(others, &remote_settings(config), folder, Arc::clone(&api));
             let remote = remote
                 .map_err(Error::step("creating REST API component"))?
                 .layered(layer);

@@ -1,14 +1,16 @@
-//! Finds the addresses at which other machines can use an API without credentials.
+//! Finds out what a configuration opens to other machines.
 
 use cluster_compat::config::{Authorizations, Config, HttpApi};
 use cluster_compat::http::listen::is_local;
+use cluster_compat::rest::OtherServers;
 use cluster_compat::types::Multiaddr;
+use libp2p::multiaddr::Protocol;
 
 pub(crate) fn needs_credentials(api: &HttpApi) -> bool {
     api.require_token || api.basic_auth_credentials.is_some()
 }
 
-/// Returns each open address with the key of its API.
+/// Returns each address that other machines can use without credentials, with the key of its API.
 pub(crate) fn open_addresses(config: &Config) -> Vec<(&'static str, &Multiaddr)> {
     let mut open_addrs = Vec::new();
     for api in [&config.restapi, &config.pinsvcapi] {
@@ -37,4 +39,23 @@ pub(crate) fn open_addresses(config: &Config) -> Vec<(&'static str, &Multiaddr)>
 
     open_addrs.retain(|(_, addr)| !is_local(addr));
     open_addrs
+}
+
+pub(super) fn other_servers(config: &Config) -> OtherServers {
+    let mut others = OtherServers::default();
+
+    // Without `api.remote`, a reverse proxy may bring other machines to a local address.
+    others.is_remote_guarded =
+        !config.remote.listen_multiaddress.is_empty() && open_addresses(config).is_empty();
+
+    let site_addrs = config.names.listen_multiaddress.iter();
+    others.site_port = site_addrs.filter(|addr| !is_local(addr)).find_map(tcp_port);
+    others
+}
+
+fn tcp_port(addr: &Multiaddr) -> Option<u16> {
+    addr.iter().find_map(|part| match part {
+        Protocol::Tcp(port @ 1..) => Some(port),
+        _ => None,
+    })
 }

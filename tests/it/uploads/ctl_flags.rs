@@ -185,7 +185,7 @@ async fn publish_tells_the_address_or_how_to_get_one() {
 
     let notes = fixture.notes(&format!("--force-http --token {token} publish docs site"));
     assert!(
-        notes.ends_with("Address: https://docs.example.org/\n"),
+        notes.ends_with("Address: https://docs.example.org/ (through your reverse proxy)\n"),
         "{notes}"
     );
 
@@ -219,4 +219,15 @@ async fn get_to_a_dash_prints_the_file() {
     assert_eq!(fixture.run("get run -"), "site/run");
     assert_eq!(fixture.run("get -o - run"), "site/run");
     assert_eq!(names_in(fixture.dir.path()), ["site"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adding_a_file_again_tells_what_its_pin_loses() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.notes("add --wait --name jan site/run"), "");
+
+    let notes = fixture.notes("add --name feb --expire-in 1h site/run");
+
+    assert!(notes.contains("already pinned as \"jan\""), "{notes}");
+    assert!(notes.contains("now expires"), "{notes}");
 }

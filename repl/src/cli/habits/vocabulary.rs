@@ -156,6 +156,24 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
         "For a live view, run \"shell top\". \"events\" prints changes as they happen.",
     ),
     (
+        "",
+        "diff",
+        "To compare two versions, list each with \"ls -r CID\". \"ls\" shows their CIDs.",
+    ),
+    (
+        ", pin",
+        "copies replicas replication replicate",
+        "\"pin edit --replication 2 NAME\" changes one pin. For new pins, run \
+         \"ipfs-cluster-service config set cluster.replication_factor_min 2 \
+         cluster.replication_factor_max 2\".",
+    ),
+    (
+        "",
+        "metrics prometheus monitor",
+        "\"health summary\" checks the cluster. For Prometheus, run \"ipfs-cluster-service config \
+         set observations.metrics.enable_stats true\".",
+    ),
+    (
         "archive",
         "init",
         "An archive needs no preparation: \"archive create DIRECTORY\" creates it at its first \

@@ -170,8 +170,8 @@ fn validate(
 ) -> Result<Config, String> {
     let invalid = |cause| {
         format!(
-            "{cause}\nNothing was saved. Correct the value, or set related keys in one command; \
-             `config set --help` has examples."
+            "{cause}\nNothing was saved. Correct the value, or set related keys in one command, \
+             as in `config set cluster.replication_factor_min 2 cluster.replication_factor_max 2`."
         )
     };
     let config = new.load(env).map_err(invalid)?;

@@ -53,14 +53,6 @@ pub(crate) async fn assume_synced(
     request: &Request<'_>,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
-    if !request.args.is_empty() {
-        let cause = format!(
-            "health assume-synced takes no argument, but got {:?}; choose the peer with --host",
-            request.arg(0)
-        );
-        return Err(Failure::new("", cause));
-    }
-
     match request.client.assume_synced().await {
         Ok(()) => output.print_summary("The peer treats its pinset as complete"),
         Err(error) if error.code == 404 => Err(Failure::new(

@@ -146,9 +146,6 @@ fn new_name(request: &Request<'_>) -> Result<String, Failure> {
 
 /// Runs the `token ls` command.
 pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    if !request.args.is_empty() {
-        return Err(Failure::new("", "token ls takes no argument"));
-    }
     output.list(Some(&request.client.listed_tokens().await?))
 }
 

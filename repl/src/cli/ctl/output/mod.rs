@@ -3,6 +3,7 @@
 //!
 //! `format` has the text of each API response, and `rows` has its table rows for the shell.
 
+mod advice;
 pub(crate) mod format;
 pub(super) mod rows;
 
@@ -19,6 +20,7 @@ use futures::{Stream, StreamExt};
 use indicatif::ProgressBar;
 use serde::Serialize;
 
+pub use self::advice::advice;
 use self::format::{Lines, Text};
 use crate::answer::{Answer, Sink, essence};
 use crate::cli::exit;

@@ -15,6 +15,7 @@ use tokio::io::BufReader;
 
 use super::car_files;
 use super::files::{FileOptions, Files, Stdin};
+use super::replaced_options::EarlierPins;
 use crate::answer::Rows;
 use crate::cli::ctl::lookup::peer_names;
 use crate::cli::ctl::output::format::{Lines, Text};
@@ -123,6 +124,15 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         }
     }
 
+    let first_name = files
+        .local_roots()
+        .next()
+        .map(|(_, name)| String::from_utf8_lossy(name).into_owned());
+    let earlier = match first_name {
+        Some(name) => EarlierPins::read(&request.client, &name, &params.options).await,
+        None => EarlierPins::default(),
+    };
+
     let bar = shows_progress(flags, output).then(|| progress_bar(files.local_bytes()));
     if let Some(bar) = &bar {
         files = files.with_progress(bar.clone());
@@ -150,7 +160,7 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         output.note(&note);
     }
     if let Some(root) = printed.last() {
-        warn_about_pin(request, &params, &root.output, output).await;
+        warn_about_pin(request, &params, &earlier, &root.output, output).await;
     }
     if flags.bool("no-stream") {
         output.list(Some(&printed[..]))?;
@@ -299,9 +309,16 @@ impl Response {
 async fn warn_about_pin(
     request: &Request<'_>,
     params: &AddParams,
+    earlier: &EarlierPins,
     root: &AddedOutput,
     output: &mut Output<'_>,
 ) {
+    if let Some(cid) = root.cid {
+        for warning in earlier.warnings(&request.client, cid).await {
+            output.note(&warning);
+        }
+    }
+
     if !params.shard && !params.local {
         let wanted = params.options.user_allocations.as_deref();
         peer_names::warn_unallocated(wanted, &root.allocations, output);

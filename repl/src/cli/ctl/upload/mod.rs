@@ -11,4 +11,5 @@ pub(super) mod files;
 mod local_file;
 mod name_clash;
 pub(super) mod publish;
+mod replaced_options;
 mod tally;

@@ -30,11 +30,14 @@ pub(super) async fn describe(client: &RestClient, name: &str) -> client::Result<
     Ok(format!("Address: {}", addresses.join(" and ")))
 }
 
-/// Returns the URL that the web UI also shows. A name below `localhost` has no certificate, so it
+/// Returns the URL of a site's host. A name below `localhost` has no certificate, so it
 /// is opened on the gateway's own port. If that is unknown, only the host is returned.
 async fn url_of(client: &RestClient, host: String) -> String {
+    if host.contains(':') {
+        return format!("http://{host}/");
+    }
     if !host.ends_with(".localhost") {
-        return format!("https://{host}/");
+        return format!("https://{host}/ (through your reverse proxy)");
     }
 
     let gateways = client
