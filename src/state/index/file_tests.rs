@@ -155,6 +155,31 @@ fn file_queries_match_a_full_scan() {
 }
 
 #[test]
+fn rare_file_name_takes_one_scan_in_the_order_of_pins() {
+    let store = Mem::new();
+    fill(&store, &mut StdRng::seed_from_u64(0));
+
+    for sort in [None, Some(PinSort::Cid), Some(PinSort::Created)] {
+        let mut query = FileQuery::from(PinQuery {
+            sort,
+            ..PinQuery::default()
+        });
+        query.file_name = "absent".to_owned();
+
+        let page = kv::read(&store, |view| {
+            super::find(
+                view,
+                &super::Criteria {
+                    view,
+                    query: &query,
+                },
+            )
+        });
+        assert_eq!(page.unwrap().unwrap().next, None, "{sort:?}");
+    }
+}
+
+#[test]
 fn records_without_pins_are_removed_with_all_their_rows() {
     let store = Mem::new();
     fill(&store, &mut StdRng::seed_from_u64(0));

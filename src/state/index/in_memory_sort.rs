@@ -2,12 +2,13 @@
 
 use std::ops::ControlFlow;
 
-use cluster_types::{Page, Pin, PinSort, Shortlist, is_cut, sorted_text, sorted_time};
+use cluster_types::{FileSort, Page, Pin, PinSort, Shortlist, is_cut, sorted_text, sorted_time};
 use memchr::memmem;
 use store::{KvRead, Table};
 
 use super::super::Error;
-use super::{Criteria, Phase, phase, schema};
+use super::{Criteria, Phase, by_file, phase, schema};
+use crate::files;
 
 /// A condition is selective if it matches fewer index rows than this. The planner stops counting at
 /// this number.
@@ -19,6 +20,37 @@ type PlanResult = Result<Option<Page<Pin>>, Error>;
 /// Answers a query from the index rows that have `prefix`.
 pub(super) fn by_prefix(view: &dyn KvRead, query: &Criteria<'_>, prefix: &[u8]) -> PlanResult {
     sort_matching_rows(view, query, prefix, None, |_| Some(true))
+}
+
+/// Answers a query from the rows of its file name.
+pub(super) fn by_file_name(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResult {
+    if query.query.file_name.is_empty() {
+        return Ok(None);
+    }
+
+    let prefix = files::name_prefix(&query.query.file_name);
+    let mut rows = Vec::new();
+    view.scan(Table::Meta, &prefix, None, &mut |row, _| {
+        rows.push(row.to_vec());
+        if rows.len() < MAX_SORTED_ROWS {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })?;
+    if rows.len() == MAX_SORTED_ROWS {
+        return Ok(None);
+    }
+
+    let mut shortlist = Shortlist::new(query).map_err(Error::Query)?;
+    for row in rows {
+        if let Some(pin) = by_file::pin_of(view, FileSort::FileName, &row)?
+            && query.matches(&pin)
+        {
+            shortlist.push_matching(pin);
+        }
+    }
+    Ok(Some(shortlist.finish()))
 }
 
 /// Answers a query from a name prefix or a creation time range, unless the query is already sorted

@@ -64,6 +64,10 @@ pub(crate) fn find(view: &dyn KvRead, query: &Criteria<'_>) -> Result<ScanResult
         }
     }
 
+    if let Some(page) = in_memory_sort::by_file_name(view, query)? {
+        return Ok(Some(page));
+    }
+
     let scan = PageScan::new(query, order, position.as_deref());
     if !is_ready {
         return scan.through_pinset(view).map(Some);
