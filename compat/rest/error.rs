@@ -93,7 +93,8 @@ pub(super) fn refuse_pinning_client(request: &Request) -> Option<Response> {
         return None;
     }
 
-    let details = "this is the REST API; use the port of the Pinning Service API, 9097 by default";
+    let details = "this is the REST API; use the port of the Pinning Service API, 9097 by \
+        default, which api.pinsvcapi.http_listen_multiaddress opens to other machines";
     let body = serde_json::json!({ "error": { "reason": "BAD_REQUEST", "details": details } });
     Some(respond::json(StatusCode::BAD_REQUEST, &body))
 }

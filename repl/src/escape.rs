@@ -1,4 +1,4 @@
-//! Makes untrusted text safe to print on a terminal.
+//! Makes untrusted text safe to print on a terminal, or to insert into a command line.
 
 use std::borrow::Cow;
 
@@ -16,4 +16,23 @@ fn needs_escape(c: char) -> bool {
         // tag characters.
         || matches!(c, '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{206f}'
             | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
+}
+
+/// Quotes text as one word that both our shell and a POSIX shell parse back unchanged. The text
+/// must not contain control characters. Backslashes are used so that the common prefix of several
+/// completions never leaves a quote open.
+pub(crate) fn quote(text: &str) -> String {
+    let mut word = String::with_capacity(text.len());
+    for c in text.chars() {
+        // `=` needs no escaping in `peer=alpha`, but elsewhere it could become part of an operator.
+        let is_plain = !c.is_ascii()
+            || c.is_ascii_alphanumeric()
+            || "-_./,:+@".contains(c)
+            || (c == '=' && word.ends_with(char::is_alphanumeric));
+        if !is_plain {
+            word.push('\\');
+        }
+        word.push(c);
+    }
+    word
 }

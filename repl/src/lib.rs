@@ -19,7 +19,7 @@
 //! - Output is streamed. Code that must buffer output has a limit, and reports an error that names
 //!   the limit.
 //! - Untrusted text reaches a terminal only through `escape::clean` or ctl's `Lines`, and is
-//!   inserted into a command line only through `parse::quote`.
+//!   inserted into a command line only through `escape::quote`.
 
 pub mod answer;
 mod banner;

@@ -7,12 +7,13 @@ use cluster_types::text::is_control;
 
 use crate::cli::ctl::lookup::arguments::{self, Argument, LOCAL_FLAGS};
 use crate::cli::table::{App, Command, Flag, Kind};
+use crate::escape::quote;
 use crate::render::view::truncate_middle;
 use crate::shell::cache::CacheSnapshot;
 use crate::shell::catalog;
 use crate::shell::filter::FIELDS;
 use crate::shell::local_paths::with_home;
-use crate::shell::parse::{Word, quote, unquote};
+use crate::shell::parse::{Word, unquote};
 use crate::shell::pipe::STAGES;
 
 /// Maximum number of completion candidates that the shell lists.

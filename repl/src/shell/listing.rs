@@ -13,8 +13,9 @@ use crate::answer::{Answer, Sink, Wants};
 use crate::cli::ctl::lookup::arguments::Argument;
 use crate::cli::ctl::lookup::{labels, names};
 use crate::cli::ctl::output::Output;
+use crate::escape::quote;
 use crate::shell::completion::MAX_SHOWN;
-use crate::shell::parse::{quote, unquote};
+use crate::shell::parse::unquote;
 
 /// How long the peer may take. It is short because the user is waiting.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -109,25 +109,6 @@ pub(crate) fn is_incomplete(line: &str) -> bool {
     )
 }
 
-/// Quotes text as one word that both this shell and a POSIX shell parse back unchanged. The text
-/// must not contain control characters. Backslashes are used so that the common prefix of several
-/// completions never leaves a quote open.
-pub(crate) fn quote(text: &str) -> String {
-    let mut word = String::with_capacity(text.len());
-    for c in text.chars() {
-        // `=` needs no escaping in `peer=alpha`, but elsewhere it could become part of an operator.
-        let is_plain = !c.is_ascii()
-            || c.is_ascii_alphanumeric()
-            || "-_./,:+@".contains(c)
-            || (c == '=' && word.ends_with(char::is_alphanumeric));
-        if !is_plain {
-            word.push('\\');
-        }
-        word.push(c);
-    }
-    word
-}
-
 /// Removes the quotes and backslashes from a word that may be incomplete.
 pub(crate) fn unquote(word: &str) -> String {
     let mut out = String::new();
@@ -400,6 +381,7 @@ fn variable_name(rest: &str) -> (&str, usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::escape::quote;
 
     fn read(line: &str) -> Result<Vec<Statement>, Error> {
         let known = |name: &str| match name {

@@ -31,7 +31,7 @@ pub(super) const FLAG_SYNONYMS: &[&str] = &[
     "replication replicas copies replication-factor",
     "expire-in expire expires expires-in expiry ttl lifetime",
     "metadata tag tags label meta",
-    "exclude ignore",
+    "exclude ignore exclude-file exclude-from",
     "output target to out",
     "storage quota size max-storage",
     "host api url endpoint server",
@@ -272,6 +272,17 @@ pub(super) const CTL_FLAGS: &[Hint] = &[
         "keep keep-hourly keep-daily keep-weekly keep-monthly keep-yearly",
         "Use \"archive prune --keep-within 7d ARCHIVE\" or \"archive prune --keep-last 7 \
          ARCHIVE\".",
+    ),
+    (
+        "pin update",
+        "r replication rmin rmax metadata",
+        "To change the options of a pin, run \"pin edit --replication 2 NAME\".",
+    ),
+    (
+        "token create",
+        "quota",
+        "A token has no storage quota. \"token create NAME --scope own --expire-in 7d\" limits what \
+         it sees, and for how long.",
     ),
     (
         "archive verify",

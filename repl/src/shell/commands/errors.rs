@@ -12,14 +12,13 @@ use regex::Regex;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
 use crate::cli::table::Run;
-use crate::escape::clean;
+use crate::escape::{clean, quote};
 use crate::render::view::{excerpt, relative};
 use crate::shell::catalog::DRY_RUN;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::guard::{self, Confirmer};
 use crate::shell::health;
 use crate::shell::host::Host;
-use crate::shell::parse::quote;
 use crate::shell::pipe::Pipe;
 
 /// Maximum number of distinct error causes. Errors with further causes are counted under "other

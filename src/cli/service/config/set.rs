@@ -209,6 +209,10 @@ fn read_back(assignment: &Assignment<'_>, settings: &[Setting]) -> Result<String
 fn advice(setting: &Setting, config: &Config) -> Option<String> {
     let text = match (setting.section.as_str(), setting.name.as_str()) {
         ("api.remote", _) => return remote_advice(config),
+        ("observations.metrics", "enable_stats") if config.metrics.enable_stats => {
+            "The metrics are at /metrics on port 8888 of this machine, unless \
+             observations.metrics.prometheus_endpoint says otherwise."
+        }
         ("api.restapi", "require_token" | "basic_auth_credentials")
             if needs_credentials(&config.restapi) =>
         {

@@ -14,7 +14,7 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::{command, group};
 use crate::cli::table::{Command, Flag, Values};
-use crate::shell::parse::quote;
+use crate::escape::quote;
 
 /// Maximum size of a token file. The API refuses longer headers by default.
 const MAX_FILE_BYTES: usize = 8192;

@@ -28,7 +28,7 @@ use crate::cli::ctl::output::format::{Lines, Text};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::ctl::upload::add::progress_bar;
-use crate::shell::parse::quote;
+use crate::escape::quote;
 
 const ERROR_CONTEXT: &str = "downloading";
 /// Maximum number of entries in a download. A small DAG can describe an endless number.

@@ -81,7 +81,7 @@ pub(crate) fn kinds(path: &[&str]) -> &'static [Argument] {
         ["use"] => &[Connection],
         ["pins"] => &[Condition],
         ["shell" | "watch" | "help"] => &[Command],
-        ["connect" | "set" | "history"] => &[Text],
+        ["connect" | "set" | "history"] | ["token", "create"] => &[Text],
         _ => &[],
     }
 }

@@ -14,7 +14,7 @@ use super::arguments::{self, Argument};
 use super::labels;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::table::Run;
-use crate::shell::parse::quote;
+use crate::escape::quote;
 
 /// Maximum number of pins that are compared to find the newest of an ambiguous name.
 pub(crate) const MAX_CANDIDATES: usize = 1000;
@@ -230,7 +230,7 @@ fn describe_first(candidates: &[FilePin]) -> &'static str {
     if is_tied || candidates.len() >= MAX_CANDIDATES {
         "the first"
     } else {
-        "the latest"
+        "the latest to be pinned"
     }
 }
 

@@ -49,6 +49,9 @@ fn about_arguments(run: &Run) -> Option<&'static str> {
         ["add"] if !run.flags.bool("recursive") && paths.any(|path| path.is_dir()) => {
             Some("To store a directory, run \"add -r PATH\".")
         }
+        ["archive", "restore"] if run.args.first().is_some_and(|arg| arg == "latest") => Some(
+            "The archive comes first, and its latest run is the default: \"archive restore ARCHIVE\".",
+        ),
         ["pin", "add"] if paths.any(|path| parse_path(&path.to_string_lossy()).is_err()) => Some(
             "pin add takes a CID. \"add FILE\" stores a file, and \"pin edit NAME\" changes the \
              options of a pin.",

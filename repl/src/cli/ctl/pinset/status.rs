@@ -38,6 +38,18 @@ async fn list(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Fail
         return Err(Failure::new("parsing filter flag", "invalid filter name"));
     }
 
+    for word in text
+        .split(',')
+        .map(str::trim)
+        .filter(|word| !word.is_empty())
+    {
+        if TrackerStatus::parse_filter(word) == TrackerStatus::UNDEFINED {
+            output.note(&format!(
+                "Warning: {word:?} is not a status, so the filter ignores it."
+            ));
+        }
+    }
+
     let client = &request.client;
     let filter = status_filter(filter);
     let is_local = request.local();

@@ -15,7 +15,7 @@ use tokio::io::BufReader;
 
 use super::car_files;
 use super::files::{FileOptions, Files, Stdin};
-use super::replaced_options::EarlierPins;
+use super::replaced_options::{self, EarlierPins};
 use crate::answer::Rows;
 use crate::cli::ctl::lookup::peer_names;
 use crate::cli::ctl::output::format::{Lines, Text};
@@ -129,8 +129,10 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         .next()
         .map(|(_, name)| String::from_utf8_lossy(name).into_owned());
     let earlier = match first_name {
-        Some(name) => EarlierPins::read(&request.client, &name, &params.options).await,
-        None => EarlierPins::default(),
+        Some(name) if replaced_options::is_checked(&params.options) => {
+            EarlierPins::read(&request.client, &name).await
+        }
+        _ => EarlierPins::default(),
     };
 
     let bar = shows_progress(flags, output).then(|| progress_bar(files.local_bytes()));

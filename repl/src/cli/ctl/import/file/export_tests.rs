@@ -44,7 +44,7 @@ fn import(text: &str) -> Outcome {
     let mut listing = Listing::default();
     let mut notes = Vec::new();
     parse(text.into_bytes(), &mut listing, &mut |note| {
-        notes.push(note.to_owned())
+        notes.push(note.to_owned());
     })
     .unwrap();
 

@@ -16,7 +16,7 @@ use super::super::files::Files;
 const REDIRECTS: &str = "_redirects";
 const INDEX: &str = "index.html";
 const EMPTY: &str =
-    "the build is empty: it has no file with content, apart from any hidden or excluded files";
+    "the build is empty: it has no file with content, apart from any skipped hidden files";
 
 /// Timeout for reading the top of content that is published by its CID.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
