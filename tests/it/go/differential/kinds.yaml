@@ -84,6 +84,10 @@ Go:
     difference: ^state\.daemons
     exception: ^rule\.depth
 
+  - row: "`add` replaces the options of a pin"
+    situation: ^(Ctl|Shell) Add.*; was
+    difference: '^response\.stderr: .* => "Warning: (this content was already pinned|the pin has lost its metadata)'
+
   - row: a peer of `--allocations` does not get the pin
     situation: ^Ctl.*--allocations
     difference: '^response\.stderr: "" => "Warning: not allocated to'
@@ -135,6 +139,10 @@ Go:
     difference: ^state\.(daemons|pinset\.\*\.(name|metadata|replication_factor|allocations|shard_size|pin_update|expire_at))
 
 Release:
+  - row: "`add` replaces the options of a pin"
+    situation: ^(Ctl|Shell) Add.*; was
+    difference: '^response\.stderr: .* => "Warning: (this content was already pinned|the pin has lost its metadata)'
+
   # The line removed more than it showed.
   - row: put `head` after a removal in the shell
     situation: each pin rm --no-status \| head 1;
