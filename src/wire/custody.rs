@@ -7,6 +7,7 @@ use cluster_types::{Cid, parse_cid};
 use serde::{Deserialize, Serialize};
 
 use super::replicas::MAX_ASKED;
+use super::text::shorten;
 
 const POSSESSION_PREFIX: &str = "custody/possession?arg=";
 const VERIFY_PREFIX: &str = "custody/verify?arg=";
@@ -184,7 +185,7 @@ impl Verification {
 }
 
 fn shortened(message: &str) -> String {
-    message.chars().take(MAX_MESSAGE_CHARS).collect()
+    shorten(message, MAX_MESSAGE_CHARS)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use cluster_types::{Cid, IpfsRepoStat, PeerId, Replica};
 use super::Error;
 use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
+use super::text::shorten;
 
 const KEYS: [&str; 19] = [
     "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a", "r",
@@ -20,7 +21,7 @@ pub const MAX_UNCONFIRMED: usize = 10_000;
 const MAX_UNREACHABLE: usize = 1000;
 
 /// Maximum number of characters in each text of a decoded report.
-const MAX_TEXT_CHARS: usize = 300;
+pub const MAX_TEXT_CHARS: usize = 300;
 
 /// Maximum number of block store faults in a decoded report.
 const MAX_FAULTS: usize = 16;
@@ -377,11 +378,11 @@ fn read_fault_kinds(reader: &mut Reader<'_>, kinds: &mut Vec<FaultKind>) -> Resu
 }
 
 fn read_fault_text(reader: &mut Reader<'_>) -> Result<String, Error> {
-    Ok(reader.text()?.chars().take(MAX_FAULT_CHARS).collect())
+    Ok(shorten(&reader.text()?, MAX_FAULT_CHARS))
 }
 
 fn read_text(reader: &mut Reader<'_>) -> Result<String, Error> {
-    Ok(reader.text()?.chars().take(MAX_TEXT_CHARS).collect())
+    Ok(shorten(&reader.text()?, MAX_TEXT_CHARS))
 }
 
 /// Reads the unconfirmed replicas, and keeps one more than a report may have.

@@ -39,6 +39,7 @@ pub mod round_trip;
 pub mod statements;
 pub mod status;
 pub mod status_page;
+pub mod text;
 pub mod tokens;
 pub mod why;
 

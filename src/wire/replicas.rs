@@ -4,6 +4,7 @@ use cluster_types::{Cid, PeerId, PinInfoShort, Replica, TrackerStatus};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
+use super::text::shorten;
 
 /// Maximum number of CIDs in one `PinTracker.Replicas` call.
 pub const MAX_ASKED: usize = 64;
@@ -205,7 +206,7 @@ pub fn encode(replicas: &[Evidence]) -> Vec<u8> {
 }
 
 fn write_evidence(out: &mut Writer, evidence: &Evidence) {
-    let error: String = evidence.error.chars().take(MAX_ERROR_CHARS).collect();
+    let error = shorten(&evidence.error, MAX_ERROR_CHARS);
 
     let mut record = out.record();
     record.uint("r", number_of(evidence.replica));

@@ -489,7 +489,7 @@ impl Reports {
 }
 
 fn shortened(error: &str) -> String {
-    cluster_types::excerpt(error).into_owned()
+    wire::text::shorten(error, wire::health::MAX_TEXT_CHARS)
 }
 
 /// Keeps the listed pins that are allocated to `peer`, and adds their allocations. Performs

@@ -14,6 +14,7 @@ use super::census::{Allocation, Census};
 use super::facts::{Facts, Member};
 use super::replicas::Replicas;
 use super::reports::MemberReport;
+use crate::placement::RepairState;
 
 fn pin(n: u32, replicas: i64, peers: &[PeerId]) -> Pin {
     let mut pin = Pin::new(Cid::new_v1(
@@ -307,6 +308,20 @@ fn full_disks_and_skewed_clocks_count_only_on_peers_that_the_cluster_relies_on()
     );
     facts.members[1].is_trusted = false;
     assert_eq!(summary(&facts).state, HealthState::Healthy);
+}
+
+#[test]
+fn one_failed_member_is_not_called_a_partition() {
+    for n_failed in [1, 2] {
+        let mut facts = facts(&[PeerId::random()], &[]);
+        facts.repair = RepairState::Suspended {
+            n_failed,
+            n_members: n_failed * 2,
+        };
+
+        let message = summary(&facts).problems.remove(0).message;
+        assert_eq!(message.contains("partition"), n_failed > 1, "{message}");
+    }
 }
 
 #[test]

@@ -75,6 +75,16 @@ fn repair_problem(facts: &Facts, replicas: &Replicas) -> Option<HealthProblem> {
 
     let (severity, message, command) = match facts.repair {
         RepairState::Suspended {
+            n_failed: 1,
+            n_members,
+        } => {
+            let message = format!(
+                "Repair is paused because 1 of {n_members} members has failed, which leaves no \
+                 majority. Start it again, or remove it if it is lost."
+            );
+            (Severity::Warning, message, "peers ls")
+        }
+        RepairState::Suspended {
             n_failed,
             n_members,
         } => {
