@@ -5,10 +5,11 @@
 //! begins a new one. The line is a part of the run's ID, so it is known even if the manifest cannot
 //! be read.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cluster_types::go::time::Time;
 use cluster_types::{ArchiveState, Cid, Claim, PartyKind, Pin};
+use sha2::{Digest as _, Sha256};
 
 use crate::lock::Context;
 use crate::manifest::{self, Header, MAX_MEMORY_BYTES, Manifest};
@@ -199,7 +200,7 @@ impl Lines {
         let mut includes = [made, restored].concat();
         if includes.is_empty() {
             return Ok(Place {
-                line: format!("{:08x}", rand::random::<u32>()),
+                line: self.new_line(state, &backup.header),
                 parent: None,
                 includes,
             });
@@ -221,6 +222,30 @@ impl Lines {
             parent: Some(parent),
             includes,
         })
+    }
+
+    /// Names a new line. Concurrent runs of one cluster cannot see each other, so they derive the
+    /// same name from the cluster and the archive. Without a confirmed pinset, the name is random.
+    fn new_line(&self, state: Option<&ArchiveState>, backup: &Header) -> String {
+        let Some(ArchiveState {
+            cluster_created_at: Some(created_at),
+            members,
+            ..
+        }) = state.filter(|_| backup.warning.is_empty())
+        else {
+            return format!("{:08x}", rand::random::<u32>());
+        };
+
+        let mut hash = Sha256::new_with_prefix(created_at.unix_nanos().to_be_bytes());
+        for id in BTreeSet::from_iter(members)
+            .into_iter()
+            .chain(self.last_runs())
+        {
+            hash.update(id);
+        }
+        let digest = hash.finalize();
+        let start = digest.first_chunk().copied().unwrap_or_default();
+        format!("{:08x}", u32::from_be_bytes(start))
     }
 }
 

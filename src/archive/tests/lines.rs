@@ -63,6 +63,25 @@ async fn run_after_a_partial_restore_begins_a_new_line() {
 }
 
 #[tokio::test]
+async fn concurrent_first_runs_share_a_line_only_if_they_are_of_one_cluster() {
+    for created_at in [[1, 1], [1, 2]] {
+        let one = World::new();
+        let other = one.successor();
+        for (n, world) in [&one, &other].into_iter().enumerate() {
+            world.set_pins(&[world.file(n as u32)]);
+            let mut state = world.state.borrow_mut();
+            state.as_mut().unwrap().cluster_created_at = Some(Time::from_unix(created_at[n], 0));
+        }
+
+        let (first, second) = tokio::try_join!(one.create(), other.create()).unwrap();
+        assert_eq!(
+            line_of(&first.id) == line_of(&second.id),
+            created_at[0] == created_at[1]
+        );
+    }
+}
+
+#[tokio::test]
 async fn cluster_that_has_restored_every_pin_by_name_continues_the_line() {
     let (old, first) = archived().await;
     let new = old.successor();
