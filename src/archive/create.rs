@@ -22,6 +22,9 @@ use crate::table::Table;
 use crate::walk::{Walk, find_gap, is_recursive};
 use crate::{Error, Progress, PruneOptions, Result, heal, pack, prune, writer};
 
+/// Maximum number of never stored pins that a run names in warnings.
+const MAX_NAMED_PINS: u64 = 20;
+
 /// The options of [`create`].
 #[derive(Debug, Clone, Copy)]
 pub struct CreateOptions {
@@ -306,6 +309,14 @@ async fn annotate_pins(
             if notes.never_stored {
                 notes.archive_error = "the cluster has never had its content".into();
                 run.never_stored_pins += 1;
+                if run.never_stored_pins <= MAX_NAMED_PINS {
+                    progress.warn(&format!(
+                        "{} {:?} is not archived, because {}",
+                        pin.cid,
+                        notes.label(&pin),
+                        notes.archive_error
+                    ));
+                }
             } else {
                 notes.archive_error = findings.failures.get(&pin.cid)?.unwrap_or(gap);
                 progress.on_failed_pin(&pin, notes.label(&pin), &notes.archive_error);

@@ -198,13 +198,18 @@ impl Shared {
 }
 
 impl Tracker {
-    /// Records that a peer which is no longer allocated has lost its replica of a pin. This peer's
-    /// download is then not the first.
-    pub fn on_lost_elsewhere(&self, cid: &Cid) {
+    /// Records that the cluster has lost an earlier replica of a pin. This peer's download is then
+    /// not the first. Returns false, and records nothing, if this peer does not have the pin yet.
+    pub fn on_lost_elsewhere(&self, cid: &Cid) -> bool {
         let shared = &self.shared;
-        if matches!(shared.pinset.get(cid), Ok(Some(pin)) if !shared.is_confirmed(&pin)) {
+        let Ok(Some(pin)) = shared.pinset.get(cid) else {
+            return false;
+        };
+
+        if !shared.is_confirmed(&pin) {
             shared.outbox.mark(cid, Mark::LostElsewhere);
         }
+        true
     }
 
     /// Records that this peer has received the pinset. Pins that are allocated to it from now on

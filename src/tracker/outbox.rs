@@ -60,7 +60,8 @@ pub(super) enum Mark {
     /// This peer may have had the pin before its latest version. A new request renews the
     /// timestamp and the row, but must not make the pin a first download.
     Inherited,
-    /// A peer that is no longer allocated has had the pin, and has lost it.
+    /// A peer that is no longer allocated has had the pin, and has lost it. Or the pin was removed,
+    /// and has been restored without its content.
     LostElsewhere,
 }
 

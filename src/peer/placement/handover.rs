@@ -68,7 +68,7 @@ impl ReplicaCheck for HandoverCheck {
         let command = Query::Lost(pin.cid).to_command();
         let peers = pin.allocations.iter().flatten();
         let online = peers.filter(|peer| context.membership.is_online(peer));
-        let calls = online.map(|peer| query_json::<()>(&context, *peer, &command));
+        let calls = online.map(|peer| query_json::<bool>(&context, *peer, &command));
         if timeout(BATCH_TIMEOUT, join_all(calls)).await.is_err() {
             debug!(target: "cluster", cid = %pin.cid, "a peer has not heard of the lost replica");
         }

@@ -2,7 +2,9 @@
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{Cid, ContentState, Party, Pin, PinOptions};
+use cluster_compat::types::{
+    Cid, ContentState, HealthProblem, Party, Pin, PinOptions, ProblemKind,
+};
 use futures::TryStreamExt as _;
 use tokio::time::sleep;
 
@@ -62,6 +64,25 @@ fn recent_pins_are_restored_with_their_options_and_missing_content_is_reported()
         sim.until("only the oldest pin is removed", secs(5), is_left)
             .await;
     });
+}
+
+#[test]
+fn pin_that_is_restored_after_a_collection_counts_as_lost() {
+    for via in [0, 1] {
+        simulate(0, async move {
+            let sim = Sim::started(3).await;
+            let content = sim.store(1, 0..1, on(&[1])).await.remove(0);
+            sim.peer(0).unpin(content.cid).await.unwrap();
+            sleep(secs(5)).await;
+            sim.ipfs.collect_garbage(1);
+
+            sim.peer(via).restore_pin(content.cid).await.unwrap();
+            sleep(mins(10)).await;
+            let summary = sim.peer(2).health_summary().await.unwrap();
+            let is_loss = |problem: &HealthProblem| problem.kind == ProblemKind::PinsUnavailable;
+            assert!(summary.problems.iter().any(is_loss), "{summary:?}");
+        });
+    }
 }
 
 #[test]

@@ -269,10 +269,7 @@ impl Daemons {
                 serde_json::to_string(&self.tracker.finished_after(after).await)
             }
             Query::Failures(after) => serde_json::to_string(&self.placement.own_failures(after)),
-            Query::Lost(cid) => {
-                self.tracker.on_lost_elsewhere(&cid);
-                serde_json::to_string(&())
-            }
+            Query::Lost(cid) => serde_json::to_string(&self.tracker.on_lost_elsewhere(&cid)),
         };
         json.map_err(internal_error)
     }
@@ -305,6 +302,18 @@ impl Daemons {
             .try_flatten()
             .map_err(|cause| Failure::Method(cause.message))
             .boxed()
+    }
+
+    /// Tells a peer that its download of a pin is not the first. Returns false if the peer does not
+    /// have the pin yet.
+    pub(crate) async fn report_loss(&self, peer: PeerId, cid: Cid) -> Result<bool> {
+        match self.query(peer, &Query::Lost(cid).to_command()).await? {
+            DaemonResponse::Output { mut body, .. } => {
+                let json = body.try_next().await?.unwrap_or_default();
+                serde_json::from_slice(&json).map_err(internal_error)
+            }
+            DaemonResponse::Failure(message) => Err(internal_error(message)),
+        }
     }
 
     /// Returns whether some daemon has all blocks of a DAG, or with `is_direct` its root block.

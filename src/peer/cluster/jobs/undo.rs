@@ -16,7 +16,7 @@ use net::rpc::Call;
 use state::consensus::{Consensus, operation};
 use state::removed::{self, Position};
 use store::{Kv, KvRead, KvWrite, kv};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use crate::cluster::handles::Handles;
@@ -42,6 +42,11 @@ const MAX_RESTORING: usize = 16;
 
 /// How long the daemons may take to find all blocks of a restored pin.
 const CONTENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long the peers may take to receive a restored pin, and to learn that its content is lost.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which a peer that has not received the pin is told again.
+const REPORT_EVERY: Duration = Duration::from_millis(100);
 
 /// Restores removed pins.
 pub(crate) struct Undo {
@@ -345,14 +350,38 @@ impl Undo {
         let (pin, was_expired) = self.write_back(record.pin, author).await?;
 
         let is_direct = pin.pin_type == PinType::Data && pin.max_depth == 0;
-        let content = self.content_state(roots, is_direct).await;
+        let content = self.content_state(&roots, is_direct).await;
+        if content != ContentState::Present {
+            let reports = stream::iter(roots)
+                .for_each_concurrent(MAX_RESTORING, |root| self.report_loss(root));
+            if timeout(REPORT_TIMEOUT, Box::pin(reports)).await.is_err() {
+                warn!(target: "cluster", %cid, "a peer may take the restored pin for a new one");
+            }
+        }
         Ok(RestoredPin::new(pin, content, was_expired))
     }
 
+    /// Tells the peers of a restored pin that it is not new. They would otherwise report its lost
+    /// content as never stored, which fails no archive run.
+    async fn report_loss(&self, cid: Cid) {
+        let mut peers = self.daemons.peers();
+        if let Ok(Some(pin)) = self.writer.reader.get_local(&cid) {
+            peers.retain(|peer| !pin.is_remote(peer));
+        }
+
+        // One peer that knows is enough, and Go peers and older ones refuse the message.
+        let reports = peers.into_iter().map(|peer| async move {
+            while matches!(self.daemons.report_loss(peer, cid).await, Ok(false)) {
+                sleep(REPORT_EVERY).await;
+            }
+        });
+        future::join_all(reports).await;
+    }
+
     /// Returns whether the daemons still have the content below all `roots`.
-    async fn content_state(&self, roots: Vec<Cid>, is_direct: bool) -> ContentState {
+    async fn content_state(&self, roots: &[Cid], is_direct: bool) -> ContentState {
         let mut content = ContentState::Present;
-        for root in roots {
+        for &root in roots {
             match timeout(CONTENT_TIMEOUT, self.daemons.find_content(root, is_direct)).await {
                 Ok(ContentState::Present) => {}
                 Ok(ContentState::Missing) => return ContentState::Missing,
