@@ -558,6 +558,22 @@ async fn cid_lists_are_filtered_and_paginated() {
 }
 
 #[tokio::test]
+async fn badly_escaped_filter_is_refused() {
+    let server = Served::pinsvc(&HttpApi::pinsvc()).await;
+    for (query, expected) in [
+        ("name=100%", 400),
+        ("name=a;b", 400),
+        ("limit=5&status=failed;queued", 400),
+        ("meta=%zz", 400),
+        ("name=100%25%3B", 200),
+        ("unknown=%", 200),
+    ] {
+        let (status, body) = send(&server, "GET", &format!("/pins?{query}"), None).await;
+        assert_eq!(status, expected, "{query}: {body}");
+    }
+}
+
+#[tokio::test]
 async fn creation_time_is_the_same_in_all_responses() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     let body = format!("{{\"cid\":\"{CID}\"}}");

@@ -26,7 +26,7 @@ use super::error::Failure;
 use super::lookup::{Found, Lookup};
 use super::page_cache::{CachedListing, MAX_CACHED_KEYS};
 use super::selection::Search;
-use super::types::{Filters, ListOptions, PinList, PinStatus, Status};
+use super::types::{Filters, ListOptions, PinList, PinStatus, Status, check_escapes};
 use super::{Answer, Call, Shared, delegates};
 
 /// Maximum number of concurrent status lookups per request.
@@ -44,6 +44,7 @@ const MAX_RECOUNTED_KEYS: usize = 256;
 
 /// Handles `GET /pins`: lists the pins that match the request's filters.
 pub(super) async fn list(call: Call) -> Answer {
+    check_escapes(call.request.uri().query().unwrap_or_default()).map_err(Failure::bad_request)?;
     let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
     let shared = &call.shared;
     let lookup = &call.lookup;

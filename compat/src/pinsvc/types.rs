@@ -19,6 +19,11 @@ use serde::ser::{SerializeMap, SerializeStruct, Serializer};
 /// a body.
 const MAX_NAME_BYTES: usize = 255;
 
+/// The query parameters of `GET /pins`.
+const LIST_PARAMETERS: [&str; 8] = [
+    "cid", "name", "match", "status", "before", "after", "limit", "meta",
+];
+
 /// Page size if the request has no `limit`.
 const DEFAULT_LIMIT: u64 = 10;
 
@@ -196,6 +201,21 @@ impl ListOptions {
             limit,
         })
     }
+}
+
+/// Refuses a list parameter that [`Query::parse`] drops. The list would otherwise have pins that the
+/// client has not asked for, and that it may go on to remove.
+pub(super) fn check_escapes(raw_query: &str) -> Result<(), String> {
+    for (key, value) in raw_query.split('&').filter_map(|pair| pair.split_once('=')) {
+        if LIST_PARAMETERS.contains(&key) && !Query::parse(&format!("{key}={value}")).contains(key)
+        {
+            return Err(format!(
+                "error decoding '{key}' query param: {}: write % as %25, and ; as %3B",
+                cluster_types::excerpt(value)
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Parses the `cid` parameter, which is a comma-separated list.

@@ -28,6 +28,7 @@ mod headers;
 mod holders;
 mod import_settings;
 mod kubo_mode;
+mod late_errors;
 mod lines;
 mod options;
 mod path;
@@ -218,6 +219,7 @@ impl Proxy {
         let dispatcher = Dispatcher::new(Arc::clone(&shared));
         let is_open = guard.is_open();
         let handler: Handler = Arc::new(move |request, peer| dispatcher.handle(request, peer));
+        let handler = late_errors::layer(handler);
         let guarded = access_control::layer(handler, config, rules, guard, shared.api.admission());
         let handler = log.layer(guarded);
 

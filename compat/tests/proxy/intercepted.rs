@@ -174,6 +174,26 @@ async fn lists_are_filtered_by_type_and_name() {
 }
 
 #[tokio::test]
+async fn late_error_is_the_last_line_behind_nginx() {
+    let (server, _kubo) = with_kubo().await;
+    server.fake.insert_pin(pin(ALPHA, PinMode::Recursive, ""));
+    server
+        .fake
+        .fail_late("allocations", api::Error::internal("failed late"));
+
+    let request = "POST /api/v0/pin/ls?stream=true HTTP/1.0\r\nHost: x\r\nConnection: close\r\n\
+                   User-Agent: kubo\r\n\r\n";
+    let reply = cluster_compat::testing::golden::send(server.addr, request.as_bytes()).await;
+    let reply = String::from_utf8(reply.unwrap()).unwrap();
+
+    assert!(reply.contains(ALPHA), "{reply}");
+    assert_eq!(
+        reply.lines().last(),
+        Some(r#"{"Message":"failed late","Code":0,"Type":"error"}"#)
+    );
+}
+
+#[tokio::test]
 async fn pin_ls_relays_resolve_errors_and_forwards_indirect_queries() {
     let (server, kubo) = with_kubo().await;
     let response = post(
