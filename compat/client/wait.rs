@@ -2,10 +2,18 @@
 
 use std::time::Duration;
 
+use cluster_types::go::time::{self, Time};
 use cluster_types::{Cid, GlobalPinInfo, Purpose, ReplicaCount, Threshold, TrackerStatus};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::{Error, RestClient};
+
+/// Number of polls during which an error from before the wait does not end it. A peer reports the
+/// failure of an earlier request until the new one has reached it.
+const MAX_STALE_POLLS: u32 = 30;
+
+/// How long before a wait its request may have been written, and have failed.
+const WRITE_MARGIN: time::Duration = time::Duration::from_millis(250);
 
 /// Parameters of [`RestClient::wait`].
 #[derive(Debug, Clone, Copy)]
@@ -40,20 +48,28 @@ pub enum WaitError {
 impl RestClient {
     /// Polls the status of a CID until enough peers have reached the target, and returns the final
     /// status. For `pinned`, the peer's [count of the replicas](RestClient::replica_counts) has the
-    /// last word, if it offers one.
+    /// last word, if it offers one. An error from before the call counts only after 30 polls, or at
+    /// the timeout.
     pub async fn wait(&self, wait: Wait) -> Result<GlobalPinInfo, WaitError> {
-        let polling = self.poll_until_reached(wait);
+        let mut stale_failure = None;
+        let polling = self.poll_until_reached(wait, &mut stale_failure);
         if wait.timeout.is_zero() {
             return polling.await;
         }
 
-        tokio::time::timeout(wait.timeout, polling)
-            .await
-            .map_err(|_| WaitError::DeadlineExceeded)?
+        let polled = tokio::time::timeout(wait.timeout, polling).await;
+        polled.map_err(|_| stale_failure.unwrap_or(WaitError::DeadlineExceeded))?
     }
 
-    /// Like [`Self::wait`], without the timeout.
-    async fn poll_until_reached(&self, wait: Wait) -> Result<GlobalPinInfo, WaitError> {
+    /// Like [`Self::wait`], without the timeout. `stale_failure` receives the failure that the last
+    /// poll has passed over.
+    async fn poll_until_reached(
+        &self,
+        wait: Wait,
+        stale_failure: &mut Option<WaitError>,
+    ) -> Result<GlobalPinInfo, WaitError> {
+        let began_at = Time::now();
+        let mut n_stale_polls = 0;
         let mut ticks = tokio::time::interval_at(Instant::now() + wait.every, wait.every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut counts_replicas = wait.target == TrackerStatus::PINNED;
@@ -70,7 +86,7 @@ impl RestClient {
                 }
                 status => status?,
             };
-            let verdict = is_reached(&wait, &status);
+            let mut verdict = is_reached(&wait, &status);
 
             // The statuses of a sharded pin's root say nothing about its shards.
             let is_sharded = status
@@ -81,18 +97,44 @@ impl RestClient {
             if counts_replicas && may_be_over {
                 let counts = self.replica_counts(&[wait.cid], Purpose::Report).await?;
                 match counts.as_deref() {
-                    Some([count]) if is_stored(&wait, count)? => return Ok(status),
-                    Some(_) => continue,
+                    Some([count]) => verdict = is_stored(&wait, count),
+                    Some(_) => verdict = Ok(false),
                     // The peer cannot count replicas, so the statuses decide.
                     None => counts_replicas = false,
                 }
             }
 
-            if verdict? {
-                return Ok(status);
+            match verdict {
+                Ok(true) => return Ok(status),
+                Ok(false) => *stale_failure = None,
+                Err(failure)
+                    if n_stale_polls < MAX_STALE_POLLS
+                        && has_stale_error(&wait, &status, began_at) =>
+                {
+                    n_stale_polls += 1;
+                    *stale_failure = Some(failure);
+                }
+                Err(failure) => return Err(failure),
             }
         }
     }
+}
+
+/// Returns whether a peer reports the failure of an earlier request: one from before the wait, or
+/// one of the opposite operation.
+fn has_stale_error(wait: &Wait, status: &GlobalPinInfo, began_at: Time) -> bool {
+    use TrackerStatus as S;
+
+    status
+        .peer_map
+        .values()
+        .any(|row| match (wait.target, row.status) {
+            (S::PINNED, S::UNPIN_ERROR) | (S::UNPINNED, S::PIN_ERROR) => true,
+            (_, S::PIN_ERROR | S::UNPIN_ERROR) => {
+                !row.timestamp.is_zero() && row.timestamp.add(WRITE_MARGIN) < began_at
+            }
+            _ => false,
+        })
 }
 
 /// Returns whether enough replicas count. Fails if too few peers are still trying.
@@ -150,7 +192,6 @@ fn is_reached(wait: &Wait, status: &GlobalPinInfo) -> Result<bool, WaitError> {
 #[cfg(test)]
 mod tests {
     use cluster_types::PinInfoShort;
-    use cluster_types::go::time::Time;
 
     use super::*;
 
@@ -182,6 +223,34 @@ mod tests {
             status.peer_map.insert(n.to_string(), info);
         }
         is_reached(&wait, &status)
+    }
+
+    #[test]
+    fn error_is_stale_if_it_precedes_the_wait_or_is_of_the_opposite_operation() {
+        let began_at = Time::parse_rfc3339("2026-01-01T00:00:30Z").unwrap();
+        let wait = Wait {
+            cid: Cid::default(),
+            target: TrackerStatus::PINNED,
+            limit: 0,
+            every: Duration::ZERO,
+            timeout: Duration::ZERO,
+        };
+
+        for (status, second, is_stale) in [
+            ("pin_error", "29", true),
+            ("pin_error", "29.9", false),
+            ("pin_error", "31", false),
+            ("unpin_error", "31", true),
+            ("cluster_error", "29", false),
+        ] {
+            let row = format!(r#""status":"{status}","timestamp":"2026-01-01T00:00:{second}Z""#);
+            let info = serde_json::from_str(&format!(r#"{{"peer_map":{{"a":{{{row}}}}}}}"#));
+            assert_eq!(
+                has_stale_error(&wait, &info.unwrap(), began_at),
+                is_stale,
+                "{row}"
+            );
+        }
     }
 
     #[test]
