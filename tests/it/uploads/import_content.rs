@@ -103,11 +103,16 @@ async fn several_car_files_are_one_upload() {
         &["add", "--format", "car", &files[1], &files[2]],
     );
     assert!(code != Some(0) && error.contains("names a root"), "{error}");
+    let (code, _, error) = ctl(&members.peers[0], &["add", "--format", "car", &files[0]]);
+    assert!(
+        code == Some(0) && error.contains("lacks some blocks"),
+        "{error}"
+    );
     let (code, _, error) = ctl(
         &members.peers[0],
         &["add", "--format", "car", &files[1], &files[0], &files[2]],
     );
-    assert_eq!(code, Some(0), "{error}");
+    assert!(code == Some(0) && !error.contains("CAR"), "{error}");
     assert_stored(&members).await;
 
     let (other, path) = (block(ipld::RAW, vec![3]), dir.path().join("other.car"));

@@ -27,6 +27,7 @@
 //! | `placement` | commands that check and move replicas |
 //! | `upload`, `content` | commands that write and read content |
 //! | `import`, `archive` | `pin import` and the `archive` commands |
+//! | `web` | the check of responses from outside web servers |
 
 mod app;
 mod archive;
@@ -41,7 +42,9 @@ mod request;
 #[cfg(test)]
 mod tests;
 mod upload;
+mod web;
 
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use cluster_client::{ApiUrl, Dialer, Host, Options, RestClient};
@@ -169,6 +172,10 @@ fn without_surplus(run: &Run, output: &mut Output<'_>) -> Result<Run, Failure> {
         match run.path[..] {
             ["pin", "rm"] => {
                 output.note("pin rm removes only its first argument. The others are still pinned.");
+            }
+            // A collection cannot be undone, and whoever types a name expects it to be limited.
+            ["ipfs", "gc"] if std::io::stdin().is_terminal() && std::io::stdout().is_terminal() => {
+                return Err(Failure::new("reading the arguments", surplus.refusal()));
             }
             _ if is_from_go(&run.path) => output.note(&surplus.warning()),
             _ => return Err(Failure::new("reading the arguments", surplus.refusal())),

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::TOKEN_VARIABLE;
 use super::progress::Progress;
+use crate::cli::ctl::web;
 use crate::render::view::excerpt;
 
 /// Longest silence of the source. It may collect a long list before it responds.
@@ -243,6 +244,8 @@ impl Remote {
         let status = response.status();
         let pause = retry_after(&response);
         if status.is_success() {
+            web::check_whole(&response)
+                .map_err(|cause| (self.error(url, status.as_u16(), &cause), None))?;
             return Ok(response);
         }
 

@@ -8,14 +8,14 @@ use cluster_client::{self as client, Wait};
 use cluster_types::go::query::Query;
 use cluster_types::go::time::Time;
 use cluster_types::{AddParams, AddedOutput, Cid, PinOptions, TrackerStatus};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Serialize, Serializer};
 use tokio::io::BufReader;
 
-use super::car_files;
 use super::files::{FileOptions, Files, Stdin};
 use super::replaced_options::{self, EarlierPins};
+use super::{car_check, car_files};
 use crate::answer::Rows;
 use crate::cli::ctl::lookup::peer_names;
 use crate::cli::ctl::output::format::{Lines, Text};
@@ -149,16 +149,24 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     } else {
         (Box::new(files) as Box<dyn Upload>, HashMap::new())
     };
-    let mut items = request.client.add(&query, upload);
-    let response = Response::read(&mut items, flags, &params, &car_names).await;
+    let send = |upload| {
+        let items = request.client.add(&query, upload);
+        Response::read(items, flags, &params, &car_names)
+    };
+    let response = if is_car && !params.no_pin && !params.shard {
+        let (upload, warning) = car_check::watch(upload);
+        future::try_join(send(upload), warning.map(Ok)).await
+    } else {
+        send(upload).await.map(|response| (response, None))
+    };
     if let Some(bar) = bar {
         bar.finish_and_clear();
     }
 
     // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that
     // it is pinned.
-    let Response { printed, awaited } = response?;
-    for note in tally.lock().notes() {
+    let (Response { printed, awaited }, car_warning) = response?;
+    for note in tally.lock().notes().into_iter().chain(car_warning) {
         output.note(&note);
     }
     if let Some(root) = printed.last() {
@@ -262,7 +270,7 @@ impl Response {
     /// Reads the response to its end, and fails with its last error. `car_names` has the file name
     /// to show for each root of joined CAR files.
     async fn read(
-        items: &mut client::Items<AddedOutput>,
+        mut items: client::Items<AddedOutput>,
         flags: &Values,
         params: &AddParams,
         car_names: &HashMap<Cid, String>,

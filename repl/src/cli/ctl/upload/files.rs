@@ -25,6 +25,7 @@ use super::exclude::Excludes;
 use super::local_file::LocalFile;
 use super::name_clash::{self, NamedOrigin};
 use super::tally::Tally;
+use crate::cli::ctl::web;
 
 /// The argument that selects standard input, provided that no file has this name.
 const STDIN: &str = "-";
@@ -565,6 +566,7 @@ async fn fetch(url: &str) -> Result<BoxStream<'static, Result<Bytes, String>>, S
             response.status().as_u16()
         ));
     }
+    web::check_whole(&response).map_err(|cause| format!("{url}: {cause}"))?;
 
     let encoding = response.headers().get(reqwest::header::CONTENT_ENCODING);
     let is_compressed = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"))

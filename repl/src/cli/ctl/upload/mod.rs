@@ -2,9 +2,11 @@
 //!
 //! [`files`] turns paths, URLs and standard input into the entries of an upload. It reads each file
 //! through [`local_file`], leaves out what [`exclude`] matches, and checks the names with
-//! [`name_clash`]. [`car_files`] reads CAR files, for `pin import` too.
+//! [`name_clash`]. [`car_files`] reads CAR files, for `pin import` too, and [`car_check`] notices
+//! if they lack blocks.
 
 pub(super) mod add;
+mod car_check;
 pub(super) mod car_files;
 mod exclude;
 pub(super) mod files;
