@@ -54,7 +54,7 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
             exit::print(&stdout);
             exit::print_error(&stderr);
             // The shell reports all usage errors with exit code 2.
-            return if code == 0 { 0 } else { 2 };
+            return if code == 0 { exit_code(Ok(())) } else { 2 };
         }
     };
 
@@ -73,7 +73,7 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
         }
         ["man"] => {
             exit::print(&man::page(&app));
-            return 0;
+            return exit_code(Ok(()));
         }
         _ => {}
     }
@@ -82,7 +82,7 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
 }
 
 fn exit_code(result: Result<(), Failure>) -> u8 {
-    match result {
+    match result.and_then(|()| exit::check_output()) {
         Ok(()) => 0,
         Err(failure) => {
             exit::print_error(&format!("{}\n", failure.line));

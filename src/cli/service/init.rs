@@ -68,16 +68,17 @@ fn replace(
         && prompt::confirm(
             "The configuration file is from a version 0.0.x. Convert it?",
             input,
-        )
+        ) == Ok(true)
     {
         return convert(context, run, kind, &text);
     }
 
-    if prompt::confirm(
-        "The configuration file will be overwritten. Continue?",
-        input,
-    ) {
-        return write(context, run, kind, input);
+    let question = "The configuration file will be overwritten. Continue?";
+    match prompt::confirm(question, input) {
+        Ok(true) => return write(context, run, kind, input),
+        Ok(false) => {}
+        // Scripts run `init` before every start, and rely on Go's exit code.
+        Err(_) => print_error(&format!("Warning: {}.\n", prompt::UNANSWERED)),
     }
     Ok(())
 }

@@ -132,12 +132,15 @@ pub(super) async fn import(context: &Context, run: &Run) -> Result<(), Failure> 
     let lock = context.lock()?;
     let mut input = std::io::stdin().lock();
     let question = "The pinset (state) of this peer will be replaced. Continue?";
-    let result = if run.flags.bool("force") || prompt::confirm(question, &mut input) {
-        replace(context, run, input).await
-    } else {
-        Ok(())
+    let result = match is_confirmed(run, question, &mut input) {
+        Ok(true) => replace(context, run, input).await,
+        declined => declined.map(drop),
     };
     release_lock(lock, result)
+}
+
+fn is_confirmed(run: &Run, question: &str, input: &mut impl BufRead) -> Result<bool, Failure> {
+    Ok(run.flags.bool("force") || prompt::confirm(question, input)?)
 }
 
 async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<(), Failure> {
@@ -204,12 +207,10 @@ fn allocations(list: &str) -> Result<Vec<PeerId>, String> {
 pub(super) async fn cleanup(context: &Context, run: &Run) -> Result<(), Failure> {
     let lock = context.lock()?;
     let question = "The peer state will be removed.  Existing pins may be lost. Continue?";
-    let is_confirmed =
-        run.flags.bool("force") || prompt::confirm(question, &mut std::io::stdin().lock());
-    let result = if is_confirmed {
-        clean(context).await
-    } else {
-        Ok(())
+    let answer = is_confirmed(run, question, &mut std::io::stdin().lock());
+    let result = match answer {
+        Ok(true) => clean(context).await,
+        declined => declined.map(drop),
     };
     release_lock(lock, result)
 }

@@ -42,7 +42,11 @@ const DEVIATIONS: [(&str, usize); 11] = [
 ];
 
 /// The recorded commands whose standard error has a hint after Go's text, with a part of that hint.
-const HINTS: [(&str, usize, &str); 7] = [
+const HINTS: [(&str, usize, &str); 11] = [
+    ("config-init-prompts", 6, "no answer"),
+    ("config-init-prompts", 8, "no answer"),
+    ("config-init-prompts", 9, "no answer"),
+    ("config-init-prompts", 10, "no answer"),
     ("follow-init", 16, "ignores"),
     ("follow-init", 22, "ignores"),
     ("follow-usage-errors", 5, "ignores"),

@@ -262,3 +262,44 @@ async fn log_level_is_read_from_the_environment() {
     );
     assert!(peer.stop().await.success());
 }
+
+#[cfg(target_os = "linux")]
+fn full_disk() -> std::fs::File {
+    std::fs::File::create("/dev/full").unwrap()
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn output_to_a_full_disk_fails_every_program() {
+    for program in [
+        CTL,
+        env!("CARGO_BIN_EXE_ipfs-cluster-service"),
+        env!("CARGO_BIN_EXE_ipfs-cluster-follow"),
+        env!("CARGO_BIN_EXE_ipfs-cluster-repl"),
+    ] {
+        for flag in ["--help", "--version"] {
+            let output = Command::new(program).arg(flag).stdout(full_disk()).output();
+            let (code, _, error) = decode_output(&output.unwrap());
+            assert!(
+                code != Some(0) && error.contains("standard output"),
+                "{program} {flag}: {error}"
+            );
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn token_with_a_lost_secret_is_revoked_and_its_name_is_free() {
+    let members = crate::node::cluster::start_with(|_, _| ()).await;
+    let peer = &members.peers[0];
+    let create = ["token", "create", "eva", "--scope", "own"];
+
+    let output = command(peer, &create).stdout(full_disk()).output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(ctl(peer, &["token", "ls"]).1.contains("| own | revoked |"));
+
+    assert_eq!(ctl(peer, &create).0, Some(0));
+    let (_, revoked, _) = ctl(peer, &["token", "revoke", "eva"]);
+    assert!(revoked.contains("| eva | own | revoked |"), "{revoked}");
+}

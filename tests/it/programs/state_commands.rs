@@ -251,3 +251,13 @@ fn malformed_import_changes_nothing() {
         (10, &["newer 0".to_owned(), "newer 1".to_owned()][..])
     );
 }
+
+#[test]
+fn unanswered_confirmation_fails() {
+    let dir = ConfigDir::new();
+    for command in ["cleanup", "import"] {
+        let output = dir.run(&["state", command]);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("--force"));
+    }
+}

@@ -7,6 +7,7 @@ use cluster_types::go::time::Time;
 use cluster_types::{
     CreatedToken, ListedToken, TOKEN_PREFIX, Token, TokenRequest, text, token_id_of,
 };
+use serde::Serialize;
 
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
@@ -127,9 +128,30 @@ pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
         client.create_token(&wanted).await?
     };
 
-    output.show(&created)?;
+    if let Err(failure) = output.show(&created) {
+        // A stage of the shell, such as `head`, also stops after it has taken the secret.
+        if !output.is_shell() {
+            withdraw(request, &created.details, output).await;
+        }
+        return Err(failure);
+    }
     warn(output, &created.warning);
     Ok(())
+}
+
+/// Revokes a new token whose secret could not be printed.
+async fn withdraw(request: &Request<'_>, token: &Token, output: &mut Output<'_>) {
+    let Token { id, name, .. } = token;
+    let outcome = match request.client.revoke_token(id).await {
+        Ok(_) => "so the token is revoked. Create it again".to_owned(),
+        Err(cause) => format!(
+            "and revoking it failed: {}. Run \"token revoke {id}\"",
+            cause.message
+        ),
+    };
+    output.note(&format!(
+        "The secret of the token {name:?} could not be printed, {outcome}."
+    ));
 }
 
 /// Returns the name of a new token, which is either the argument or the value of `--name`.
@@ -159,13 +181,23 @@ pub(crate) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Re
         ));
     }
 
+    // Only the list has the full scopes. It is read first, because a token can revoke itself, and
+    // its failure must not prevent the revocation.
+    let listed = request.client.listed_tokens().await.unwrap_or_default();
+
     // If the user gave a secret, send only the token ID in it, because a reverse proxy may log the
     // URL path.
     let revocation = request
         .client
         .revoke_token(token_id_of(&given).unwrap_or(&given))
         .await?;
-    output.list(Some(&revocation.revoked))?;
+
+    let revoked = revocation.revoked.into_iter().map(|details| {
+        let token = listed.iter().find(|token| token.details.id == details.id);
+        let scope = token.map_or_else(|| "unknown".to_owned(), scope);
+        RevokedToken { details, scope }
+    });
+    output.list(Some(&revoked.collect::<Vec<_>>()))?;
     warn(output, &revocation.warning);
     Ok(())
 }
@@ -281,13 +313,22 @@ fn creator(token: &ListedToken) -> &str {
     }
 }
 
-impl Text for Token {
+/// A revoked token, with its scope as `token ls` shows it. Its JSON is the peer's response.
+#[derive(Serialize)]
+#[serde(transparent)]
+struct RevokedToken {
+    details: Token,
+    #[serde(skip)]
+    scope: String,
+}
+
+impl Text for RevokedToken {
     fn text(&self, now: Time, out: &mut Lines) {
-        put_line!(out, "{}", line(self, self.scope.as_str(), now));
+        put_line!(out, "{}", line(&self.details, &self.scope, now));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        Some(Rows::one(&COLUMNS[..5], cells(self, self.scope.as_str())))
+        Some(Rows::one(&COLUMNS[..5], cells(&self.details, &self.scope)))
     }
 }
 
