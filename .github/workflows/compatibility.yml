@@ -1,5 +1,5 @@
 # Runs the tests that need the Go implementation, Kubo, Helia or the last release, and compares the interfaces with that
-# release. A skipped test is a failure here.
+# release. Two further jobs run the long chaos test. A skipped test is a failure here.
 name: Compatibility
 
 on:
@@ -19,6 +19,10 @@ jobs:
   compatibility:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [all, "chaos::crdt_cluster", "chaos::raft_cluster"]
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
@@ -78,6 +82,7 @@ jobs:
       # programs with the same parent process.
       - name: Run all tests
         id: tests
+        if: matrix.suite == 'all'
         run: |
           sudo -E env "PATH=$PATH" "HOME=$HOME" KUBO_TESTS=all ORACLE=1 \
             "IPFS_CLUSTER_GO=$RUNNER_TEMP/go/ipfs-cluster-service" "KUBO_BIN=$RUNNER_TEMP/go/ipfs" \
@@ -89,3 +94,24 @@ jobs:
       - name: Replay the transcript
         if: ${{ !cancelled() && steps.tests.outcome != 'skipped' }}
         run: sudo tests/transcript/replay "$RUNNER_TEMP/release/bin" target/debug
+      # The disks of the machines need the space of /mnt. Naming the shell turns on pipefail.
+      - name: Run the chaos test for an hour
+        if: matrix.suite != 'all'
+        shell: bash
+        run: |
+          cargo build --release --locked
+          sudo -E env "PATH=$PATH" "HOME=$HOME" TMPDIR=/mnt CHAOS_MINUTES=60 "CHAOS_SEED=$SRANDOM" \
+            "IPFS_CLUSTER_GO=$RUNNER_TEMP/go/ipfs-cluster-service" "KUBO_BIN=$RUNNER_TEMP/go/ipfs" \
+            "IPFS_CLUSTER_RELEASED=$RUNNER_TEMP/release/bin/ipfs-cluster-service" \
+            "IPFS_CLUSTER_SERVICE=$PWD/target/release/ipfs-cluster-service" \
+            cargo test --workspace --locked --test it "${{ matrix.suite }}" -- --nocapture 2>&1 | tee "$RUNNER_TEMP/chaos.log"
+          # A skipped run has no table.
+          grep '^| ' "$RUNNER_TEMP/chaos.log" >>"$GITHUB_STEP_SUMMARY"
+      - name: Make the logs of the chaos test readable
+        if: failure() && matrix.suite != 'all'
+        run: sudo chmod -R a+rX /mnt/chaos-*
+      - uses: actions/upload-artifact@v4
+        if: failure() && matrix.suite != 'all'
+        with:
+          name: logs-${{ strategy.job-index }}
+          path: /mnt/chaos-*

@@ -51,8 +51,6 @@ jobs:
             command: WALK_FROM=$SEED WALK_HISTORIES=200 cargo test --release -p cluster_ipld --lib read
           - name: decoders
             command: FUZZ_SEED=$SEED FUZZ_SECONDS=20 cargo test --release --test hostile
-          - name: chaos
-            command: CHAOS_SEED=$SEED CHAOS_SECONDS=600 cargo test --release --test it chaos
           - name: raft lifecycle
             command: LIFECYCLE_SEED=$SEED LIFECYCLE_STEPS=40 cargo test --release --test it raft::lifecycle::seeded
           - name: kills

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 mod apis;
+#[cfg(target_os = "linux")]
+mod chaos;
 mod deployment;
 mod drivers;
 mod exposure;

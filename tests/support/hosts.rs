@@ -282,17 +282,32 @@ impl Host {
     /// Opens a TCP port of this host, for a server that runs in the test process.
     #[cfg(target_os = "linux")]
     pub fn listen(&self) -> std::net::TcpListener {
+        // A socket stays in the namespace of the thread that has created it.
+        self.enter(|| std::net::TcpListener::bind((self.ip(), 0)).unwrap())
+    }
+
+    /// Runs `work` on a thread that uses this host's network, as do its threads and child processes.
+    #[cfg(target_os = "linux")]
+    pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         use std::os::fd::AsFd as _;
+        use std::thread;
 
         let namespace = std::fs::File::open(format!("/proc/{}/ns/net", self.pid)).unwrap();
-        let address = (self.ip.clone(), 0);
-
-        // A socket stays in the namespace of the thread that has created it.
-        let thread = std::thread::spawn(move || {
+        let work = || {
             rustix::thread::move_into_link_name_space(namespace.as_fd(), None).unwrap();
-            std::net::TcpListener::bind(address).unwrap()
-        });
-        thread.join().unwrap()
+            work()
+        };
+
+        // The name of the thread says which test has failed or was skipped.
+        let name = thread::current().name().unwrap_or_default().to_owned();
+        let builder = thread::Builder::new().name(name);
+        let result = thread::scope(|scope| builder.spawn_scoped(scope, work).unwrap().join());
+        result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
+    /// Connects the host to a further bridge.
+    pub fn add_interface(&self, interface: &str, bridge: &str, address: &str) {
+        self.lab.plug(self.pid, interface, bridge, address);
     }
 
     /// Gives the host another address, such as `10.1.0.2/24`.

@@ -6,6 +6,5 @@ mod member_faults;
 mod members;
 mod multi_host;
 mod rpc_fairness;
-mod soak;
 pub(crate) mod swarm;
 mod untrusted;

@@ -1,6 +1,5 @@
 //! Keeping content: tracking, repair, moves, health and garbage collection.
 
-pub(crate) mod chaos;
 mod gc_gate;
 mod gc_races;
 pub(crate) mod handover;

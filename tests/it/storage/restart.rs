@@ -9,8 +9,6 @@ use serde_json::Value;
 use test_support::{Peer, cid, eventually, send};
 use tokio::sync::Mutex;
 
-use crate::replicas::chaos::number;
-
 /// Default number of pins sent in a test. `RESTART_PINS` overrides it.
 const N_PINS: usize = 2500;
 
@@ -22,7 +20,8 @@ const N_KILLS: usize = 4;
 
 /// Writes pins to a peer that is killed repeatedly, and returns the acknowledged CIDs.
 async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
-    let n_pins = number("RESTART_PINS").map_or(N_PINS, |n| usize::try_from(n).unwrap());
+    let n_pins =
+        test_support::setting("RESTART_PINS").map_or(N_PINS, |n| usize::try_from(n).unwrap());
     let acknowledged = Arc::new(Mutex::new(BTreeSet::new()));
     let next = Arc::new(AtomicUsize::new(0));
     for round in 1..=N_KILLS + 1 {

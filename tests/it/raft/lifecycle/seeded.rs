@@ -14,7 +14,6 @@ use test_support::{cid, send};
 use tokio::time::sleep;
 
 use super::{ALL, Deployment, Style, copy_directory, remove_directory, suggested_address};
-use crate::replicas::chaos::number;
 
 /// A fault that is injected into one member.
 #[derive(Debug, Clone, Copy)]
@@ -107,8 +106,9 @@ async fn inject(deployment: &mut Deployment, fault: Fault, rng: &mut Chance) {
 }
 
 async fn run(style: Style, default_seed: u64) {
-    let seed = number("LIFECYCLE_SEED").unwrap_or(default_seed);
-    let n_steps = number("LIFECYCLE_STEPS").map_or(FAULTS.len(), |n| usize::try_from(n).unwrap());
+    let seed = test_support::setting("LIFECYCLE_SEED").unwrap_or(default_seed);
+    let n_steps = test_support::setting("LIFECYCLE_STEPS")
+        .map_or(FAULTS.len(), |n| usize::try_from(n).unwrap());
     let mut rng = Chance::new(seed);
     let mut deployment = Deployment::init(style).await;
     deployment.members.exchange_addresses();

@@ -1,0 +1,337 @@
+//! The incidents of a run. Each injects faults and ends them, and the cluster must then recover.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster_compat::testing::chance::Chance;
+use rustix::process::Signal;
+use tokio::time::{Instant, sleep};
+
+use super::cluster::Cluster;
+use super::judge::{Judge, watch_outage};
+use super::ledger::Fate;
+use super::machine::Machine;
+use super::operator;
+use super::plan::Build;
+use super::requests::fetch;
+use super::survey::Inventory;
+
+const N_FAULTS_IN_STORM: usize = 5;
+
+/// The number of replicas in which one incident changes a bit.
+const N_DAMAGED_REPLICAS: usize = 20;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Incident {
+    /// One or two machines are killed.
+    Crash,
+    /// One or two machines are cut off from the others, and keep serving clients.
+    Partition,
+    /// The peer of the last release gets the tested build.
+    Upgrade,
+    /// Short faults follow each other, among drains and rebalances, without time to recover.
+    Storm,
+    /// Replicas are damaged silently. Later incidents meet the damage.
+    ChangedBits,
+    /// A machine is drained while others have faults, and is erased once that is called safe.
+    Retirement,
+    /// A disk fails under its running programs, and loses what was not synced.
+    FailedDisk,
+    FullDisk,
+    /// A machine is erased without warning, and replaced.
+    LostMachine,
+    /// A machine is set back to a snapshot of its disk.
+    RestoredDisk,
+    /// Kubo is killed under its running peer.
+    DaemonCrash,
+}
+
+impl Incident {
+    pub(super) const ALL: [Self; 11] = [
+        Self::Crash,
+        Self::Partition,
+        Self::Upgrade,
+        Self::Storm,
+        Self::ChangedBits,
+        Self::Retirement,
+        Self::FailedDisk,
+        Self::FullDisk,
+        Self::LostMachine,
+        Self::RestoredDisk,
+        Self::DaemonCrash,
+    ];
+
+    pub(super) fn named(name: &str) -> Self {
+        let found = Self::ALL.into_iter().find(|it| format!("{it:?}") == name);
+        found.unwrap_or_else(|| panic!("{name:?} is none of the incidents {:?}", Self::ALL))
+    }
+
+    fn can_hit(self, machine: &Machine) -> bool {
+        match self {
+            Self::Crash | Self::Partition | Self::Storm | Self::LostMachine => true,
+            Self::Upgrade => machine.build() == Build::Released,
+            Self::DaemonCrash => machine.has_kubo(),
+            // Other builds neither check their disks nor say which blocks they have.
+            Self::ChangedBits
+            | Self::Retirement
+            | Self::FailedDisk
+            | Self::FullDisk
+            | Self::RestoredDisk => machine.build() == Build::Tested,
+        }
+    }
+}
+
+pub(super) struct Incidents<'a, 'j> {
+    cluster: &'a Cluster,
+    judge: &'a mut Judge<'j>,
+    chance: Chance,
+}
+
+impl<'a, 'j> Incidents<'a, 'j> {
+    pub(super) fn new(cluster: &'a Cluster, judge: &'a mut Judge<'j>) -> Self {
+        Self {
+            cluster,
+            judge,
+            chance: cluster.plan.chance(0),
+        }
+    }
+
+    pub(super) async fn run(mut self) -> Result<(), String> {
+        let plan = &self.cluster.plan;
+        let ends_at = Instant::now() + plan.duration;
+        for incident in &plan.incidents {
+            self.go_through(*incident).await?;
+        }
+
+        while Instant::now() < ends_at {
+            sleep(plan.poll_every).await;
+            let incident = self.chance.pick(&plan.incidents);
+            self.go_through(incident).await?;
+        }
+        Ok(())
+    }
+
+    async fn go_through(&mut self, incident: Incident) -> Result<(), String> {
+        let journal = &self.cluster.journal;
+        let mut candidates = self.cluster.machines().split_off(1);
+        candidates.retain(|machine| incident.can_hit(machine));
+        if candidates.is_empty() {
+            journal.note(format_args!("{incident:?} applies to no machine"));
+            return Ok(());
+        }
+
+        let victim = self.chance.pick(&candidates);
+        journal.note(format_args!("== {incident:?} of {}", victim.name));
+        match incident {
+            Incident::Crash => self.crash(victim).await,
+            Incident::Partition => self.partition(victim).await,
+            Incident::Upgrade => operator::upgrade(self.cluster, &victim).await?,
+            Incident::Storm => self.storm(&victim).await?,
+            Incident::ChangedBits => self.change_bits(victim).await?,
+            Incident::Retirement => self.retire(&victim).await?,
+            Incident::FailedDisk => self.fail_disk(&victim).await,
+            Incident::FullDisk => self.fill_disk(&victim).await,
+            Incident::LostMachine => self.lose_machine(&victim).await?,
+            Incident::RestoredDisk => self.restore_disk(&victim).await?,
+            Incident::DaemonCrash => self.crash_daemon(&victim).await,
+        }
+
+        journal.note("the faults have ended");
+        let result = self.judge.wait_for_recovery().await;
+        journal.count(&format!("incident: {incident:?}"), &result);
+        result
+    }
+
+    async fn crash(&mut self, victim: Rc<Machine>) {
+        let victims = self.with_another(victim, &self.cluster.machines()[1..]);
+        for victim in &victims {
+            victim.kill().await;
+        }
+        self.outage().await;
+        for victim in &victims {
+            victim.resume();
+        }
+    }
+
+    async fn partition(&mut self, victim: Rc<Machine>) {
+        let side = self.with_another(victim, &self.cluster.machines());
+        self.cluster.partition(&side);
+        self.outage().await;
+        self.cluster.end_partition();
+    }
+
+    async fn crash_daemon(&mut self, victim: &Machine) {
+        victim.begin_fault();
+        victim.kubo.stop(Signal::KILL).await;
+        self.outage().await;
+        victim.resume();
+    }
+
+    async fn storm(&mut self, drained: &Machine) -> Result<(), String> {
+        let drain = format!("/peers/{}/drain", drained.id);
+        let commands = [
+            ("POST", drain.as_str()),
+            ("DELETE", drain.as_str()),
+            ("POST", "/peers/rebalance"),
+        ];
+
+        for (method, target) in commands.into_iter().cycle().take(N_FAULTS_IN_STORM) {
+            let result = fetch(self.cluster.first().rest(method, target)).await;
+            self.cluster.journal.count("operator's command", &result);
+            self.short_fault(&self.cluster.machines()[1..]).await;
+        }
+        operator::cancel_moves(self.cluster).await
+    }
+
+    /// Kills, freezes or cuts off one or two of the machines. The cluster may not even notice.
+    async fn short_fault(&mut self, candidates: &[Rc<Machine>]) {
+        let longest = self.cluster.plan.max_outage.min(Duration::from_secs(40));
+        sleep(self.up_to(longest / 2)).await;
+
+        let victim = self.chance.pick(candidates);
+        let victims = self.with_another(victim, candidates);
+        let kind = match self.chance.below(4) {
+            0 => {
+                self.cluster.partition(&victims);
+                "short partition"
+            }
+            1 => {
+                for victim in &victims {
+                    victim.freeze();
+                }
+                "short freeze"
+            }
+            _ => {
+                for victim in &victims {
+                    victim.begin_fault();
+                    victim.peer.stop(Signal::KILL).await;
+                }
+                "short kill"
+            }
+        };
+
+        let duration = self.up_to(longest);
+        let journal = &self.cluster.journal;
+        journal.note(format_args!("{kind} for {duration:.1?}"));
+        journal.count(kind, &Ok(()));
+        sleep(duration).await;
+
+        self.cluster.end_partition();
+        for victim in &victims {
+            victim.resume();
+        }
+    }
+
+    /// Damages replicas whose pins have another, so the cluster has to keep the right one.
+    async fn change_bits(&mut self, victim: Rc<Machine>) -> Result<(), String> {
+        let ledger = &self.cluster.ledger;
+        let daemons = Inventory::of_all(self.cluster.machines()).await?;
+        let mut cids = ledger.select(|entry| {
+            let has_spare = !entry.allows_one_replica && !entry.has_changed_bit;
+            entry.fate == Fate::Pinned && entry.text.is_some() && has_spare
+        });
+        cids.retain(|cid| {
+            let holders: Vec<_> = daemons.iter().filter(|it| it.pins.contains(cid)).collect();
+            holders.len() > 1 && holders.iter().any(|it| it.machine.id == victim.id)
+        });
+
+        let mut texts = Vec::new();
+        for cid in cids.iter().take(N_DAMAGED_REPLICAS) {
+            ledger.record(cid, &format!("changed bit on {}", victim.name), |entry| {
+                entry.has_changed_bit = true;
+                texts.push(entry.text.as_ref().unwrap()[100..140].to_owned());
+            });
+        }
+
+        for _ in 0..victim.disk.change_bits(&texts).await {
+            self.cluster.journal.count("changed bit", &Ok(()));
+        }
+        self.judge.distrust(&victim);
+        Ok(())
+    }
+
+    async fn retire(&mut self, victim: &Machine) -> Result<(), String> {
+        let cluster = self.cluster;
+        let mut others = cluster.machines().split_off(1);
+        others.retain(|other| other.id != victim.id);
+
+        let drain = operator::drain_and_erase(cluster, victim);
+        let (drained, ()) = tokio::join!(drain, self.short_fault(&others));
+        drained?;
+
+        operator::remove(cluster, victim).await?;
+        let software = victim.software.borrow().clone();
+        cluster.join(software).await.map(drop)
+    }
+
+    async fn fail_disk(&mut self, victim: &Machine) {
+        victim.begin_fault();
+        victim.disk.fail().await;
+        self.outage().await;
+
+        victim.kill().await;
+        victim.disk.remount().await;
+        self.judge.distrust(victim);
+        victim.resume();
+    }
+
+    async fn fill_disk(&mut self, victim: &Machine) {
+        victim.begin_fault();
+        victim.disk.fill().await;
+
+        // Garbage collection frees space, which the filler takes again.
+        let mut outage = Box::pin(self.outage());
+        let pause = Duration::from_secs(1);
+        while tokio::time::timeout(pause, &mut outage).await.is_err() {
+            victim.disk.fill().await;
+        }
+        drop(outage);
+
+        victim.disk.remove_filler().await;
+        // Kubo's database refuses all writes after a failed one. The peer must need no restart.
+        victim.kubo.stop(Signal::KILL).await;
+        self.judge.distrust(victim);
+        victim.resume();
+    }
+
+    async fn lose_machine(&mut self, victim: &Machine) -> Result<(), String> {
+        self.judge.kill_with_data(victim).await?;
+        self.cluster.erase(victim).await;
+        self.outage().await;
+        operator::replace(self.cluster, self.judge, victim).await
+    }
+
+    async fn restore_disk(&mut self, victim: &Machine) -> Result<(), String> {
+        victim.disk.take_snapshot().await;
+        sleep(self.cluster.plan.max_outage / 2).await;
+
+        self.judge.kill_with_data(victim).await?;
+        victim.disk.restore_snapshot().await;
+        victim.resume();
+        Ok(())
+    }
+
+    async fn outage(&mut self) {
+        let half = self.cluster.plan.max_outage / 2;
+        watch_outage(self.cluster, half + self.up_to(half)).await;
+    }
+
+    /// Returns the victim, in half of the cases with a second one.
+    fn with_another(&mut self, victim: Rc<Machine>, others: &[Rc<Machine>]) -> Vec<Rc<Machine>> {
+        let other = self.chance.pick(others);
+        let mut victims = vec![victim];
+        if other.id != victims[0].id && self.chance.one_in(2) {
+            victims.push(other);
+        }
+
+        let names: Vec<&String> = victims.iter().map(|victim| &victim.name).collect();
+        self.cluster
+            .journal
+            .note(format_args!("a fault hits {names:?}"));
+        victims
+    }
+
+    fn up_to(&mut self, longest: Duration) -> Duration {
+        longest * u32::try_from(self.chance.below(100)).unwrap() / 100
+    }
+}

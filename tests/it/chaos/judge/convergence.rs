@@ -1,0 +1,93 @@
+//! Once the work has ended, every peer has the acknowledged pins, and its daemon has its share.
+
+use std::slice;
+
+use super::{Judge, Pinset, read_pinset};
+use crate::chaos::ledger::Fate;
+use crate::chaos::plan::Build;
+use crate::chaos::requests::fetch;
+use crate::chaos::survey::Inventory;
+
+impl Judge<'_> {
+    pub(in crate::chaos) async fn wait_for_convergence(&mut self) -> Result<(), String> {
+        let cluster = self.cluster;
+        let check = async || {
+            for machine in cluster.machines() {
+                fetch(machine.daemon("repo/gc")).await?;
+                let pinset = read_pinset(&machine).await?;
+                let daemon = Inventory::of(machine).await?;
+                self.check_pinned(&pinset, &daemon).await?;
+                self.check_unpinned(&pinset, &daemon)?;
+            }
+            Ok(())
+        };
+        cluster.retry("the cluster converges", check).await
+    }
+
+    async fn check_pinned(&mut self, pinset: &Pinset, daemon: &Inventory) -> Result<(), String> {
+        let ledger = &self.cluster.ledger;
+        let machine = &daemon.machine;
+        for cid in ledger.select(|entry| entry.fate == Fate::Pinned) {
+            let fail =
+                |fact: &str| Err(ledger.describe(&cid, &format!("on {} {fact}", machine.name)));
+            let Some(pin) = pinset.get(&cid) else {
+                return fail("is not in the pinset");
+            };
+            if pin["type"] == "meta-pin" {
+                continue;
+            }
+
+            let peers = pin["allocations"].as_array().map_or(&[][..], Vec::as_slice);
+            let min = pin["replication_factor_min"].as_u64().unwrap_or(0);
+            let max = pin["replication_factor_max"].as_u64().unwrap_or(0);
+            if !(min..=max).contains(&(peers.len() as u64)) {
+                return fail(&format!("has the wrong number of peers: {pin}"));
+            }
+
+            let is_allocated = peers.is_empty() || peers.iter().any(|peer| *peer == *machine.id);
+            let is_pinned = daemon.pins.contains(&cid);
+            if is_allocated && !is_pinned {
+                return fail(&format!("is not pinned: {pin}"));
+            }
+            if !is_allocated && is_pinned && finishes_unpins(daemon) {
+                return fail(&format!("is a surplus replica: {pin}"));
+            }
+
+            let awaits_scrub = machine.has_kubo() && ledger.get(&cid).unwrap().has_changed_bit;
+            let must_be_intact = is_allocated && !awaits_scrub;
+            if must_be_intact && !self.reader.is_whole(&cid, slice::from_ref(daemon)).await {
+                return fail("is pinned, but not intact");
+            }
+        }
+        Ok(())
+    }
+
+    fn check_unpinned(&self, pinset: &Pinset, daemon: &Inventory) -> Result<(), String> {
+        let ledger = &self.cluster.ledger;
+
+        // The temporary pin of an interrupted upload can protect other blocks for ten minutes.
+        let has_other_pins = daemon.pins.iter().any(|cid| !pinset.contains_key(cid));
+
+        for cid in ledger.select(|entry| entry.fate == Fate::Unpinned) {
+            let blocks = self.reader.known_blocks(&cid);
+            let place = if pinset.contains_key(&cid) {
+                "pinset"
+            } else if daemon.pins.contains(&cid) && finishes_unpins(daemon) {
+                "daemon's pins"
+            } else if !has_other_pins && blocks.is_some_and(|blocks| daemon.lists_all(&blocks)) {
+                "daemon's blocks"
+            } else {
+                continue;
+            };
+
+            let fact = format!("remains in the {place} of {}", daemon.machine.name);
+            return Err(ledger.describe(&cid, &fact));
+        }
+        Ok(())
+    }
+}
+
+/// A Go peer forgets its pending unpins when it stops.
+fn finishes_unpins(daemon: &Inventory) -> bool {
+    daemon.machine.build() != Build::Go
+}

@@ -1,0 +1,229 @@
+//! One machine: its peer, its IPFS daemon and the addresses of their APIs.
+
+mod configuration;
+
+use std::cell::{Cell, RefCell};
+use std::ffi::OsStr;
+use std::fs::File;
+use std::process::Stdio;
+use std::time::Duration;
+
+use reqwest::RequestBuilder;
+use rustix::process::{Pid, Signal, kill_process};
+use test_support::hosts::Host;
+use tokio::process::{Child, Command};
+use tokio::sync::{Mutex, RwLock};
+
+use super::cluster::Cluster;
+use super::disk::Disk;
+use super::plan::{Build, Software};
+
+/// Timeout of a request, unless it sets its own.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A program under a service manager.
+pub(super) struct Service {
+    child: RefCell<Option<Child>>,
+    is_enabled: Cell<bool>,
+    log: File,
+}
+
+impl Service {
+    fn new(log: File) -> Self {
+        Self {
+            child: RefCell::default(),
+            is_enabled: Cell::new(true),
+            log,
+        }
+    }
+
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.child.borrow().as_ref()?.id()
+    }
+
+    /// Ends the program with a signal. It stays down until [`Machine::resume`].
+    pub(super) async fn stop(&self, signal: Signal) {
+        self.is_enabled.set(false);
+        self.signal(signal);
+        if let Some(mut child) = self.child.take() {
+            child.wait().await.unwrap();
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        if let Some(pid) = self.pid() {
+            kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();
+        }
+    }
+
+    fn needs_start(&self) -> bool {
+        let is_running = match self.child.borrow_mut().as_mut() {
+            Some(child) => child.try_wait().unwrap().is_none(),
+            None => false,
+        };
+        self.is_enabled.get() && !is_running
+    }
+
+    fn start(&self, command: &mut Command) {
+        command.stdin(Stdio::null()).kill_on_drop(true);
+        command.stdout(self.log.try_clone().unwrap());
+        command.stderr(self.log.try_clone().unwrap());
+        self.child.replace(Some(command.spawn().unwrap()));
+    }
+}
+
+pub(super) struct Machine {
+    pub(super) name: String,
+    pub(super) id: String,
+    pub(super) software: RefCell<Software>,
+    pub(super) peer: Service,
+    pub(super) kubo: Service,
+    pub(super) host: Host,
+    pub(super) disk: Disk,
+    /// The address on the clients' network, which no fault affects.
+    pub(super) api_ip: String,
+    /// Whether clients may use the machine. A client holds the lock during its operation.
+    pub(super) takes_requests: RwLock<bool>,
+    /// Held during a garbage collection. A client takes it to protect blocks that have no pin yet.
+    pub(super) gc_lock: Mutex<()>,
+    /// Counts the faults of the machine's programs and disk.
+    n_faults: Cell<u64>,
+    is_faulty: Cell<bool>,
+    bootstrap: Option<String>,
+    http: reqwest::Client,
+}
+
+impl Machine {
+    /// Sets up a machine, but does not start its programs.
+    pub(super) async fn install(cluster: &Cluster, number: usize, software: Software) -> Self {
+        let name = format!("n{number}");
+        let (host, api_ip) = cluster.create_host(number);
+        let bootstrap = cluster.machines().first().map(|first| first.address());
+        let http = reqwest::Client::builder().tls_certs_only([]).no_proxy();
+
+        let mut machine = Self {
+            id: String::new(),
+            software: software.into(),
+            peer: Service::new(cluster.journal.open_log(&name)),
+            kubo: Service::new(cluster.journal.open_log(&format!("{name}-kubo"))),
+            name,
+            host,
+            disk: Disk::new().await.unwrap(),
+            api_ip,
+            takes_requests: RwLock::new(false),
+            gc_lock: Mutex::default(),
+            n_faults: Cell::new(0),
+            is_faulty: Cell::new(false),
+            bootstrap,
+            http: http.timeout(REQUEST_TIMEOUT).build().unwrap(),
+        };
+        machine.id = configuration::initialize(&machine, &cluster.plan).await;
+        machine
+    }
+
+    pub(super) fn build(&self) -> Build {
+        self.software.borrow().build
+    }
+
+    pub(super) fn has_kubo(&self) -> bool {
+        self.software.borrow().kubo.is_some()
+    }
+
+    /// Starts the programs that should run and do not. A Raft peer exits if it finds no leader.
+    pub(super) fn supervise(&self) {
+        let software = self.software.borrow();
+        if let Some(kubo) = &software.kubo
+            && self.kubo.needs_start()
+        {
+            self.kubo.start(self.command(kubo).arg("daemon"));
+        }
+
+        if self.peer.needs_start() {
+            let mut command = self.command(&software.service);
+            let levels = std::env::var("CHAOS_LOG_LEVEL").unwrap_or("info".to_owned());
+            command.args(["--loglevel", &format!("{levels},service:debug"), "daemon"]);
+            if let Some(address) = &self.bootstrap {
+                command.args(["--bootstrap", address]);
+            }
+            self.peer.start(&mut command);
+        }
+    }
+
+    /// Returns a number that stays the same while the machine works, or `None` during a fault.
+    pub(super) fn working_period(&self) -> Option<u64> {
+        if self.is_faulty.get() {
+            return None;
+        }
+        Some(self.n_faults.get())
+    }
+
+    pub(super) fn begin_fault(&self) {
+        self.is_faulty.set(true);
+        self.n_faults.update(|n| n + 1);
+    }
+
+    pub(super) async fn kill(&self) {
+        self.begin_fault();
+        tokio::join!(self.peer.stop(Signal::KILL), self.kubo.stop(Signal::KILL));
+    }
+
+    pub(super) fn freeze(&self) {
+        self.begin_fault();
+        self.peer.signal(Signal::STOP);
+    }
+
+    /// Lets the programs that were stopped or frozen run again.
+    pub(super) fn resume(&self) {
+        self.is_faulty.set(false);
+        self.peer.signal(Signal::CONT);
+        self.peer.is_enabled.set(true);
+        self.kubo.is_enabled.set(true);
+        self.supervise();
+    }
+
+    pub(super) fn rest(&self, method: &str, target: &str) -> RequestBuilder {
+        self.request(method, 9094, target)
+    }
+
+    pub(super) fn pinsvc(&self, method: &str, target: &str) -> RequestBuilder {
+        self.request(method, 9097, target)
+    }
+
+    pub(super) fn proxy(&self, command: &str) -> RequestBuilder {
+        let request = self.request("POST", 9095, &format!("/api/v0/{command}"));
+        request.bearer_auth(configuration::NODE_TOKEN)
+    }
+
+    pub(super) fn daemon(&self, command: &str) -> RequestBuilder {
+        let request = self.request("POST", 5001, &format!("/api/v0/{command}"));
+        request.bearer_auth(configuration::NODE_TOKEN)
+    }
+
+    pub(super) fn gateway(&self, cid: &str) -> RequestBuilder {
+        self.request("GET", 9098, &format!("/ipfs/{cid}"))
+    }
+
+    pub(super) fn site(&self) -> RequestBuilder {
+        let request = self.request("GET", 9099, "/");
+        request.header("host", configuration::SITE_HOST)
+    }
+
+    fn request(&self, method: &str, port: u16, target: &str) -> RequestBuilder {
+        let url = format!("http://{}:{port}{target}", self.api_ip);
+        self.http.request(method.parse().unwrap(), url)
+    }
+
+    fn address(&self) -> String {
+        format!("/ip4/{}/tcp/9096/p2p/{}", self.host.ip(), self.id)
+    }
+
+    fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        // Entering a mount namespace changes the working directory.
+        let program = std::path::absolute(program.as_ref()).unwrap();
+        let mut command = self.disk.attach(&self.host.command(program));
+        command.env("IPFS_CLUSTER_PATH", self.disk.path("peer"));
+        command.env("IPFS_PATH", self.disk.path("kubo"));
+        command.env("IPFS_TELEMETRY", "off");
+        command
+    }
+}
