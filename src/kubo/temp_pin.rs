@@ -63,6 +63,8 @@ struct TempPin {
     /// How long this temporary pin keeps waiting for its cluster pins to appear in the pinset, as a
     /// deadline.
     expected_until: Option<Instant>,
+    /// Whether it waits for the cluster pins of another peer, and has heard of none.
+    awaits_other_peer: bool,
     /// When to check next whether this temporary pin can be removed.
     check_at: Instant,
     backoff: Backoff,
@@ -81,6 +83,7 @@ impl TempPin {
             pins,
             state,
             expected_until,
+            awaits_other_peer: is_remote,
             check_at: now,
             backoff: CHECK_BACKOFF.start(),
             is_unconfirmed: state == State::InUse,
@@ -94,8 +97,8 @@ impl TempPin {
 pub struct AwaitedPins<'a> {
     /// The CIDs of the cluster pins that the temporary pin waits for.
     pub cids: &'a [Cid],
-    /// Whether another peer submits the cluster pins. If so, the temporary pin waits ten minutes
-    /// for them, even across a restart.
+    /// Whether another peer submits the cluster pins. If so, the temporary pin waits at least ten
+    /// minutes for them, even across a restart.
     pub is_remote: bool,
 }
 
@@ -202,6 +205,7 @@ impl TempPins {
 
         for temp_pin in waiting {
             change(temp_pin);
+            temp_pin.awaits_other_peer = false;
             if temp_pin.expected_until.is_some() {
                 temp_pin.expected_until = Some(Instant::now() + NEXT_PIN_TIMEOUT);
             }
@@ -328,6 +332,13 @@ impl Client {
         }
 
         due
+    }
+
+    /// Returns whether a temporary pin has the blocks of another peer's upload, none of whose
+    /// cluster pins has been pinned or removed here.
+    pub fn awaits_other_peer(&self, root: &Cid) -> bool {
+        let by_root = self.inner.temp_pins.lock();
+        by_root.get(root).is_some_and(|it| it.awaits_other_peer)
     }
 
     /// Returns whether `cid` is the root of a temporary pin.

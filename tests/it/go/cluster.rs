@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use cluster_compat::testing::kubo::FakeKubo;
+use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use cluster_compat::testing::program_of;
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
-use test_support::{Peer, SECRET, cid, eventually_within, free_port, send, set_member};
+use test_support::{Peer, SECRET, cid, eventually_within, free_port, send, set_member, with_file};
 use tokio::time::{Instant, sleep};
 
 /// Maximum time for a write to reach all peers.
@@ -385,4 +385,27 @@ async fn killed_peer_of_either_implementation_catches_up() {
             PROMPT,
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_that_only_a_go_peer_has_received_needs_its_replica() {
+    let Some(go) = go_service() else { return };
+    let cluster = MixedCluster::start(go, &[PeerKind::Rust, PeerKind::Go]).await;
+    let add = async |content: &[u8]| {
+        let client = cluster.peers[0].1.client("rest");
+        let request = client.post("http://peer/add?stream-channels=false");
+        let response = with_file(request, content).send().await.unwrap();
+        (response.status(), response.text().await.unwrap())
+    };
+    let refuse = |command| Rule::reply(command, "500 Internal Server Error", r#"{"Message":"no"}"#);
+    cluster.daemons[0].set_rules(["block/put", "dag/import", "pin/add"].map(refuse).into());
+
+    let (status, text) = add(b"pinned").await;
+    assert_eq!(status, 200, "{text}");
+    assert_eq!(cluster.daemons[1].pins().len(), 1);
+
+    cluster.daemons[1].set_rules(vec![refuse("pin/add")]);
+    let (status, text) = add(b"collected before its pin").await;
+    assert_eq!(status, 500, "{text}");
+    assert!(text.contains("no peer has confirmed a replica"), "{text}");
 }

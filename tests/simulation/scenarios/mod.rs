@@ -16,6 +16,7 @@ mod members;
 mod moves;
 mod names;
 mod parties;
+mod received_blocks;
 mod repair;
 mod scale;
 mod undo;

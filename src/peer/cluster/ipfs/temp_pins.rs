@@ -6,12 +6,14 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_types::{PeerId, Pin, PinType};
 use kubo::DueTempPin;
+use state::consensus::Consensus;
 use tracker::Tracker;
 
 use crate::cluster::handles::Handles;
 use crate::cluster::pins::reader::PinReader;
 use crate::cluster::writes::pending::PendingWrites;
 use crate::pinset_sync::PinsetSync;
+use crate::placement::Placement;
 
 /// Minimum time between two checks. Each finished pin makes its temporary pin due, and a check is a
 /// request to the daemon.
@@ -23,6 +25,8 @@ pub(crate) struct TempPinReleaser {
     ipfs: kubo::Client,
     tracker: Tracker,
     sync: Arc<PinsetSync>,
+    consensus: Arc<dyn Consensus>,
+    placement: Placement,
     tasks: Tasks,
     reader: Arc<PinReader>,
     pending: Arc<PendingWrites>,
@@ -35,6 +39,8 @@ impl TempPinReleaser {
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             sync: Arc::clone(&handles.sync),
+            consensus: Arc::clone(&handles.consensus),
+            placement: handles.placement.clone(),
             tasks: handles.tasks.clone(),
             reader: Arc::clone(reader),
             pending: Arc::clone(&handles.pending),
@@ -53,15 +59,47 @@ impl TempPinReleaser {
 
     async fn release_due(&self) {
         loop {
+            let mut overdue = Vec::new();
             for temp_pin in self.ipfs.take_due_temp_pins(false) {
-                if !self.is_needed(&temp_pin).await {
+                if self.is_needed(&temp_pin).await {
+                    continue;
+                }
+                if self.ipfs.awaits_other_peer(&temp_pin.root) {
+                    overdue.push(temp_pin);
+                } else {
                     self.ipfs.release_temp_pin(&temp_pin.root).await;
                 }
             }
+            self.release_abandoned(overdue).await;
 
             tokio::time::sleep(MIN_PAUSE).await;
             self.ipfs.temp_pin_due().await;
         }
+    }
+
+    /// Releases the blocks of other peers' uploads whose pins have not arrived in time. The client
+    /// may have got its acknowledgement from a peer that is cut off, so waiting alone proves nothing.
+    async fn release_abandoned(&self, overdue: Vec<DueTempPin>) {
+        if overdue.is_empty() || !self.has_all_writes().await {
+            return;
+        }
+
+        for temp_pin in overdue {
+            if !self.is_needed(&temp_pin).await {
+                self.ipfs.release_temp_pin(&temp_pin.root).await;
+            }
+        }
+    }
+
+    /// Catches up, and returns whether the pinset now has what any member has acknowledged.
+    async fn has_all_writes(&self) -> bool {
+        if self.consensus.dag_heads().is_none() {
+            return self.consensus.read_barrier().await.is_ok();
+        }
+
+        let membership = self.placement.membership();
+        let is_offline = |peer: &PeerId| membership.is_missing(peer);
+        !membership.members().iter().any(is_offline) && self.sync.catch_up().await.is_ok()
     }
 
     /// Whether a temporary pin is still needed, because one of the pins that it protects is not

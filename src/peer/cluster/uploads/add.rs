@@ -28,6 +28,7 @@ use tracker::Tracker;
 use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
 use super::blocks::BlockSender;
+use super::coverage::Coverage;
 use super::ingest::Ingest;
 use super::running::RunningUploads;
 use crate::cluster::files::Records;
@@ -113,6 +114,7 @@ impl Uploads {
             party: self.running.begin(),
             sent: Mutex::default(),
             guards: Arc::default(),
+            coverage: Arc::default(),
             parts: Mutex::default(),
             files: Mutex::default(),
             restored: None,
@@ -132,6 +134,12 @@ impl Uploads {
                 .map(|item| item.map_err(Into::into))
                 .boxed()
         })
+    }
+
+    /// Returns whether another peer is known to protect received blocks from garbage collection.
+    /// Rust peers do, and a Raft cluster has no others.
+    fn protects_blocks(&self, peer: &PeerId) -> bool {
+        self.consensus.kind() != "crdt" || self.network.speaks(peer, SNAPSHOT_PROTOCOL)
     }
 
     /// Releases and removes the parts that the failed upload `party` has pinned. `done` is sent a
@@ -197,6 +205,7 @@ struct LocalDestination {
     /// Whether a pin must protect the blocks before the response, as in Kubo.
     needs_pin: bool,
     guards: Guards,
+    coverage: Arc<Coverage>,
 }
 
 impl LocalDestination {
@@ -266,6 +275,7 @@ impl LocalDestination {
             return Err(Error::Api(api::Error::internal(text)));
         }
         warn!(target: "adder", "the daemon does not hold what was added, others do: {cause}");
+        self.coverage.on_local_gap();
         Ok(())
     }
 }
@@ -328,6 +338,7 @@ struct UploadHost {
     /// The bytes of the finished shards. The lock is never held across an await.
     sent: Mutex<SentBytes>,
     guards: Guards,
+    coverage: Arc<Coverage>,
     /// The parts that have such a claim. The lock is never held across an await.
     parts: Mutex<HashSet<Cid>>,
     /// The descriptions of the roots that are not pinned yet. The lock is never held across an
@@ -507,10 +518,19 @@ impl Host for UploadHost {
         if hold.is_some() && !destinations.contains(&self.uploads.peer) {
             destinations.push(self.uploads.peer);
         }
-        self.uploads
-            .block_sender
-            .stream_blocks(destinations, hold, blocks)
-            .await
+
+        let uploads = &self.uploads;
+        let sender = &uploads.block_sender;
+        let stored_by = sender.stream_blocks(destinations, hold, blocks).await?;
+
+        if !stored_by.contains(&uploads.peer) {
+            self.coverage.on_local_gap();
+        }
+        let mut others = stored_by.iter().filter(|peer| **peer != uploads.peer);
+        if !others.any(|peer| uploads.protects_blocks(peer)) {
+            self.coverage.on_remote_gap();
+        }
+        Ok(())
     }
 
     fn hold(&self, destinations: &[PeerId]) -> Option<Arc<dyn adder::Hold>> {
@@ -518,10 +538,9 @@ impl Host for UploadHost {
         // Go peers, this peer keeps a replica until they have pinned the content.
         let network = &self.uploads.network;
         let is_go = |peer: &PeerId| {
-            network.speaks(peer, rpc::PROTOCOL) && !network.speaks(peer, SNAPSHOT_PROTOCOL)
+            network.speaks(peer, rpc::PROTOCOL) && !self.uploads.protects_blocks(peer)
         };
-        let has_only_go_peers = self.uploads.consensus.kind() == "crdt"
-            && self.client.local != LocalBlocks::Never
+        let has_only_go_peers = self.client.local != LocalBlocks::Never
             && !destinations.is_empty()
             && destinations.iter().all(is_go);
 
@@ -543,6 +562,7 @@ impl Host for UploadHost {
             is_alone: AtomicBool::new(false),
             needs_pin: self.client.options == Options::Merge && is_kubo_mode,
             guards: Arc::clone(&self.guards),
+            coverage: Arc::clone(&self.coverage),
             uploads,
         }))
     }
@@ -604,6 +624,12 @@ impl Host for UploadHost {
                 .records
                 .on_upload(cid, &file, party, was_removed)
                 .await;
+        }
+
+        // A meta pin has no blocks of its own.
+        if pin.pin_type != PinType::Meta {
+            let replicas = &self.uploads.writer.replicas;
+            self.coverage.wait_until_safe(&pin, replicas).await?;
         }
         Ok(pin)
     }

@@ -150,14 +150,15 @@ impl BlockSender {
         })
     }
 
-    /// Sends all blocks to all destinations, and succeeds if at least one stores them. The work
-    /// runs in its own task so that it can use another core. Dropping the future cancels it.
+    /// Sends all blocks to all destinations, and returns those that have stored them. Fails if
+    /// none has. The work runs in its own task so that it can use another core. Dropping the future
+    /// cancels it.
     pub(crate) async fn stream_blocks(
         self: &Arc<Self>,
         destinations: Vec<PeerId>,
         hold: Option<Arc<dyn Hold>>,
         blocks: mpsc::Receiver<Batch>,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<PeerId>, Error> {
         let others: BTreeSet<PeerId> = destinations
             .iter()
             .copied()
@@ -191,13 +192,14 @@ impl BlockSender {
         destinations: &[PeerId],
         hold: Option<Arc<dyn Hold>>,
         mut blocks: mpsc::Receiver<Batch>,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<PeerId>, Error> {
         if destinations == [self.peer] {
             if let Some(hold) = &hold {
                 hold.on_only_replica();
             }
             let ended = self.send_to_own(hold, blocks).await;
-            return ended.map_err(|cause| self.all_failed_error(&[(self.peer, cause)]));
+            ended.map_err(|cause| self.all_failed_error(&[(self.peer, cause)]))?;
+            return Ok(vec![self.peer]);
         }
 
         let mut open = Vec::new();
@@ -273,7 +275,7 @@ impl BlockSender {
             hold.on_only_replica();
         }
         metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - tally.stored_by.len()) as u64);
-        Ok(())
+        Ok(tally.stored_by)
     }
 
     /// Pushes each batch to the `open` destinations, and returns those that accepted every batch.

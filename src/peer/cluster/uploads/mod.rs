@@ -2,6 +2,7 @@
 
 pub(super) mod add;
 pub(super) mod blocks;
+mod coverage;
 pub(super) mod ingest;
 pub(super) mod received;
 pub(super) mod running;

@@ -1,0 +1,74 @@
+//! Whether anything protects the blocks of an upload from garbage collection until they are pinned.
+//!
+//! A Rust peer protects the blocks that it has stored, and a Go peer does not. Destinations can
+//! fail, so only the outcome of a transfer decides. An upload that nobody protects is acknowledged
+//! once it has a replica.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use cluster_api::{Error, Result};
+use cluster_types::backoff::Policy;
+use cluster_types::{Pin, Purpose, TrackerStatus};
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::pins::replicas::ReplicaCounter;
+
+/// How long the client of an unprotected upload waits for its first replica.
+const REPLICA_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The pauses between two counts of its replicas.
+const BACKOFF: Policy = Policy::new(Duration::from_millis(50), Duration::from_secs(2));
+
+/// Who has failed to protect some blocks of one upload.
+#[derive(Default)]
+pub(super) struct Coverage {
+    has_local_gap: AtomicBool,
+    has_remote_gap: AtomicBool,
+}
+
+impl Coverage {
+    /// Records that this peer does not protect some of the blocks.
+    pub(super) fn on_local_gap(&self) {
+        self.has_local_gap.store(true, Ordering::Relaxed);
+    }
+
+    /// Records that no other peer is known to protect some of the blocks.
+    pub(super) fn on_remote_gap(&self) {
+        self.has_remote_gap.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns once a garbage collection can no longer delete the content of a written pin.
+    pub(super) async fn wait_until_safe(&self, pin: &Pin, replicas: &ReplicaCounter) -> Result<()> {
+        let is_unprotected = self.has_local_gap.load(Ordering::Relaxed)
+            && self.has_remote_gap.load(Ordering::Relaxed);
+        if !is_unprotected {
+            return Ok(());
+        }
+
+        let deadline = Instant::now() + REPLICA_TIMEOUT;
+        let mut backoff = BACKOFF.start();
+        loop {
+            let count = replicas.count(pin, Purpose::Report).await;
+            let statuses = || count.lacking.iter().map(|peer| peer.status);
+
+            // An untrusted peer is believed, as it was when it received the blocks.
+            if count.confirmed > 0 || statuses().any(|status| status == TrackerStatus::PINNED) {
+                return Ok(());
+            }
+
+            let have_all_failed = statuses().all(|status| {
+                status == TrackerStatus::PIN_ERROR || status == TrackerStatus::CLUSTER_ERROR
+            });
+            if have_all_failed || Instant::now() > deadline {
+                return Err(Error::internal(format!(
+                    "{} is in the pinset, but no peer has confirmed a replica, and the Go peers \
+                     that received its blocks do not protect them from garbage collection; add \
+                     the content again",
+                    pin.cid
+                )));
+            }
+            sleep(backoff.next_delay()).await;
+        }
+    }
+}
