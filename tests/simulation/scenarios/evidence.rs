@@ -236,3 +236,27 @@ fn returning_peer_learns_of_an_archive_run_only_with_its_pins() {
         );
     });
 }
+
+#[test]
+fn go_peer_that_has_not_received_a_pin_has_no_replica() {
+    simulate(0, async {
+        let mut sim = Sim::new(2);
+        sim.make_go(1);
+        sim.start_all(&[0, 1]).await;
+        sim.store(0, 0..1, on(&[0, 1])).await;
+
+        // The Go peer keeps responding, but its pinset takes no more changes.
+        sim.disk(1).set_failed(true);
+        let content = Content::new(1);
+        sim.ipfs.put(0, &content);
+        sim.pin(0, &content, on(&[0, 1])).await.unwrap();
+        sleep(mins(2)).await;
+
+        assert_eq!(sim.ipfs.holders(&content), [0]);
+        let problems = sim.problems(0).await;
+        assert!(
+            problems.contains(&ProblemKind::PinsUnderReplicated),
+            "{problems:?}"
+        );
+    });
+}

@@ -3,7 +3,7 @@
 //! Members are asked only when the health summary is requested. Each is asked in a task of its own,
 //! so a member that does not respond holds up neither the others nor the response.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -443,22 +443,28 @@ impl Reports {
         let is_go_peer = report.build.is_empty();
         let now = Time::now();
 
-        let filter = wire::status::encode_filter(FAILED.union(UNCONFIRMED));
+        // The member has no status for a pin that has not reached it, so only a row confirms one.
+        let mut unlisted = self.allocated_to(&peer).await?;
+        let statuses = FAILED.union(UNCONFIRMED).union(TrackerStatus::PINNED);
+        let filter = wire::status::encode_filter(statuses);
         let mut rows = self
             .members
             .request_list(peer, Call::StatusAll, vec![filter]);
 
         while let Some(reply) = rows.next().await {
             let row = wire::status::decode(&reply?, peer)?;
+            unlisted.remove(&row.cid);
+            if row.short.status == TrackerStatus::PINNED {
+                continue;
+            }
+
             let has_failed = row.short.status.0 & FAILED.0 != 0 || row.short.attempt_count > 1;
             let is_direct =
                 || matches!(self.pinset.get(&row.cid), Ok(Some(pin)) if pin.max_depth == 0);
             let replica = match Replica::of(&row.short) {
                 // A Go peer lists every direct pin as lost.
                 Replica::Lost if is_go_peer && is_direct() => continue,
-                Replica::Missing if now < row.created.add(MAX_FIRST_DOWNLOAD_AGE) => {
-                    Replica::Pending
-                }
+                Replica::Missing => missing_replica(row.created, now),
                 replica => replica,
             };
 
@@ -479,12 +485,42 @@ impl Reports {
             }
         }
 
+        for (cid, created) in unlisted {
+            unconfirmed.push(Unconfirmed {
+                cid,
+                replica: missing_replica(created, now),
+                has_failed: false,
+            });
+        }
+
         if is_go_peer {
             report.n_failing = failing.len() as u64;
             report.failing = failing;
         }
         report.unconfirmed = Some(unconfirmed);
         Ok(())
+    }
+
+    /// Returns the pins of a small pinset that a peer should store, with their creation times.
+    async fn allocated_to(&self, peer: &PeerId) -> Result<BTreeMap<Cid, Time>, rpc::Error> {
+        let mut allocated = BTreeMap::new();
+        let mut pins = self.pinset.stream();
+        while let Some(pin) = pins.next().await {
+            let pin = pin.map_err(|cause| rpc::Error::Method(cause.to_string()))?;
+            if !pin.is_remote(peer) {
+                allocated.insert(pin.cid, pin.timestamp);
+            }
+        }
+        Ok(allocated)
+    }
+}
+
+/// Classifies a replica that a Go peer or an older peer lacks, by the age of its pin.
+fn missing_replica(created: Time, now: Time) -> Replica {
+    if now < created.add(MAX_FIRST_DOWNLOAD_AGE) {
+        Replica::Pending
+    } else {
+        Replica::Missing
     }
 }
 
