@@ -522,9 +522,6 @@ impl Edit {
         let moved = child(&self.source, source, from_name)
             .await?
             .ok_or(Error::NoSuchFile)?;
-        if names(to).starts_with(&names(from)) && names(to).len() > names(from).len() {
-            return Err(Error::message(format!("cannot move {from} into itself")));
-        }
 
         if let Some(existing) = child(&self.source, target, to_name).await?
             && is_directory(&self.source, existing).await?
@@ -540,6 +537,9 @@ impl Edit {
         let to = format!("{}/{to_name}", to_dir.trim_end_matches('/'));
         if names(&to) == names(from) {
             return Ok(());
+        }
+        if names(&to).starts_with(&names(from)) {
+            return Err(Error::message(format!("cannot move {from} into itself")));
         }
 
         self.set(&to, Some(item)).await?;

@@ -377,3 +377,29 @@ async fn sharded_directory_keeps_its_metadata() {
     edit.set("/dir/a", None).await.unwrap();
     assert_eq!(root(&tree.source).await.unwrap(), before);
 }
+
+#[tokio::test]
+async fn no_move_of_a_directory_loses_its_file() {
+    let targets = ["/", "/a", "/a/", "/a/b", "/a/b/", "/a/c", "/c"];
+    for from in ["/a", "/a/b"] {
+        for to in targets {
+            let tree = Tree::new();
+            let args = WriteArgs {
+                parents: true,
+                ..at("/a/b/file", 0)
+            };
+            tree.write(args, b"content").await;
+
+            let edit = tree.mfs.edit(tree.source.clone(), None).await.unwrap();
+            let moved = edit.rename(from, to).await;
+
+            let mut n_found = 0;
+            for dir in ["/a/b", "/a/c", "/b", "/c", "/c/b"] {
+                if lookup(&tree.source, &format!("{dir}/file")).await.is_ok() {
+                    n_found += 1;
+                }
+            }
+            assert_eq!(n_found, 1, "mv {from} {to}: {moved:?}");
+        }
+    }
+}
