@@ -30,6 +30,7 @@ use crate::cluster::pins::parts;
 use crate::cluster::uploads::running::RunningUploads;
 use crate::cluster::writes::{Change, PinWriter, Request, UPLOAD_LIFETIME};
 use crate::pinset_sync::PinsetSync;
+use crate::placement::Placement;
 
 /// The shortest pause between two passes.
 const MIN_PAUSE: Duration = Duration::from_secs(3);
@@ -40,6 +41,10 @@ const PASS_BACKOFF: Policy = Policy::new(MIN_PAUSE, Duration::from_secs(600));
 /// A pass is followed by a pause of at least this multiple of the time that it took.
 const IDLE_FACTOR: u32 = 10;
 
+/// How long a part must look too old for a running upload before it is released. By then the pings
+/// have shown whether a clock is wrong.
+const CLOCK_CHECK_TIME: Duration = Duration::from_mins(10);
+
 /// What one pass has found.
 #[derive(Default)]
 struct Findings {
@@ -47,6 +52,8 @@ struct Findings {
     missing: BTreeSet<Cid>,
     /// The parts that no root needs any more.
     abandoned: BTreeSet<Cid>,
+    /// The parts without a root that look too old for a running upload, and since when they do.
+    old_since: BTreeMap<Cid, Instant>,
     /// Whether anything may change without a write, such as a root that cannot be read yet.
     is_waiting: bool,
 }
@@ -63,6 +70,7 @@ pub(crate) struct ShardKeeper {
     may_write: bool,
     consensus: Arc<dyn Consensus>,
     sync: Arc<PinsetSync>,
+    placement: Placement,
     db: Arc<dyn Kv>,
     writer: Arc<PinWriter>,
     uploads: Arc<RunningUploads>,
@@ -85,6 +93,7 @@ impl ShardKeeper {
             may_write: !handles.config.follower_mode,
             consensus: Arc::clone(&handles.consensus),
             sync: Arc::clone(&handles.sync),
+            placement: handles.placement.clone(),
             db,
             writer: Arc::clone(writer),
             uploads: Arc::clone(uploads),
@@ -266,7 +275,7 @@ impl ShardKeeper {
         found: &mut Findings,
     ) -> Result<()> {
         let reader = &self.writer.reader;
-        let now = Time::now();
+        let now = self.placement.slowest_clock();
         let ended_at = self.roots_ended_at(unused).await?;
 
         for cid in unused {
@@ -279,9 +288,14 @@ impl ShardKeeper {
                 Some(at) => Some(*at),
                 None => self.removed_at(*cid).await?,
             };
-            let is_abandoned = !killed.is_empty()
-                || ended_at.is_some_and(|at| at >= part.timestamp)
-                || now >= part.timestamp.add(UPLOAD_LIFETIME);
+            let mut is_abandoned = !killed.is_empty();
+            if now >= part.timestamp.add(UPLOAD_LIFETIME) {
+                let since = before.old_since.get(cid).copied();
+                let since = since.unwrap_or_else(Instant::now);
+                found.old_since.insert(*cid, since);
+                is_abandoned |= since.elapsed() >= CLOCK_CHECK_TIME;
+            }
+            is_abandoned |= ended_at.is_some_and(|at| at >= part.timestamp);
             if !is_abandoned {
                 found.is_waiting = true;
                 continue;
