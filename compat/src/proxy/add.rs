@@ -231,9 +231,7 @@ fn parse_like_go(query: &Query) -> Result<(AddRequest, Option<Instant>), Respons
     let call = parse_options(&lenient_query(query, is_sha256)).map_err(bad_request)?;
 
     let internal = |failure: Failure| error::internal(&failure.to_string());
-    let mut request =
-        AddRequest::parse(&call, &ImportDefaults::default(), base).map_err(internal)?;
-    request.import.unique_names = false;
+    let request = AddRequest::parse(&call, &ImportDefaults::default(), base).map_err(internal)?;
 
     let deadline = options::deadline(query).map_err(internal)?;
     Ok((request, deadline))

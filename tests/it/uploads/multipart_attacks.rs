@@ -375,7 +375,7 @@ fn names() -> Vec<Attack> {
         tree(
             "the same name twice",
             &[file("p", "x"), file("p", "y")],
-            Accepted("\"p\""),
+            Refused("directory already has entry by that name"),
         ),
         tree(
             "a file below a file",

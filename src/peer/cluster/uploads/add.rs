@@ -92,7 +92,7 @@ impl Uploads {
     pub(crate) fn add(
         self: &Arc<Self>,
         params: AddParams,
-        options: ImportOptions,
+        mut options: ImportOptions,
         client: Client,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
@@ -100,6 +100,9 @@ impl Uploads {
         if let Err(refusal) = check_size(&pin).and_then(|()| check_round_trip(&pin)) {
             return stream::iter([Err(refusal)]).boxed();
         }
+
+        // Otherwise a file would be reported as added, and then be replaced by its namesake.
+        options.unique_names = true;
 
         let mut host = self.host(client);
         // A CAR file may link to blocks that it lacks.
@@ -426,9 +429,25 @@ impl UploadHost {
         .into())
     }
 
+    /// Fails if another peer has taken this upload for abandoned, and has removed one of its parts.
+    async fn check_parts(&self) -> api::Result<()> {
+        let reader = &self.uploads.writer.reader;
+        let parts: Vec<Cid> = self.parts.lock().iter().copied().collect();
+        for cid in parts {
+            if reader.get_local(&cid)?.is_none() && reader.get_fresh(&cid).await?.is_none() {
+                return Err(api::Error::internal(format!(
+                    "the shard {cid} was unpinned during the upload; check the clocks of the \
+                     peers, and add the content again"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Writes a meta pin. Then ends the claims of this upload on its parts.
     async fn pin_meta(&self, meta: Pin) -> Result<Pin, Error> {
         let writer = &self.uploads.writer;
+        self.check_parts().await?;
         let claim = Change::Claim(Box::new(meta.clone()), self.client.options);
         let pin = writer.apply(self.request(meta.cid, claim)).await?;
 
