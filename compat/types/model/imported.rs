@@ -13,7 +13,7 @@ use crate::go::quote::quote;
 ///
 /// As in Go, keys are case-insensitive. Unlike in Go, an unknown `type` or `mode` is an error; Go
 /// would store an invalid type or the wrong mode. If `max_depth` is missing, it is derived from
-/// `mode`.
+/// `mode`. If both are missing, a pin of content is recursive.
 #[derive(Debug)]
 pub struct ImportedPin(pub Pin);
 
@@ -49,9 +49,13 @@ impl<'de> Deserialize<'de> for ImportedPin {
             None => None,
         };
 
+        let default_mode = match pin_type {
+            PinType::Data | PinType::Shard => PinMode::Recursive,
+            _ => PinMode::Direct,
+        };
         let max_depth = json
             .max_depth
-            .unwrap_or_else(|| mode.map_or(0, PinMode::to_depth));
+            .unwrap_or_else(|| mode.unwrap_or(default_mode).to_depth());
         json.into_pin(pin_type, mode.unwrap_or_default(), max_depth)
             .map(Self)
     }
@@ -211,6 +215,8 @@ mod tests {
                 2,
             ),
             (r#","type":"pin","MODE":"Recursive""#, PinType::Data, -1),
+            (r#","type":"pin""#, PinType::Data, -1),
+            (r#","type":"pin","max_depth":0"#, PinType::Data, 0),
             (r#","type":"pin","mode":"direct""#, PinType::Data, 0),
         ] {
             let pin = read(keys).unwrap();
