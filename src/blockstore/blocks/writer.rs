@@ -241,6 +241,9 @@ impl Writer {
             "the synced part ends with the last block"
         );
 
+        // After a crash, only the manifest can show that another disk had blocks and has lost them.
+        self.is_checkpoint_due |= disk != 0 && store.used_on(disk) == 0;
+
         store.index.edit_pack(pack.id, |pack| {
             pack.file_bytes = end;
             pack.indexed_bytes = end;

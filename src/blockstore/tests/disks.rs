@@ -161,3 +161,19 @@ fn loss_of_the_first_disk_suspends_the_collection_of_the_others() {
     let repo = open(&args);
     assert!(repo.has_lost_pins() && repo.stat().n_objects == 8);
 }
+
+#[test]
+fn disk_that_is_lost_in_a_crash_right_after_its_first_write_is_missed() {
+    let dir = tempfile::tempdir().unwrap();
+    let args = two_disks(dir.path());
+    // A paused repository makes no checkpoint when it is closed.
+    let blocks = fill(&open_paused(&args), 1);
+    for pack in files_in(&dir.path().join("other/packs")) {
+        fs::remove_file(pack).unwrap();
+    }
+
+    let repo = open_paused(&args);
+
+    assert_eq!(n_readable(&repo, &blocks), 0);
+    assert!(repo.blocks().health.needs_pin_check());
+}
