@@ -4,16 +4,18 @@
 //! pin but has its blocks, it pins them without downloading anything. This covers:
 //! - the temporary pins;
 //! - the pins that are allocated to this peer, whether they are lost, queued or failing;
-//! - the pins of other peers that have an outbox row, unless the release rule lets them go;
+//! - the pins of other peers that have an outbox row or no [reported replica](ReportedReplicas),
+//!   unless the release rule lets them go;
 //! - all other pins of other peers, on the same condition. Each costs a request, so they are looked
 //!   up only if the daemon may have lost pins.
 //!
 //! An incomplete DAG cannot be pinned. It is given up, because a collection is the remedy for a
 //! full disk, unless it is what may remain of a replica and no other peer has the content.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cluster_types::{Cid, Pin, PinType, Replica, TrackerStatus};
+use cluster_types::{Cid, PeerId, Pin, PinType, Replica, TrackerStatus};
 use futures::{StreamExt as _, stream};
 use kubo::LocalContent;
 
@@ -74,18 +76,31 @@ impl LossSigns {
     }
 }
 
-/// Which pins of other peers are looked up in the daemon.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Remotes {
-    /// Those whose handover has not ended.
-    Unfinished,
-    All,
+/// The replicas that other peers have just confirmed. For any other pin, the unpinned blocks of
+/// this daemon may be the only source.
+#[derive(Default)]
+pub struct ReportedReplicas {
+    exceptions: HashMap<PeerId, HashSet<Cid>>,
+}
+
+impl ReportedReplicas {
+    /// Records that a peer confirms all pins that are allocated to it, apart from `exceptions`.
+    pub fn insert(&mut self, peer: PeerId, exceptions: HashSet<Cid>) {
+        self.exceptions.insert(peer, exceptions);
+    }
+
+    fn includes(&self, pin: &Pin) -> bool {
+        let peers = pin.allocations.iter().flatten();
+        peers
+            .filter_map(|peer| self.exceptions.get(peer))
+            .any(|exceptions| !exceptions.contains(&pin.cid))
+    }
 }
 
 impl Tracker {
     /// Pins whatever the cluster needs of the daemon's unpinned blocks. A garbage collection may
     /// follow if this succeeds.
-    pub async fn prepare_collection(&self) -> Result<(), Unprotected> {
+    pub async fn prepare_collection(&self, reported: &ReportedReplicas) -> Result<(), Unprotected> {
         let shared = &self.shared;
         // A lower cluster keeps its own pinset, and prepares its own daemons.
         if shared.ipfs.is_cluster() {
@@ -97,11 +112,11 @@ impl Tracker {
 
         let signs = &shared.loss_signs;
         if signs.unhandled().is_none() {
-            self.restore_pins(Remotes::Unfinished).await?;
+            self.restore_pins(reported).await?;
         }
         // The first search may have found a lost pin.
         if let Some(n_seen) = signs.unhandled() {
-            self.restore_pins(Remotes::All).await?;
+            self.restore_pins(&ReportedReplicas::default()).await?;
             signs.n_handled.fetch_max(n_seen, Ordering::Relaxed);
         }
         Ok(())
@@ -109,7 +124,7 @@ impl Tracker {
 
     /// Restores the pins that the daemon does not list. A pin that cannot be restored does not keep
     /// the others from it.
-    async fn restore_pins(&self, remotes: Remotes) -> Result<(), Unprotected> {
+    async fn restore_pins(&self, reported: &ReportedReplicas) -> Result<(), Unprotected> {
         let shared = &self.shared;
         if shared.pinset.is_empty()? {
             return Ok(());
@@ -133,7 +148,7 @@ impl Tracker {
             // Kubo cannot pin while it lists its pins, so nothing is pinned until the listing ends.
             pins.retain(|pin| {
                 let is_listed = join.take(&pin.cid).is_some();
-                shared.may_be_unprotected(pin, is_listed, remotes) && !join.defer(&pin.cid)
+                shared.may_be_unprotected(pin, is_listed, reported) && !join.defer(&pin.cid)
             });
 
             let mut results = stream::iter(pins)
@@ -231,14 +246,14 @@ impl Tracker {
 
 impl Shared {
     /// Returns whether the daemon must be asked about a pin, given whether it has listed the CID.
-    fn may_be_unprotected(&self, pin: &Pin, is_listed: bool, remotes: Remotes) -> bool {
+    fn may_be_unprotected(&self, pin: &Pin, is_listed: bool, reported: &ReportedReplicas) -> bool {
         if pin.pin_type == PinType::Meta {
             return false;
         }
 
         let is_unfinished = || self.has_unfinished_work(&pin.cid);
         if pin.is_remote(&self.peer) {
-            return !is_listed && (remotes == Remotes::All || is_unfinished());
+            return !is_listed && (!reported.includes(pin) || is_unfinished());
         }
 
         // The daemon may list a direct pin that has yet to become recursive.

@@ -109,6 +109,9 @@ impl Tracker {
             self.shared.loss_signs.record();
         }
         let Some(id) = id else { return };
+        if was_down {
+            self.on_restart();
+        }
 
         match observed.id.replace(id).or(observed.confirmed_by) {
             Some(before) if before == id && was_down => watch.check_due.notify_one(),

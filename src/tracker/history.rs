@@ -5,6 +5,7 @@
 //! each peer's *progress*, a number that grows with its confirmations and its findings of damage.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::go::time::Time;
@@ -210,6 +211,19 @@ impl Tracker {
             shared.outbox.mark(cid, Mark::LostElsewhere);
         }
         true
+    }
+
+    /// Returns the pins, among the first `limit` unfinished ones, that this peer has yet to fetch
+    /// and that are not for every peer.
+    pub fn awaited_downloads(&self, limit: usize) -> Vec<Arc<Pin>> {
+        let state = self.shared.lock();
+        let cids = state.ops.pins(limit);
+        cids.iter()
+            .filter_map(|cid| state.ops.get(cid))
+            .filter(|operation| operation.confirmed_in.is_none() && !operation.is_damaged)
+            .filter(|operation| !operation.pin.is_pin_everywhere())
+            .map(|operation| Arc::clone(&operation.pin))
+            .collect()
     }
 
     /// Records that this peer has received the pinset. Pins that are allocated to it from now on

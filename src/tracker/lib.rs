@@ -34,6 +34,7 @@
 //!   damaged blocks.
 //! - `damage`: the pins that the embedded IPFS node reports as damaged.
 //! - `healing`: remembers and repairs the damage that a check has found.
+//! - `suspects`: reads the latest pins after a restart, and the updates of damaged pins.
 //! - `history` and `storage`: what a restored database and a failed disk cannot vouch for.
 //! - `collection`: restoring the daemon's pins before a garbage collection.
 //!
@@ -73,6 +74,7 @@ mod spill;
 mod status;
 mod status_pages;
 mod storage;
+mod suspects;
 #[cfg(test)]
 mod tests;
 mod vouch;
@@ -96,7 +98,7 @@ use tracing::{debug, error, info};
 use wire::pin_pb;
 
 use self::collection::LossSigns;
-pub use self::collection::Unprotected;
+pub use self::collection::{ReportedReplicas, Unprotected};
 use self::daemon_watch::DaemonWatch;
 pub use self::failing::{Failing, FailureCursor};
 use self::handover::RetainedReplicas;
@@ -231,6 +233,7 @@ struct Shared {
     /// compared with it.
     has_seen_loss: AtomicBool,
     loss_signs: LossSigns,
+    recent_pins: suspects::RecentPins,
     /// Wakes the retry task after a failure, whose retry may be due before all others.
     next_retry_changed: Notify,
     /// Number of failures since the start, for subscribers that wait for the next failure.
@@ -321,9 +324,11 @@ impl Tracker {
         shared
             .ipfs
             .expect_go_cluster(Arc::clone(&shared.kv), trusts_go_cluster);
-        shared.start_tasks(n_pin_workers, pace);
 
-        Self { shared }
+        let tracker = Self { shared };
+        tracker.on_restart();
+        tracker.shared.start_tasks(n_pin_workers, pace);
+        tracker
     }
 
     /// Handles a change of the pinset for one CID. Queues a pin if the CID is allocated to this
@@ -426,6 +431,7 @@ impl Shared {
             storage_fault: Mutex::default(),
             has_seen_loss: AtomicBool::new(false),
             loss_signs: LossSigns::new(),
+            recent_pins: suspects::RecentPins::new(Pace::of(&args.verify)),
             next_retry_changed: Notify::new(),
             n_failures: watch::Sender::new(0),
             is_daemon_unreachable: AtomicBool::new(false),
@@ -459,6 +465,7 @@ impl Shared {
         tasks.spawn("tracker verify", scrub::run(shared(), pace, tasks.token()));
         tasks.spawn_until_stopped("tracker healing", healing::run(shared(), pace));
         tasks.spawn_until_stopped("tracker roots", healing::check_roots(shared()));
+        tasks.spawn_until_stopped("tracker recent pins", suspects::run(shared()));
         tasks.spawn("tracker audit", reconcile::run(shared(), tasks.token()));
         tasks.spawn("tracker remotes", remotes::run(shared(), tasks.token()));
         tasks.spawn("tracker waiting", spill::run(shared(), tasks.token()));
@@ -639,8 +646,10 @@ impl Shared {
         let is_idle_pin =
             kind == Kind::Pin && state.ops.get(&cid).is_none() && !state.spill.has_spilled;
         state.was_idle = is_idle_pin.then_some(cid);
-        let is_stored =
-            kind == Kind::Pin && state.lookups.has_just_pinned(&pin) && !self.ipfs.is_cluster();
+        let is_stored = kind == Kind::Pin
+            && state.lookups.has_just_pinned(&pin)
+            && !self.ipfs.is_cluster()
+            && !self.updates_damaged_pin(&pin);
 
         let Change { aborted, outcome } = state.ops.add(kind, Arc::new(pin), noted_by, Time::now());
         if state.damaged.contains(&cid) || self.outbox.is_damaged(&cid) {

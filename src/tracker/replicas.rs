@@ -399,6 +399,8 @@ impl Shared {
         let is_unusable = is_unusable || self.outbox.is_damaged(&cid);
         let row = self.outbox.open_row(&cid)?;
         let is_idle = !has_operation && row.is_none();
+        let is_unread = |pin: &Pin| !pin.is_remote(&self.peer) && self.may_inherit_damage(pin);
+        let is_unusable = is_unusable || !is_idle && pin.as_ref().is_some_and(is_unread);
 
         let mut lookup = match pin {
             Some(pin) if self.status_by_pin(&pin).is_none() && is_idle => Lookup::confirmed(&pin),

@@ -305,6 +305,9 @@ impl Worker {
                     .take(&job.pin)
                     .filter(|_| !ipfs.is_cluster());
                 ipfs.pin_after_lookup(&job.pin, looked_up, progress).await?;
+                if self.shared.may_inherit_damage(&job.pin) {
+                    Box::pin(self.shared.heal(&job.pin, progress)).await?;
+                }
                 if ipfs.is_go_cluster() {
                     self.shared.pinned_in_go_cluster.notify_one();
                 }

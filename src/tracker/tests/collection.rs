@@ -24,7 +24,9 @@ async fn lab_without(absent: &[u16]) -> Lab {
 
 impl Lab {
     async fn prepare(&self) -> Result<(), Unprotected> {
-        self.tracker.prepare_collection().await
+        let mut reported = ReportedReplicas::default();
+        reported.insert(peer(9), HashSet::new());
+        self.tracker.prepare_collection(&reported).await
     }
 
     fn fail_to_pin(&self, n: u16) {

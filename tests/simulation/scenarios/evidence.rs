@@ -260,3 +260,33 @@ fn go_peer_that_has_not_received_a_pin_has_no_replica() {
         );
     });
 }
+
+#[test]
+fn collection_keeps_the_unpinned_source_of_another_peers_download() {
+    for is_target_down in [false, true] {
+        simulate(0, async {
+            let mut sim = Sim::started_without_repair(3).await;
+            // The first collection after a start looks up every pin.
+            sleep(mins(1)).await;
+            sim.peer(2).repo_gc(true).await.unwrap();
+
+            let content = Content::new(0);
+            sim.ipfs.put(2, &content);
+            sim.ipfs.set_block_time(1, secs(30));
+            sim.pin(0, &content, on(&[1])).await.unwrap();
+            sleep(secs(5)).await;
+
+            if is_target_down {
+                sim.crash(1).await;
+            }
+            sim.peer(2).repo_gc(true).await.unwrap();
+            if is_target_down {
+                sim.start(1);
+            }
+
+            let is_handed_over = async || sim.ipfs.holders(&content) == [1];
+            sim.until("the handover ends", mins(10), is_handed_over)
+                .await;
+        });
+    }
+}

@@ -9,7 +9,8 @@ use cluster_compat::types::{HealthState, PinEdit, ProblemKind};
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{
-    Blocks, Content, DiskFault, NO_SPACE, Shape, Sim, clocks, mins, on, replicas, secs, simulate,
+    Blocks, Content, Disk, DiskFault, NO_SPACE, Shape, Sim, clocks, mins, on, replicas, secs,
+    simulate,
 };
 
 /// The default ping interval.
@@ -319,4 +320,82 @@ fn scrub_continues_after_a_restart() {
             assert!(sim.ipfs.usage(0, content).n_reads > 0, "{}", content.cid);
         }
     });
+}
+
+#[test]
+fn upload_that_is_lost_with_all_disks_of_its_only_source_is_admitted_as_lost() {
+    for is_removed in [false, true] {
+        simulate(0, async {
+            let mut sim = Sim::started_without_repair(3).await;
+            let content = Content::new(0);
+            sim.ipfs.set_block_time(0, mins(1));
+            sim.ipfs.put(2, &content);
+            sim.pin(2, &content, on(&[0])).await.unwrap();
+            sleep(secs(20)).await;
+            assert_eq!(sim.health(1).await.state, HealthState::Healthy);
+
+            sim.crash(2).await;
+            sim.ipfs.wipe(2, false);
+            sim.replace_disk(2, Disk::default()).await;
+            sleep(mins(1)).await;
+            if is_removed {
+                sim.remove_peer(0, 2).await;
+            } else {
+                sim.start(2);
+            }
+
+            sim.until_health(1, HealthState::DataUnavailable, mins(5))
+                .await;
+        });
+    }
+}
+
+#[test]
+fn update_of_a_damaged_pin_counts_only_if_it_is_whole() {
+    for shares_damage in [true, false] {
+        simulate(0, async {
+            let sim = Sim::started_with(1, scrub_often).await;
+            let old = stored_on(&sim, 0, &[0]).await;
+            sim.ipfs.corrupt_blocks(0, &old, Blocks::only(1));
+            sim.until_health(0, HealthState::DataUnavailable, mins(3))
+                .await;
+
+            // This is what `pin/update` leaves in Kubo.
+            let new = Content::new(1);
+            sim.ipfs.put(0, &new);
+            sim.ipfs.pin(0, &new);
+            if shares_damage {
+                sim.ipfs.corrupt_blocks(0, &new, Blocks::only(1));
+            }
+            let mut options = on(&[0]);
+            options.pin_update = Some(old.cid);
+            sim.pin(0, &new, options).await.unwrap();
+            sim.peer(0).unpin(old.cid).await.unwrap();
+
+            sleep(secs(5)).await;
+            assert_eq!(sim.audit(0).await.len(), usize::from(shares_damage));
+        });
+    }
+}
+
+#[test]
+fn latest_pins_are_healed_after_a_power_cut_and_read_before_a_collection() {
+    for collects in [true, false] {
+        simulate(0, async {
+            let mut sim = Sim::started(2).await;
+            let latest = stored_on(&sim, 1, &[0, 1]).await;
+            sleep(secs(5)).await;
+
+            sim.crash(0).await;
+            sim.ipfs.change_blocks(0, &latest, Blocks::ROOT);
+            sim.start_all(&[0]).await;
+            if collects {
+                sim.peer(0).repo_gc(true).await.unwrap();
+                assert!(sim.ipfs.usage(0, &latest).failed_read_at.is_some());
+            }
+
+            let is_healed = async || sim.ipfs.holders(&latest) == [0, 1];
+            sim.until("the replica is whole", mins(3), is_healed).await;
+        });
+    }
 }

@@ -7,8 +7,9 @@
 //!   placement, consensus, monitor (who is online, quorum) ────┘
 //! ```
 //!
-//! `census`, `replicas` and `assess` are pure. Nothing is counted or requested until somebody asks
-//! for the summary. `docs/reference/health.md` and `docs/design/placement.md` describe the rules.
+//! `census`, `replicas` and `assess` are pure. Apart from `sources`, nothing is counted or
+//! requested until somebody asks for the summary. `docs/reference/health.md` and
+//! `docs/design/placement.md` describe the rules.
 
 mod adopted;
 mod assess;
@@ -18,6 +19,7 @@ mod counter;
 mod facts;
 mod replicas;
 mod reports;
+mod sources;
 #[cfg(test)]
 mod tests;
 
@@ -40,6 +42,7 @@ use self::counter::PinCounter;
 use self::facts::{Facts, Member};
 use self::replicas::{CouldSpread, Replicas};
 use self::reports::{FaultReporter, Outcome, Reports, StoreReporter};
+use self::sources::SourceWatch;
 use super::handles::Handles;
 use super::internal_error;
 use super::readiness::Readiness;
@@ -70,6 +73,7 @@ pub(crate) struct Health {
     readiness: Arc<Readiness>,
     counter: Arc<PinCounter>,
     reports: Arc<Reports>,
+    sources: Arc<SourceWatch>,
     n_changes: AtomicU64,
     pub(super) shard_keeper: Arc<ShardKeeper>,
 }
@@ -94,6 +98,7 @@ impl Health {
             readiness: Arc::clone(readiness),
             counter: PinCounter::new(handles.consensus.pinset(), handles.tasks.clone()),
             reports: Reports::new(handles, db, members, mfs, daemon_connector),
+            sources: SourceWatch::start(handles),
             n_changes: AtomicU64::new(0),
             shard_keeper: Arc::clone(shard_keeper),
         })
@@ -103,6 +108,7 @@ impl Health {
     pub(super) fn on_change(&self, cid: Option<&Cid>) {
         self.counter.on_change(cid);
         self.reports.on_change();
+        self.sources.on_change();
         self.n_changes.fetch_add(1, Ordering::Relaxed);
     }
 

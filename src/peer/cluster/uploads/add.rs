@@ -6,10 +6,12 @@ mod restore;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use base::task::Tasks;
 use cluster_api::{self as api, ErrorKind, Items, LocalBlocks, Upload};
+use cluster_types::backoff::Policy;
 use cluster_types::{
     AddParams, Cid, FileInfo, Format, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId,
     Pin, PinOptions, PinType,
@@ -23,6 +25,7 @@ use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use tracker::Tracker;
 use wire::crdt_pb::SNAPSHOT_PROTOCOL;
@@ -43,6 +46,10 @@ use crate::cluster::writes::{
 };
 use crate::memory::Memory;
 use crate::placement::Placement;
+
+/// How long an upload of removed content waits for replicas to check, and the pauses in between.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(2);
+const REPLICA_BACKOFF: Policy = Policy::new(Duration::from_millis(5), Duration::from_millis(200));
 
 /// Imports uploads and pins their roots.
 pub(crate) struct Uploads {
@@ -444,6 +451,29 @@ impl UploadHost {
         Ok(())
     }
 
+    /// Like [`Self::check_stored_copies`] for a pin that had been removed and is written again.
+    /// Kubo keeps the blocks of a removed pin until a garbage collection.
+    async fn check_leftover_copies(&self, pin: &Pin) -> Result<(), Error> {
+        let uploads = &self.uploads;
+        let has_kubo = !uploads.tracker.has_embedded_node() && !uploads.ipfs.is_cluster();
+        if !has_kubo || pin.pin_type == PinType::Meta {
+            return Ok(());
+        }
+
+        let stored = async {
+            let mut backoff = REPLICA_BACKOFF.start();
+            loop {
+                sleep(backoff.next_delay()).await;
+                if uploads.writer.replicas.is_stored(pin).await {
+                    return;
+                }
+            }
+        };
+        // A replica that takes longer is left to the scrub.
+        let _ = timeout(REPLICA_TIMEOUT, stored).await;
+        self.check_stored_copies(&pin.cid).await
+    }
+
     /// Writes a meta pin. Then ends the claims of this upload on its parts.
     async fn pin_meta(&self, meta: Pin) -> Result<Pin, Error> {
         let writer = &self.uploads.writer;
@@ -643,6 +673,10 @@ impl Host for UploadHost {
                 .records
                 .on_upload(cid, &file, party, was_removed)
                 .await;
+        }
+
+        if was_removed && existing.is_none() {
+            Box::pin(self.check_leftover_copies(&pin)).await?;
         }
 
         // A meta pin has no blocks of its own.

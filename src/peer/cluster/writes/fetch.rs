@@ -22,6 +22,7 @@ use serde::de::IgnoredAny;
 use state::consensus::operation;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
+use tracker::Tracker;
 use wire::daemon::FetchRequest;
 
 use super::protection::Protection;
@@ -44,6 +45,7 @@ const POLL_EVERY: Duration = Duration::from_millis(50);
 /// Fetches content and then pins it in the cluster.
 pub(crate) struct PinFetcher {
     ipfs: kubo::Client,
+    tracker: Tracker,
     tasks: Tasks,
     members: Arc<MemberClient>,
     writer: Arc<PinWriter>,
@@ -79,6 +81,7 @@ impl PinFetcher {
     ) -> Arc<Self> {
         Arc::new(Self {
             ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
             tasks: handles.tasks.clone(),
             members: Arc::clone(members),
             writer: Arc::clone(writer),
@@ -207,6 +210,7 @@ impl PinFetcher {
                 .await?;
         }
 
+        Box::pin(self.tracker.require_repaired(pin, is_offline)).await?;
         self.wait_for_lower_cluster(cid, depth).await
     }
 
