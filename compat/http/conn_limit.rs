@@ -13,6 +13,7 @@ use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tokio::time::Instant;
 use tracing::error;
 
+use super::admission::HeadBudget;
 use super::exchange::{MODE_HTTP, Shared};
 
 /// How long a client may delay its first request, or leave a response unread, before its connection
@@ -35,6 +36,7 @@ pub(super) struct ConnectionLimiter {
     tasks: JoinSet<()>,
     /// The connections in order of acceptance, oldest first.
     connections: VecDeque<Connection>,
+    head_budget: Arc<HeadBudget>,
 }
 
 struct Connection {
@@ -89,6 +91,7 @@ impl ConnectionLimiter {
             limit: limit.max(1),
             tasks: JoinSet::new(),
             connections: VecDeque::new(),
+            head_budget: Arc::default(),
         }
     }
 
@@ -115,7 +118,7 @@ impl ConnectionLimiter {
                 .retain(|connection| !connection.task.is_finished());
         }
 
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(Shared::new(Arc::clone(&self.head_budget)));
         let weak = Arc::downgrade(&shared);
         let task = self.tasks.spawn(serve(shared));
         self.connections.push_back(Connection {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use super::admission::ClientState;
+use super::admission::{ClientState, HeadBudget};
 use super::long_query::MoreArgs;
 use super::progress::Progress;
 
@@ -78,12 +78,21 @@ pub(super) struct Shared {
     pub(super) has_been_served: AtomicBool,
     /// Who the client is, and the capacity that its current request holds.
     pub(super) admission: ClientState,
+    /// The budget that the connection shares with the others of its listener.
+    pub(super) head_budget: Arc<HeadBudget>,
     /// The cutoff of the latest request. It outlives the [`Exchange`], because a request body or an
     /// upgraded connection can outlive the response. The lock is never held across an await.
     cutoff: Mutex<Option<Cutoff>>,
 }
 
 impl Shared {
+    pub(super) fn new(head_budget: Arc<HeadBudget>) -> Self {
+        Self {
+            head_budget,
+            ..Self::default()
+        }
+    }
+
     /// Fails if the latest request has lost its authorisation. Otherwise the task is woken when
     /// that happens.
     pub(super) fn check_cutoff(&self, cx: &mut Context<'_>) -> io::Result<()> {

@@ -25,6 +25,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
+use super::admission::HeadCharge;
 use super::exchange::{MODE_RAW, MODE_UPGRADE_PENDING, Rewrite, Shared};
 use super::head::{self, ChunkScanner, Framing, Head, HeadError};
 use super::options::ConnOptions;
@@ -87,6 +88,7 @@ pub(super) struct Wire<S> {
     shared: Arc<Shared>,
     options: ConnOptions,
     buffer: BytesMut,
+    head_charge: HeadCharge,
     /// Number of bytes at the start of `buffer` that are ready to be passed to hyper.
     ready: usize,
     input: Input,
@@ -108,6 +110,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     pub(super) fn new(io: S, shared: Arc<Shared>, options: ConnOptions) -> Self {
         Self {
             io,
+            head_charge: HeadCharge::new(Arc::clone(&shared)),
             shared,
             options,
             buffer: BytesMut::new(),
@@ -154,6 +157,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         let mut read = ReadBuf::uninit(&mut chunk);
         ready!(Pin::new(&mut self.io).poll_read(cx, &mut read))?;
         self.buffer.extend_from_slice(read.filled());
+        self.head_charge.grow_to(self.buffer.len());
         Poll::Ready(Ok(self.buffer.len() - before))
     }
 
@@ -162,6 +166,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         match self.shared.mode.load(Ordering::Acquire) {
             MODE_RAW => {
                 self.input = Input::Raw;
+                self.head_charge.release();
                 self.timer = None;
                 return Poll::Ready(Ok(HeadStep::Continue));
             }
@@ -273,11 +278,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     /// Watches for the end of input, without parsing, while an upgrade request awaits its response.
     fn poll_upgrade_pending(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<HeadStep>> {
-        if self.buffer.len() >= self.max_head() {
-            return Poll::Pending;
-        }
-
         while self.half_closed.is_none() {
+            if self.buffer.len() >= self.max_head() {
+                return Poll::Pending;
+            }
             if ready!(self.poll_fill(cx))? == 0 {
                 break;
             }
@@ -292,6 +296,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         let rest = self.buffer.split_off(end);
         self.buffer = head.bytes;
         self.buffer.unsplit(rest);
+        self.head_charge.release();
 
         self.input = match head.framing {
             Framing::Length(0) => Input::Head { scanned: 0 },

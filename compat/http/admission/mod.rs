@@ -14,6 +14,7 @@
 
 mod client;
 mod gate;
+mod heads;
 mod limits;
 mod pool;
 
@@ -28,6 +29,7 @@ pub(super) use self::client::{Client, ClientState};
 pub(super) use self::gate::Gate;
 pub use self::gate::TRANSFER_BYTES;
 pub use self::gate::{download, read_whole};
+pub(super) use self::heads::{HeadBudget, HeadCharge};
 use self::limits::{Running, TokenLimiter};
 pub use self::pool::{Pool, Share};
 use super::respond::Response;

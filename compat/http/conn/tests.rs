@@ -589,3 +589,37 @@ async fn work_for_disconnected_client_ends_within_grace_period() {
         .unwrap()
         .unwrap();
 }
+
+#[tokio::test]
+async fn oldest_unfinished_heads_make_way_for_new_ones() {
+    let options = ConnOptions {
+        max_header_bytes: 1 << 20,
+        read_header_timeout: Duration::ZERO,
+        ..ConnOptions::default()
+    };
+    let (mut clients, servers): (Vec<_>, Vec<_>) = (0..20).map(|_| tokio::io::duplex(4096)).unzip();
+    let streams = futures::stream::iter(servers)
+        .map(|server| (server, PeerAddr::Unix))
+        .chain(futures::stream::pending());
+    let mut tasks = JoinSet::new();
+    tasks.spawn(serve_streams(
+        streams,
+        handler(),
+        options,
+        CancellationToken::new(),
+    ));
+
+    let start = format!("GET /small?{}", "&arg=12345".repeat(100_000));
+    for client in &mut clients {
+        client.write_all(start.as_bytes()).await.unwrap();
+    }
+
+    let end = b" HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+    assert!(clients[0].write_all(end).await.is_err());
+    for at in [4, 19] {
+        clients[at].write_all(end).await.unwrap();
+        let mut response = String::new();
+        clients[at].read_to_string(&mut response).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    }
+}
