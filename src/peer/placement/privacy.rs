@@ -3,12 +3,17 @@
 //! Each ping says whether its sender's IPFS daemon is private, or its addresses show that. A
 //! private peer always regards its cluster as private. Any other peer does so if at least as many
 //! trusted members are private as are public, so that one stray swarm key cannot stop a public
-//! cluster. A public member of a private cluster is *exposed*. A member whose state is unknown
-//! never is.
+//! cluster. A public member of a private cluster is *exposed*.
 //!
 //! The verdict is stored. If it was "private", a member that has sent no ping since this peer
 //! started counts as private.
+//!
+//! A ping can be missing or stale, so it never permits an upload. Each destination is examined
+//! first, and one that fails counts as exposed until it passes.
 
+mod evidence;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -26,6 +31,7 @@ use store::{Kv, Table, kv, meta};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
+use self::evidence::Evidence;
 use super::membership::{Membership, Ping};
 use super::write_store;
 
@@ -42,6 +48,9 @@ const COUNT_LIFETIME: Duration = Duration::from_millis(200);
 
 /// How long after its start a peer may lack the pings of members that it is connected to.
 const STARTUP: Duration = Duration::from_secs(30);
+
+/// Maximum number of members that are examined at a time in the background.
+const MAX_EXAMINATIONS: usize = 16;
 
 /// The response of `swarm/addrs/listen`.
 #[derive(serde::Deserialize)]
@@ -66,6 +75,8 @@ pub(crate) struct MemberPrivacy {
     started_at: Instant,
     /// Whether the cluster was private at the last count. The lock is never held across an await.
     counted: Mutex<Option<(Instant, bool)>>,
+    /// The members that failed their last examination. The lock is never held across an await.
+    failed: Mutex<BTreeSet<PeerId>>,
 }
 
 impl MemberPrivacy {
@@ -98,6 +109,7 @@ impl MemberPrivacy {
             was_private: AtomicBool::new(matches!(stored, Ok(true))),
             started_at: Instant::now(),
             counted: Mutex::default(),
+            failed: Mutex::default(),
         }
     }
 
@@ -167,9 +179,10 @@ impl MemberPrivacy {
         Some(ping.privacy())
     }
 
-    /// Returns whether a member is known to be public although the cluster is private.
+    /// Returns whether a member counts as public although the cluster is private.
     pub(crate) fn is_exposed(&self, peer: &PeerId) -> bool {
-        self.is_cluster_private() && self.of(peer) == Privacy::Public
+        self.is_cluster_private()
+            && (self.of(peer) == Privacy::Public || self.failed.lock().contains(peer))
     }
 
     /// Returns whether a member is private although most members are public.
@@ -248,7 +261,7 @@ impl MemberPrivacy {
         });
 
         let responses = join_all(silent.into_iter().map(|peer| self.ask(peer))).await;
-        all.extend(responses.into_iter().flatten());
+        all.extend(responses.into_iter().flatten().flatten());
         has_private_majority(&all)
     }
 
@@ -259,15 +272,83 @@ impl MemberPrivacy {
             return Ok(());
         }
 
-        if self.of(&peer) == Privacy::Public || Box::pin(self.ask(peer)).await? == Privacy::Public {
-            let refusal = "its IPFS daemon is public, but the cluster is private";
+        if self.of(&peer) == Privacy::Public
+            || Box::pin(self.examine(peer)).await? == Privacy::Public
+        {
+            let refusal = "its IPFS daemon is public or hides its addresses, but the cluster is \
+                private; see `health summary`";
             return Err(rpc::Error::Method(refusal.to_owned()));
         }
         Ok(())
     }
 
-    /// Asks a member for its privacy. A member that refuses the question is of unknown privacy.
-    async fn ask(&self, peer: PeerId) -> Result<Privacy, rpc::Error> {
+    /// Examines the members whose pings leave a doubt, so that allocations and health agree with
+    /// [`Self::check_destination`].
+    pub(super) async fn examine_members(&self) {
+        if !self.is_cluster_private() {
+            return;
+        }
+
+        self.failed
+            .lock()
+            .retain(|peer| self.pinged_by(peer).is_some());
+        let pings = self.monitor.latest_valid(PING).into_iter();
+        let mut doubtful: Vec<PeerId> = pings.filter_map(|ping| ping.peer).collect();
+        doubtful.retain(|peer| {
+            *peer != self.peer && (self.of(peer).is_unknown() || self.failed.lock().contains(peer))
+        });
+
+        stream::iter(doubtful)
+            .for_each_concurrent(MAX_EXAMINATIONS, |peer| async move {
+                // The last result stands while a member does not respond.
+                let _ = Box::pin(self.examine(peer)).await;
+            })
+            .await;
+    }
+
+    /// Finds out how a member's daemon counts now, and records the result.
+    async fn examine(&self, peer: PeerId) -> Result<Privacy, rpc::Error> {
+        let privacy = match self.ask(peer).await? {
+            Some(privacy) => privacy,
+            None => self.examine_daemon_of(peer).await?,
+        };
+
+        if privacy == Privacy::Public {
+            self.failed.lock().insert(peer);
+        } else {
+            self.failed.lock().remove(&peer);
+        }
+        Ok(privacy)
+    }
+
+    /// Judges a member that cannot examine its daemon itself.
+    async fn examine_daemon_of(&self, peer: PeerId) -> Result<Privacy, rpc::Error> {
+        let client = rpc::Client::on(Arc::clone(&self.network));
+        let reply = client
+            .call(peer, Call::Id, rpc::NOTHING.to_vec(), Some(QUERY_TIMEOUT))
+            .await?;
+        let daemon = wire::id::decode(&reply)?.ipfs;
+
+        match Evidence::of(&daemon) {
+            Evidence::Public => Ok(Privacy::Public),
+            Evidence::PrivateListeners => Ok(Privacy::Unknown),
+            // Only a daemon with the same swarm key can connect to this peer's.
+            Evidence::HiddenListeners(id) if self.is_connected_to(&id).await? => {
+                Ok(Privacy::Private)
+            }
+            Evidence::HiddenListeners(_) => Ok(Privacy::Public),
+            Evidence::NoResponse => Err(undecided(cluster_types::excerpt(&daemon.error))),
+        }
+    }
+
+    async fn is_connected_to(&self, daemon: &PeerId) -> Result<bool, rpc::Error> {
+        let listed = timeout(QUERY_TIMEOUT, self.ipfs.swarm_peers()).await;
+        let connected = listed.map_err(undecided)?.map_err(undecided)?;
+        Ok(connected.contains(daemon))
+    }
+
+    /// Asks a member for its privacy. Returns `None` if it does not know or refuses the question.
+    async fn ask(&self, peer: PeerId) -> Result<Option<Privacy>, rpc::Error> {
         let command = wire::daemon::encode_bytes(PRIVACY_QUERY.as_bytes());
         let replies = rpc::Client::on(Arc::clone(&self.network)).stream(
             peer,
@@ -281,15 +362,21 @@ impl MemberPrivacy {
             Ok(Ok(replies)) => {
                 let json = replies.get(1).map(|body| wire::daemon::decode_bytes(body));
                 let json = json.transpose()?.unwrap_or_default();
-                Ok(serde_json::from_slice(&json).unwrap_or_default())
+                Ok(serde_json::from_slice(&json).ok())
             }
             Ok(Err(
                 rpc::Error::Method(_) | rpc::Error::Server(_) | rpc::Error::Authorization(_),
-            )) => Ok(Privacy::Unknown),
+            )) => Ok(None),
             Ok(Err(cause)) => Err(cause),
             Err(_elapsed) => Err(rpc::Error::Deadline(QUERY_TIMEOUT)),
         }
     }
+}
+
+fn undecided(cause: impl std::fmt::Display) -> rpc::Error {
+    rpc::Error::Method(format!(
+        "cannot tell whether its IPFS daemon is private: {cause}"
+    ))
 }
 
 /// Returns whether a member is private, and no more members are public. A tie counts as private.

@@ -203,6 +203,11 @@ impl Placement {
                 .reports
                 .read(&*placement.context.consensus);
         });
+
+        let ping_interval = placement.context.config.monitor_ping_interval.to_std();
+        placement.every("privacy", ping_interval, |placement| async move {
+            placement.privacy().examine_members().await;
+        });
         placement
     }
 
