@@ -15,6 +15,7 @@ mod files;
 mod filter;
 mod format;
 mod lists;
+mod record;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ use parking_lot::RwLock;
 pub(crate) use self::filter::Filter;
 use self::format::Root;
 use self::lists::Lists;
+use self::record::Record;
 use self::rules::Verdict;
 use crate::blocking;
 use crate::error::Error;
@@ -43,6 +45,7 @@ pub(crate) struct Denylist {
     paths: Arc<[PathBuf]>,
     /// The files as they were at the start.
     first_snapshot: files::Snapshot,
+    record: Record,
 }
 
 impl Denylist {
@@ -57,18 +60,23 @@ impl Denylist {
         }
 
         let paths: Arc<[PathBuf]> = paths.iter().map(|path| config_dir.join(path)).collect();
+        let record = Record::new(config_dir);
         let opened = blocking(move || {
             let first_snapshot = files::scan(&paths);
             let lists = Lists::load(&first_snapshot, &Lists::default());
             if let Some(cause) = lists.unreadable_list(&paths) {
                 return Err(Error::message(cause));
             }
+            record
+                .check(&first_snapshot, &lists)
+                .map_err(Error::message)?;
 
             Ok(Some(Arc::new(Self {
                 lists: RwLock::new(Arc::new(lists)),
                 members: OnceLock::new(),
                 paths,
                 first_snapshot,
+                record,
             })))
         });
 
@@ -106,6 +114,18 @@ impl Denylist {
     /// Returns whether any rule is in force.
     pub(crate) fn has_rules(&self) -> bool {
         self.lists().has_rules()
+    }
+
+    /// Puts `lists` in force, and records which of them have rules.
+    async fn install(self: &Arc<Self>, lists: Arc<Lists>) {
+        let denylist = Arc::clone(self);
+        // This fails only while the node stops.
+        let _ = blocking(move || {
+            denylist.record.save(&lists);
+            *denylist.lists.write() = lists;
+            Ok(())
+        })
+        .await;
     }
 
     fn lists(&self) -> Arc<Lists> {
@@ -149,7 +169,9 @@ pub fn denylists_in(directory: &Path) -> Result<Vec<PathBuf>, String> {
     for (path, found) in files::scan(&[directory.to_owned()]) {
         match found {
             files::Found::File(_) => lists.push(path),
-            files::Found::Directory(_) | files::Found::EmptyDirectory(_) => {}
+            files::Found::Directory(_)
+            | files::Found::EmptyDirectory(_)
+            | files::Found::Misnamed => {}
             files::Found::Deleted(cause) | files::Found::Unreadable(cause) => return Err(cause),
         }
     }

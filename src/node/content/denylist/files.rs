@@ -28,6 +28,8 @@ pub(super) type Snapshot = Vec<(PathBuf, Found)>;
 pub(super) enum Found {
     /// A list, with the metadata that shows a change.
     File(Stamp),
+    /// A file that is not read, although its name suggests a list.
+    Misnamed,
     /// A configured directory without any list.
     EmptyDirectory(DirectoryId),
     /// A configured directory, whose lists follow.
@@ -64,7 +66,9 @@ pub(super) fn scan(paths: &[PathBuf]) -> Snapshot {
             }
             _ if path.is_dir() => {
                 let id = fs::metadata(path).ok().map(|dir| (dir.dev(), dir.ino()));
-                let lists = scan_directory(path);
+                let mut lists = scan_directory(path);
+                // A file that is configured by itself is read whatever its name is.
+                lists.retain(|(file, found)| *found != Found::Misnamed || !paths.contains(file));
                 let found = if lists.is_empty() {
                     Found::EmptyDirectory(id)
                 } else {
@@ -107,6 +111,8 @@ fn scan_directory(top: &Path) -> Snapshot {
             if path.as_os_str().as_bytes().ends_with(b".deny") {
                 let found = examine(&path);
                 snapshot.push((path, found));
+            } else if is_misnamed(&path) {
+                snapshot.push((path, Found::Misnamed));
             }
             continue;
         }
@@ -120,6 +126,15 @@ fn scan_directory(top: &Path) -> Snapshot {
         }
     }
     snapshot
+}
+
+/// Recognises the endings that editors and browsers give a list. Those of backups and temporary
+/// files are deliberate.
+fn is_misnamed(file: &Path) -> bool {
+    let name = file.as_os_str().as_bytes().to_ascii_lowercase();
+    [".deny", ".deny.txt", ".denylist"]
+        .iter()
+        .any(|ending| name.ends_with(ending.as_bytes()))
 }
 
 /// Returns the entries of a directory in name order, or none if it has been visited.
@@ -152,6 +167,8 @@ fn belongs_to_a_tool(name: &[u8]) -> bool {
 /// Replaces the rules whenever the files change. `loaded` describes the files from which the
 /// current rules came.
 pub(super) async fn watch(denylist: Arc<Denylist>, paths: Arc<[PathBuf]>, loaded: Snapshot) {
+    denylist.install(denylist.lists()).await;
+
     let mut tried = loaded.clone();
     let mut previous = loaded;
     let mut n_unstable = 0;
@@ -186,6 +203,6 @@ pub(super) async fn watch(denylist: Arc<Denylist>, paths: Arc<[PathBuf]>, loaded
         let Ok(reloaded) = blocking(move || Ok(Lists::load(&current, &lists))).await else {
             return;
         };
-        *denylist.lists.write() = Arc::new(reloaded);
+        denylist.install(Arc::new(reloaded)).await;
     }
 }

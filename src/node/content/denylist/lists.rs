@@ -52,6 +52,10 @@ impl Lists {
         for (path, found) in snapshot {
             match found {
                 Found::File(_) => loader.read(path),
+                Found::Misnamed => loader.faults.push(format!(
+                    "{} is not read as a denylist; rename it so that it ends in .deny",
+                    path.display()
+                )),
                 Found::EmptyDirectory(id) if earlier.is_replaced(path, *id) => {
                     let cause = "an empty directory has taken its place, as after an unmount";
                     loader.fail(path, &unreadable(path, &cause));
@@ -94,6 +98,10 @@ impl Lists {
         Some(cause)
     }
 
+    pub(super) fn files_with_rules(&self) -> impl Iterator<Item = &PathBuf> {
+        self.positions.iter().map(|(file, _)| file)
+    }
+
     pub(super) fn has_rules(&self) -> bool {
         !self.positions.is_empty()
     }
@@ -104,8 +112,8 @@ impl Lists {
     }
 
     fn has_lists_below(&self, dir: &Path) -> bool {
-        let mut files = self.positions.iter().map(|(file, _)| file);
-        files.any(|file| file != dir && file.starts_with(dir))
+        self.files_with_rules()
+            .any(|file| file != dir && file.starts_with(dir))
     }
 }
 
@@ -133,7 +141,8 @@ impl Loader<'_> {
         {
             self.faults.push(format!(
                 "the denylist {} {state}, so its previous rules stay in force until the peer \
-                 stops; restore the file, or delete it to lift them",
+                 stops, and the peer may not start again; restore the file, or delete it to lift \
+                 them",
                 path.display()
             ));
         } else if !positions.is_empty() {

@@ -9,6 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::format::{self, LineError, Root};
 use super::rules::{Builder, Rules, Verdict};
+use super::{Denylist, check_denylists};
 use crate::testing::block;
 
 const KEY: &str = "k51qzi5uqu5dhmzyv3zac033i7rl9hkgczxyl81lwoukda2htteop7d3x0y1mf";
@@ -373,4 +374,28 @@ fn random_lists_agree_with_a_linear_search_and_survive_damage() {
             );
         }
     }
+}
+
+#[tokio::test]
+async fn rules_are_not_lost_silently_at_a_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let paths = [".".to_owned()];
+    let list = dir.path().join("a.deny");
+    std::fs::write(&list, "/ipns/example.org").unwrap();
+    std::fs::write(dir.path().join("unused.deny"), "").unwrap();
+    let denylist = Denylist::open(dir.path(), &paths).await.unwrap().unwrap();
+    denylist.install(denylist.lists()).await;
+
+    for text in ["", "# nothing", "<html>"] {
+        std::fs::write(&list, text).unwrap();
+        let refusal = Denylist::open(dir.path(), &paths).await.err().unwrap();
+        assert!(refusal.to_string().contains("a.deny has lost"), "{refusal}");
+    }
+
+    std::fs::remove_file(&list).unwrap();
+    check_denylists(dir.path(), &paths).await.unwrap();
+
+    std::fs::write(dir.path().join("a.deny.txt"), "/ipns/example.org").unwrap();
+    let fault = check_denylists(dir.path(), &paths).await.unwrap_err();
+    assert!(fault.to_string().contains("rename it"), "{fault}");
 }
