@@ -348,6 +348,8 @@ impl Gateway {
         }
 
         let format = match Format::of(&query, &head.headers) {
+            // An archive or a directory's block would show the files that an index page hides.
+            _ if self.audience == Audience::Sites => None,
             // A site's own scripts may give `format` another meaning.
             Err(_) if is_site => Format::of(&Query::parse(""), &head.headers)?,
             format => format?,

@@ -538,7 +538,12 @@ async fn listener_for_sites_serves_a_site_and_nothing_else() {
         crate::apis::publish::run(peer, "publish docs site -Q")
     );
     sites.wait_for(1).await;
-    assert_eq!(sites.text("/?format=print").await, (200, page(1)));
+    for format in ["print", "tar", "car", "raw", "dag-json", "dag-cbor"] {
+        assert_eq!(
+            sites.text(&format!("/?format={format}")).await,
+            (200, page(1))
+        );
+    }
     assert_eq!(sites.text(&by_cid).await, (404, "lost".to_owned()));
     for (path, kind) in [
         ("/app/v1.css", "text/html"),
