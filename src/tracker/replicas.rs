@@ -82,6 +82,7 @@ impl Lookup {
                 error: progress.error,
                 reason: progress.reason,
                 daemon: None,
+                is_direct: false,
             },
             None => Evidence::new(replica, TrackerStatus::PIN_QUEUED),
         };
@@ -477,7 +478,12 @@ impl Shared {
         }
 
         let (replica, status) = match status {
-            TrackerStatus::PINNED => return Ok(Evidence::new(Replica::Confirmed, status)),
+            TrackerStatus::PINNED => {
+                return Ok(Evidence {
+                    is_direct: depth == 0,
+                    ..Evidence::new(Replica::Confirmed, status)
+                });
+            }
             TrackerStatus::UNEXPECTEDLY_UNPINNED => (Replica::Lost, status),
             TrackerStatus::UNPINNED if self.withdraw_confirmation(&cid) => {
                 return Ok(Evidence {

@@ -1,6 +1,6 @@
 //! The messages of `PinTracker.Replicas` and `Cluster.Heads`. Only Rust peers have these calls.
 
-use cluster_types::{Cid, PeerId, PinInfoShort, Replica, TrackerStatus};
+use cluster_types::{Cid, PeerId, Pin, PinInfoShort, Replica, TrackerStatus};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
@@ -96,6 +96,8 @@ pub struct Evidence {
     pub reason: Reason,
     /// The ID of the peer's IPFS daemon. Older Rust peers omit it.
     pub daemon: Option<PeerId>,
+    /// Whether the confirmed replica is that of a direct pin. Older Rust peers omit it.
+    pub is_direct: bool,
 }
 
 impl Evidence {
@@ -108,7 +110,20 @@ impl Evidence {
             error: String::new(),
             reason: Reason::Other,
             daemon: None,
+            is_direct: false,
         }
+    }
+
+    /// Returns what the evidence says about the asking peer's version of a pin. A write that has made
+    /// a direct pin recursive may not have reached the other peer, which then has only the root.
+    pub fn about(&self, pin: &Pin) -> Self {
+        if self.is_direct && pin.max_depth != 0 {
+            return Self {
+                daemon: self.daemon,
+                ..Self::new(Replica::Pending, TrackerStatus::PIN_QUEUED)
+            };
+        }
+        self.clone()
     }
 
     /// Stands in for the response of a peer that gave none.
@@ -219,11 +234,12 @@ fn write_evidence(out: &mut Writer, evidence: &Evidence) {
         record.field("c").uint(evidence.reason.number());
     }
     record.peer("d", evidence.daemon.as_ref());
+    record.bool("t", evidence.is_direct);
     record.end();
 }
 
 fn read_evidence(reader: &mut Reader<'_>) -> Result<Evidence, Error> {
-    const KEYS: [&str; 7] = ["r", "s", "a", "x", "e", "c", "d"];
+    const KEYS: [&str; 8] = ["r", "s", "a", "x", "e", "c", "d", "t"];
 
     let mut evidence = Evidence::new(Replica::Unknown, TrackerStatus::UNDEFINED);
     let mut reason = None;
@@ -235,6 +251,7 @@ fn read_evidence(reader: &mut Reader<'_>) -> Result<Evidence, Error> {
             "x" => evidence.is_stalled = r.bool()?,
             "e" => evidence.error = r.text()?,
             "c" => reason = Some(Reason::read(r)?),
+            "t" => evidence.is_direct = r.bool()?,
             _ => evidence.daemon = r.peer()?,
         }
         Ok(())
@@ -299,6 +316,7 @@ mod tests {
         let evidence = |replica| Evidence {
             n_attempts: 2,
             is_stalled: true,
+            is_direct: true,
             error: "no".into(),
             daemon: Some(PeerId::random()),
             ..Evidence::new(replica, TrackerStatus::PIN_ERROR)

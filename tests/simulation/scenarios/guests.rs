@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::{ClusterApi, Requester};
-use cluster_compat::types::{Party, Pin, PinMode, PinOptions};
+use cluster_compat::types::{Party, Pin, PinMode, PinOptions, Purpose};
 use futures::TryStreamExt as _;
 use tokio::time::sleep;
 
@@ -362,5 +362,23 @@ fn guest_does_not_choose_the_failure_domains_of_the_operator() {
 
         let allocations = sim.allocations(0, &content);
         assert!(matches!(allocations[..], [0 | 1, 2]), "{allocations:?}");
+    });
+}
+
+#[test]
+fn replica_of_a_direct_pin_never_counts_for_its_recursive_version() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        let content = Content::new(0);
+        sim.ipfs.put_blocks(1, &content, Blocks::ROOT);
+        pin_as_guest(&sim, 0, &content, direct(on(&[1]))).await;
+        sleep(mins(1)).await;
+
+        sim.pin(0, &content, on(&[1])).await.unwrap();
+        for _ in 0..10 {
+            let cids = [content.cid];
+            let counts = sim.peer(0).replica_counts(&cids, Purpose::Report).await;
+            assert_eq!(counts.unwrap()[0].confirmed, 0);
+        }
     });
 }

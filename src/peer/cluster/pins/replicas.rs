@@ -150,11 +150,15 @@ impl ReplicaCounter {
         cids: &[Cid],
         purpose: Purpose,
     ) -> Result<Vec<ReplicaCount>> {
-        let pins: Result<Vec<Pin>> = cids
-            .iter()
-            .filter_map(|cid| self.reader.get_local(cid).transpose())
-            .collect();
-        let (sharded, whole): (Vec<Pin>, Vec<Pin>) = pins?
+        let mut pins = Vec::new();
+        for cid in cids {
+            pins.extend(match self.reader.get_local(cid)? {
+                // The write that makes the pin recursive may be waiting in a batch.
+                Some(pin) if pin.max_depth == 0 => self.reader.get_submitted(cid).await?,
+                pin => pin,
+            });
+        }
+        let (sharded, whole): (Vec<Pin>, Vec<Pin>) = pins
             .into_iter()
             .partition(|pin| pin.pin_type == PinType::Meta);
 

@@ -55,7 +55,7 @@ impl Inquiry {
         let evidence: BTreeMap<PeerId, Evidence> = evidence
             .iter()
             .filter(|(peer, _)| question.staying.contains(peer))
-            .cloned()
+            .map(|(peer, evidence)| (*peer, evidence.about(&question.pin)))
             .collect();
 
         // The view assumes that a peer is trusted until it has heard of it, which is safe only for
