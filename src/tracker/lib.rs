@@ -53,6 +53,7 @@ mod handover;
 mod healing;
 mod history;
 mod index;
+mod interrupted;
 mod ledger;
 mod lower;
 mod merge_join;
@@ -247,6 +248,7 @@ struct Shared {
     replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
     /// The checks of replicas for other peers.
     checks: vouch::Checks,
+    interruptions: interrupted::Interruptions,
     finished: completion_log::FinishedPins,
     reconfirmations: reconfirm::Reconfirmations,
     /// Asks whether the daemon has pins that are allocated to other peers.
@@ -439,6 +441,7 @@ impl Shared {
             reports: OnceLock::new(),
             replica_check: OnceLock::new(),
             checks: vouch::Checks::new(),
+            interruptions: interrupted::Interruptions::default(),
             finished: completion_log::FinishedPins::default(),
             reconfirmations: reconfirm::Reconfirmations::default(),
             remote_lookups: Batcher::new(wire::replicas::MAX_ASKED),
@@ -529,6 +532,7 @@ impl Shared {
             };
 
             for cid in &cids {
+                self.interruptions.on_left_over(*cid);
                 self.sync_within(cid, None, self.reload_target());
             }
             n_left += cids.len();

@@ -304,7 +304,7 @@ impl Worker {
                     .lookups
                     .take(&job.pin)
                     .filter(|_| !ipfs.is_cluster());
-                ipfs.pin_after_lookup(&job.pin, looked_up, progress).await?;
+                self.shared.download(&job.pin, looked_up, progress).await?;
                 if self.shared.may_inherit_damage(&job.pin) {
                     Box::pin(self.shared.heal(&job.pin, progress)).await?;
                 }

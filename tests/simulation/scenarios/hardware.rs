@@ -143,6 +143,37 @@ fn changed_block_is_replaced_from_another_member() {
 }
 
 #[test]
+fn download_that_a_power_cut_has_interrupted_ends_with_good_blocks() {
+    for has_peer_survived in [false, true] {
+        simulate(0, async {
+            let mut sim = Sim::started(1).await;
+            let content = Content::new(0);
+            let shape = Shape {
+                n_blocks: 12,
+                copy_time: mins(1),
+                is_public: true,
+                ..Shape::default()
+            };
+            sim.ipfs.define(&content, shape);
+            sim.pin(0, &content, on(&[0])).await.unwrap();
+            sleep(secs(30)).await;
+
+            sim.ipfs.change_blocks(0, &content, Blocks::only(2));
+            if has_peer_survived {
+                sim.ipfs.stop(0);
+                sim.ipfs.start(0);
+            } else {
+                sim.crash(0).await;
+                sim.start(0);
+            }
+
+            let is_whole = async || sim.ipfs.holders(&content) == [0];
+            sim.until("the replica is whole", mins(5), is_whole).await;
+        });
+    }
+}
+
+#[test]
 fn damage_outlives_a_rename_and_a_restart_until_the_content_is_added_again() {
     simulate(0, async {
         let mut sim = Sim::started_with(1, scrub_often).await;
