@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -32,8 +32,6 @@ pub(super) struct Throttle {
     is_limiting: AtomicBool,
     /// Earliest time for the next request. The lock is never held across an await.
     next_at: Mutex<Option<Instant>>,
-    /// Serializes waiting requests, so that a cancelled request does not use up a time slot.
-    turnstile: Semaphore,
     lifted: Notify,
     /// The error of the last failed connection attempt.
     connect_error: watch::Sender<Arc<str>>,
@@ -46,7 +44,6 @@ impl Throttle {
             failed: AtomicU64::new(0),
             is_limiting: AtomicBool::new(false),
             next_at: Mutex::new(None),
-            turnstile: Semaphore::new(1),
             lifted: Notify::new(),
             connect_error: watch::Sender::new("".into()),
         }
@@ -88,15 +85,22 @@ impl Throttle {
         self.connect_error.send_replace(cause.into());
     }
 
+    /// Waits for a time slot. A waiting request holds nothing, so one that is cancelled or no
+    /// longer polled does not delay the others.
     async fn tick(&self) {
-        // Acquiring fails only if the semaphore is closed, which never happens.
-        let _turn = self.turnstile.acquire().await;
-        let ready_at = *self.next_at.lock();
-        if let Some(ready_at) = ready_at {
+        while let Err(ready_at) = self.take_slot() {
             tokio::time::sleep_until(ready_at).await;
         }
+    }
 
-        let next = if self.is_delaying() {
+    /// Takes the current time slot, or returns when the next one begins.
+    fn take_slot(&self) -> Result<(), Instant> {
+        let mut next_at = self.next_at.lock();
+        if let Some(ready_at) = next_at.filter(|at| Instant::now() < *at) {
+            return Err(ready_at);
+        }
+
+        *next_at = if self.is_delaying() {
             if !self.is_limiting.swap(true, Ordering::Relaxed) {
                 warn!(target: "ipfshttp", "Rate-limiting requests to 1req/s");
             }
@@ -104,7 +108,7 @@ impl Throttle {
         } else {
             None
         };
-        *self.next_at.lock() = next;
+        Ok(())
     }
 
     /// Records that a request got a response, which lifts the rate limit.
@@ -188,6 +192,16 @@ mod tests {
         // A later request waits for its own connection attempt instead of failing with the earlier
         // connection error.
         assert!(throttle.pass().now_or_never().is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_that_is_no_longer_polled_delays_no_other() {
+        let throttle = failing(PAUSE, 12).await;
+        let mut suspended = Box::pin(throttle.pass());
+        assert!(suspended.as_mut().now_or_never().is_none());
+
+        let passed = tokio::time::timeout(PAUSE * 2, throttle.pass()).await;
+        assert_eq!(passed, Ok(Ok(())));
     }
 
     #[tokio::test(start_paused = true)]

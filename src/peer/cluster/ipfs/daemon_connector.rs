@@ -202,13 +202,9 @@ impl DaemonConnector {
     /// Connects the local IPFS daemon to the members' daemons. Trusted members go first, because an
     /// untrusted member may list addresses that never respond.
     async fn connect_swarms(&self) {
-        let connect = |addr: Multiaddr| async move {
-            if let Err(cause) = self.ipfs.swarm_connect(&addr).await {
-                debug!(target: "ipfshttp", "connecting the daemon to {addr}: {cause}");
-            }
-        };
-
+        // The stream's requests would make no progress during a dial, so it is read first.
         let mut members = self.directory.peers();
+        let mut trusted: Vec<Multiaddr> = Vec::new();
         let mut untrusted = Vec::new();
         while let Some(member) = members.next().await {
             let Some(member) = member.ok().filter(|id| id.error.is_empty()) else {
@@ -220,16 +216,16 @@ impl DaemonConnector {
                 .id
                 .is_some_and(|peer| self.consensus.is_trusted(&peer));
             if is_trusted {
-                for addr in addresses {
-                    connect(addr).await;
-                }
+                trusted.extend(addresses);
             } else {
                 untrusted.extend(addresses.into_iter().take(MAX_UNTRUSTED_ADDRESSES));
             }
         }
 
-        for addr in untrusted {
-            connect(addr).await;
+        for addr in trusted.into_iter().chain(untrusted) {
+            if let Err(cause) = self.ipfs.swarm_connect(&addr).await {
+                debug!(target: "ipfshttp", "connecting the daemon to {addr}: {cause}");
+            }
         }
     }
 }
