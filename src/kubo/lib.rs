@@ -28,6 +28,7 @@ mod command;
 mod config;
 mod content;
 mod empty_block;
+mod frontier;
 mod gc_lock;
 mod hashing;
 mod http_proxy;
@@ -44,6 +45,7 @@ mod probe;
 mod released;
 mod reply;
 mod repo;
+mod repo_verify;
 mod request;
 mod swarm;
 mod temp_pin;
@@ -291,8 +293,8 @@ struct Inner {
     events: AtomicU64,
     /// Whether the daemon is the embedded IPFS node, which checks each block that it reads.
     is_embedded: AtomicBool,
-    /// Whether it has been logged that the daemon refuses to export blocks.
-    has_refused_export: AtomicBool,
+    /// Whether it has been logged that the daemon does not let its blocks be checked.
+    has_refused_check: AtomicBool,
     /// Whether the last write probe has met a full disk.
     is_disk_full: AtomicBool,
     /// Number of uploads of blocks that the daemon has ended with an error.
@@ -354,7 +356,7 @@ impl Client {
             daemon,
             events: AtomicU64::new(0),
             is_embedded: AtomicBool::new(false),
-            has_refused_export: AtomicBool::new(false),
+            has_refused_check: AtomicBool::new(false),
             is_disk_full: AtomicBool::new(false),
             n_failed_uploads: AtomicU64::new(0),
             temp_pins: TempPins::default(),

@@ -11,7 +11,7 @@ use tracing::{debug, info, warn};
 
 use super::pin::{Progress, StallTimer};
 use super::request::Limit;
-use super::verify::means_absence;
+use super::verify::{means_absence, means_denial};
 use super::{Client, Error};
 
 /// Timeout of a block lookup, and how long the daemon may take to begin pinning local blocks.
@@ -44,6 +44,15 @@ pub enum LocalContent {
     Absent,
     /// The daemon has no `block/stat` command. This never happens with Kubo.
     Unsupported,
+}
+
+/// What the daemon says about one block.
+#[derive(PartialEq, Eq)]
+enum Presence {
+    Stored,
+    Absent,
+    /// A denylist hides whether the block is stored.
+    Denied,
 }
 
 /// A circuit breaker that suspends `block/stat` requests for a while. It stores when the suspension
@@ -87,7 +96,7 @@ impl Client {
 
     async fn look_up_and_pin(&self, pin: &Pin) -> Result<LocalContent, Error> {
         let breaker = &self.inner.lookup_breaker;
-        match self.has_block(&pin.cid).await {
+        match self.may_have_block(&pin.cid).await {
             Ok(false) => return Ok(LocalContent::Absent),
             // Access rules may forbid the lookup and still allow pinning.
             Ok(true)
@@ -123,7 +132,7 @@ impl Client {
             Err(cause @ Error::Daemon { .. }) => {
                 debug!(target: "ipfshttp", "not all of {} is local: {cause}", pin.cid);
                 // A garbage collection may have removed the root block since it was looked up.
-                let is_absent = self.has_block(&pin.cid).await == Ok(false);
+                let is_absent = self.may_have_block(&pin.cid).await == Ok(false);
                 Ok(if is_absent {
                     LocalContent::Absent
                 } else {
@@ -202,6 +211,16 @@ impl Client {
     /// Returns whether the daemon has a block, without fetching it. Fails if the daemon cannot read
     /// its storage, because the block may be there.
     pub async fn has_block(&self, cid: &Cid) -> Result<bool, Error> {
+        Ok(self.look_up_block(cid).await? == Presence::Stored)
+    }
+
+    /// Like [`Client::has_block`], but a block that a denylist hides counts as stored. Use this
+    /// before anything that would delete the block.
+    pub async fn may_have_block(&self, cid: &Cid) -> Result<bool, Error> {
+        Ok(self.look_up_block(cid).await? != Presence::Absent)
+    }
+
+    async fn look_up_block(&self, cid: &Cid) -> Result<Presence, Error> {
         let path = format!("block/stat?arg={cid}&offline=true");
         let stat = self
             .inner
@@ -210,12 +229,13 @@ impl Client {
             .await;
 
         match stat {
-            Ok(_) => Ok(true),
+            Ok(_) => Ok(Presence::Stored),
+            Err(Error::Daemon { message, .. }) if means_denial(&message) => Ok(Presence::Denied),
             Err(Error::Daemon {
                 status: 500,
                 message,
                 ..
-            }) if means_absence(&message) => Ok(false),
+            }) if means_absence(&message) => Ok(Presence::Absent),
             Err(cause) => Err(cause),
         }
     }

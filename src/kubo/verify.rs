@@ -1,17 +1,16 @@
 //! Checks that the daemon has all blocks of a pin, and makes it fetch missing ones.
 //!
 //! Kubo's `pin/verify` checks all pins in one call that cannot be paced or resumed, and it skips
-//! raw leaves. This module reads one DAG at a time with an offline `dag/stat` instead. That finds
-//! missing blocks quickly, and counts the blocks for [`hashing`](super::hashing).
+//! raw leaves. This module reads one DAG at a time instead. An offline `dag/stat` finds missing
+//! blocks, which is enough for the embedded node. Kubo needs [`hashing`](super::hashing).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_types::api::is_no_space;
 use cluster_types::{Cid, Pin, TrackerStatus};
-use ipld::names::IDENTITY;
-use multihash_codetable::{Code, MultihashDigest as _};
 use tokio::time::Instant;
+use tracing::warn;
 
 use super::json::{self, Documents, Text};
 use super::pin::{Progress, StallTimer};
@@ -22,14 +21,14 @@ use super::{Client, Error, IpfsPinStatus, UNOBSERVED};
 /// Timeout for checking one pin. A large DAG on a slow disk takes hours.
 pub(super) const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// Parts of the messages with which a daemon refuses a CID because of a denylist or of its hash.
-const REFUSED_CID_ERRORS: [&str; 5] = [
+/// Parts of the messages with which a daemon refuses a CID because of a denylist.
+const DENIAL_ERRORS: [&str; 2] = [
     "blocked and cannot be provided",
     "blocked by the gateway's denylist",
-    "insecure hash",
-    "digest too",
-    "hashes must be",
 ];
+
+/// Parts of the messages with which a daemon refuses a CID because of its hash.
+const REFUSED_HASH_ERRORS: [&str; 3] = ["insecure hash", "digest too", "hashes must be"];
 
 /// The messages of a daemon that is stopping or overloaded. They say nothing about its blocks.
 const TRANSIENT_ERRORS: [&str; 6] = [
@@ -62,15 +61,8 @@ pub enum Verified {
 json::object! {
     /// One line of a `refs` response.
     RefLine {
+        target: Text<'a> = "Ref",
         error: Text<'a> = "Err",
-    }
-}
-
-json::object! {
-    /// The response of `dag/stat`. Kubo renamed the field in version 0.21.
-    DagStatReply {
-        n_unique_blocks: u64 = "UniqueBlocks",
-        n_blocks: u64 = "NumBlocks",
     }
 }
 
@@ -87,11 +79,18 @@ pub(super) fn means_missing(message: &str) -> bool {
     message.contains("could not find") || message.contains("not found")
 }
 
+/// Returns whether a daemon's denylist has refused a CID. The daemon may still store the block.
+pub(super) fn means_denial(message: &str) -> bool {
+    DENIAL_ERRORS.iter().any(|text| message.contains(text))
+}
+
 /// Returns whether the message of a failed lookup shows that the daemon can serve no such block: it
 /// lacks the block, or refuses its CID. After any other failure, the block may be there.
 pub fn means_absence(message: &str) -> bool {
-    let is_refused = REFUSED_CID_ERRORS.iter().any(|text| message.contains(text));
-    (means_missing(message) || is_refused) && !means_overload(message)
+    let is_refused = REFUSED_HASH_ERRORS
+        .iter()
+        .any(|text| message.contains(text));
+    (means_missing(message) || is_refused || means_denial(message)) && !means_overload(message)
 }
 
 /// Returns whether a daemon's error message says that it is stopping or overloaded.
@@ -101,7 +100,10 @@ pub fn means_overload(message: &str) -> bool {
 
 /// Returns whether the message of a failed read may be about a block that is stored but bad.
 pub fn means_corruption(message: &str) -> bool {
-    !means_missing(message) && !means_overload(message) && !is_no_space(message)
+    !means_missing(message)
+        && !means_denial(message)
+        && !means_overload(message)
+        && !is_no_space(message)
 }
 
 impl Error {
@@ -111,7 +113,7 @@ impl Error {
     }
 
     /// Returns whether a check has failed because the daemon cannot check this pin at all, and
-    /// never will.
+    /// never will. The pin may be damaged nevertheless.
     pub fn is_unverifiable(&self) -> bool {
         match self {
             Self::Refused { status, .. } => (400..500).contains(status) && *status != 429,
@@ -122,6 +124,7 @@ impl Error {
                     || message.contains(NO_DECODER)
                     || message.ends_with(NO_BYTES)
             }
+            Self::Argument(_) => true,
             _ => false,
         }
     }
@@ -130,13 +133,10 @@ impl Error {
 /// Returns whether the CID's block is non-empty, by comparing its hash with the hash of no data.
 /// Returns `None` for an unsupported hash function.
 pub(super) fn has_bytes(cid: &Cid) -> Option<bool> {
-    let hash = cid.hash();
-    if hash.code() == IDENTITY {
-        return Some(!hash.digest().is_empty());
+    match ipld::hash::verify(cid, b"") {
+        Ok(()) => Some(false),
+        Err(actual) => actual.map(|_| true),
     }
-
-    let empty_hash = Code::try_from(hash.code()).ok()?.digest(b"");
-    Some(!empty_hash.digest().starts_with(hash.digest()))
 }
 
 /// Returns whether a response of `block/stat` has the size zero.
@@ -152,12 +152,6 @@ fn shows_no_bytes(pin: &Pin, body: &[u8]) -> bool {
         // drop that.
         _ => body.is_empty(),
     }
-}
-
-/// Returns the number of blocks in a response of `dag/stat`, or zero for one of `block/stat`.
-fn n_blocks_in(body: &[u8]) -> u64 {
-    let stat: DagStatReply<'_> = json::document(body).unwrap_or_default();
-    stat.n_unique_blocks.max(stat.n_blocks)
 }
 
 /// Decides what a failed read says about the blocks of a pin. Returns the failure if it says
@@ -247,6 +241,57 @@ impl Client {
     }
 
     async fn read_offline(&self, pin: &Pin, check: Check) -> Result<Verified, Error> {
+        match check {
+            Check::Read => self.stat(pin).await,
+            Check::Hash => Box::pin(self.read_and_hash(pin)).await,
+        }
+    }
+
+    async fn read_and_hash(&self, pin: &Pin) -> Result<Verified, Error> {
+        let failure = match self.read_block(&pin.cid).await {
+            Ok(root) => return self.hash_blocks(pin, root).await,
+            Err(failure @ (Error::Daemon { .. } | Error::Refused { .. })) => failure,
+            Err(failure) => return Err(failure),
+        };
+
+        if self.has_only_pin_api().await {
+            self.warn_of_refused_check("it lacks dag/stat or block/stat, so its pins are trusted");
+            return match self.stat(pin).await {
+                Err(Error::Refused { status: 404, .. }) => Ok(Verified::Whole),
+                verified => verified,
+            };
+        }
+
+        if failure.is_unverifiable() {
+            self.warn_of_refused_check(&format!("allow block/get and refs: {failure}"));
+        }
+        judge_failed_read(&pin.cid, failure)
+    }
+
+    /// Returns whether the daemon is another program than Kubo, which pins without showing its
+    /// blocks. Kubo knows both commands, even if its access rules forbid them.
+    async fn has_only_pin_api(&self) -> bool {
+        if self.is_cluster() {
+            return false;
+        }
+
+        for command in ["dag/stat", "block/stat"] {
+            let response = self.inner.daemon.call(command, self.request_limit()).await;
+            if matches!(response, Err(Error::Refused { status: 404, .. })) {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn warn_of_refused_check(&self, detail: &str) {
+        if !self.inner.has_refused_check.swap(true, Ordering::Relaxed) {
+            warn!(target: "ipfshttp", "cannot check the blocks of the IPFS daemon; {detail}");
+        }
+    }
+
+    /// Lets the daemon read the blocks of a pin itself.
+    async fn stat(&self, pin: &Pin) -> Result<Verified, Error> {
         let path = match pin.max_depth {
             0 => format!("block/stat?arg={}&offline=true", pin.cid),
             // Kubo pins a shard (one part of a sharded pin) recursively, even if the cluster pin
@@ -265,8 +310,7 @@ impl Client {
                 status: 200,
                 message: NO_BYTES.to_owned(),
             },
-            Ok(_) if check == Check::Read => return Ok(Verified::Whole),
-            Ok(body) => return Box::pin(self.hash_blocks(pin, n_blocks_in(&body))).await,
+            Ok(_) => return Ok(Verified::Whole),
             Err(failure) => failure,
         };
 
@@ -300,6 +344,15 @@ impl Client {
             Ok(()) => progress.has_begun.store(true, Ordering::Relaxed),
             Err(Error::Daemon { message, .. }) if means_corruption(&message) => {
                 return Ok(Verified::Damaged(message));
+            }
+            // The daemon may have waited for a block that only a corrupt link names.
+            Err(stall) if stall.is_stall() && !self.is_embedded() => {
+                return match self.verify_hashes(pin).await {
+                    Ok(Verified::Damaged(message)) if means_corruption(&message) => {
+                        Ok(Verified::Damaged(message))
+                    }
+                    _ => Err(stall),
+                };
             }
             Err(failure) => return Err(failure),
         }

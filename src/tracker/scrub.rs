@@ -246,6 +246,9 @@ impl Shared {
             Err(cause @ kubo::Error::Unreachable { .. }) if !cause.is_late() => {
                 return Check::Failed;
             }
+            Err(cause @ kubo::Error::Argument(_)) => {
+                warn!(target: "pintracker", %cid, "could not be checked: {cause}");
+            }
             Err(cause) => debug!(target: "pintracker", %cid, "could not be checked: {cause}"),
         }
         Check::Ran

@@ -253,8 +253,6 @@ impl Shared {
             Ok(true) => Verification::Whole,
             Ok(false) => Verification::NotStored,
             Err(cause) if self.ipfs.merges_pins() => Verification::waiting(cause),
-            // The list of a Go cluster is no evidence, even if its proxy refuses to read the DAG.
-            Err(cause) if cause.is_unverifiable() && !self.ipfs.is_cluster() => Verification::Whole,
             Err(cause) => Verification::failed(cause),
         }
     }

@@ -1,4 +1,6 @@
-//! Tests of which error messages of Kubo 0.42.0 indicate damaged blocks.
+//! Tests of the check of a replica, with the error messages of Kubo 0.42.0.
+
+use multihash_codetable::{Code, MultihashDigest as _};
 
 use super::*;
 
@@ -133,4 +135,114 @@ async fn unreadable_block_is_not_taken_for_a_missing_one() {
         let has_block = client.has_block(&pin(ALPHA, -1).cid).await;
         assert_eq!(has_block.ok(), expected, "{message}");
     }
+}
+
+fn failing(pattern: &str, message: &str) -> Rule {
+    let body = serde_json::json!({ "Message": message }).to_string();
+    Rule::reply(pattern, "500 Internal Server Error", &body)
+}
+
+fn serving(cid: &str, block: &str) -> Rule {
+    Rule::reply(&format!("block/get?arg={cid}"), "200 OK", block)
+}
+
+fn cid_of(codec: u64, block: &str) -> String {
+    Cid::new_v1(codec, Code::Sha2_256.digest(block.as_bytes())).to_string()
+}
+
+/// Returns the CID and the text of a DAG-JSON block with these links.
+fn branch(links: &[&str]) -> (String, String) {
+    let links = links.iter().map(|cid| serde_json::json!({ "/": cid }));
+    let block = links.collect::<serde_json::Value>().to_string();
+    (cid_of(ipld::DAG_JSON, &block), block)
+}
+
+/// Checks a pin in a Kubo that forbids `dag/stat` and `block/stat`.
+async fn hashed(root: &str, mut rules: Vec<Rule>) -> Result<Verified, Error> {
+    let (kubo, client) = fake().await;
+    kubo.set_pinned(root, "recursive");
+    rules.push(Rule::reply("/stat", "403 Forbidden", "denied"));
+    kubo.set_rules(rules);
+
+    client.verify_hashes(&pin(root, -1)).await
+}
+
+#[tokio::test]
+async fn any_changed_byte_of_a_link_is_corruption_even_beside_a_missing_block() {
+    let (inner, block) = branch(&[ALPHA_RAW]);
+    let (root, root_block) = branch(&[BRAVO_RAW, &inner]);
+
+    for at in 0..block.len() {
+        let mut changed = block.clone().into_bytes();
+        changed[at] ^= 1;
+        let changed = String::from_utf8(changed).unwrap();
+
+        let rules = vec![serving(&root, &root_block), serving(&inner, &changed)];
+        let message = format!("block {inner} does not match its hash");
+        assert_eq!(hashed(&root, rules).await, Ok(Verified::Damaged(message)));
+    }
+}
+
+#[tokio::test]
+async fn replica_is_whole_only_if_every_block_was_hashed() {
+    let leaf = cid_of(ipld::RAW, "leaf");
+    let (root, block) = branch(&[&leaf]);
+    let intact = vec![serving(&root, &block), serving(&leaf, "leaf")];
+    assert_eq!(hashed(&root, intact.clone()).await, Ok(Verified::Whole));
+
+    for cid in [&root, &leaf] {
+        let request = format!("block/get?arg={cid}");
+        for (fault, is_damage) in [
+            (Rule::reply(&request, "403 Forbidden", "denied"), false),
+            (Rule::reply(&request, "404 Not Found", "no route"), false),
+            (failing(&request, "context canceled"), false),
+            (failing(&request, "ipld: could not find QmX"), true),
+            (serving(cid, ""), true),
+        ] {
+            let found = hashed(&root, [vec![fault], intact.clone()].concat()).await;
+            assert_ne!(found, Ok(Verified::Whole));
+            assert_eq!(found.is_ok(), is_damage, "{found:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn shared_subtrees_are_read_once() {
+    let mut root = cid_of(ipld::RAW, "leaf");
+    let mut rules = vec![serving(&root, "leaf").times(1)];
+    for _ in 0..40 {
+        let (parent, block) = branch(&[&root, &root]);
+        rules.push(serving(&parent, &block).times(1));
+        root = parent;
+    }
+
+    assert_eq!(hashed(&root, rules).await, Ok(Verified::Whole));
+}
+
+#[tokio::test]
+async fn daemon_names_the_links_of_an_unknown_codec() {
+    let root = cid_of(0x30_0000, "root");
+    let digest = ipld::hash::digest(0x1e, 64, b"leaf").unwrap();
+    let leaf = Cid::new_v1(ipld::RAW, digest).to_string();
+    let link = serde_json::json!({ "Ref": leaf }).to_string();
+
+    for stored in ["leaf", "changed"] {
+        let refs = Rule::reply("refs?", "200 OK", &link);
+        let rules = vec![serving(&root, "root"), refs, serving(&leaf, stored)];
+        let found = hashed(&root, rules).await.unwrap();
+        assert_eq!(found == Verified::Whole, stored == "leaf");
+    }
+}
+
+#[tokio::test]
+async fn denied_content_is_not_taken_for_absent() {
+    let (kubo, client) = fake().await;
+    let denial = "QmX is blocked and cannot be provided";
+    kubo.set_rules(vec![
+        failing("block/stat", denial),
+        failing("pin/add", denial),
+    ]);
+
+    let found = client.pin_local(&pin(ALPHA, -1)).await;
+    assert_eq!(found, Ok(LocalContent::Incomplete));
 }

@@ -5,7 +5,9 @@ use cluster_compat::types::{Cid, Pin, PinOptions, PinType};
 
 use super::{Content, Sim, replicas};
 
-const DAG_CBOR: u64 = 0x71;
+/// A codec that peers do not know. Simulated DAGs share no blocks, so the check of a replica must
+/// not follow the links in the bytes of a shard.
+const PRIVATE_CODEC: u64 = 0x30_0000;
 
 /// A root, its two shards and their cluster DAG.
 #[derive(Debug, Clone)]
@@ -46,7 +48,7 @@ impl Sim {
             node.extend(link);
         }
         let content = Content::of(Cid::new_v1(
-            DAG_CBOR,
+            PRIVATE_CODEC,
             *wire::crdt_pb::node_cid(&node).hash(),
         ));
         self.ipfs.define_root_block(&content, node);

@@ -2,12 +2,17 @@
 //!
 //! A DAG is a root block that links to all other blocks. DAGs share no blocks.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{BitAnd, BitOr, Sub};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::types::Cid;
+use parking_lot::Mutex;
+
+/// The number from which [`Content::new`] has made each CID.
+static NUMBERS: Mutex<BTreeMap<Arc<str>, usize>> = Mutex::new(BTreeMap::new());
 
 /// A DAG. It has the default [`Shape`] unless [`super::Ipfs::define`] gives it another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,12 +23,20 @@ pub(crate) struct Content {
 
 impl Content {
     pub(crate) fn new(n: usize) -> Self {
-        Self::of(consensus_suite::cid(n as u64))
+        let content = Self::of(consensus_suite::cid(n as u64));
+        NUMBERS.lock().insert(Arc::clone(&content.text), n);
+        content
     }
 
-    /// Returns the root block of [`Content::new`], which a direct pin is checked against.
+    /// Returns the root block of [`Content::new`]. A peer cannot decode it, and therefore asks the
+    /// daemon for its links.
     pub(crate) fn root_block(n: usize) -> Vec<u8> {
         (n as u64).to_be_bytes().to_vec()
+    }
+
+    /// Like [`Content::root_block`], for the text of a CID.
+    pub(super) fn root_block_of(dag: &str) -> Option<Vec<u8>> {
+        NUMBERS.lock().get(dag).copied().map(Self::root_block)
     }
 
     pub(crate) fn of(cid: Cid) -> Self {

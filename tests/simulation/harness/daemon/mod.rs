@@ -4,6 +4,7 @@
 
 mod api;
 mod blocks;
+mod checks;
 mod hardware;
 mod links;
 mod walk;
@@ -233,10 +234,10 @@ impl Ipfs {
     }
 
     pub(super) fn api(&self, at: usize) -> Arc<dyn InProcessDaemon> {
-        Arc::new(Api {
+        Arc::new(checks::Checkable(Api {
             ipfs: self.clone(),
             at,
-        })
+        }))
     }
 
     pub(super) fn partition(&self, side: &[usize]) {

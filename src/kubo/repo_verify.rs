@@ -1,0 +1,122 @@
+//! Removes corrupt blocks from Kubo.
+//!
+//! Kubo does not overwrite a block that it has, and `block/rm` refuses a pinned one, so only
+//! `repo/verify` can make way for a good copy.
+
+use std::time::Duration;
+
+use cluster_types::{Cid, parse_cid};
+use tracing::warn;
+
+use super::json::{self, Documents, Text};
+use super::request::Limit;
+use super::upload::Outgoing;
+use super::verify::means_missing;
+use super::{Client, Error};
+
+/// Longest silence of `repo/verify`, which reports each block.
+const REPO_VERIFY_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The cause that `repo/verify` gives for a block whose bytes have changed.
+const HASH_MISMATCH: &str = "block in storage has different hash than requested";
+
+/// The end of the error with which `repo/verify` sums up the corrupt blocks that it has left.
+const CORRUPTION_SUMMARY: &str = "blocks corrupt";
+
+json::object! {
+    /// One line of a `repo/verify` response.
+    RepoVerifyLine {
+        message: Text<'a> = "Msg",
+    }
+}
+
+/// What a run of `repo/verify` does with a corrupt block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Look,
+    Remove,
+}
+
+impl Client {
+    /// Makes the daemon hash its whole repository and remove the blocks that differ. Returns their
+    /// number. Kubo can do that since version 0.39.
+    ///
+    /// Kubo would also remove a block that it merely cannot read at present. So a first pass only
+    /// looks, and any such block is an error.
+    pub async fn remove_corrupt_blocks(&self) -> Result<u64, Error> {
+        if self.verify_repository(Pass::Look).await? == 0 {
+            return Ok(0);
+        }
+        self.verify_repository(Pass::Remove).await
+    }
+
+    /// Runs `repo/verify`, and returns the number of blocks that it has found or removed. Ends it
+    /// at the first block that fails for another reason than its hash.
+    async fn verify_repository(&self, pass: Pass) -> Result<u64, Error> {
+        let path = match pass {
+            Pass::Look => "repo/verify",
+            Pass::Remove => "repo/verify?drop=true",
+        };
+        let idle_limit = || Limit::after(REPO_VERIFY_IDLE_TIMEOUT);
+        let daemon = &self.inner.daemon;
+        let mut reply = daemon
+            .post(path, None, Outgoing::Empty, idle_limit())
+            .await?;
+
+        let mut documents = Documents::default();
+        let mut n_blocks = 0;
+        loop {
+            let chunk = match reply.chunk().await {
+                Ok(Some(chunk)) => chunk,
+                Ok(None) => return Ok(n_blocks),
+                Err(Error::Daemon { message, .. })
+                    if pass == Pass::Look && message.ends_with(CORRUPTION_SUMMARY) =>
+                {
+                    return Ok(n_blocks);
+                }
+                Err(cause) => return Err(cause),
+            };
+
+            for message in messages_in(&mut documents, &chunk)? {
+                let Some(cid) = reported_block(&message) else {
+                    continue;
+                };
+                if !message.contains(HASH_MISMATCH) {
+                    return Err(reply.failure(message));
+                }
+
+                if pass == Pass::Remove {
+                    warn!(target: "ipfshttp", "{message}");
+                    // Until a read has failed, Kubo's cache makes it skip writes of the block.
+                    self.probe_read(&cid).await;
+                }
+                n_blocks += u64::from(pass == Pass::Look || message.ends_with(", removed"));
+            }
+            reply.limit = idle_limit();
+        }
+    }
+}
+
+/// Returns the messages in a chunk of a `repo/verify` response. Most lines have only a count.
+fn messages_in(documents: &mut Documents, chunk: &[u8]) -> Result<Vec<String>, Error> {
+    let mut messages = Vec::new();
+    let read = documents.feed(chunk, |lines| {
+        while let Some(line) = lines.next::<RepoVerifyLine<'_>>()? {
+            if !line.message.0.is_empty() {
+                messages.push(line.message.0.into_owned());
+            }
+        }
+        Ok(())
+    });
+
+    read.map_err(Error::Reply)?;
+    Ok(messages)
+}
+
+/// Returns the CID in a message such as `block CID was corrupt (cause)`. A block that a garbage
+/// collection has just removed is of no interest.
+fn reported_block(message: &str) -> Option<Cid> {
+    let rest = message.strip_prefix("block ")?;
+    let cid = parse_cid(rest.split(' ').next()?).ok()?;
+    (!means_missing(message)).then_some(cid)
+}
