@@ -41,6 +41,18 @@ pub(crate) fn open_addresses(config: &Config) -> Vec<(&'static str, &Multiaddr)>
     open_addrs
 }
 
+/// Returns the addresses at which a private node's gateway serves other machines. Performs blocking
+/// I/O.
+pub(crate) fn open_private_gateways(config: &Config) -> Vec<&Multiaddr> {
+    let is_public = !config.network.private && matches!(node::swarm_key::of_peer(config), Ok(None));
+    if is_public {
+        return Vec::new();
+    }
+
+    let addrs = config.embedded.gateway_listen_multiaddress.iter();
+    addrs.filter(|addr| !is_local(addr)).collect()
+}
+
 pub(super) fn other_servers(config: &Config) -> OtherServers {
     let mut others = OtherServers::default();
 

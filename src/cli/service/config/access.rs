@@ -3,7 +3,7 @@
 use cluster_compat::config::Config;
 
 use super::NAME;
-use crate::daemon::exposure::open_addresses;
+use crate::daemon::exposure::{open_addresses, open_private_gateways};
 
 /// Fails if `after` lets strangers in by a way that `before` does not. `before` is `None` if the
 /// earlier configuration was invalid.
@@ -20,7 +20,8 @@ pub(super) fn check(before: Option<&Config>, after: &Config) -> Result<(), Strin
     }
 }
 
-/// Describes each way in which other machines can control the peer without credentials.
+/// Describes each way in which other machines can control the peer, or read private content,
+/// without credentials.
 fn openings(config: &Config) -> Vec<String> {
     let mut openings = Vec::new();
     for (api, addr) in open_addresses(config) {
@@ -34,6 +35,31 @@ fn openings(config: &Config) -> Vec<String> {
         openings.push(format!(
             "everyone who can reach {addr} could change the cluster. {remedy}"
         ));
+    }
+
+    for addr in open_private_gateways(config) {
+        openings.push(format!(
+            "everyone who can reach the gateway at {addr} could read this private cluster's \
+             content by its CID. To serve only published sites, set \
+             ipfs_connector.names.listen_multiaddress instead."
+        ));
+    }
+
+    for (api, users) in [
+        ("restapi", config.restapi.basic_auth_credentials.as_ref()),
+        (
+            "pinsvcapi",
+            config.pinsvcapi.basic_auth_credentials.as_ref(),
+        ),
+        ("ipfsproxy", Some(&config.ipfsproxy.basic_auth_credentials)),
+    ] {
+        for (user, password) in users.into_iter().flatten() {
+            if password.is_empty() {
+                openings.push(format!(
+                    "with an empty password, everyone could use api.{api} as {user:?}."
+                ));
+            }
+        }
     }
 
     if config.cluster.secret.is_none() {

@@ -17,6 +17,9 @@ use crate::daemon::lock::Lock;
 
 const USAGE: &str = "give a value after each key, as in `config set cluster.peername nas`";
 
+const ALL_ORIGINS: &str =
+    "Warning: an empty list allows every origin. Name the ones that you want.";
+
 /// What a successful command tells the user.
 #[derive(Debug, Default)]
 pub(super) struct Report {
@@ -218,6 +221,16 @@ fn advice(setting: &Setting, config: &Config) -> Option<String> {
         {
             "Clients on this machine will need credentials too. Without a password, create an \
              admin token first: ipfs-cluster-ctl token create --name admin --scope admin"
+        }
+        ("api.restapi", "cors_allowed_origins")
+            if config.restapi.cors_allowed_origins.is_empty() =>
+        {
+            ALL_ORIGINS
+        }
+        ("api.pinsvcapi", "cors_allowed_origins")
+            if config.pinsvcapi.cors_allowed_origins.is_empty() =>
+        {
+            ALL_ORIGINS
         }
         ("cluster", "replication_factor_min" | "replication_factor_max") => {
             "Run this command on every peer. It applies to new pins; `ipfs-cluster-ctl pin edit \

@@ -144,6 +144,10 @@ fn refused_change_writes_nothing_and_says_why() {
             "require_token",
         ),
         ("cluster.secret ", "--force"),
+        (
+            r#"--json api.restapi.basic_auth_credentials {"ann":""}"#,
+            "empty password",
+        ),
     ] {
         let error = peer.set(pairs).unwrap_err();
         assert!(error.contains(expected), "{pairs}: {error}");
@@ -163,6 +167,20 @@ fn last_password_of_a_reachable_api_is_removed_only_by_force() {
     peer.set(&format!("{user} ")).unwrap_err();
     peer.set(&format!("--force {user} ")).unwrap();
     peer.set("cluster.peername unrelated").unwrap();
+}
+
+#[test]
+fn gateway_of_a_private_peer_is_opened_only_by_force() {
+    let peer = Peer::new();
+    let key = "ipfs_connector.embedded.gateway_listen_multiaddress";
+    peer.set(&format!("--force {key} /ip4/127.0.0.1/tcp/1"))
+        .unwrap();
+    peer.set(&format!("{key} /ip4/0.0.0.0/tcp/1")).unwrap();
+
+    node::swarm_key::save(&peer.context.folder, &[1; 32]).unwrap();
+    let error = peer.set(&format!("{key} /ip6/::/tcp/1")).unwrap_err();
+    assert!(error.contains("private cluster"), "{error}");
+    peer.set(&format!("--force {key} /ip6/::/tcp/1")).unwrap();
 }
 
 #[test]

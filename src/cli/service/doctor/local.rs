@@ -239,6 +239,17 @@ pub(super) fn privacy(config: &Config, is_running: bool) -> Finding {
     Finding::ok("network", format!("{text}{note}"))
 }
 
+/// Warns if the gateway gives other machines the content of a private node.
+pub(super) fn open_gateway(config: &Config) -> Option<Finding> {
+    let addr = *crate::daemon::exposure::open_private_gateways(config).first()?;
+    Some(Finding::warning(
+        "network",
+        format!("everyone who can reach the gateway at {addr} can read private content by its CID"),
+        "Unless you want that, set ipfs_connector.embedded.gateway_listen_multiaddress to \
+         /ip4/127.0.0.1/tcp/9098.",
+    ))
+}
+
 /// Checks that the IPFS daemon responds and is below its storage limit.
 pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
     if config.embedded.present && !is_running {
