@@ -159,6 +159,10 @@ pub fn import_unpinnable(
         .boxed()
 }
 
+/// The header with which the REST API marks the response to a write while
+/// [`ClusterApi::is_untrusted`] holds.
+pub const UNTRUSTED_HEADER: &str = "x-untrusted-peer";
+
 /// The operations of a cluster peer.
 ///
 /// Write code against this trait to make it work with a remote peer
@@ -554,6 +558,11 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Returns whether strangers can fetch the content of this peer's IPFS daemon.
     fn privacy(&self) -> cluster_types::Privacy {
         cluster_types::Privacy::Unknown
+    }
+
+    /// Returns whether the other members ignore this peer's changes, because they do not trust it.
+    fn is_untrusted(&self) -> bool {
+        false
     }
 
     /// Fails if this peer's IPFS daemon must not get content, because it is public and the cluster

@@ -36,6 +36,8 @@ mod upload;
 mod url;
 mod wait;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base64::Engine;
@@ -128,6 +130,8 @@ pub struct RestClient {
     rehearsal: Option<Rehearsal>,
     /// Whether requests identify the client as a console; see [`RestClient::for_console`].
     is_console: bool,
+    /// See [`RestClient::has_untrusted_writes`].
+    has_untrusted_writes: Arc<AtomicBool>,
 }
 
 impl RestClient {
@@ -168,6 +172,7 @@ impl RestClient {
             timeout: options.timeout,
             rehearsal: None,
             is_console: false,
+            has_untrusted_writes: Arc::default(),
         })
     }
 
@@ -185,6 +190,19 @@ impl RestClient {
     #[must_use]
     pub fn for_console(mut self) -> Self {
         self.is_console = true;
+        self
+    }
+
+    /// Returns whether this client or a clone has written through a peer that the other members do
+    /// not trust. Such a write succeeds, but only that peer applies it.
+    pub fn has_untrusted_writes(&self) -> bool {
+        self.has_untrusted_writes.load(Ordering::Relaxed)
+    }
+
+    /// Limits [`RestClient::has_untrusted_writes`] to the returned client and its clones.
+    #[must_use]
+    pub fn without_earlier_writes(mut self) -> Self {
+        self.has_untrusted_writes = Arc::default();
         self
     }
 

@@ -88,6 +88,7 @@ impl RestClient {
             timeout: None,
             rehearsal: None,
             is_console: false,
+            has_untrusted_writes: Arc::default(),
         })
     }
 }

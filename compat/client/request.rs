@@ -1,6 +1,7 @@
 //! One HTTP exchange: connecting with failover, sending the request, and decoding one or many JSON
 //! documents.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -295,6 +296,12 @@ impl RestClient {
         self.send(&method, target, payload, deadline).await
     }
 
+    fn note_trust(&self, headers: &http::HeaderMap) {
+        if headers.contains_key(cluster_api::UNTRUSTED_HEADER) {
+            self.has_untrusted_writes.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Sends a request to each endpoint in turn until one responds.
     fn send<'a>(
         &'a self,
@@ -346,7 +353,10 @@ impl RestClient {
             let request = self.request(endpoint, method, target, body, &context.failure);
             let request = request.map_err(|error| context.failed(&error.to_string()))?;
 
-            let exchange = async { Link::over(stream).await?.send(request).await };
+            let exchange = async {
+                let sent = Link::over(stream).await?.send(request).await;
+                sent.inspect(|response| self.note_trust(response.headers()))
+            };
             match with_deadline(deadline, exchange).await {
                 Ok(Ok(response)) => {
                     debug!(target: LOG, "{}", response.status());

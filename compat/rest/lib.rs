@@ -441,6 +441,7 @@ fn handle(
         .extensions_mut()
         .insert(WholeCluster(Arc::clone(api)));
     let is_write = request.method() == http::Method::POST;
+    let is_ignored = !request.method().is_safe() && api.is_untrusted();
 
     let answer = endpoint.answer(Call {
         api: Caller::api_for(&request, api),
@@ -453,6 +454,13 @@ fn handle(
     let cluster = Arc::clone(api);
     async move {
         match answer.await {
+            Ok(mut response) if is_ignored => {
+                let value = http::HeaderValue::from_static("true");
+                response
+                    .headers_mut()
+                    .insert(cluster_api::UNTRUSTED_HEADER, value);
+                response
+            }
             Ok(response) => response,
             Err(failure) if is_write => failure.explained(&*cluster).await.into_response(),
             Err(failure) => failure.into_response(),

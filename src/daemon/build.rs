@@ -16,6 +16,7 @@ use peer::cluster::{Cluster, Contacts, DaemonSeen, PeerArgs, Stage};
 use peer::informer::{Informer, QueueSize};
 use peer::memory::Memory;
 use peer::tokens::{Tokens, TokensArgs};
+use peer::trust::TrustMonitor;
 use raft::Raft;
 use state::consensus::Consensus;
 use store::pages::Scope;
@@ -234,6 +235,11 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         tasks: &jobs,
     });
     cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
+
+    if consensus.kind() == "crdt" && !config.cluster.follower_mode {
+        let trust = TrustMonitor::start(network.clone(), Arc::clone(&consensus), &jobs);
+        cluster.set_trust_monitor(trust);
+    }
 
     cluster.set_admission(admission);
     cluster.set_settings(super::settings::of(config, privacy));

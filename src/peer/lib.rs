@@ -12,3 +12,4 @@ pub mod memory;
 pub mod pinset_sync;
 pub mod placement;
 pub mod tokens;
+pub mod trust;

@@ -277,6 +277,13 @@ impl ClusterApi for Cluster {
         self.inner.placement.privacy().of(&self.inner.peer)
     }
 
+    fn is_untrusted(&self) -> bool {
+        self.inner
+            .trust
+            .get()
+            .is_some_and(|trust| trust.is_untrusted())
+    }
+
     async fn check_privacy(&self) -> Result<()> {
         self.inner.placement.privacy().check_own_daemon().await
     }

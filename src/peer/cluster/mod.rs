@@ -86,6 +86,7 @@ use crate::informer::Informer;
 use crate::memory::Memory;
 pub use crate::pinset_sync::Contacts;
 use crate::tokens::Tokens;
+use crate::trust::TrustMonitor;
 
 /// The version reported by `/version`, `id` and the `Server` header. Clients and other peers
 /// compare it with their own.
@@ -289,6 +290,11 @@ impl Cluster {
     /// Returns the reason why the peer must shut itself down, if there is one.
     pub fn end(&self) -> Option<End> {
         *self.inner.lifecycle.end().borrow()
+    }
+
+    /// Sets the source of the warning that this peer is untrusted. Only the first call has an effect.
+    pub fn set_trust_monitor(&self, monitor: Arc<TrustMonitor>) {
+        let _ = self.inner.trust.set(monitor);
     }
 
     /// Sets the admission control of the HTTP APIs. Only the first call has an effect.

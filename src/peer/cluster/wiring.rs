@@ -61,6 +61,7 @@ use crate::memory::Memory;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::{Placement, PlacementArgs};
 use crate::tokens::Tokens;
+use crate::trust::TrustMonitor;
 
 /// The components and handles that [`Cluster`](super::Cluster) delegates to.
 pub(super) struct Components {
@@ -107,6 +108,8 @@ pub(super) struct Components {
     pub(super) gateways: OnceLock<Vec<Multiaddr>>,
     /// The admission control of the HTTP APIs. Set once during startup.
     pub(super) admission: OnceLock<Arc<Admission>>,
+    /// Set once during startup, unless the peer is a follower or uses Raft.
+    pub(super) trust: OnceLock<Arc<TrustMonitor>>,
     /// The scoped API tokens. Set once during startup.
     pub(super) tokens: Arc<OnceLock<Tokens>>,
 }
@@ -371,6 +374,7 @@ impl Components {
             archives,
             gateways: OnceLock::new(),
             admission: OnceLock::new(),
+            trust: OnceLock::new(),
             tokens: handles.tokens,
         }
     }

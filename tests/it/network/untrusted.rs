@@ -7,6 +7,8 @@ use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, cid, eventually, tolerate_stalls};
 
+use crate::apis::publish::{assert_refused, ctl};
+
 /// Initialises three peers that all trust only the first two. `change` edits the configuration of
 /// the third.
 async fn cluster(change: impl FnOnce(&mut Value)) -> Members {
@@ -152,4 +154,42 @@ async fn follower_does_not_reveal_its_private_pins() {
             .text()
             .contains(&private)
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_through_an_untrusted_member_warn_until_it_is_trusted() {
+    let mut members = cluster(|_| {}).await;
+    members.start_and_wait_for_metrics(&[0, 2]).await;
+    let [trusted, _, newcomer] = &mut members.peers[..] else {
+        unreachable!()
+    };
+    let pin = format!("pin add --no-status {}", cid(1));
+    let warns = |peer: &Peer, line: &str| {
+        let output = ctl(peer, line);
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8_lossy(&output.stderr).contains("they ignore its changes")
+    };
+
+    eventually("a write warns", async || warns(newcomer, &pin))
+        .await
+        .unwrap();
+    assert!(warns(newcomer, "peers maintenance on peer0"));
+    assert!(!warns(newcomer, "pin ls") && !warns(trusted, &pin));
+    assert_refused(
+        newcomer,
+        &format!("pin add --wait {}", cid(2)),
+        "they ignore its changes",
+    );
+    assert_refused(
+        newcomer,
+        &format!("pin rm --wait {}", cid(2)),
+        "only on this peer",
+    );
+
+    trusted.stop().await;
+    trusted.reconfigure(|config| config["consensus"]["crdt"]["trusted_peers"] = json!(["*"]));
+    trusted.start().await;
+    eventually("the warning ends", async || !warns(newcomer, &pin))
+        .await
+        .unwrap();
 }

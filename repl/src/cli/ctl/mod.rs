@@ -78,6 +78,20 @@ pub async fn run_command(
     run: &Run,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
+    let client = client.without_earlier_writes();
+    let result = Box::pin(dispatch(client.clone(), run, output)).await;
+
+    if client.has_untrusted_writes() {
+        output.note(
+            "Warning: no connected member trusts this peer, so they ignore its changes. Use a \
+             trusted peer, or add this one's ID to consensus.crdt.trusted_peers on the others. \
+             They will then apply its earlier changes too.",
+        );
+    }
+    result
+}
+
+async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {
     let run = &without_surplus(run, output)?;
     let run = &peer_names::resolve_peers(&client, run, output).await?;
     let args = Box::pin(names::resolve_pins(&client, run, output)).await?;

@@ -51,6 +51,11 @@ pub(crate) async fn wait_quietly(
     wait: Wait,
 ) -> Result<GlobalPinInfo, Failure> {
     match client.wait(wait).await {
+        // An untrusted peer cannot ask the others, so its status is only about itself.
+        Ok(_) if client.has_untrusted_writes() => Err(Failure::new(
+            "waiting for pin status",
+            format!("{} is {} only on this peer", wait.cid, wait.target),
+        )),
         Ok(status) => Ok(status),
         Err(error @ WaitError::Failed(_)) => Err(with_peer_errors(client, &wait, error).await),
         Err(error) => Err(error.into()),
