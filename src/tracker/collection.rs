@@ -199,7 +199,7 @@ impl Tracker {
     /// Returns whether the daemon has the root block of another peer's pin, and the release
     /// rule does not let its blocks go.
     async fn must_retain(&self, pin: &Pin) -> Result<bool, kubo::Error> {
-        match self.shared.ipfs.has_block(&pin.cid).await {
+        match self.shared.ipfs.may_have_block(&pin.cid).await {
             Ok(true) => Ok(!self.shared.may_collect(pin).await),
             // A daemon that does not offer the lookup could otherwise never collect.
             Ok(false)
