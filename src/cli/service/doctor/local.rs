@@ -267,6 +267,7 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
         Ok(stat) => {
             let mut findings = storage(&name, &raise("Kubo's Datastore.StorageMax"), &stat);
             findings.push(super::durability::check(&config.ipfshttp).await);
+            findings.extend(super::filestore::check(&config.ipfshttp).await);
             findings
         }
         Err(cause) => vec![Finding::failure(

@@ -12,6 +12,7 @@ mod database;
 mod denylists;
 mod dht;
 mod durability;
+mod filestore;
 mod go_data;
 mod local;
 mod members;
