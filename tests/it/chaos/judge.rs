@@ -36,7 +36,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Forgets which of a machine's blocks were intact.
-    pub(super) fn distrust(&mut self, machine: &Machine) {
+    pub(super) fn distrust(&self, machine: &Machine) {
         self.reader.distrust(machine);
     }
 }

@@ -51,7 +51,7 @@ pub(super) async fn drain_and_erase(cluster: &Cluster, machine: &Machine) -> Res
 /// Hands the pins of an erased machine to a new one.
 pub(super) async fn replace(
     cluster: &Cluster,
-    judge: &mut Judge<'_>,
+    judge: &Judge<'_>,
     dead: &Machine,
 ) -> Result<(), String> {
     let software = dead.software.borrow().clone();

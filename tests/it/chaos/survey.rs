@@ -3,12 +3,14 @@
 //! A block counts as intact on a machine once it has been read there, offline, and has matched its
 //! hash. It is read again after a fault of that machine's disk, and at the end of the run.
 
+use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use cid::Cid;
 use futures::future::try_join_all;
+use futures::{StreamExt as _, stream};
 use multihash_codetable::{Code, MultihashDigest as _};
 use prost::Message;
 
@@ -19,6 +21,9 @@ const RAW: u64 = 0x55;
 const DAG_PB: u64 = 0x70;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How many DAGs are read at a time, and how many blocks of each.
+const MAX_CONCURRENT: usize = 12;
 
 #[derive(Message)]
 struct PbNode {
@@ -62,38 +67,52 @@ impl Inventory {
 #[derive(Default)]
 pub(super) struct Reader {
     /// The blocks below each root.
-    dags: HashMap<String, Rc<[String]>>,
+    dags: RefCell<HashMap<String, Rc<[String]>>>,
     /// The intact blocks of each machine, by its name.
-    intact: HashMap<String, HashSet<String>>,
+    intact: RefCell<HashMap<String, HashSet<String>>>,
 }
 
 impl Reader {
-    pub(super) fn distrust(&mut self, machine: &Machine) {
-        self.intact.remove(&machine.name);
+    pub(super) fn distrust(&self, machine: &Machine) {
+        self.intact.borrow_mut().remove(&machine.name);
     }
 
     /// Returns the blocks of a DAG that has been traversed before.
     pub(super) fn known_blocks(&self, root: &str) -> Option<Rc<[String]>> {
-        self.dags.get(root).cloned()
+        self.dags.borrow().get(root).cloned()
     }
 
-    /// Returns whether every block of a DAG is intact on at least one of the daemons.
-    pub(super) async fn is_whole(&mut self, root: &str, daemons: &[Inventory]) -> bool {
+    /// Returns the roots with a block that is intact on none of the daemons.
+    pub(super) async fn incomplete(
+        &self,
+        roots: Vec<String>,
+        daemons: &[Inventory],
+    ) -> Vec<String> {
+        let checks = stream::iter(roots).map(async |root| {
+            if self.is_whole(&root, daemons).await {
+                return None;
+            }
+            Some(root)
+        });
+        let found: Vec<_> = checks.buffer_unordered(MAX_CONCURRENT).collect().await;
+        found.into_iter().flatten().collect()
+    }
+
+    async fn is_whole(&self, root: &str, daemons: &[Inventory]) -> bool {
         let Some(blocks) = self.traverse(root, daemons).await else {
             return false;
         };
 
-        for block in blocks.iter() {
+        let checks = stream::iter(blocks.iter()).map(async |block| {
             let is_known = daemons.iter().any(|daemon| self.is_intact(block, daemon));
-            if !is_known && self.read(block, daemons).await.is_none() {
-                return false;
-            }
-        }
-        true
+            is_known || self.read(block, daemons).await.is_some()
+        });
+        let checks = checks.buffer_unordered(MAX_CONCURRENT);
+        checks.all(std::future::ready).await
     }
 
     /// Of the content in a run, only dag-pb has links.
-    async fn traverse(&mut self, root: &str, daemons: &[Inventory]) -> Option<Rc<[String]>> {
+    async fn traverse(&self, root: &str, daemons: &[Inventory]) -> Option<Rc<[String]>> {
         if let Some(blocks) = self.known_blocks(root) {
             return Some(blocks);
         }
@@ -111,16 +130,19 @@ impl Reader {
             blocks.push(block);
         }
 
-        self.dags.insert(root.to_owned(), blocks.into());
+        self.dags
+            .borrow_mut()
+            .insert(root.to_owned(), blocks.into());
         self.known_blocks(root)
     }
 
     fn is_intact(&self, block: &str, daemon: &Inventory) -> bool {
-        let intact = self.intact.get(&daemon.machine.name);
+        let by_machine = self.intact.borrow();
+        let intact = by_machine.get(&daemon.machine.name);
         daemon.blocks.contains(block) && intact.is_some_and(|intact| intact.contains(block))
     }
 
-    async fn read(&mut self, block: &str, daemons: &[Inventory]) -> Option<bytes::Bytes> {
+    async fn read(&self, block: &str, daemons: &[Inventory]) -> Option<bytes::Bytes> {
         let command = format!("block/get?arg={block}&offline=true");
         for daemon in daemons.iter().filter(|it| it.blocks.contains(block)) {
             let Ok(data) = fetch(daemon.machine.daemon(&command)).await else {
@@ -128,7 +150,8 @@ impl Reader {
             };
 
             if Cid::new_v1(RAW, Code::Sha2_256.digest(&data)).to_string() == block {
-                let intact = self.intact.entry(daemon.machine.name.clone()).or_default();
+                let mut by_machine = self.intact.borrow_mut();
+                let intact = by_machine.entry(daemon.machine.name.clone()).or_default();
                 intact.insert(block.to_owned());
                 return Some(data);
             }

@@ -9,11 +9,11 @@ use crate::chaos::requests::fetch;
 use crate::chaos::survey::Inventory;
 
 impl Judge<'_> {
-    pub(in crate::chaos) async fn wait_for_convergence(&mut self) -> Result<(), String> {
+    pub(in crate::chaos) async fn wait_for_convergence(&self) -> Result<(), String> {
         let cluster = self.cluster;
         let check = async || {
             for machine in cluster.machines() {
-                fetch(machine.daemon("repo/gc")).await?;
+                fetch(machine.daemon("repo/gc").timeout(cluster.plan.timeout)).await?;
                 let pinset = read_pinset(&machine).await?;
                 let daemon = Inventory::of(machine).await?;
                 self.check_pinned(&pinset, &daemon).await?;
@@ -24,9 +24,10 @@ impl Judge<'_> {
         cluster.retry("the cluster converges", check).await
     }
 
-    async fn check_pinned(&mut self, pinset: &Pinset, daemon: &Inventory) -> Result<(), String> {
+    async fn check_pinned(&self, pinset: &Pinset, daemon: &Inventory) -> Result<(), String> {
         let ledger = &self.cluster.ledger;
         let machine = &daemon.machine;
+        let mut replicas = Vec::new();
         for cid in ledger.select(|entry| entry.fate == Fate::Pinned) {
             let fail =
                 |fact: &str| Err(ledger.describe(&cid, &format!("on {} {fact}", machine.name)));
@@ -54,12 +55,16 @@ impl Judge<'_> {
             }
 
             let awaits_scrub = machine.has_kubo() && ledger.get(&cid).unwrap().has_changed_bit;
-            let must_be_intact = is_allocated && !awaits_scrub;
-            if must_be_intact && !self.reader.is_whole(&cid, slice::from_ref(daemon)).await {
-                return fail("is pinned, but not intact");
+            if is_allocated && !awaits_scrub {
+                replicas.push(cid);
             }
         }
-        Ok(())
+
+        let damaged = self.reader.incomplete(replicas, slice::from_ref(daemon));
+        match damaged.await.first() {
+            Some(cid) => Err(ledger.describe(cid, &format!("is not intact on {}", machine.name))),
+            None => Ok(()),
+        }
     }
 
     fn check_unpinned(&self, pinset: &Pinset, daemon: &Inventory) -> Result<(), String> {

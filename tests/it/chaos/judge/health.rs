@@ -79,7 +79,7 @@ impl Judge<'_> {
 
     /// `hidden_since` says since when the health has been hiding each shortfall.
     async fn check_recovery(
-        &mut self,
+        &self,
         began_at: Instant,
         hidden_since: &mut HashMap<String, Instant>,
     ) -> Result<(), String> {

@@ -1,7 +1,5 @@
 //! Nothing acknowledged is lost, unless a fault has destroyed every copy.
 
-use std::collections::BTreeSet;
-
 use tokio::time::Instant;
 
 use super::health::{MAX_LAG, expect_data_unavailable};
@@ -67,7 +65,7 @@ impl Judge<'_> {
     }
 
     /// Reads and hashes all acknowledged content anew.
-    pub(in crate::chaos) async fn read_everything(&mut self) -> Result<(), String> {
+    pub(in crate::chaos) async fn read_everything(&self) -> Result<(), String> {
         for machine in self.cluster.machines() {
             self.distrust(&machine);
             let collect = machine.daemon("repo/gc");
@@ -82,11 +80,11 @@ impl Judge<'_> {
     }
 
     /// Judges every loss. Then removes the pins without content, as an operator would.
-    pub(in crate::chaos) async fn remove_lost_pins(&mut self) -> Result<(), String> {
+    pub(in crate::chaos) async fn remove_lost_pins(&self) -> Result<(), String> {
         self.check_losses().await.map(drop)
     }
 
-    pub(super) async fn check_losses(&mut self) -> Result<Survey, String> {
+    pub(super) async fn check_losses(&self) -> Result<Survey, String> {
         let cluster = self.cluster;
         let search = async || self.find_missing().await;
         let (survey, missing) = cluster.retry("all daemons respond", search).await?;
@@ -126,8 +124,8 @@ impl Judge<'_> {
     }
 
     /// Returns the content that is not whole: acknowledged content, and that of failed requests.
-    async fn find_missing(&mut self) -> Result<(Survey, BTreeSet<String>), String> {
-        let mut missing = BTreeSet::from_iter(self.cluster.ledger.kept());
+    async fn find_missing(&self) -> Result<(Survey, Vec<String>), String> {
+        let mut missing = self.cluster.ledger.kept();
         let mut survey = Survey {
             started_at: Instant::now(),
             pinset: read_pinset(&self.cluster.first()).await?,
@@ -135,17 +133,15 @@ impl Judge<'_> {
         };
         for (cid, pin) in &survey.pinset {
             if pin["type"] == "pin" || pin["type"] == "meta-pin" {
-                missing.insert(cid.clone());
+                missing.push(cid.clone());
             }
         }
+        missing.sort_unstable();
+        missing.dedup();
 
         for _ in 0..N_SEARCHES {
             survey.daemons = Inventory::of_all(self.cluster.machines()).await?;
-            for cid in missing.clone() {
-                if self.reader.is_whole(&cid, &survey.daemons).await {
-                    missing.remove(&cid);
-                }
-            }
+            missing = self.reader.incomplete(missing, &survey.daemons).await;
             if missing.is_empty() {
                 break;
             }
