@@ -44,6 +44,35 @@ function broken(error) {
   throw error instanceof TypeError ? new Unreachable() : error;
 }
 
+/**
+ * Runs requests, and fails with `Unreachable` if the peer stays silent. A power cut closes no connection.
+ * @template T
+ * @param {number} limit The longest silence, in milliseconds.
+ * @param {AbortSignal} signal
+ * @param {(signal: AbortSignal, heard: () => void) => Promise<T>} work It calls `heard` to start the limit anew.
+ */
+export async function withDeadline(limit, signal, work) {
+  signal.throwIfAborted();
+  const stop = new AbortController();
+  const abort = () => stop.abort();
+  signal.addEventListener('abort', abort);
+
+  let timer = setTimeout(abort, limit);
+  const heard = () => {
+    clearTimeout(timer);
+    timer = setTimeout(abort, limit);
+  };
+
+  try {
+    return await work(stop.signal, heard);
+  } catch (error) {
+    throw stop.signal.aborted && !signal.aborted ? new Unreachable() : error;
+  } finally {
+    clearTimeout(timer);
+    signal.removeEventListener('abort', abort);
+  }
+}
+
 /** Bidirectional overrides, embeddings and isolates. They can disguise a name and reverse the sentence around it. */
 const BIDI_CONTROLS = /[\u202a-\u202e\u2066-\u2069]/g;
 
@@ -313,6 +342,9 @@ const HISTORY_STEP = 250e3;
 /** Maximum backoff between attempts to reconnect to the event stream, in milliseconds. */
 const MAX_PAUSE = 15000;
 
+/** The longest silence of the event stream, in milliseconds. The peer sends a heartbeat every 15 s. */
+const MAX_SILENCE = 35000;
+
 /** Returns the path of the event stream, resuming after an ID if one is given. @param {number | undefined} after */
 const eventsAfter = (after) => (after === undefined ? '/events' : `/events?after=${after}`);
 
@@ -357,16 +389,19 @@ export async function follow(onEvent, onLive, last) {
     const hide = () => document.hidden && stop.abort();
     document.addEventListener('visibilitychange', hide);
     try {
-      if (needsHistory) after = await historyStart(stop.signal);
+      if (needsHistory) after = await withDeadline(MAX_SILENCE, stop.signal, historyStart);
       needsHistory = false;
-      /** @type {AsyncGenerator<ClusterEvent, void, void>} */
-      const events = lines(eventsAfter(after), stop.signal);
-      for await (const event of events) {
-        pause = 1000;
-        after = event.id;
-        onLive(true);
-        onEvent(event);
-      }
+      await withDeadline(MAX_SILENCE, stop.signal, async (signal, heard) => {
+        /** @type {AsyncGenerator<ClusterEvent, void, void>} */
+        const events = lines(eventsAfter(after), signal);
+        for await (const event of events) {
+          heard();
+          pause = 1000;
+          after = event.id;
+          onLive(true);
+          onEvent(event);
+        }
+      });
     } catch (error) {
       if (error instanceof Refused && error.code === 410) {
         onEvent({ id: 0, type: 'missed', at: new Date().toISOString() });

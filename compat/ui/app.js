@@ -144,14 +144,18 @@ let seesOnlyOwnFiles = false;
 /** Whether the event stream is connected; null until known. @type {boolean | null} */
 let wasLive = null;
 
+/** When the last event or heartbeat arrived. */
+let heardAt = new Date();
+
 /** @param {boolean} isLive */
 function showLive(isLive) {
+  if (isLive) heardAt = new Date();
   const text = isLive ? 'Live' : 'Not connected';
   if (live.textContent !== text) live.textContent = text;
   live.classList.toggle('on', isLive);
   if (isLive === wasLive) return;
   renewPrivacy();
-  const until = wasLive ? ` The data shown is from ${new Date().toLocaleTimeString()}.` : '';
+  const until = wasLive ? ` The data shown is from ${heardAt.toLocaleTimeString()}.` : '';
   lost.textContent = isLive ? '' : `The peer does not respond.${until} Reconnecting automatically.`;
   // The cluster may have changed while disconnected, so the views must reload.
   if (isLive && wasLive === false) dispatch({ id: 0, type: 'missed', at: new Date().toISOString() });

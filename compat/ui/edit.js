@@ -1,14 +1,41 @@
 // @ts-check
 // Dialogs that change pins. Each resolves to a message for the user, or to nothing if it was cancelled.
 
-import { request } from './api.js';
+import { isGuest } from './about.js';
+import { Refused, collect, request } from './api.js';
 import { claimsOf, isInternalKey, isKept, otherClaims, removalWarning, visibleMetadata } from './claims.js';
 import { el, errorText, field, formDialog, number, peerSelect, sure } from './dom.js';
+import { batches, sharedNames } from './file-info.js';
 import { offerUndo } from './restore.js';
 import { apiDuration } from './values.js';
 
-/** The end of every confirmation of an unpin. */
-export const UNPIN_EFFECT = 'You can restore a pin on the Removed page, but the next garbage collection deletes content that no other pin needs.';
+const UNPIN_EFFECT = 'You can restore a pin on the Removed page, but the next garbage collection deletes content that no other pin needs.';
+
+const GUEST_UNPIN_EFFECT = 'This cannot be undone. Files with the same content share one pin, so it also removes any copy that you have uploaded under another name.';
+
+/** Returns the end of every confirmation of an unpin: what else goes, and whether it can come back. @param {string[]} cids @param {AbortSignal} signal */
+export async function unpinEffects(cids, signal) {
+  if (isGuest()) return GUEST_UNPIN_EFFECT;
+  return `${await sharedFilesWarning(cids, signal)}${await removalWarning(cids, signal)}${UNPIN_EFFECT}`;
+}
+
+/** Returns a sentence for each pin that several files share. @param {string[]} cids @param {AbortSignal} signal */
+async function sharedFilesWarning(cids, signal) {
+  let warning = '';
+  try {
+    for (const some of batches(cids)) {
+      for (const { file } of await collect(`/files?cids=${some}`, signal)) {
+        const names = sharedNames(file).map((name) => `“${name}”`);
+        if (names.length) warning += `${names.join(' and ')} have the same content and share one pin, so they are removed together. `;
+      }
+    }
+  } catch (error) {
+    signal.throwIfAborted();
+    const hasNoFileNames = error instanceof Refused && error.code === 404;
+    if (!hasNoFileNames) warning += `The check for other files with the same content failed (${errorText(error)}). `;
+  }
+  return warning;
+}
 
 /** @param {string} name @param {string} text @param {number} [value] */
 function factor(name, text, value) {
@@ -73,17 +100,19 @@ export async function setReplicas(cids) {
 }
 
 /**
- * Unpins the selected pins, and reports the outcome in a notification that offers to undo it.
+ * Unpins the selected pins, and reports the outcome in a notification that offers to undo it. A guest gets only a message.
  * @param {Set<string>} cids
  * @param {{ cid: string, name: string }[]} rows The listed pins, which include the selected ones.
  * @param {AbortSignal} signal
  */
 export async function unpinAll(cids, rows, signal) {
   const names = rows.filter((row) => cids.has(row.cid)).map((row) => (row.name ? `“${row.name}”` : row.cid));
-  const text = `Selected pins: ${number(cids.size)}. This removes ${names.join(', ')}. ${await removalWarning([...cids], signal)}${UNPIN_EFFECT}`;
+  const text = `Selected pins: ${number(cids.size)}. This removes ${names.join(', ')}. ${await unpinEffects([...cids], signal)}`;
   if (!(await sure('Unpin the selected pins?', text, 'Unpin'))) return;
   const done = new Set();
   const message = await forEach(cids, 'Unpinned', 'DELETE', '', (cid) => done.add(cid)).catch(errorText);
+  if (isGuest()) return message;
+
   const nKept = (await Promise.all([...done].map(isKept))).filter(Boolean).length;
   const kept = nKept ? ` Still pinned for a published name or the MFS: ${number(nKept)}.` : '';
   offerUndo(message + kept, rows.filter((row) => done.has(row.cid)));

@@ -40,6 +40,11 @@ export function labelOf(pin) {
   return pin?.name || pin?.file?.name || '';
 }
 
+/** Returns the names of the files that share a pin, if there are several. @param {import('./types.js').FileInfo | null | undefined} file */
+export function sharedNames(file) {
+  return file?.other_names?.length ? [file.name, ...file.other_names] : [];
+}
+
 /**
  * Fetches pins with their file details, by CID. Views use them only to annotate CIDs, so a refusal leaves them out.
  * @param {string[]} cids @param {AbortSignal} signal

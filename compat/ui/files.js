@@ -1,16 +1,16 @@
 // @ts-check
 // The Files view: uploading, and searching, sorting and paging through the pinset.
 
-import { may, mayUnpin } from './about.js';
+import { isGuest, may, mayUnpin } from './about.js';
 import { isAbort } from './api.js';
-import { action, badge, cidLink, el, errorText, fill, number, peerLink, pinLink, poll, renewing, table, time } from './dom.js';
+import { action, badge, cidLink, el, errorText, fill, named, number, peerLink, pinLink, poll, renewing, table, time } from './dom.js';
 import { setReplicas, unpinAll } from './edit.js';
-import { filesOf, labelOf, percentages } from './file-info.js';
+import { filesOf, labelOf, percentages, sharedNames } from './file-info.js';
 import { health } from './health.js';
 import { icon } from './icons.js';
 import { MAX_LISTED, PAGE_ROWS, isPair, pages, sortsStates, states } from './listing.js';
 import { uploadPrivacy } from './privacy.js';
-import { upload } from './upload.js';
+import { upload, uploads, watchUploads } from './upload.js';
 import { acceptDrops, picker, uploadReport } from './upload-controls.js';
 import { size } from './values.js';
 
@@ -241,6 +241,8 @@ export function files(view) {
 
   const renewList = renewing(signal, 1500, () => load());
   renewList();
+  // A guest gets no events.
+  if (isGuest()) watchUploads(() => uploads.part === null && renewList(), signal);
   onEvent((event) => {
     const isShown = rows.some((row) => row.cid === event.cid);
     if (['pinned', 'unpinned', 'missed', 'started'].includes(event.type)) renewList();
@@ -270,10 +272,12 @@ function cells(row) {
   for (const info of Object.values(row.peers ?? {})) counts.set(info.status, (counts.get(info.status) ?? 0) + 1);
   const shown = [...counts].filter(([state]) => state !== 'remote');
   const name = labelOf(row);
+  const others = sharedNames(row.file).filter((other) => other !== name);
+  const entry = el('div', { class: 'entry' },
+    mayUnpin() && el('input', { type: 'checkbox', value: row.cid, 'aria-label': `Select ${name || row.cid}` }),
+    icon(row.file?.kind, row.file?.name || name), pinLink(row.cid, name));
   return [
-    el('div', { class: 'entry' },
-      mayUnpin() && el('input', { type: 'checkbox', value: row.cid, 'aria-label': `Select ${name || row.cid}` }),
-      icon(row.file?.kind, row.file?.name || name), pinLink(row.cid, name)),
+    [entry, ...others.map((other) => el('div', { class: 'soft' }, named(`also ${other}`)))],
     typeof row.file?.size === 'number' ? size(row.file.size) : '–',
     time(row.created),
     [...(shown.length ? shown.map(([state, count]) => badge(state, count, row.percent)) : ['… ']), el('span', { class: 'soft wide' }, row.wanted)],

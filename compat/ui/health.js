@@ -1,13 +1,16 @@
 // @ts-check
 // The peer's health summary, from which every view takes the cluster's state and problems.
 
-import { Refused, get } from './api.js';
+import { Refused, get, withDeadline } from './api.js';
 import { el, label, nameAndCid, number, peerLink, time } from './dom.js';
 import { filesOf, labelOf } from './file-info.js';
 import { size } from './values.js';
 
 /** @typedef {import('./types.js').Health} Health */
 /** @typedef {import('./types.js').Problem} Problem */
+
+/** How long the peer may take to report on its health, in milliseconds. */
+export const HEALTH_TIMEOUT = 20000;
 
 /** @type {Record<string, [string, string]>} */
 const STATES = {
@@ -50,7 +53,12 @@ export function unknownHealth(reason) {
 }
 
 /** Fetches the summary. The state is unknown if the peer does not provide one. @param {AbortSignal} signal */
-export async function health(signal) {
+export function health(signal) {
+  return withDeadline(HEALTH_TIMEOUT, signal, readHealth);
+}
+
+/** @param {AbortSignal} signal */
+async function readHealth(signal) {
   const unsupported = unknownHealth('This peer does not report the health of the cluster.');
   try {
     /** @type {Health} */

@@ -2,9 +2,9 @@
 // The Overview view: health, problems, capacity and recent events.
 
 import { eventItems, nameEvents } from './activity.js';
-import { get, isAbort } from './api.js';
+import { get, isAbort, withDeadline } from './api.js';
 import { el, errorText, fact, fill, number, peerLink, poll, table, tile } from './dom.js';
-import { banner, buildOf, capacity, health, peerState, problemList, unknownHealth } from './health.js';
+import { HEALTH_TIMEOUT, banner, buildOf, capacity, health, peerState, problemList, unknownHealth } from './health.js';
 import { size } from './values.js';
 
 /** Number of events shown. */
@@ -25,15 +25,17 @@ export function overview(view) {
 
   poll(view, 5000, async () => {
     // An earlier state must not stay on the screen if the peer stops responding.
-    const found = await health(view.signal).catch((error) => {
+    const summary = health(view.signal).catch((error) => {
       if (isAbort(error)) throw error;
       return unknownHealth(errorText(error));
     });
-    /** @type {import('./types.js').Capacity | null} */
-    const space = await get('/health/capacity', view.signal).catch((error) => {
+    /** @type {Promise<import('./types.js').Capacity | null>} */
+    const figures = withDeadline(HEALTH_TIMEOUT, view.signal, (signal) => get('/health/capacity', signal)).catch((error) => {
       if (isAbort(error)) throw error;
       return null;
     });
+    const [found, space] = await Promise.all([summary, figures]);
+
     const { peers } = found;
     fill(state, banner(found));
     fill(problems, problemList(found.problems));
@@ -45,7 +47,7 @@ export function overview(view) {
     fill(total, fact('Raw', capacity(found)), fact('Usable', space?.peers ? usable(space) : 'unknown'));
     list.draw([...peers].sort((a, b) => a.name.localeCompare(b.name)), 'No figures are available.');
     fill(recent, eventItems(MAX_RECENT));
-    await nameEvents(MAX_RECENT, view.signal);
+    await withDeadline(HEALTH_TIMEOUT, view.signal, (signal) => nameEvents(MAX_RECENT, signal));
     fill(recent, eventItems(MAX_RECENT));
   });
 }

@@ -3,10 +3,10 @@
 
 import { hasScope, may, mayUnpin } from './about.js';
 import { Refused, Unreachable, get, isAbort, request } from './api.js';
-import { claimsOf, isKept, neededBy, removalWarning, visibleMetadata } from './claims.js';
+import { claimsOf, isKept, neededBy, visibleMetadata } from './claims.js';
 import { content } from './content.js';
 import { action, badge, copy, el, errorText, fact, fill, isBad, named, note, peerLink, renewing, short, sure, table, time } from './dom.js';
-import { UNPIN_EFFECT, editPin, moveReplica } from './edit.js';
+import { editPin, moveReplica, unpinEffects } from './edit.js';
 import { filesOf, labelOf, percentages } from './file-info.js';
 import { lastSearch } from './files.js';
 import { health } from './health.js';
@@ -111,7 +111,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   }
 
   async function remove() {
-    const text = `You are unpinning ${name ? `“${name}”` : cid} on all peers. ${await removalWarning([cid], signal)}${UNPIN_EFFECT}`;
+    const text = `You are unpinning ${name ? `“${name}”` : cid} on all peers. ${await unpinEffects([cid], signal)}`;
     if (!(await sure('Unpin this?', text, 'Unpin'))) return;
     // A refresh clears the name as soon as the pin is removed.
     const removed = { cid, name };

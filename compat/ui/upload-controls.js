@@ -59,7 +59,7 @@ export function uploadReport(signal, isBrief) {
     el('code', {}, 'ipfs-cluster-ctl add'), '. ', el('a', { href: '#/add' }, 'Change the import options'));
   // A page cannot see what the browser omits. Chromium's file chooser even skips a directory if it meets a link to it first.
   const omitted = el('p', {}, el('strong', {}, 'An uploaded folder may be incomplete. '),
-    'Browsers leave out empty folders and symbolic links, and sometimes the folder that a link points to. To store them, use ',
+    'Browsers leave out empty folders and symbolic links, and sometimes the folder that a link points to, or files whose names are not UTF-8. To store them, use ',
     el('code', {}, 'ipfs-cluster-ctl add -r'), '.');
   const skippedNames = el('span');
   const skipped = el('p', { role: 'status' }, skippedNames, ' To upload hidden files, select “Include hidden files”',

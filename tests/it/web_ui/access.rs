@@ -97,7 +97,7 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn guest_opens_and_downloads_her_upload() {
+async fn guest_opens_downloads_and_unpins_her_upload() {
     let Some(mut browser) = Browser::start() else {
         return;
     };
@@ -128,4 +128,12 @@ async fn guest_opens_and_downloads_her_upload() {
 
     browser.wait_for("chapter one");
     assert!(browser.text().contains("Download") && browser.text().contains("thesis.txt"));
+
+    browser.go("#/files");
+    browser.wait("document.querySelector('tbody input').click() === undefined");
+    browser.press("Unpin selected");
+    browser.wait_for("This cannot be undone.");
+    browser.eval("document.getElementById('question-yes').click()");
+    browser.wait_for("Unpinned 1 of 1 pins.");
+    assert!(!browser.text().contains("Undo"));
 }

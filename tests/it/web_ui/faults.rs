@@ -267,3 +267,34 @@ fn browser_cid(n: usize) -> String {
     let text = cid(n).to_string();
     format!("{}…{}", &text[..8], &text[text.len() - 6..])
 }
+
+/// Shortens the deadlines, and leaves every request without a response once `isSilent` is set.
+const SILENCE: &str = "{
+    const { fetch, setTimeout } = window;
+    window.setTimeout = (run, ms) => setTimeout(run, ms >= 20000 ? ms / 10 : ms);
+    window.fetch = (url, options) => !window.isSilent ? fetch(url, options)
+        : new Promise((_, fail) => {
+            options.signal?.addEventListener('abort', () => fail(options.signal.reason));
+        });
+}";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_peer_is_shown_as_neither_healthy_nor_live() {
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let fake = FakeCluster::new();
+    let summary = serde_json::json!({ "state": "healthy" });
+    fake.set_health_summary(serde_json::from_value(summary).unwrap());
+    let (address, _serving) = served(&fake, HttpApi::rest()).await;
+
+    let script = serde_json::json!({ "source": SILENCE });
+    browser.call("Page.addScriptToEvaluateOnNewDocument", script);
+    browser.open(&format!("{address}/ui/"));
+    browser.wait_for("Healthy");
+    browser.wait_for("Live");
+
+    browser.eval("window.isSilent = true");
+    browser.wait_for("Health unknown");
+    browser.wait_for("Not connected");
+}

@@ -321,6 +321,32 @@ async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
     demo.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn list_and_unpin_dialogs_name_all_files_that_share_a_pin() {
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
+    let [cid, _] = ["scan.txt", "contract.txt"].map(|name| {
+        let path = write(dir.path(), name, "signed");
+        ctl(&demo, &["add", "-Q", "--wait", path.to_str().unwrap()])
+    });
+    let warning = "“scan.txt” and “contract.txt” have the same content";
+
+    browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
+    browser.wait_for("also contract.txt");
+    browser.eval("document.querySelector('tbody input').click()");
+    browser.press("Unpin selected");
+    browser.wait_for(warning);
+    browser.press("Cancel");
+
+    browser.go(&format!("#/pin/{cid}"));
+    browser.wait_for("signed");
+    browser.press("Unpin");
+    browser.wait_for(warning);
+}
+
 /// Drops a file on the list with each import option, and compares its CIDs with those that ctl
 /// gives it.
 fn upload_with_both_import_options(browser: &mut Browser, demo: &Demo, file: &Path) {
