@@ -97,7 +97,7 @@ impl RestClient {
             if counts_replicas && may_be_over {
                 let counts = self.replica_counts(&[wait.cid], Purpose::Report).await?;
                 match counts.as_deref() {
-                    Some([count]) => verdict = is_stored(&wait, count),
+                    Some([count]) => verdict = is_stored(&wait, &without_refused(count, &status)),
                     Some(_) => verdict = Ok(false),
                     // The peer cannot count replicas, so the statuses decide.
                     None => counts_replicas = false,
@@ -135,6 +135,21 @@ fn has_stale_error(wait: &Wait, status: &GlobalPinInfo, began_at: Time) -> bool 
             }
             _ => false,
         })
+}
+
+/// Corrects a count for the peers whose lower Go cluster lists the CID, but has not carried out
+/// their request to pin it.
+fn without_refused(count: &ReplicaCount, status: &GlobalPinInfo) -> ReplicaCount {
+    let mut count = count.clone();
+    for peer in &mut count.lacking {
+        let row = status.peer_map.get(&peer.peer.to_string());
+        let has_failed = row.is_some_and(|row| row.status == TrackerStatus::PIN_ERROR);
+        if has_failed && peer.status == TrackerStatus::PINNED {
+            peer.status = TrackerStatus::PIN_ERROR;
+            count.unobserved = count.unobserved.saturating_sub(1);
+        }
+    }
+    count
 }
 
 /// Returns whether enough replicas count. Fails if too few peers are still trying.

@@ -156,7 +156,8 @@ impl Client {
             .pin_ls_cid(from, depth)
             .await
             .is_ok_and(|status| status.is_pinned(-1));
-        if !has_older_pin {
+        // A Go cluster would copy the options of the older pin, such as another user's expiry.
+        if !has_older_pin || self.is_go_cluster() {
             return Ok(false);
         }
 

@@ -89,6 +89,10 @@ pub const LOWER_OBSERVED_PREFIX: &[u8] = b"lower/observed/";
 /// Value: empty.
 pub const LOWER_PINS_ADOPTED: &[u8] = b"lower/adopted";
 
+/// Tracker: present while a lower Rust cluster has this peer's claim on all its confirmed pins.
+/// Value: empty.
+pub const LOWER_PINS_CLAIMED: &[u8] = b"lower/claimed";
+
 /// Tracker: where this database's own history begins. Value: the time of its first start in Unix
 /// seconds (`i64`). It is written when the first synchronisation ends.
 pub const TRACKER_HISTORY_START: &[u8] = b"tracker history";

@@ -4,6 +4,8 @@
 //! embedded node. A Go cluster says nothing about content, so its pins are read through its proxy
 //! before they count as evidence.
 
+mod claims;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +18,7 @@ use store::{Table, kv, meta};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
+use self::claims::Claims;
 use super::status::LISTED_TYPES;
 use super::{Error, Shared};
 
@@ -46,11 +49,14 @@ pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
         );
     }
 
+    let mut claims = Claims::new(had_pins);
     let mut watch = GoWatch::new();
     loop {
         while !shared.ipfs.is_cluster() {
             shared.ipfs.kind_changed().await;
         }
+
+        claims.update(&shared).await;
 
         let began = Instant::now();
         let checked = if shared.ipfs.is_go_cluster() {
