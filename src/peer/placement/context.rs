@@ -29,6 +29,7 @@ use super::moves::Moves;
 use super::privacy::MemberPrivacy;
 use super::probe::{BATCH_TIMEOUT, Probe, STATUS_TIMEOUT};
 use super::reports::Reports;
+use super::safeguards::Safeguards;
 use super::sizes::{Failure, SizeError, query_json};
 use super::statements::Statements;
 use super::view::{ClusterView, PeerView};
@@ -66,6 +67,7 @@ pub(super) struct Context {
     pub(super) privacy: MemberPrivacy,
     pub(super) probe: Probe,
     pub(super) batches: Batches,
+    pub(super) safeguards: Safeguards,
     pub(super) directives: Directives,
     pub(super) statements: Statements,
     pub(super) introductions: Introductions,
@@ -243,7 +245,11 @@ impl Context {
             return unknown(OFFLINE);
         }
         if peer != self.peer {
-            return self.probe.replicas(peer, cids).await;
+            let mut replicas = self.probe.replicas(peer, cids).await;
+            for (cid, evidence) in cids.iter().zip(&mut replicas) {
+                self.safeguards.correct(peer, *cid, evidence);
+            }
+            return replicas;
         }
 
         let limit = if cids.len() > 1 {
@@ -311,10 +317,32 @@ impl Context {
         let command = Query::Verify(*cid).to_command();
         match tokio::time::timeout(STATUS_TIMEOUT, query_json(self, peer, &command)).await {
             Ok(Ok(verification)) => verification,
-            Ok(Err(Failure::Unsupported)) => self.probe.holds(peer, cid).await,
+            Ok(Err(Failure::Unsupported)) => self.verify_without_query(peer, cid).await,
             Ok(Err(cause)) => Verification::failed(cause),
             Err(_elapsed) => Verification::failed(rpc::Error::Deadline(STATUS_TIMEOUT)),
         }
+    }
+
+    /// Verifies the replica of a Go peer, an older peer or a follower, as far as that is possible.
+    async fn verify_without_query(&self, peer: PeerId, cid: &Cid) -> Verification {
+        let answer = self.probe.holds(peer, cid).await;
+        // An untrusted peer could send an endless export.
+        let can_export = !self.is_go_peer(&peer) && self.consensus.is_trusted(&peer);
+        if answer != Verification::Whole || !can_export {
+            return answer;
+        }
+
+        match self.consensus.pinset().get(cid) {
+            Ok(Some(pin)) => self.safeguards.hash_replica(peer, pin).await,
+            Ok(None) => Verification::NotStored,
+            Err(cause) => Verification::failed(cause),
+        }
+    }
+
+    /// Returns whether a peer that has been asked about its replicas has turned out to run Go, so
+    /// that nobody can read them.
+    pub(super) fn is_go_peer(&self, peer: &PeerId) -> bool {
+        self.probe.has_rejected(peer) && !self.network.speaks(peer, wire::tokens::PROTOCOL)
     }
 
     /// Identifies this peer's lower Go cluster by the markers that members have pinned there.

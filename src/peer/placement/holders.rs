@@ -45,6 +45,33 @@ impl Holders {
         holders
     }
 
+    /// If only replicas on Go peers are `chosen` to stay, exchanges one for a replica that can be
+    /// verified. The peers that the user has `named` stay, and so does the number of zones.
+    pub(crate) fn keep_verifiable(&self, chosen: &mut [PeerId], named: &[PeerId]) {
+        let context = &self.context;
+        if !chosen
+            .iter()
+            .all(|peer| self.pinned.contains(peer) && context.is_go_peer(peer))
+        {
+            return;
+        }
+
+        let view = context.view();
+        let verifiable = self.pinned.iter().find(|peer| {
+            !context.is_go_peer(peer) && context.is_trusted(peer) && view.peer(peer).is_target()
+        });
+        let Some(verifiable) = verifiable.filter(|peer| !view.has_twin_among(peer, chosen)) else {
+            return;
+        };
+
+        let shares_zone = |peer: &PeerId| view.peer(peer).zone == view.peer(verifiable).zone;
+        let adds_zone = !chosen.iter().any(shares_zone);
+        let may_go = |peer: &PeerId| !named.contains(peer) && (adds_zone || shares_zone(peer));
+        if let Some(at) = chosen.iter().rposition(may_go) {
+            chosen[at] = *verifiable;
+        }
+    }
+
     /// Returns the allocations that replace those of `existing`: the `chosen` peers, followed by
     /// the others whose copies the release rule does not let go. A Go peer unpins at once, so the
     /// rule is applied before the write.

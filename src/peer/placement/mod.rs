@@ -50,6 +50,7 @@ mod rebalance_plan;
 mod registry;
 mod replicas;
 mod reports;
+mod safeguards;
 mod scanner;
 mod service;
 mod sizes;

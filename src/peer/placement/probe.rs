@@ -24,6 +24,8 @@ pub(super) const BATCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a peer that lacks `PinTracker.Replicas` is asked for statuses instead, before that call
 /// is tried again.
 const FALLBACK_FOR: Duration = Duration::from_secs(60);
+/// How long such a peer is remembered. It outlasts any inquiry that began with its status.
+const REMEMBER_FOR: Duration = Duration::from_hours(24);
 /// Maximum number of concurrent status requests that replace one such call.
 const MAX_CONCURRENT_STATUSES: usize = 8;
 
@@ -87,10 +89,15 @@ impl Probe {
         self.call(peer, Call::Replicas, argument, limit).await
     }
 
+    /// Returns whether a peer has lately rejected `PinTracker.Replicas`.
+    pub(super) fn has_rejected(&self, peer: &PeerId) -> bool {
+        self.rejected_at.lock().contains_key(peer)
+    }
+
     /// Records that a peer lacks `PinTracker.Replicas`.
     fn note_rejection(&self, peer: PeerId) {
         let mut rejected_at = self.rejected_at.lock();
-        rejected_at.retain(|_, at| at.elapsed() < FALLBACK_FOR);
+        rejected_at.retain(|_, at| at.elapsed() < REMEMBER_FOR);
         rejected_at.insert(peer, Instant::now());
     }
 

@@ -40,6 +40,7 @@ use super::peer_commands::PeerCommands;
 use super::plan::Replication;
 use super::probe::Probe;
 use super::reports::{Report, Reports};
+use super::safeguards::Safeguards;
 use super::scanner::Scanner;
 use super::statements::{Acceptance, Statements};
 use super::view::ClusterView;
@@ -132,6 +133,7 @@ impl Placement {
 
         let context = Arc::new_cyclic(|context| Context {
             batches: Batches::new(context.clone()),
+            safeguards: Safeguards::new(ipfs.clone(), rpc.clone(), tasks.clone()),
             directives: Directives::load(db.clone(), peer),
             statements: Statements::load(db.clone(), peer),
             reports: Reports::new(peer, config.monitor_ping_interval.to_std(), monitor.clone()),
@@ -470,6 +472,15 @@ impl Placement {
         purpose: Purpose,
     ) -> BoxFuture<'a, Vec<ReplicaCount>> {
         Box::pin(super::replicas::count(&self.context, pins, purpose))
+    }
+
+    /// Asks each of `peers` about its replica of a CID. Concurrent questions share their requests.
+    pub(crate) fn evidence_of<'a>(
+        &'a self,
+        cid: Cid,
+        peers: &'a [PeerId],
+    ) -> BoxFuture<'a, Vec<(PeerId, wire::replicas::Evidence)>> {
+        Box::pin(self.context.batches.replicas(cid, peers))
     }
 
     /// Counts the replicas of an unsharded pin from the statuses of all members.

@@ -305,6 +305,22 @@ impl GoPeer {
         rows
     }
 
+    /// Serves `IPFSConnector.BlockStream`, for the blocks that a simulated daemon has exported.
+    async fn store(self, mut arguments: Arguments) -> Option<Outcome> {
+        while let Some(Ok(argument)) = arguments.next().await {
+            let block = wire::add::decode(&argument).unwrap();
+            if !block.data.starts_with(b"arg=") {
+                continue;
+            }
+
+            let command = format!("block/put?{}", String::from_utf8_lossy(&block.data));
+            if let Err(cause) = self.args.ipfs.run(&command).await {
+                return Some(Err(Failure::Method(cause.to_string())));
+            }
+        }
+        None
+    }
+
     async fn identity(&self) -> Outcome {
         Ok(wire::id::encode(&Id {
             id: Some(self.id()),
@@ -364,6 +380,11 @@ impl Handler for GoPeer {
         let this = self.clone();
         match call {
             Call::IdStream => async move { this.identity().await }.into_stream().boxed(),
+            Call::BlockStream => this
+                .store(arguments)
+                .map(stream::iter)
+                .flatten_stream()
+                .boxed(),
             Call::StatusAll => this
                 .rows(arguments)
                 .map(stream::iter)

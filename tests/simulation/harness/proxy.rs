@@ -62,6 +62,13 @@ impl Proxy {
                     .unwrap_or_else(|cause| error(&cause.message));
             }
             ("pin/add", Lower::Go) => peer.pin(Pin::new(cids[0])).await.map(drop),
+            ("pin/update", Lower::Go) => {
+                let mut pin = Pin::new(cids[1]);
+                if let Ok(old) = peer.allocation(cids[0]).await {
+                    pin.options = old.options;
+                }
+                peer.pin(pin).await.map(drop)
+            }
             ("pin/rm", Lower::Go) => peer.unpin(cids[0]).await.map(drop),
             ("pin/add", _) => api
                 .merge_pin(PinRequest::new(Pin::new(cids[0]), Requester::UpperCluster))

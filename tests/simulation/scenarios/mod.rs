@@ -8,6 +8,7 @@ mod drains;
 mod evidence;
 mod file_info;
 mod first_sync;
+mod go_peers;
 mod guests;
 mod handover;
 mod hardware;

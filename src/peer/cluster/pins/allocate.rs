@@ -77,7 +77,7 @@ impl PinAllocator {
         }
 
         let holders = Box::pin(self.placement.holders_among(existing, &current)).await;
-        let chosen = if was_everywhere {
+        let mut chosen = if was_everywhere {
             self.choose_after_everywhere(cid, options, &holders.pinned)?
         } else {
             // A peer in maintenance cannot report its replica, but counts unless there are too
@@ -91,6 +91,8 @@ impl PinAllocator {
             self.allocate(cid, &current, options, &counted)?
         };
 
+        let named = options.user_allocations.as_deref().unwrap_or_default();
+        holders.keep_verifiable(&mut chosen, named);
         Ok(Box::pin(holders.kept_after(existing, chosen)).await)
     }
 

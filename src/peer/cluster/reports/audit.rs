@@ -15,9 +15,11 @@ use net::rpc::Call;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use wire::orphan::Wanted;
+use wire::replicas::MAX_ASKED;
 use wire::statements::fingerprint;
 
 use super::status::StatusQueries;
+use super::unobserved::Doubts;
 use crate::cluster::handles::Handles;
 use crate::cluster::ipfs::orphans::Orphans;
 use crate::cluster::membership::members::{MemberClient, WaitBudget};
@@ -38,6 +40,7 @@ const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_milli
 struct Audit {
     auditor: Arc<Auditor>,
     missing: Vec<MissingPeer>,
+    doubts: Doubts,
     /// For each peer, the sorted fingerprints of the CIDs that its IPFS daemon pins although they
     /// are allocated to others.
     strays: HashMap<PeerId, Vec<u64>>,
@@ -80,11 +83,33 @@ impl Audit {
 
         Self {
             now: auditor.placement.slowest_clock(),
+            doubts: auditor.doubts().await,
             auditor,
             missing,
             strays,
             sharded: Mutex::default(),
         }
+    }
+
+    /// Lists every pin with its statuses, of which `pinned` stands for stored content.
+    fn pins(self: &Arc<Self>) -> Items<(Pin, GlobalPinInfo)> {
+        let pins = self.auditor.pins_with_statuses();
+        if self.doubts.is_empty() {
+            return pins;
+        }
+
+        let audit = Arc::clone(self);
+        let correct = move |(pin, mut info): (Pin, GlobalPinInfo)| {
+            let audit = Arc::clone(&audit);
+            async move {
+                audit
+                    .doubts
+                    .correct(&audit.auditor.placement, pin.cid, &mut info)
+                    .await;
+                Ok((pin, info))
+            }
+        };
+        pins.map_ok(correct).try_buffered(MAX_ASKED).boxed()
     }
 
     /// Builds the audit row of a pin. Returns `None` for the root of a sharded pin, whose row is
@@ -192,6 +217,7 @@ pub(crate) struct Auditor {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
+    ipfs: kubo::Client,
     sync: Arc<PinsetSync>,
     placement: Placement,
     members: Arc<MemberClient>,
@@ -214,6 +240,7 @@ impl Auditor {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
+            ipfs: handles.ipfs.clone(),
             sync: Arc::clone(&handles.sync),
             placement: handles.placement.clone(),
             members: Arc::clone(members),
@@ -233,7 +260,7 @@ impl Auditor {
 
         let rows = stream::once(Audit::begin(Arc::clone(self))).flat_map(|audit| {
             let audit = Arc::new(audit);
-            let pins = audit.auditor.pins_with_statuses();
+            let pins = audit.pins();
             let last = Arc::clone(&audit);
             let sharded = stream::once(async move {
                 let metas = std::mem::take(&mut *last.sharded.lock());
@@ -247,6 +274,22 @@ impl Auditor {
         });
         rows.try_filter(move |row| future::ready(includes_healthy || !row.is_sound()))
             .boxed()
+    }
+
+    /// Finds the members whose statuses are not enough for an audit.
+    async fn doubts(&self) -> Doubts {
+        let membership = self.placement.membership();
+        let mut others = Vec::new();
+        if !self.config.follower_mode {
+            others = membership.members();
+            others.retain(|peer| *peer != self.peer && membership.is_online(peer));
+        }
+
+        let mut doubts = Box::pin(Doubts::among(&self.members, others)).await;
+        if self.ipfs.is_go_cluster() {
+            doubts.add(self.peer);
+        }
+        doubts
     }
 
     /// Lists every pin of the pinset with its status on all members.

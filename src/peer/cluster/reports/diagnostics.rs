@@ -73,10 +73,14 @@ impl Diagnostics {
 
     /// Reports what this peer knows about a CID.
     pub(crate) async fn local_report(&self, cid: &Cid) -> Known {
-        let row = self.tracker.status(cid).await;
+        let mut row = self.tracker.status(cid).await;
         let status = row.short.status;
 
         let held = match status {
+            TrackerStatus::PINNED if self.ipfs.is_unobserved(cid) => {
+                row.short.error = kubo::UNOBSERVED.into();
+                None
+            }
             TrackerStatus::PINNED => Some(true),
             TrackerStatus::UNEXPECTEDLY_UNPINNED => Some(false),
             // Query the IPFS daemon, because the report also shows replicas on peers that the pin

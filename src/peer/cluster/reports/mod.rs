@@ -3,3 +3,4 @@
 pub(super) mod audit;
 pub(super) mod diagnostics;
 pub(super) mod status;
+mod unobserved;

@@ -234,9 +234,9 @@ impl Inquiry {
         self.ask_distrustful(context).await;
 
         let mut asked = Vec::new();
-        while let Some(peer) = self.next_verifier(&asked) {
+        while let Some(peer) = self.next_verifier(context, &asked) {
             asked.push(peer);
-            let verification = context.verify(peer, &self.pin.cid).await;
+            let verification = self.verification_by(context, peer).await;
             let is_reading = verification == Verification::StillReading;
 
             self.on_verification(peer, verification);
@@ -246,10 +246,30 @@ impl Inquiry {
         }
     }
 
-    fn next_verifier(&self, asked: &[PeerId]) -> Option<PeerId> {
+    /// Has a peer verify its replica. A Go peer cannot, so it is sent the blocks that this peer is
+    /// about to unpin.
+    async fn verification_by(&self, context: &Context, peer: PeerId) -> Verification {
+        let verification = context.verify(peer, &self.pin.cid).await;
+
+        let is_own_copy = |witness: &Witness| witness.peer == context.peer && !witness.is_allocated;
+        let is_handover = self.leaving.iter().any(is_own_copy);
+        if verification != Verification::Whole || !is_handover || !context.is_go_peer(&peer) {
+            return verification;
+        }
+
+        if let Err(refusal) = Box::pin(context.privacy.check_destination(peer)).await {
+            return Verification::failed(refusal);
+        }
+        Box::pin(context.safeguards.send_copy(peer, self.pin.clone())).await
+    }
+
+    /// Returns the next peer to ask. Go peers come last, because they only give their word.
+    fn next_verifier(&self, context: &Context, asked: &[PeerId]) -> Option<PeerId> {
         let verdict = self.verdict();
-        let mut verifiers = verdict.shortfall()?.unverified.iter().copied();
-        verifiers.find(|peer| !asked.contains(peer))
+        let verifiers = verdict.shortfall()?.unverified.iter().copied();
+        verifiers
+            .filter(|peer| !asked.contains(peer))
+            .min_by_key(|peer| context.is_go_peer(peer))
     }
 
     fn on_verification(&mut self, peer: PeerId, verification: Verification) {

@@ -162,11 +162,21 @@ impl Api {
                 body(200, String::new())
             }
             "repo/verify" => verify_repository(&mut daemon.repo, command.has("drop=true")),
+            "block/put" if command.args.len() == 2 => {
+                let block = Blocks::only(command.args[1].parse().unwrap());
+                if !daemon.repo.present(dag).contains(block) {
+                    if let Some(refusal) = daemon.refusal {
+                        return error(refusal);
+                    }
+                    daemon.store(&dag.into(), block);
+                }
+                body(200, String::new())
+            }
             // The block of a storage probe is not kept, because the request's body is not passed.
             "block/put" => daemon
                 .refusal
                 .map_or_else(|| body(200, String::new()), error),
-            "dag/export" => car_of(Blocks::NONE, Blocks::NONE),
+            "dag/export" => car_of(dag, Blocks::NONE, Blocks::NONE),
             "pin/ls" => list_pins(&daemon.repo, &command.args, command.has("type=recursive")),
             "pin/verify" => list_pins(&daemon.repo, &[], true),
             "pin/rm" => match daemon.repo.pins.remove(dag) {

@@ -78,7 +78,7 @@ impl Walk {
         } else {
             self.record(|usage| usage.failed_read_at = Some(Instant::now()));
         }
-        car_of(self.shape.blocks(), corrupt)
+        car_of(&self.dag, self.shape.blocks(), corrupt)
     }
 
     /// Reads the blocks in order, and returns whether all were present.
@@ -270,13 +270,15 @@ impl Drop for Walk {
 }
 
 /// Returns a CAR file with one made-up block for each of `blocks`. The `corrupt` ones are empty.
-pub(super) fn car_of(blocks: Blocks, corrupt: Blocks) -> Response {
+pub(super) fn car_of(dag: &str, blocks: Blocks, corrupt: Blocks) -> Response {
     let mut car = Vec::new();
     ipld::car::put_section(&mut car, &ipld::car::header(&[]), &[]);
 
-    let data = b"block";
-    let cid = wire::crdt_pb::node_cid(data).to_bytes();
     for n in 0..blocks.len() {
+        // A block consists of the arguments with which `block/put` stores it.
+        let arguments = format!("arg={dag}&arg={n}");
+        let data = arguments.as_bytes();
+        let cid = wire::crdt_pb::node_cid(data).to_bytes();
         let is_corrupt = corrupt.contains(Blocks::only(n));
         ipld::car::put_section(&mut car, &cid, if is_corrupt { b"" } else { data });
     }

@@ -301,7 +301,9 @@ fn replicas_line(why: &Why, pin: &Pin) -> String {
 }
 
 fn is_held(peer: &WhyPeer) -> bool {
-    peer.status == TrackerStatus::PINNED || peer.held == Some(true)
+    // A peer above a Go cluster reports `pinned` with a message until it has seen the content.
+    let is_confirmed = peer.status == TrackerStatus::PINNED && peer.error.is_empty();
+    peer.held.unwrap_or(is_confirmed)
 }
 
 fn name(peer: &WhyPeer, view: &View) -> String {
@@ -619,6 +621,7 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
     };
 
     match peer.status {
+        TrackerStatus::PINNED => format!("run status {} in its lower cluster", pin.cid),
         TrackerStatus::PIN_QUEUED => {
             format!("is queued; in the shell: watch status {cid} --until pinned")
         }

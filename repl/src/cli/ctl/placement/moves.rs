@@ -7,6 +7,7 @@ use cluster_types::go::size;
 use cluster_types::go::time::Time;
 use cluster_types::{Drain, MoveProgress, PinMove};
 
+use super::go_peers;
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
@@ -149,7 +150,11 @@ pub(crate) async fn cancel(request: &Request<'_>, output: &mut Output<'_>) -> Re
 
 /// Runs the `peers drain` command.
 pub(crate) async fn drain(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    output.show(&request.client.drain(&peer(request, 0)?, None).await?)
+    let peer = peer(request, 0)?;
+    output.show(&request.client.drain(&peer, None).await?)?;
+
+    go_peers::warn(request, &peer, output).await;
+    Ok(())
 }
 
 /// Runs the `peers undrain` command.
@@ -161,7 +166,10 @@ pub(crate) async fn undrain(request: &Request<'_>) -> Result<(), Failure> {
 pub(crate) async fn replace(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let old = peer(request, 0)?;
     let new = peer(request, 1)?;
-    output.show(&request.client.drain(&old, Some(&new)).await?)
+    output.show(&request.client.drain(&old, Some(&new)).await?)?;
+
+    go_peers::warn(request, &old, output).await;
+    Ok(())
 }
 
 /// Runs the `pin move` command.
