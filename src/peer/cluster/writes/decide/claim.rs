@@ -192,6 +192,10 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
         let mut copy = copy_of(from, &pin, party, facts.now)?;
         if party.is_client() {
             keep_stronger_options(claiming, &pin.options, &mut copy);
+            // The old pin only awaits its removal, and must not take the new one with it.
+            if copy.is_expired_at(facts.now) {
+                copy.options.expire_at = Time::ZERO;
+            }
         }
 
         pin.options.pin_update = None;

@@ -594,3 +594,24 @@ fn token_with_the_scope_own_cannot_test_for_the_mark_of_another_party() {
         assert_eq!(request.authorise(existing).unwrap_err().status(), 403);
     }
 }
+
+#[test]
+fn update_inherits_only_an_expiry_that_has_not_passed() {
+    let old = pin("replication=1&expire-in=2h");
+    for (hours_later, expected) in [(1, old.options.expire_at), (3, Time::ZERO)] {
+        for options in [Options::Replace, Options::Merge] {
+            let facts = Facts {
+                existing: None,
+                updated: Some(&old),
+                guests: &[],
+                shards: ShardState::Stored,
+                default_factors: (2, 2),
+                peername: "a",
+                now: Time::now().add(Duration::from_hours(hours_later)),
+            };
+            let request = Request::claim(Party::users(), pin(""), options);
+            let (new, _) = decide(&request, facts).unwrap();
+            assert_eq!(new.options.expire_at, expected);
+        }
+    }
+}
