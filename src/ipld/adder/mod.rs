@@ -59,7 +59,7 @@ pub use self::directory::{DirectoryEntry, directory_of};
 pub use self::host::{Batch, Guard, Hold, Host};
 pub use self::import::{Shape, import, import_shaped, import_with, memory_of};
 pub use self::root_finder::RootFinder;
-pub use self::shard_dag::{MAX_INDEX_LINKS, shard_links};
+pub use self::shard_dag::{MAX_INDEX_LINKS, index_nodes, leaf_pin, shard_links};
 pub use self::temp_pin::TempPinBuilder;
 pub use crate::hash::digest;
 use crate::{cids, hamt};

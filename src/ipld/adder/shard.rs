@@ -25,7 +25,7 @@ use tracing::{debug, info};
 
 use super::completeness::Completeness;
 use super::placement::{Allocated, SinkArgs};
-use super::shard_dag::Index;
+use super::shard_dag::{Index, leaf_pin};
 use super::transfer::Transfer;
 use super::{Error, Guard};
 
@@ -272,6 +272,10 @@ impl Sharded {
         } = sharded;
         let n_shards = shards.len();
         let (cluster_dag, nodes) = shards.into_nodes();
+        for leaf in nodes.iter().skip(1) {
+            self.pin_leaf(leaf).await?;
+        }
+
         let mut transfer = self.args.transfer(vec![self.args.host.local_peer()]);
         let guard = self.write(&mut transfer, cluster_dag, nodes).await?;
 
@@ -314,6 +318,19 @@ impl Sharded {
              cluster DAG {cluster_dag}"
         );
         Ok(())
+    }
+
+    /// Writes and pins a leaf of a cluster DAG, whose own pin keeps only its root node.
+    async fn pin_leaf(&self, leaf: &Block) -> Result<(), Error> {
+        let pin = leaf_pin(&leaf.cid);
+        let block = Block {
+            cid: pin.cid,
+            ..leaf.clone()
+        };
+
+        let mut transfer = self.args.transfer(vec![self.args.host.local_peer()]);
+        let guard = self.write(&mut transfer, pin.cid, vec![block]).await?;
+        self.pin(pin, guard).await
     }
 
     /// Sends the index nodes of `pin` and waits for the transfer to finish. Protects the sent

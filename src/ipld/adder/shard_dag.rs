@@ -7,7 +7,8 @@
 //! Links are encoded as they are added. Each takes 41 to 83 bytes, and at most 49 with SHA-256.
 
 use bytes::Bytes;
-use cluster_types::{Block, Cid};
+use cluster_types::go::time::Time;
+use cluster_types::{Block, Cid, Pin, PinOptions, PinType};
 use multihash_codetable::{Code, MultihashDigest};
 
 use super::decode;
@@ -100,6 +101,34 @@ impl Entries {
             data: Bytes::from(node),
             is_spare: false,
         }
+    }
+}
+
+/// Returns the root CID of the index of `links`, and all its nodes, root first.
+pub fn index_nodes(links: &[Cid]) -> (Cid, Vec<Block>) {
+    let mut index = Index::default();
+    for link in links {
+        index.push(link);
+    }
+    index.into_nodes()
+}
+
+/// Returns the pin that keeps a leaf of a cluster DAG on every peer.
+///
+/// It names the block by a raw CID, so that no daemon follows its links. Older peers would also
+/// take a leaf that is pinned by its own CID for a shard, and would release the real shards.
+pub fn leaf_pin(leaf: &Cid) -> Pin {
+    let mut options = PinOptions {
+        name: "clusterDAG-leaf".into(),
+        ..PinOptions::default()
+    };
+    options.set_factors((-1, -1));
+
+    Pin {
+        pin_type: PinType::Shard,
+        max_depth: 1,
+        timestamp: Time::now(),
+        ..Pin::with_options(Cid::new_v1(crate::RAW, *leaf.hash()), options)
     }
 }
 

@@ -20,4 +20,5 @@ mod parties;
 mod received_blocks;
 mod repair;
 mod scale;
+mod shards;
 mod undo;

@@ -1,6 +1,6 @@
 //! Makes the parts of sharded pins follow from their roots, after partitions, kills and the writes
-//! of other implementations. A root gets its missing parts back, and parts without a root are
-//! released.
+//! of other implementations. A root gets its missing parts back, its shards get its replication
+//! factors, and parts without a root are released.
 //!
 //! A root and its parts are separate writes, which arrive one by one and in any order. So the
 //! keeper acts only on what it has found in two consecutive passes, and only while its pinset is
@@ -17,6 +17,7 @@ use cluster_types::go::time::Time;
 use cluster_types::{Cid, Party, PartyKind, Pin, PinType, PinTypes};
 use custody::Intent;
 use futures::TryStreamExt as _;
+use ipld::adder::leaf_pin;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use store::{Kv, kv};
@@ -27,6 +28,7 @@ use tracing::{info, warn};
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::pins::parts;
+use crate::cluster::pins::sharded::{Layout, is_leaf_pin};
 use crate::cluster::uploads::running::RunningUploads;
 use crate::cluster::writes::{Change, PinWriter, Request, UPLOAD_LIFETIME};
 use crate::pinset_sync::PinsetSync;
@@ -45,6 +47,10 @@ const IDLE_FACTOR: u32 = 10;
 /// have shown whether a clock is wrong.
 const CLOCK_CHECK_TIME: Duration = Duration::from_mins(10);
 
+/// How long the number of a root's weak shards must stay the same before they are raised. An edit
+/// that lowers the factors writes the shards first, and must not be undone.
+const EDIT_SETTLE_TIME: Duration = Duration::from_secs(30);
+
 /// What one pass has found.
 #[derive(Default)]
 struct Findings {
@@ -54,6 +60,12 @@ struct Findings {
     abandoned: BTreeSet<Cid>,
     /// The parts without a root that look too old for a running upload, and since when they do.
     old_since: BTreeMap<Cid, Instant>,
+    /// The roots whose list of shards cannot be read.
+    unreadable: BTreeSet<Cid>,
+    /// For each root, how many shards ask for fewer replicas than it does, and since when.
+    weak: BTreeMap<Cid, (usize, Instant)>,
+    /// The leaves of the roots' cluster DAGs, which older peers pin as shards by mistake.
+    leaves: BTreeSet<Cid>,
     /// Whether anything may change without a write, such as a root that cannot be read yet.
     is_waiting: bool,
 }
@@ -79,6 +91,8 @@ pub(crate) struct ShardKeeper {
     /// The roots whose shards are not known to contain their DAG. The lock is never held across an
     /// await.
     broken: Mutex<BTreeSet<Cid>>,
+    /// The sharded pins of the last pass. The lock is never held across an await.
+    roots: Mutex<BTreeSet<Cid>>,
     changed: Notify,
 }
 
@@ -99,6 +113,7 @@ impl ShardKeeper {
             uploads: Arc::clone(uploads),
             has_sharded_pins: AtomicBool::new(true),
             broken: Mutex::default(),
+            roots: Mutex::default(),
             changed: Notify::new(),
         });
 
@@ -111,7 +126,7 @@ impl ShardKeeper {
     /// Records that any member has written a pin. `None` means that many pins may have changed.
     pub(crate) fn on_pinned(&self, pin: Option<&Pin>) {
         let is_relevant = pin.is_none_or(|pin| {
-            pin.pin_type != PinType::Data || self.broken.lock().contains(&pin.cid)
+            pin.pin_type != PinType::Data || self.roots.lock().contains(&pin.cid)
         });
         if is_relevant {
             self.has_sharded_pins.store(true, Ordering::Relaxed);
@@ -187,24 +202,32 @@ impl ShardKeeper {
             }
         }
         self.broken.lock().retain(|cid| roots.contains(cid));
+        *self.roots.lock() = roots.iter().copied().collect();
 
         let mut found = Findings::default();
-        let mut are_all_read = true;
         for root in roots {
             let Some(root) = self.writer.reader.get_local(&root)? else {
                 continue;
             };
 
-            let parts = self.writer.shards.parts_of(&root).await;
-            are_all_read &= parts.is_ok();
-            let parts = parts.unwrap_or_else(|_| root.reference.into_iter().collect());
+            let Ok(layout) = self.writer.shards.layout_of(&root).await else {
+                found.unreadable.insert(root.cid);
+                let index = root.reference.into_iter().collect();
+                self.complete(&root, index, before, &mut found).await?;
+                continue;
+            };
+
+            let parts = layout.parts();
             for cid in &parts {
                 unused.remove(cid);
             }
+            self.store_leaves(&layout, &mut found).await?;
             self.complete(&root, parts, before, &mut found).await?;
+            self.raise_factors(&root, before, &mut found).await?;
         }
 
         // A root that cannot be read may need any shard.
+        let are_all_read = found.unreadable.is_empty();
         found.is_waiting |= !are_all_read;
         if are_all_read && self.may_write {
             self.release(&unused, before, &mut found).await?;
@@ -214,6 +237,72 @@ impl ShardKeeper {
 
     async fn may_act(&self) -> bool {
         self.may_write && self.sync.is_synced() && self.consensus.is_caught_up().await
+    }
+
+    /// Gives the local daemon the leaves of a cluster DAG, unless each has a replica.
+    async fn store_leaves(&self, layout: &Layout, found: &mut Findings) -> Result<()> {
+        found.leaves.extend(&layout.leaves);
+        for leaf in &layout.leaves {
+            if self.is_stored(&leaf_pin(leaf).cid).await? {
+                continue;
+            }
+
+            found.is_waiting = true;
+            if let Err(cause) = self.writer.shards.store_nodes(layout).await {
+                warn!(target: "cluster", "storing the list of shards {leaf}: {cause}");
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    async fn is_stored(&self, cid: &Cid) -> Result<bool> {
+        match self.writer.reader.get_local(cid)? {
+            Some(pin) => Ok(self.writer.replicas.is_stored(&pin).await),
+            None => Ok(false),
+        }
+    }
+
+    /// Raises the factors of the shards that ask for fewer replicas than their root.
+    async fn raise_factors(
+        &self,
+        root: &Pin,
+        before: &Findings,
+        found: &mut Findings,
+    ) -> Result<()> {
+        let n_weak = parts::count_weak(&self.writer, root).await?;
+        if n_weak == 0 {
+            return Ok(());
+        }
+
+        let since = match before.weak.get(&root.cid) {
+            Some((n_before, since)) if *n_before == n_weak => *since,
+            _ => Instant::now(),
+        };
+        found.weak.insert(root.cid, (n_weak, since));
+        found.is_waiting = true;
+        if since.elapsed() < EDIT_SETTLE_TIME || !self.may_act().await {
+            return Ok(());
+        }
+
+        if let Some(root) = self.writer.reader.get_fresh(&root.cid).await?
+            && root.pin_type == PinType::Meta
+        {
+            info!(target: "cluster", "raising the factors of {n_weak} shards of {}", root.cid);
+            parts::raise(&self.writer, &root).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the shards of a root stay unknown although its cluster DAG has a replica, so
+    /// that no other pin may show the fault.
+    async fn lacks_list(&self, root: &Pin, before: &Findings, found: &Findings) -> Result<bool> {
+        let stays_unreadable =
+            before.unreadable.contains(&root.cid) && found.unreadable.contains(&root.cid);
+        match root.reference {
+            Some(index) if stays_unreadable => self.is_stored(&index).await,
+            _ => Ok(false),
+        }
     }
 
     /// Gives a root its missing parts back, and records whether it is broken.
@@ -234,13 +323,16 @@ impl ShardKeeper {
         found.missing.extend(&parts);
 
         let was_broken = self.broken.lock().contains(&root.cid);
-        let has_root = if parts.is_empty() {
+        // The leaves can be made again from the list of shards.
+        let has_all_parts = parts.iter().all(is_leaf_pin);
+        let has_root = if has_all_parts && !found.unreadable.contains(&root.cid) {
             shards.contain_root(root).await.ok()
         } else {
             None
         };
 
-        let is_broken = !parts.is_empty()
+        let is_broken = !has_all_parts
+            || self.lacks_list(root, before, found).await?
             || has_root == Some(false)
             || was_broken && !replicas.is_stored(root).await;
         found.is_waiting |= has_root.is_none() || is_broken && has_root == Some(true);
@@ -288,7 +380,7 @@ impl ShardKeeper {
                 Some(at) => Some(*at),
                 None => self.removed_at(*cid).await?,
             };
-            let mut is_abandoned = !killed.is_empty();
+            let mut is_abandoned = !killed.is_empty() || found.leaves.contains(cid);
             if now >= part.timestamp.add(UPLOAD_LIFETIME) {
                 let since = before.old_since.get(cid).copied();
                 let since = since.unwrap_or_else(Instant::now);
@@ -336,7 +428,7 @@ impl ShardKeeper {
         );
         info!(
             target: "cluster",
-            "releasing {} parts of sharded pins that have no root",
+            "releasing up to {} parts that no sharded pin lists",
             due.len()
         );
         parts::remove_unused(&self.writer, due).await
@@ -355,13 +447,24 @@ impl ShardKeeper {
             let Some(at) = self.root_ended_at(&index).await? else {
                 continue;
             };
-            let parts = match self.writer.shards.shards_in(*cid).await {
-                Ok(shards) => shards.iter().chain([cid]).copied().collect(),
+            let parts = match self.writer.shards.layout(*cid).await {
+                Ok(layout) => layout.parts(),
+                Err(_) if !self.has_shard_among(unused)? => vec![*cid],
                 Err(_) => self.lost_shards_of(&index, unused).await?,
             };
             ended_at.extend(parts.into_iter().map(|part| (part, at)));
         }
         Ok(ended_at)
+    }
+
+    fn has_shard_among(&self, parts: &BTreeSet<Cid>) -> Result<bool> {
+        for cid in parts {
+            let part = self.writer.reader.get_local(cid)?;
+            if part.is_some_and(|part| part.pin_type == PinType::Shard) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns those of the `unused` shards that have no replica, and are not newer than a

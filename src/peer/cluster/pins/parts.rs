@@ -1,16 +1,21 @@
 //! Writes, changes and removes the parts of a sharded pin together with its root.
 //!
 //! The parts are written before the root and removed after it, so an interrupted request never
-//! leaves a root without its parts. A part stays while another sharded pin or a running upload
-//! needs it.
+//! leaves a root without its parts. A part stays while another pin or a running upload needs it.
+
+use std::collections::HashSet;
 
 use cluster_api::{ErrorKind, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
     Cid, Claim, Party, Pin, PinEdit, PinOptions, PinType, is_mark, larger_factors,
 };
+use custody::Intent;
+use futures::TryStreamExt as _;
+use ipld::adder::leaf_pin;
 use tracing::{info, warn};
 
+use super::sharded::{DERIVED_SHARD_SUFFIX, is_leaf_pin, unknown_shards};
 use crate::cluster::writes::{Change, PinWriter, Request, covers};
 
 /// The replication factors that the claims of a root need of its shards.
@@ -58,6 +63,20 @@ impl Replication {
         raised
     }
 
+    /// Like [`Self::raising`], but returns `None` if the shard asks for enough replicas.
+    fn raising_if_weak(&self, shard: &Pin, root: &Pin) -> Option<Self> {
+        let present = Self::of(shard);
+        let is_covered = |wanted| present.all().any(|factors| covers(factors, wanted));
+        if shard.pin_type != PinType::Shard || self.all().all(is_covered) {
+            return None;
+        }
+        Some(self.raising(shard, root)).filter(|raised| *raised != present)
+    }
+
+    fn all(&self) -> impl Iterator<Item = (i64, i64)> {
+        self.further.iter().copied().chain([self.lead])
+    }
+
     /// Returns the party that stands on a shard for the claim of `party` on its root.
     fn party_for(&self, party: &Party, root: &Pin) -> Option<Party> {
         let claims = root.claims();
@@ -84,9 +103,12 @@ pub(crate) async fn prepare(
 ) -> Result<()> {
     let change = &request.change;
     let mut edit = match change {
-        // The pin is no longer sharded, or an upload has written its parts itself.
         _ if now.pin_type != PinType::Meta => return Ok(()),
         Change::Claim(pin, _) if pin.reference == now.reference && !is_shared(now) => {
+            // An upload has written its parts itself, but the root may inherit other factors.
+            if pin.options.factors() != now.options.factors() {
+                raise(writer, now).await?;
+            }
             return Ok(());
         }
         Change::Edit(edit) => edit.clone(),
@@ -106,13 +128,59 @@ pub(crate) async fn prepare(
     edit_parts(writer, before, now, &edit, asker).await
 }
 
-/// Gives the shards of a restored root the claims that neither an archive nor the log of removed
-/// pins has kept.
+/// Gives the shards of a restored root its factors, and the claims that neither an archive nor the
+/// log of removed pins has kept.
 pub(crate) async fn complete_restored(writer: &PinWriter, root: &Pin) -> Result<()> {
-    if Replication::of(root).further.is_empty() {
+    if !Replication::of(root).further.is_empty() {
+        return edit_parts(writer, root, root, &edit_of_factors(), None).await;
+    }
+
+    // A root may be restored before its content. It has no replica until then.
+    if let Err(cause) = writer.shards.layout_of(root).await {
+        warn!(target: "cluster", "{}", unknown_shards(root, &cause).message);
         return Ok(());
     }
-    edit_parts(writer, root, root, &edit_of_factors(), None).await
+    raise(writer, root).await
+}
+
+/// Counts the shards that ask for fewer replicas than their root.
+pub(crate) async fn count_weak(writer: &PinWriter, root: &Pin) -> Result<usize> {
+    let wanted = Replication::of(root);
+    let mut n_weak = 0;
+    for cid in writer.shards.shards_of(root).await?.iter() {
+        if let Some(shard) = writer.reader.get_local(cid)?
+            && wanted.raising_if_weak(&shard, root).is_some()
+        {
+            n_weak += 1;
+        }
+    }
+    Ok(n_weak)
+}
+
+/// Makes each shard ask for at least as many replicas as its root.
+pub(crate) async fn raise(writer: &PinWriter, root: &Pin) -> Result<()> {
+    let wanted = Replication::of(root);
+    let shards = writer.shards.shards_of(root).await?;
+    for cid in shards.iter() {
+        let shard = writer.reader.get_submitted(cid).await?;
+        let Some(raised) = shard.and_then(|shard| wanted.raising_if_weak(&shard, root)) else {
+            continue;
+        };
+
+        let change = Change::EditPart {
+            edit: PinEdit {
+                replication_factor_min: Some(raised.lead.0),
+                replication_factor_max: Some(raised.lead.1),
+                ..PinEdit::default()
+            },
+            further: raised.further,
+            required: None,
+        };
+        writer
+            .apply(Request::new(*cid, Party::users(), change))
+            .await?;
+    }
+    Ok(())
 }
 
 fn is_shared(root: &Pin) -> bool {
@@ -157,8 +225,9 @@ async fn edit_parts(
     edit: &PinEdit,
     asker: Option<&Party>,
 ) -> Result<()> {
-    let parts = writer.shards.parts_of(now).await?;
-    let shared = writer.shards.used_parts(Some(before.cid)).await?;
+    let mut parts = writer.shards.parts_of(now).await?;
+    parts.retain(|part| !is_leaf_pin(part));
+    let shared = needed_among(writer, &parts, Some(before.cid)).await?;
     let changes_factors =
         edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
     let wanted = Replication::of(now);
@@ -214,12 +283,17 @@ pub(crate) async fn keep(writer: &PinWriter, root: &Pin, parts: Vec<Cid>) -> Res
 
 /// Returns the pin of a part as it follows from its root.
 fn part_of(root: &Pin, cid: Cid) -> Pin {
+    if is_leaf_pin(&cid) {
+        return leaf_pin(&cid);
+    }
+
     let is_index = root.reference == Some(cid);
-    let name = format!(
-        "{}-{}",
-        root.options.name,
-        if is_index { "clusterDAG" } else { "shard" }
-    );
+    let suffix = if is_index {
+        "-clusterDAG"
+    } else {
+        DERIVED_SHARD_SUFFIX
+    };
+    let name = format!("{}{suffix}", root.options.name);
     let mut options = PinOptions {
         name,
         ..PinOptions::default()
@@ -273,11 +347,14 @@ pub(crate) async fn remove_unused(writer: &PinWriter, parts: Vec<Cid>) -> Result
     // An upload writes its meta pin before it releases its parts. So a part that has no such claim
     // now is either found below, or is claimed later and then differs from what was read.
     let parts = read_parts(writer, parts).await?;
-    let used = writer.shards.used_parts(None).await?;
+    let cids: Vec<Cid> = parts.iter().map(|part| part.cid).collect();
+    let needed = needed_among(writer, &cids, None).await?;
+    if !needed.is_empty() {
+        info!(target: "cluster", "{} parts stay, because another pin needs them", needed.len());
+    }
 
     for part in parts {
-        if used.contains(&part.cid) {
-            info!(target: "cluster", "{} stays: it is a shard of another pin too", part.cid);
+        if needed.contains(&part.cid) {
             continue;
         }
 
@@ -289,6 +366,59 @@ pub(crate) async fn remove_unused(writer: &PinWriter, parts: Vec<Cid>) -> Result
         }
     }
     Ok(())
+}
+
+/// Returns those of `parts` that a root other than `except` needs. A sharded pin needs what it
+/// lists. Any pin needs its [`sources`] until the release rule lets it supersede them.
+async fn needed_among(
+    writer: &PinWriter,
+    parts: &[Cid],
+    except: Option<Cid>,
+) -> Result<HashSet<Cid>> {
+    let listed = writer.shards.listed_parts(except).await?;
+    let (mut needed, unlisted): (HashSet<Cid>, HashSet<Cid>) =
+        parts.iter().partition(|part| listed.contains(*part));
+
+    let mut indexes = writer.shards.indexes();
+    while let Some(index) = indexes.try_next().await? {
+        let Some(root) = index.reference.filter(|root| Some(*root) != except) else {
+            continue;
+        };
+        let Some(root) = writer.reader.get_local(&root)? else {
+            continue;
+        };
+
+        let mut sources = sources(writer, &root, index.cid).await;
+        if let Ok(sources) = &mut sources {
+            sources.retain(|part| unlisted.contains(part));
+            if sources.is_empty() {
+                continue;
+            }
+        }
+        if !writer
+            .replicas
+            .suffice(&root, Intent::Supersede, None)
+            .await
+        {
+            needed.extend(sources.map_err(|cause| unknown_shards(&root, &cause))?);
+        }
+    }
+    Ok(needed)
+}
+
+/// Returns the pins below the cluster DAG `index` that are no parts of its `root`, but may have the
+/// only copy of the content.
+async fn sources(writer: &PinWriter, root: &Pin, index: Cid) -> Result<Vec<Cid>> {
+    match root.pin_type {
+        // A whole pin has replaced the sharded one.
+        PinType::Data => Ok(writer.shards.layout(index).await?.parts()),
+        // An older peer may have pinned the leaves in place of the shards.
+        PinType::Meta if root.reference == Some(index) => {
+            Ok(writer.shards.layout(index).await?.leaves)
+        }
+        // An upload has brought the content in other shards.
+        _ => Ok(Vec::new()),
+    }
 }
 
 async fn read_parts(writer: &PinWriter, cids: Vec<Cid>) -> Result<Vec<Pin>> {

@@ -1,7 +1,11 @@
 //! Reads the structure of sharded pins. Go: `cluster.go`, `cidsFromMetaPin`.
 //!
 //! A meta pin references a cluster DAG, which links to the shards. Uploads that start with the same
-//! data share shards.
+//! data share shards. A cluster DAG of thousands of shards has a level of leaves in between.
+//!
+//! A list of shards is either complete or an error, because whatever it omits may be unpinned.
+
+mod chain;
 
 use std::collections::{HashMap, HashSet};
 use std::pin::pin;
@@ -11,8 +15,9 @@ use std::time::Duration;
 use cluster_api::{DaemonResponse, Error, Result};
 use cluster_types::{Cid, PeerId, Pin, PinInfo, PinType, PinTypes};
 use futures::future::{self, BoxFuture, Either, FutureExt as _};
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use ipld::adder::shard_links;
+use ipld::adder::{MAX_INDEX_LINKS, index_nodes, leaf_pin, shard_links};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::time::{sleep, timeout};
@@ -37,15 +42,41 @@ const MAX_NODE_BYTES: usize = 1 << 20;
 /// Maximum number of cluster DAGs, and of roots, whose contents are remembered.
 const MAX_REMEMBERED: usize = 16_384;
 
+/// How the name of a shard ends if its pin was derived from its root, and not made by an upload.
+pub(super) const DERIVED_SHARD_SUFFIX: &str = "-shard";
+
+/// The contents of a cluster DAG.
+#[derive(Clone)]
+pub(crate) struct Layout {
+    index: Cid,
+    shards: Arc<[Cid]>,
+    /// The nodes between the root of the cluster DAG and the shards, if there are any.
+    pub(crate) leaves: Vec<Cid>,
+}
+
+impl Layout {
+    /// Returns the CIDs of all pins that a root needs: the shards, the leaves and the cluster DAG.
+    pub(crate) fn parts(&self) -> Vec<Cid> {
+        let mut parts = self.shards.to_vec();
+        parts.extend(self.leaves.iter().map(|leaf| leaf_pin(leaf).cid));
+        parts.push(self.index);
+        parts
+    }
+}
+
+/// Returns whether a part is the pin of a leaf of a cluster DAG.
+pub(crate) fn is_leaf_pin(part: &Cid) -> bool {
+    part.codec() == ipld::RAW
+}
+
 /// Finds the parts of sharded pins.
 pub(crate) struct ShardedPins {
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
     tracker: Tracker,
     daemons: Arc<Daemons>,
-    /// The shards of recently read cluster DAGs, which never change. No lock is held across an
-    /// await.
-    shards: Mutex<HashMap<Cid, Arc<[Cid]>>>,
+    /// Recently read cluster DAGs, which never change. No lock is held across an await.
+    layouts: Mutex<HashMap<Cid, Layout>>,
     /// Whether the shards of a cluster DAG contain a root block, by both CIDs.
     has_root: Mutex<HashMap<(Cid, Cid), bool>>,
 }
@@ -57,7 +88,7 @@ impl ShardedPins {
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             daemons: Arc::clone(daemons),
-            shards: Mutex::default(),
+            layouts: Mutex::default(),
             has_root: Mutex::default(),
         })
     }
@@ -73,52 +104,111 @@ impl ShardedPins {
             .map_err(internal_error)
     }
 
-    /// Returns the CIDs of a sharded pin's shards, followed by the CID of its cluster DAG.
+    /// Returns the [parts](Layout::parts) of a sharded pin.
     pub(crate) async fn parts_of(&self, meta: &Pin) -> Result<Vec<Cid>> {
-        let shards = self.shards_of(meta).await?;
-        Ok(shards.iter().copied().chain(meta.reference).collect())
+        Ok(self.layout_of(meta).await?.parts())
     }
 
     /// Returns the CIDs of a sharded pin's shards.
     pub(crate) async fn shards_of(&self, meta: &Pin) -> Result<Arc<[Cid]>> {
-        let index = meta
-            .reference
-            .ok_or_else(|| Error::internal("metaPin.Reference is unset"))?;
-        self.shards_in(index).await
+        Ok(self.layout_of(meta).await?.shards)
     }
 
     /// Returns the CIDs of the shards in a cluster DAG.
-    pub(crate) fn shards_in(&self, index: Cid) -> BoxFuture<'_, Result<Arc<[Cid]>>> {
+    pub(crate) async fn shards_in(&self, index: Cid) -> Result<Arc<[Cid]>> {
+        Ok(self.layout(index).await?.shards)
+    }
+
+    /// Returns the contents of a sharded pin's cluster DAG.
+    pub(crate) async fn layout_of(&self, meta: &Pin) -> Result<Layout> {
+        let index = meta
+            .reference
+            .ok_or_else(|| Error::internal("metaPin.Reference is unset"))?;
+        self.layout(index).await
+    }
+
+    /// Returns the contents of a cluster DAG.
+    pub(crate) fn layout(&self, index: Cid) -> BoxFuture<'_, Result<Layout>> {
         async move {
-            if let Some(shards) = self.shards.lock().get(&index) {
-                return Ok(Arc::clone(shards));
+            if let Some(layout) = self.layouts.lock().get(&index) {
+                return Ok(layout.clone());
             }
 
-            let mut links = self.links(index).await?;
-            // Only a cluster DAG of thousands of shards links to intermediate nodes, and its first
-            // one is full.
-            if let [first, _, ..] = links[..]
-                && !self.is_any_known(&links)
-            {
-                let Ok(below) = self.links(first).await else {
-                    return Ok(links.into());
-                };
-                if below.len() == ipld::adder::MAX_INDEX_LINKS && below.iter().all(is_index_node) {
-                    let leaves = stream::iter(links).map(|leaf| self.links(leaf));
-                    links = leaves.buffered(MAX_READING).try_concat().await?;
-                }
-            }
+            let links = self.links(index).await?;
+            let (shards, leaves) = match self.read_leaves(&links).await {
+                Ok(None) => (links, Vec::new()),
+                Ok(Some(shards)) => (shards, links),
+                Err(cause) => (self.rebuild(index, links.len()).await?.ok_or(cause)?, links),
+            };
 
-            let shards: Arc<[Cid]> = links.into();
-            remember(&self.shards, index, Arc::clone(&shards));
-            Ok(shards)
+            let layout = Layout {
+                index,
+                shards: shards.into(),
+                leaves,
+            };
+            remember(&self.layouts, index, layout.clone());
+            Ok(layout)
         }
         .boxed()
     }
 
-    fn is_any_known(&self, cids: &[Cid]) -> bool {
-        let pinset = self.consensus.pinset();
-        cids.iter().any(|cid| pinset.is_known(cid).unwrap_or(false))
+    /// Returns the shards below the `links` of a cluster DAG, or `None` if those are the shards.
+    async fn read_leaves(&self, links: &[Cid]) -> Result<Option<Vec<Cid>>> {
+        if links.len() < 2 || links.iter().any(|link| self.is_uploaded_shard(link)) {
+            return Ok(None);
+        }
+
+        // Any readable node will do, so that one offline peer does not hide all shards.
+        let probes = (0..links.len().min(MAX_READING)).map(|n| self.is_leaf(links, n).boxed());
+        let (are_leaves, _) = future::select_ok(probes).await?;
+        if !are_leaves {
+            return Ok(None);
+        }
+
+        let leaves = stream::iter(links.to_vec()).map(|leaf| self.links(leaf));
+        leaves.buffered(MAX_READING).try_concat().await.map(Some)
+    }
+
+    /// Returns whether an upload has pinned a CID as a shard. A derived pin proves nothing, because
+    /// older peers derive one for each leaf that they cannot read.
+    fn is_uploaded_shard(&self, cid: &Cid) -> bool {
+        let Ok(Some(pin)) = self.consensus.pinset().get(cid) else {
+            return false;
+        };
+        pin.pin_type == PinType::Shard && !pin.options.name.ends_with(DERIVED_SHARD_SUFFIX)
+    }
+
+    /// Returns whether the link `n` of a cluster DAG is a leaf. A leaf links only to index nodes,
+    /// and is full unless it is the last one.
+    async fn is_leaf(&self, links: &[Cid], n: usize) -> Result<bool> {
+        let mut below = self.links(links[n]).await?;
+        if n + 1 == links.len() && below.iter().all(is_index_node) {
+            below = self.links(links[0]).await?;
+        }
+        Ok(below.len() == MAX_INDEX_LINKS && below.iter().all(is_index_node))
+    }
+
+    /// Finds the shards of a cluster DAG with unreadable leaves in the pinset.
+    async fn rebuild(&self, index: Cid, n_leaves: usize) -> Result<Option<Vec<Cid>>> {
+        let shards = self
+            .consensus
+            .pinset()
+            .of_types(PinTypes(PinType::Shard.bit()));
+        let previous: chain::Previous = shards
+            .map_ok(|shard| (shard.cid, shard.reference))
+            .try_collect()
+            .await
+            .map_err(internal_error)?;
+
+        base::task::spawn_blocking(move || chain::find(&previous, index, n_leaves))
+            .await
+            .map_err(internal_error)
+    }
+
+    /// Gives the local daemon all nodes of a cluster DAG.
+    pub(crate) async fn store_nodes(&self, layout: &Layout) -> Result<()> {
+        let (_, nodes) = index_nodes(&layout.shards);
+        self.ipfs.put_blocks(nodes).await.map_err(internal_error)
     }
 
     /// Returns whether a shard of a sharded pin lists its root block. Go peers and older Rust peers
@@ -191,16 +281,26 @@ impl ShardedPins {
             if below.iter().any(is_block) {
                 return Ok(true);
             }
-            if n == 0 && below.len() < ipld::adder::MAX_INDEX_LINKS {
+            if n == 0 && below.len() < MAX_INDEX_LINKS {
                 break;
             }
         }
         Ok(false)
     }
 
-    /// Returns the shards and cluster DAGs of all sharded pins. Fails if one of them cannot be
-    /// read, because it may need any shard.
-    pub(crate) async fn used_parts(&self, except: Option<Cid>) -> Result<HashSet<Cid>> {
+    /// Returns the pins of all cluster DAGs.
+    pub(super) fn indexes(&self) -> BoxStream<'static, Result<Pin>> {
+        let types = PinTypes(PinType::ClusterDag.bit());
+        self.consensus
+            .pinset()
+            .of_types(types)
+            .map_err(internal_error)
+            .boxed()
+    }
+
+    /// Returns the parts of all sharded pins. Fails if one of them cannot be read, because it may
+    /// need any shard.
+    pub(super) async fn listed_parts(&self, except: Option<Cid>) -> Result<HashSet<Cid>> {
         let roots = self
             .consensus
             .pinset()
@@ -211,12 +311,7 @@ impl ShardedPins {
 
         let parts = others.map_ok(|root| async move {
             let parts = self.parts_of(&root).await;
-            parts.map_err(|cause| {
-                internal_error(format!(
-                    "the shards of {} are unknown: {}",
-                    root.cid, cause.message
-                ))
-            })
+            parts.map_err(|cause| unknown_shards(&root, &cause))
         });
 
         let mut used = HashSet::new();
@@ -295,6 +390,13 @@ impl ShardedPins {
             }
         }
     }
+}
+
+pub(super) fn unknown_shards(root: &Pin, cause: &Error) -> Error {
+    internal_error(format!(
+        "the shards of {} are unknown: {}",
+        root.cid, cause.message
+    ))
 }
 
 /// Rejects a corrupt index node, whose links would name the wrong shards. Kubo does not verify what
