@@ -81,6 +81,9 @@ const STATIC_KEYS: [(&str, Key); 3] = [
     ("aws_session_token", Key::Token),
 ];
 
+/// The variables with the server's URL, in order of precedence.
+const ENDPOINT_VARIABLES: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+
 /// Looks up an environment variable.
 pub type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -123,10 +126,7 @@ pub(crate) fn configure(
         builder = builder.with_region(region);
     }
 
-    if let Some(url) = setting(
-        &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"],
-        "endpoint_url",
-    ) {
+    if let Some(url) = setting(&ENDPOINT_VARIABLES, "endpoint_url") {
         // The value is not quoted, because it may contain a password.
         let is_url = url
             .parse::<http::Uri>()
@@ -298,7 +298,12 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
         };
 
         match std::fs::read_to_string(&path) {
-            Ok(text) => is_found |= parse_profile(&text, name, &mut settings),
+            Ok(text) => {
+                is_found |= parse_profile(&text, name, &mut settings);
+                if let Some(services) = settings.get("services") {
+                    check_services(&text, services, env)?;
+                }
+            }
             Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
             // A service may be kept out of its home directory, and need nothing there.
             Err(_) if env(variable).is_none() && env("AWS_ACCESS_KEY_ID").is_some() => {}
@@ -331,6 +336,26 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
     }
 
     Ok(settings)
+}
+
+/// Fails if a `services` section chooses the S3 server, because the archive would go to another one.
+fn check_services(text: &str, name: &str, env: Env<'_>) -> Result<(), String> {
+    let heading = format!("[services {name}]");
+    let has_s3 = text
+        .lines()
+        .map(str::trim)
+        .skip_while(|line| !line.starts_with(&heading))
+        .skip(1)
+        .take_while(|line| !line.starts_with('['))
+        .any(|line| line.trim_end_matches([' ', '=']) == "s3");
+
+    if has_s3 && ENDPOINT_VARIABLES.iter().all(|name| env(name).is_none()) {
+        return Err(format!(
+            "the AWS profile has its S3 endpoint in {heading}, which is not supported; set \
+             AWS_ENDPOINT_URL to the server of the archive"
+        ));
+    }
+    Ok(())
 }
 
 /// Adds the settings of a profile in an INI file, and returns whether the file has that profile.
@@ -371,6 +396,7 @@ mod tests {
                            [cold]\n# aws_access_key_id = X\nAWS_ACCESS_KEY_ID = B\naws_secret_access_key = b=\n";
         std::fs::write(dir.join("credentials"), credentials).unwrap();
         let config = "[profile cold]\nregion = eu-1\nendpoint_url = http://127.0.0.1:1\n\
+                      [profile own]\nservices = a\n[services a]\ns3 =\n  endpoint_url = x\n\
                       [profile sso]\nsso_session = s\n[profile empty]\n";
         std::fs::write(dir.join("config"), config).unwrap();
         let env = |name: &str| match name {
@@ -442,6 +468,7 @@ mod tests {
                 ("AWS_SSE_CUSTOMER_KEY_BASE64", "hunter2"),
                 "AWS_SERVER_SIDE_ENCRYPTION",
             ),
+            (("AWS_PROFILE", "own"), "[services a]"),
             (("AWS_PROFILE", "sso"), "sso_session"),
             (("AWS_PROFILE", "empty"), "no AWS credentials"),
             (("AWS_SECRET_ACCESS_KEY", "hunter2"), "need both"),

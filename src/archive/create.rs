@@ -20,7 +20,7 @@ use crate::source::{Source, record};
 use crate::storage::{Archive, CAR};
 use crate::table::Table;
 use crate::walk::{Walk, find_gap, is_recursive};
-use crate::{Error, Progress, PruneOptions, Result, heal, pack, prune, writer};
+use crate::{Error, Progress, PruneOptions, Result, clock, heal, pack, prune, writer};
 
 /// Maximum number of never stored pins that a run names in warnings.
 const MAX_NAMED_PINS: u64 = 20;
@@ -91,7 +91,7 @@ pub(crate) async fn create_from(
     progress.warn(&format!("pruning, because the storage is full: {full}"));
     let old = PruneOptions {
         keep_within: options.prune_if_full,
-        counts_from_now: true,
+        peer_now: Some(clock::peer_now(source).await?),
         ..PruneOptions::default()
     };
     match prune(context, &old).await {
@@ -133,7 +133,12 @@ async fn run(
     // In the other order, a peer that catches up in between would vouch for runs whose pins the
     // backup lacks.
     let state = source.state().await?;
+    let asked_at = jiff::Timestamp::now();
     let mut backup = read_pinset(source).await?;
+    if let Some(peer_time) = clock::peer_time(&backup.header) {
+        clock::warn_of_skew(progress, asked_at, peer_time);
+    }
+
     if state.is_none() && backup.header.warning.is_empty() && !source.has_majority().await? {
         backup.header.warning =
             "the peer reaches no majority of the members, so it may lack pins".into();

@@ -21,6 +21,7 @@
 mod aws;
 mod block;
 mod catalog;
+mod clock;
 mod create;
 mod error;
 mod fetch;

@@ -15,7 +15,7 @@ use crate::manifest::{self, COPIES, Manifest};
 use crate::storage::{Archive, CAR, DAMAGE_MARK, DELETION_LIST};
 use crate::walk::{Walk, is_recursive};
 use crate::writer::{self, PACK_BYTES, delete_pack};
-use crate::{Error, Result, pack};
+use crate::{Error, Result, clock, pack};
 
 /// A pack is rewritten if at least one in this many of its bytes is no longer needed.
 const REWRITE_RATIO: u64 = 10;
@@ -35,8 +35,9 @@ pub struct PruneOptions {
     /// Keeps the runs that are at most this much older than the newest, so that none ages while no
     /// new ones are made.
     pub keep_within: Option<Duration>,
-    /// Whether `keep_within` counts from now instead, because full storage accepts no newer run.
-    pub counts_from_now: bool,
+    /// The peer's time. If it is given, `keep_within` counts from now instead, because full storage
+    /// accepts no newer run.
+    pub peer_now: Option<jiff::Timestamp>,
     /// The name of a line whose runs are all removed.
     pub dropped_line: Option<String>,
     /// Whether to change nothing.
@@ -82,7 +83,7 @@ fn n_removed(ids: &[&String], options: &PruneOptions) -> usize {
     let millis = |id: &str| manifest::time_of(id).map_or(0, |time| time.as_millisecond());
     // A run that a wrong clock has dated in the future must not make all others old.
     let now = jiff::Timestamp::now().as_millisecond();
-    let newest = if options.counts_from_now {
+    let newest = if options.peer_now.is_some() {
         now
     } else {
         ids.last().map_or(0, |id| millis(id)).min(now)
@@ -97,6 +98,47 @@ fn n_removed(ids: &[&String], options: &PruneOptions) -> usize {
     let n_old = ids.iter().take_while(|id| is_old(id)).count();
     let n_removable = ids.len().saturating_sub(options.keep_last.max(1));
     n_old.min(n_removable)
+}
+
+/// Lowers [`n_removed`] to the runs that are also old by the peer's clock. The IDs have only the
+/// time of the machine that made the runs.
+async fn n_removed_by_both_clocks(
+    context: &Context<'_>,
+    lines: &Lines,
+    ids: &[&String],
+    options: &PruneOptions,
+) -> Result<usize> {
+    let n_old = n_removed(ids, options);
+    let (Some(span), Some(newest), 1..) = (options.keep_within, ids.last(), n_old) else {
+        return Ok(n_old);
+    };
+    let end = match options.peer_now {
+        Some(now) => Some(now),
+        None => peer_time(context.archive, lines, newest).await?,
+    };
+
+    for (n, id) in ids.iter().enumerate().take(n_old) {
+        // A run with a damaged manifest has no such time, and must not stay forever.
+        let Some(start) = peer_time(context.archive, lines, id).await? else {
+            continue;
+        };
+
+        let age = end.unwrap_or(start).duration_since(start) + clock::MAX_SKEW;
+        // A run from the future shows that the peer's clock was the wrong one.
+        if Duration::try_from(age).is_ok_and(|age| age < span) {
+            context.progress.warn(&format!(
+                "run {id} and later ones are kept, because they are not old by the peer's clock; \
+                 check the clocks, or prune with --keep-last alone"
+            ));
+            return Ok(n);
+        }
+    }
+    Ok(n_old)
+}
+
+async fn peer_time(archive: &Archive, lines: &Lines, id: &str) -> Result<Option<jiff::Timestamp>> {
+    let header = lines.header(archive, id).await?;
+    Ok(header.and_then(|header| clock::peer_time(&header)))
 }
 
 /// Sorts the runs into those to keep and those to remove.
@@ -120,8 +162,9 @@ async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) ->
             continue;
         }
 
+        let n_removed = n_removed_by_both_clocks(context, lines, ids, options).await?;
+
         // An unconfirmed run may lack pins, so it does not replace the last confirmed one.
-        let n_removed = n_removed(ids, options);
         let mut has_confirmed = false;
         for (n, id) in ids.iter().copied().enumerate().rev() {
             let mut is_kept = n >= n_removed;

@@ -153,7 +153,7 @@ async fn run(
     }
 
     let catalog = load(context, Purpose::Read).await?;
-    let selection = Selection::new(target, &catalog, &manifest, &options.pins).await?;
+    let selection = Selection::new(target, &catalog, &manifest, &options.pins, progress).await?;
     let restorer = Restorer {
         target,
         selection,
@@ -230,6 +230,12 @@ impl<T: Target> Restorer<'_, T> {
         match self.selection.choice(&pin, &notes) {
             Choice::Restore => {}
             Choice::Expired if phase == Phase::Content => {
+                progress.warn(&format!(
+                    "{} {:?} is left out, because it expired at {}; name its CID to restore it",
+                    pin.cid,
+                    notes.label(&pin),
+                    pin.options.expire_at
+                ));
                 self.counts.borrow_mut().expired_pins += 1;
                 progress.advance(1, 0);
                 return Ok(());

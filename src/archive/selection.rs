@@ -10,7 +10,7 @@ use crate::manifest::{Manifest, Notes};
 use crate::source::cluster_error;
 use crate::target::Target;
 use crate::versions::Versions;
-use crate::{Error, Result};
+use crate::{Error, Progress, Result, clock};
 
 /// What happens to a pin of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +47,7 @@ impl Selection {
         catalog: &Catalog,
         manifest: &Manifest,
         terms: &[String],
+        progress: &dyn Progress,
     ) -> Result<Self> {
         let mut this = Self {
             terms: terms.iter().cloned().collect(),
@@ -64,8 +65,14 @@ impl Selection {
         let mut unmatched = this.terms.clone();
         let mut sharded = Vec::new();
         let mut published = Vec::new();
+        let mut has_asked_peer = false;
         for pin in manifest.pins() {
             let (pin, notes) = pin?;
+            if !has_asked_peer && pin.is_expired_at(this.now) {
+                has_asked_peer = true;
+                this.use_earlier_clock(target, progress).await;
+            }
+
             for term in this.matches(&pin, &notes) {
                 unmatched.remove(&term);
             }
@@ -113,6 +120,22 @@ impl Selection {
             tokio::task::coop::consume_budget().await;
         }
         Ok(this)
+    }
+
+    /// Judges expiry by the peer's clock if that is behind ours.
+    async fn use_earlier_clock(&mut self, target: &impl Target, progress: &dyn Progress) {
+        match clock::peer_now(target).await {
+            Ok(peer_now) => {
+                clock::warn_of_skew(progress, jiff::Timestamp::now(), peer_now);
+                // The peer's time may be rounded down to a second.
+                self.now = self.now.min(Time::from_unix(peer_now.as_second() + 1, 0));
+            }
+            Err(cause) => progress.warn(&format!(
+                "only this machine's clock, which shows {}, decides which pins have expired: \
+                 {cause}",
+                self.now
+            )),
+        }
     }
 
     /// Returns the terms that name a pin: by its CID, its file name, the name of a claim, or a

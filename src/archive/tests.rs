@@ -2,6 +2,7 @@
 //! directory.
 
 mod bucket;
+mod clocks;
 mod cluster;
 mod faults;
 mod histories;
@@ -67,6 +68,8 @@ struct World {
     /// The number of the peer that responds. A successor has peer 0 again, as if the identities
     /// were kept.
     peer: Cell<usize>,
+    /// By how many seconds its clock is behind.
+    clock_lag: Cell<i64>,
     /// The warning in its backups.
     warning: RefCell<String>,
     blocks: RefCell<HashMap<Cid, Bytes>>,
@@ -120,6 +123,7 @@ impl World {
             bucket,
             state: RefCell::new(Some(ArchiveState::default())),
             peer: Cell::default(),
+            clock_lag: Cell::default(),
             warning: RefCell::default(),
             blocks: RefCell::default(),
             pins: RefCell::default(),

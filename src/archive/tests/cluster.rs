@@ -24,8 +24,9 @@ impl World {
 impl Source for World {
     fn pinset(&self) -> BoxStream<'_, Result<Line>> {
         let peer = self.peer_id();
+        let now = Time::from_unix(Time::now().unix() - self.clock_lag.get(), 0);
         let (mut encoder, header) =
-            Encoder::begin(peer, Time::now(), self.warning.borrow().clone()).unwrap();
+            Encoder::begin(peer, now, self.warning.borrow().clone()).unwrap();
         let mut lines = vec![header];
         lines.extend(
             self.pins

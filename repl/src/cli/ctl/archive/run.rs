@@ -410,7 +410,7 @@ impl<'a> Command<'a, '_> {
         let options = PruneOptions {
             keep_last,
             keep_within,
-            counts_from_now: false,
+            peer_now: None,
             dropped_line,
             is_dry_run: flags.bool("dry-run"),
         };
