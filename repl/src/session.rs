@@ -31,7 +31,7 @@ use crate::shell::host::{Connector, Host};
 use crate::shell::parse::{self, Statement, Word};
 use crate::shell::pipe::{Format, Pipe, PipeArgs};
 use crate::shell::screen::{Screen, contents};
-use crate::shell::{help, local_paths, resolve};
+use crate::shell::{help, local_paths, removal, resolve};
 
 /// Maximum nesting depth of the `source` command.
 const MAX_SCRIPT_DEPTH: usize = 16;
@@ -361,24 +361,29 @@ impl Session {
             clock: self.clock,
         })?;
         pipe.is_write = run.is_some_and(catalog::is_write);
-        pipe.feeds_removal = each_at.is_some_and(|at| self.removes(&stages[at][1..]));
+        let feeds_removal = each_at.is_some_and(|at| self.removes(&stages[at][1..]));
+        pipe.feeds_removal = feeds_removal;
 
-        let done = match action {
+        let done = match &action {
             Action::Help(path) => {
                 let width = if pipe.has_stages() {
                     None
                 } else {
                     pipe.view().width
                 };
-                help::page(&self.app, &path, width).map(|text| _ = pipe.print_line(&text))
+                help::page(&self.app, path, width).map(|text| _ = pipe.print_line(&text))
             }
-            Action::Run(run) => self.dispatch(&run, words, &mut pipe).await,
+            Action::Run(run) => self.dispatch(run, words, &mut pipe).await,
         };
         let (last_cid, collected) = self.finish_pipe(pipe, done)?;
         if let Some(cid) = last_cid {
             self.variables.insert("_".to_owned(), cid);
         }
 
+        if feeds_removal && let Some(run) = run {
+            let client = &self.host().client;
+            Box::pin(removal::check_selection(client, run, &stages, &collected)).await?;
+        }
         if let (Some(each), Some(stages)) = (stages.last(), stages_after_each) {
             let rest = Statement {
                 stages,

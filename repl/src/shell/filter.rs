@@ -4,6 +4,7 @@
 //! This module performs no I/O. A filter also reports which data it needs (statuses, pins or both),
 //! so that the caller can avoid unnecessary requests.
 
+mod doubt;
 mod pushdown;
 
 use std::collections::BTreeMap;
@@ -121,15 +122,19 @@ enum Node {
 /// A parsed `where` expression.
 pub(crate) struct Filter {
     node: Node,
-    /// The first pin that has matched only because the name of its file does not count.
-    doubtful: OnceLock<Cid>,
+    /// The refusal to remove the first pin whose match may not be meant.
+    doubt: OnceLock<String>,
 }
 
-/// The names of a named pin that the field `name` compares.
+/// The names that the field `name` compares. Only `Pin` selects pins; see [`doubt`] for the others.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum NameOf {
+enum NameOf<'a> {
     Pin,
     PinAndFile,
+    /// Like `PinAndFile`, with `*` as a wildcard.
+    Wildcards,
+    /// One of the files that share a pin.
+    Only(&'a str),
 }
 
 /// The data about one pin against which a filter is evaluated.
@@ -153,7 +158,7 @@ impl Filter {
         match parser.tokens.pop() {
             None => Ok(Self {
                 node,
-                doubtful: OnceLock::new(),
+                doubt: OnceLock::new(),
             }),
             Some(token) => Err(format!(
                 "{} is not expected here; join conditions with and or with or",
@@ -267,20 +272,21 @@ impl Filter {
             return false;
         }
 
-        if !evaluate(&self.node, subject, NameOf::PinAndFile) {
-            self.doubtful.get_or_init(|| subject.cid);
+        if self.doubt.get().is_none()
+            && let Some(doubt) = self.doubt_about(subject)
+        {
+            self.doubt.get_or_init(|| doubt);
         }
         true
     }
 
-    /// Returns a pin that has matched, but would not have if `name` also meant its file. The author
-    /// of a condition such as `name!~\.sql$` may have meant to spare it.
-    pub(crate) fn doubtful_match(&self) -> Option<Cid> {
-        self.doubtful.get().copied()
+    /// Returns why the pins that have matched so far must not be removed.
+    pub(crate) fn doubt(&self) -> Option<&str> {
+        self.doubt.get().map(String::as_str)
     }
 }
 
-fn evaluate(node: &Node, subject: &Subject<'_>, name_of: NameOf) -> bool {
+fn evaluate(node: &Node, subject: &Subject<'_>, name_of: NameOf<'_>) -> bool {
     match node {
         Node::All(nodes) => nodes.iter().all(|node| evaluate(node, subject, name_of)),
         Node::Any(nodes) => nodes.iter().any(|node| evaluate(node, subject, name_of)),
@@ -290,7 +296,7 @@ fn evaluate(node: &Node, subject: &Subject<'_>, name_of: NameOf) -> bool {
 }
 
 impl Comparison {
-    fn evaluate(&self, subject: &Subject<'_>, name_of: NameOf) -> bool {
+    fn evaluate(&self, subject: &Subject<'_>, name_of: NameOf<'_>) -> bool {
         let Subject {
             pin,
             file,
@@ -348,9 +354,13 @@ impl Comparison {
 
     /// Compares the name of a pin. If it has none, one of the names that stand for it must match
     /// or, with a negated operator, none.
-    fn any_name(&self, subject: &Subject<'_>, name_of: NameOf) -> bool {
+    fn any_name(&self, subject: &Subject<'_>, name_of: NameOf<'_>) -> bool {
+        if let NameOf::Only(name) = name_of {
+            return self.text(name);
+        }
+
         let mut names = match subject.pin {
-            Some(pin) if pin.options.name.is_empty() || name_of == NameOf::PinAndFile => {
+            Some(pin) if pin.options.name.is_empty() || name_of != NameOf::Pin => {
                 every_name(pin, subject.file)
             }
             Some(pin) => vec![pin.options.name.clone()],
@@ -365,7 +375,11 @@ impl Comparison {
             );
         }
 
-        names.iter().any(|name| self.matches_text(name)) == self.is_positive()
+        let matches = |name: &String| {
+            self.matches_text(name)
+                || name_of == NameOf::Wildcards && self.value.matches_as_glob(name)
+        };
+        names.iter().any(matches) == self.is_positive()
     }
 
     /// Returns whether the status on some peer satisfies the comparison.

@@ -18,6 +18,7 @@ pub mod offers;
 mod pager;
 pub(crate) mod parse;
 pub(crate) mod pipe;
+pub(crate) mod removal;
 pub(crate) mod resolve;
 pub(crate) mod screen;
 pub(crate) mod script;

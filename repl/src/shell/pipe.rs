@@ -21,6 +21,7 @@ use crate::render::view::{Tone, View, excerpt};
 use crate::shell::destination::{Delivery, Destination};
 use crate::shell::error::CommandError;
 use crate::shell::parse::{Redirect, Word};
+use crate::shell::removal;
 use crate::shell::screen::Screen;
 
 /// Maximum number of items that `sort`, `tail` and `each` buffer. An item takes about 500 bytes.
@@ -436,10 +437,17 @@ impl Pipe {
             Stage::Grep(expression, inverted) => {
                 let is_found = item_matches(&answer, expression, &self.view);
                 if is_found == *inverted {
-                    true
-                } else {
-                    self.pass(from + 1, answer)
+                    return true;
                 }
+
+                if is_found
+                    && self.feeds_removal
+                    && let Some(rows) = &answer.rows
+                    && let Err(refusal) = removal::check_grep(rows, expression, &self.view)
+                {
+                    return self.fail(refusal);
+                }
+                self.pass(from + 1, answer)
             }
             Stage::Count(n) => {
                 *n += 1;

@@ -140,12 +140,8 @@ pub(crate) async fn pins(
     }
 
     let printed = print_filtered(host, &filter, &names, now, pipe).await;
-    match filter.doubtful_match() {
-        Some(cid) if pipe.feeds_removal => Err(CommandError::Usage(format!(
-            "the condition selects {cid} by the name of its pin, but excludes the name of its \
-             file, so nothing was removed. Add \"and cid!={cid}\" to keep it, or remove it by \
-             its CID"
-        ))),
+    match filter.doubt() {
+        Some(refusal) if pipe.feeds_removal => Err(CommandError::Usage(refusal.to_owned())),
         _ => printed,
     }
 }

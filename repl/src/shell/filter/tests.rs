@@ -103,15 +103,19 @@ fn pins_match_by_every_field() {
 }
 
 #[test]
-fn match_is_doubtful_if_the_condition_excludes_the_file_name() {
+fn match_is_doubtful_if_the_condition_may_mean_something_else() {
     for (text, is_doubtful) in [
         ("name!~sql", true),
         ("not name=dump.sql", true),
         ("name!~txt", false),
+        ("name!=*.sql", true),
+        ("not name=Night*", true),
+        ("name!=*.txt", false),
+        ("name~''", true),
     ] {
         let filter = parse(text).unwrap();
         assert!(applies(&filter), "{text}");
-        assert_eq!(filter.doubtful_match().is_some(), is_doubtful, "{text}");
+        assert_eq!(filter.doubt().is_some(), is_doubtful, "{text}");
     }
 }
 

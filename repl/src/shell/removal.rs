@@ -1,0 +1,166 @@
+//! Refuses a line such as `… | each pin rm` if it selects pins that its author may not have meant.
+//!
+//! The checks never change a selection, so a line removes what it would list, or nothing. `--yes`
+//! does not skip them. The conditions of `pins where` are checked in `filter::doubt`.
+
+use cluster_client::RestClient;
+use cluster_types::{Cid, FileInfo, FilePin, Pin, PinQuery, parse_cid};
+use regex::Regex;
+
+use crate::answer::{Cell, Rows};
+use crate::cli::ctl::lookup::labels;
+use crate::cli::table::Run;
+use crate::render::view::View;
+use crate::shell::error::{CommandError, CommandResult};
+use crate::shell::parse::Word;
+use crate::shell::pipe::expression;
+
+/// A shorter word can occur in a CID or a peer ID by chance.
+const MIN_ID_CHARS: usize = 8;
+
+/// Number of selected pins that are held in memory at once.
+const MAX_BATCH: usize = 1000;
+
+pub(super) const EMPTY_SEARCH: &str = "an empty search selects every pin, so nothing was removed. \
+    Check that its variable is set, or leave the search out";
+
+/// A part of a line that selects pins by their names.
+enum Search {
+    Whole(String),
+    Part(String),
+    Pattern(Regex),
+}
+
+impl Search {
+    /// Returns the searches of a command and of the stages that follow it.
+    fn all(run: &Run, stages: &[Vec<Word>]) -> Result<Vec<Self>, String> {
+        let flag = |name: &str| {
+            run.flags
+                .is_set(name)
+                .then(|| run.flags.string(name).to_owned())
+        };
+
+        let mut searches = Vec::new();
+        searches.extend(flag("file-name").map(Self::Whole));
+        searches.extend(flag("name").map(Self::Part));
+        searches.extend(flag("text").map(Self::Part));
+        if run.path == ["find"] {
+            let words: Vec<_> = run.args.iter().map(|arg| arg.to_string_lossy()).collect();
+            searches.push(Self::Part(words.join(" ")));
+        }
+
+        for stage in stages {
+            if let [name, .., pattern] = &stage[..]
+                && name.to_string() == "grep"
+            {
+                searches.push(Self::Pattern(expression(&pattern.to_string())?));
+            }
+        }
+        Ok(searches)
+    }
+
+    fn is_empty(&self) -> bool {
+        match self {
+            Self::Whole(text) | Self::Part(text) => text.is_empty(),
+            Self::Pattern(pattern) => pattern.as_str().is_empty(),
+        }
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        match self {
+            Self::Whole(text) => name == text,
+            Self::Part(text) => PinQuery::has_part(name, text),
+            Self::Pattern(pattern) => pattern.is_match(name),
+        }
+    }
+}
+
+/// Checks the `cids` that a command and its stages have selected for a removal.
+pub(crate) async fn check_selection(
+    client: &RestClient,
+    run: &Run,
+    stages: &[Vec<Word>],
+    cids: &[String],
+) -> CommandResult {
+    if run.path == ["ls"]
+        && let Some(listed) = run.args.first()
+    {
+        return Err(CommandError::Usage(format!(
+            "ls {listed:?} lists content and not pins, so nothing was removed. A pin is removed \
+             as a whole, with \"pin rm NAME\""
+        )));
+    }
+
+    let searches = Search::all(run, stages).map_err(CommandError::Usage)?;
+    if searches.is_empty() || cids.is_empty() {
+        return Ok(());
+    }
+    if searches.iter().any(Search::is_empty) {
+        return Err(CommandError::Usage(EMPTY_SEARCH.into()));
+    }
+
+    for batch in cids.chunks(MAX_BATCH) {
+        let batch: Vec<Cid> = batch.iter().filter_map(|cid| parse_cid(cid).ok()).collect();
+        for FilePin { pin, file } in labels::pins_of(client, &batch).await? {
+            for search in &searches {
+                check_shared(&pin, &file, |name| search.matches(name))
+                    .map_err(CommandError::Usage)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Fails if only some of the files that share a pin match. A pin that matches by a name of its own
+/// is meant as a whole.
+pub(super) fn check_shared(
+    pin: &Pin,
+    file: &FileInfo,
+    matches: impl Fn(&str) -> bool,
+) -> Result<(), String> {
+    let own = pin.options.name.as_str();
+    let has_own_name = !own.is_empty() && file.names().all(|name| name != own);
+    if file.other_names.is_empty() || has_own_name && matches(own) {
+        return Ok(());
+    }
+
+    let matched = file.names().find(|name| matches(name));
+    let unmatched = file.names().find(|name| !matches(name));
+    let (Some(matched), Some(unmatched)) = (matched, unmatched) else {
+        return Ok(());
+    };
+
+    let cid = pin.cid;
+    Err(format!(
+        "{matched:?} and {unmatched:?} have the same content and share one pin, but only the first \
+         matches, so nothing was removed. To keep both, select with \"pins where … and \
+         cid!={cid}\". To remove both, give that CID"
+    ))
+}
+
+/// Fails if `grep` has matched rows only by chance, in the letters of a CID or a peer ID.
+pub(super) fn check_grep(rows: &Rows, pattern: &Regex, view: &View) -> Result<(), String> {
+    let quotes_id = |cell: &Cell| {
+        let id = cell.plain();
+        let mut words = pattern.as_str().split(|c: char| !c.is_alphanumeric());
+        words.any(|word| word.len() >= MIN_ID_CHARS && PinQuery::has_part(&id, word))
+    };
+    let is_meant = |cell: &Cell| match cell {
+        Cell::Cid(_) | Cell::Id(_) => quotes_id(cell),
+        Cell::Peer(_) | Cell::Peers(_) => quotes_id(cell) || pattern.is_match(&view.cell(cell)),
+        _ => pattern.is_match(&cell.plain()),
+    };
+    if rows.rows.iter().flatten().any(is_meant) {
+        return Ok(());
+    }
+
+    let mut texts = rows.rows.iter().flatten().map(Cell::plain);
+    let id = texts
+        .find(|text| pattern.is_match(text))
+        .unwrap_or_default();
+    Err(format!(
+        "grep {:?} matches a row only in the letters of {id}, so nothing was removed. Select with \
+         \"pins where name~…\" or \"pins where cid~…\"",
+        pattern.as_str()
+    ))
+}
