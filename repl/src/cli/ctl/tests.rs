@@ -677,3 +677,12 @@ async fn own_commands_refuse_further_arguments_before_any_request() {
     }
     assert_eq!(ctl(&host, &["id", "ignored"]).await.0, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn health_summary_fails_if_the_peer_stays_silent() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let host = format!("/ip4/127.0.0.1/tcp/{}", silent.local_addr().unwrap().port());
+
+    let (code, text) = ctl(&host, &["health", "summary"]).await;
+    assert_eq!(code, 1, "{text}");
+}

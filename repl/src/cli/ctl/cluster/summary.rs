@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_client::RestClient;
+use cluster_client::{self as client, RestClient};
 use cluster_types::go::size;
 use cluster_types::go::time::Time;
 use cluster_types::values::format_duration;
@@ -14,6 +14,9 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::exit;
 
+/// How long the peer may take at most. A check that hangs would alert nobody.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How often the summary is requested again while its state is unknown, as it is at first for a
 /// large pinset.
 const MAX_RETRIES: usize = 10;
@@ -24,13 +27,13 @@ const HINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs the `health summary` command. The exit code tells the state.
 pub(crate) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let mut report = request.client.health_report().await?;
+    let mut report = read_report(&request.client).await?;
     for _ in 0..MAX_RETRIES {
         if report.health.state != HealthState::Unknown {
             break;
         }
         sleep(RETRY_PAUSE).await;
-        report = request.client.health_report().await?;
+        report = read_report(&request.client).await?;
     }
 
     output.show(&report)?;
@@ -46,6 +49,18 @@ pub(crate) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> R
         line: format!("cluster health: {}", health.state),
         code,
     }))
+}
+
+async fn read_report(client: &RestClient) -> client::Result<HealthReport> {
+    let report = client.health_report();
+    let silence = client::Error {
+        code: 0,
+        message: format!(
+            "the peer has not responded for {REPORT_TIMEOUT:?}, so the health is unknown; check \
+             its machine, or ask another peer with --host"
+        ),
+    };
+    timeout(REPORT_TIMEOUT, report).await.map_err(|_| silence)?
 }
 
 /// Warns on standard error if pins are unavailable, because a status filter cannot match a replica
