@@ -14,7 +14,7 @@ use serde::{Serialize, Serializer};
 use tokio::io::BufReader;
 
 use super::files::{FileOptions, Files, Stdin};
-use super::replaced_options::{self, EarlierPins};
+use super::replaced_options::{self, EarlierPins, Outline};
 use super::{car_check, car_files};
 use crate::answer::Rows;
 use crate::cli::ctl::lookup::peer_names;
@@ -100,6 +100,10 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         return Err(Failure::new("", cause));
     }
 
+    if params.recursive && request.args.iter().any(|arg| arg.is_empty()) {
+        output.note("Warning: the path \"\" is empty, so the working directory is added.");
+    }
+
     let joins_cars = is_car && request.args.len() > 1;
     let mut files = sources(request, &params).await?;
     if let Some(flag) = preserve_flag(flags)
@@ -124,15 +128,11 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         }
     }
 
-    let first_name = files
-        .local_roots()
-        .next()
-        .map(|(_, name)| String::from_utf8_lossy(name).into_owned());
-    let earlier = match first_name {
-        Some(name) if replaced_options::is_checked(&params.options) => {
-            EarlierPins::read(&request.client, &name).await
-        }
-        _ => EarlierPins::default(),
+    let earlier = if replaced_options::is_checked(&params.options) {
+        let upload = Outline::of(&files, params.wrap_with_directory);
+        EarlierPins::read(&request.client, upload).await
+    } else {
+        EarlierPins::default()
     };
 
     let bar = shows_progress(flags, output).then(|| progress_bar(files.local_bytes()));

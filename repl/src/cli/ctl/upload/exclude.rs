@@ -15,6 +15,12 @@ const MATCHING: MatchOptions = MatchOptions {
     require_literal_leading_dot: false,
 };
 
+const IS_LIST: &str = "it looks like a list; give --exclude once for each pattern, or put a \
+    backslash before a comma, brace, bar or space that is part of the name";
+
+const HAS_STRAY_SPACE: &str = "it has a control character, or a space at one end; remove that, or \
+    put a backslash before it";
+
 /// The patterns in the order of the command line.
 #[derive(Default)]
 pub(super) struct Excludes(Vec<Rule>);
@@ -25,15 +31,20 @@ struct Rule {
     needs_directory: bool,
     /// Matches the path in the upload, which starts with the name of the added directory.
     uploaded: Pattern,
+    /// Matches from the top of an upload of several arguments, such as `site/*`.
+    wrapped: Option<Pattern>,
     /// Matches the whole path on this machine.
     local: Pattern,
+    /// Matches that path without symbolic links, if the pattern starts with a directory.
+    resolved: Option<Pattern>,
 }
 
 impl Excludes {
-    pub(super) fn parse(patterns: &[String]) -> Result<Self, String> {
+    /// Performs blocking I/O.
+    pub(super) fn parse(patterns: &[String], is_one_directory: bool) -> Result<Self, String> {
         let mut rules = Vec::new();
         for text in patterns {
-            rules.push(Rule::parse(text).map_err(|cause| {
+            rules.push(Rule::parse(text, is_one_directory).map_err(|cause| {
                 format!(
                     "--exclude {text:?} is not a pattern such as '*.tmp' or '**/cache': {cause}"
                 )
@@ -57,14 +68,16 @@ impl Excludes {
 }
 
 impl Rule {
-    fn parse(text: &str) -> Result<Self, &'static str> {
+    fn parse(text: &str, is_one_directory: bool) -> Result<Self, &'static str> {
         let glob = to_glob(text.strip_prefix('!').unwrap_or(text).trim_end_matches('/'))?;
         if glob.is_empty() {
             return Err("it names no file");
         }
 
         let relative = glob.strip_prefix("./");
-        let uploaded = match relative.or_else(|| glob.strip_prefix('/')) {
+        let anchored = relative.or_else(|| glob.strip_prefix('/'));
+        let wrapped = anchored.filter(|_| !is_one_directory).map(Pattern::new);
+        let uploaded = match anchored {
             Some(anchored) => format!("*/{anchored}"),
             None => format!("**/{glob}"),
         };
@@ -74,13 +87,17 @@ impl Rule {
             is_negated: text.starts_with('!'),
             needs_directory: text.ends_with('/'),
             uploaded: Pattern::new(&uploaded).map_err(|error| error.msg)?,
+            wrapped: wrapped.transpose().map_err(|error| error.msg)?,
+            resolved: resolve_links(&glob),
             local: Pattern::new(relative.unwrap_or(&glob)).map_err(|error| error.msg)?,
         })
     }
 
     fn matches(&self, path: &Path, name: &[u8]) -> bool {
         let name = String::from_utf8_lossy(name);
-        if !self.uploaded.matches_with(&name, MATCHING) && !self.matches_local(path) {
+        let mut patterns = self.wrapped.iter().chain([&self.uploaded]);
+        let matches_name = patterns.any(|pattern| pattern.matches_with(&name, MATCHING));
+        if !matches_name && !self.matches_local(path) && !self.matches_resolved(path) {
             return false;
         }
 
@@ -96,9 +113,30 @@ impl Rule {
         // `**/tmp/**` must not exclude a whole upload that happens to be below `/tmp`.
         path.is_relative() && matches(path)
     }
+
+    fn matches_resolved(&self, path: &Path) -> bool {
+        let (Some(pattern), Some(name)) = (&self.resolved, path.file_name()) else {
+            return false;
+        };
+
+        let directory = path.with_file_name(".").canonicalize();
+        directory
+            .is_ok_and(|real| pattern.matches_with(&real.join(name).to_string_lossy(), MATCHING))
+    }
 }
 
-/// Rewrites backslash escapes and `[^…]`, which the `glob` crate spells differently.
+/// Resolves the directories before the first wildcard, because a pattern and an argument may reach
+/// the same file through different links.
+fn resolve_links(glob: &str) -> Option<Pattern> {
+    let literal = glob.split(['*', '?', '[']).next()?;
+    let (directory, rest) = glob.split_at(literal.rfind('/')?);
+
+    let real = std::fs::canonicalize(directory).ok()?;
+    Pattern::new(&(Pattern::escape(&real.to_string_lossy()) + rest)).ok()
+}
+
+/// Rewrites backslash escapes and `[^…]`, which the `glob` crate spells differently. Refuses
+/// lists and stray white space, which would match nothing and so let the files through.
 fn to_glob(pattern: &str) -> Result<String, &'static str> {
     let mut glob = String::new();
     let mut chars = pattern.chars().peekable();
@@ -112,6 +150,10 @@ fn to_glob(pattern: &str) -> Result<String, &'static str> {
             '[' if chars.peek() == Some(&':') => {
                 return Err("write a class as a range, like [0-9]");
             }
+            ',' | '{' | '|' => return Err(IS_LIST),
+            ' ' if chars.peek() == Some(&'*') => return Err(IS_LIST),
+            ' ' if glob.is_empty() || chars.peek().is_none() => return Err(HAS_STRAY_SPACE),
+            _ if c.is_control() => return Err(HAS_STRAY_SPACE),
             _ => glob.push(c),
         }
     }
@@ -125,7 +167,7 @@ mod tests {
     fn excludes(patterns: &str, root: &str, entry: &str) -> bool {
         let patterns: Vec<String> = patterns.split(' ').map(Into::into).collect();
         let name = format!("site/{entry}");
-        let excludes = Excludes::parse(&patterns).unwrap();
+        let excludes = Excludes::parse(&patterns, true).unwrap();
         excludes
             .find(&Path::new(root).join(entry), name.as_bytes())
             .is_some()
@@ -146,6 +188,7 @@ mod tests {
             ("*.log !keep.log", "a.log", "keep.log"),
             ("[^a]?", "bc", "ac"),
             (r"\!\*", "!*", "!a"),
+            (r"\{a\,b}", "{a,b}", "a"),
         ] {
             assert!(excludes(patterns, "/tmp/site", excluded), "{patterns}");
             assert!(!excludes(patterns, "/tmp/site", kept), "{patterns}");
@@ -154,9 +197,49 @@ mod tests {
     }
 
     #[test]
+    fn local_path_matches_through_a_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let [real, link] = ["v1", "current"].map(|name| format!("{}/{name}", dir.path().display()));
+        std::fs::create_dir(&real).unwrap();
+        std::os::unix::fs::symlink(&real, &link).unwrap();
+
+        assert!(excludes(&format!("{link}/secret"), &real, "secret"));
+        assert!(excludes(&format!("{real}/*.pem"), &link, "key.pem"));
+        assert!(!excludes(&format!("{link}/secret"), &real, "index.html"));
+    }
+
+    #[test]
     fn malformed_patterns_are_refused() {
-        for pattern in ["", "!", "/", "[a", "a\\", "a**", "[[:digit:]]"] {
-            assert!(Excludes::parse(&[pattern.into()]).is_err(), "{pattern}");
+        for pattern in [
+            "",
+            "!",
+            "/",
+            "[a",
+            "a\\",
+            "a**",
+            "[[:digit:]]",
+            "*.{pem,key}",
+            "*.pem,*.key",
+            "*.pem *.key",
+            "a|b",
+            "*.pem\r",
+            "a\nb",
+            "*.pem ",
+            " a",
+        ] {
+            assert!(
+                Excludes::parse(&[pattern.into()], true).is_err(),
+                "{pattern}"
+            );
+        }
+    }
+
+    #[test]
+    fn anchored_pattern_starts_above_several_arguments() {
+        for name in ["secret", "sub/secret"] {
+            let excludes = Excludes::parse(&[format!("/{name}")], false).unwrap();
+            let path = Path::new("site").join(name);
+            assert!(excludes.find(&path, name.as_bytes()).is_some(), "{name}");
         }
     }
 }

@@ -33,6 +33,10 @@ const STDIN: &str = "-";
 /// File name given to standard input if `--stdin-name` is not set.
 const STDIN_NAME: &str = "stdin";
 
+/// The error for `-` without any input. It starts with the text of the Go implementation.
+const EMPTY_STDIN: &str = "lstat -: no such file or directory, and standard input is empty; to \
+    store an empty file, give --stdin-name";
+
 /// The paths under which a process finds its open files.
 const DESCRIPTOR_PATHS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
 
@@ -124,6 +128,9 @@ impl Files {
                         name: name.as_bytes().to_vec(),
                     }
                 }
+                Some(STDIN) if std::fs::symlink_metadata(STDIN).is_err() => {
+                    return Err(EMPTY_STDIN.into());
+                }
                 _ => local(argument, options)?,
             };
 
@@ -152,13 +159,14 @@ impl Files {
     /// Leaves out the directory entries that the patterns of `--exclude` match. Fails if they match
     /// an argument, because the user has then asked both for and against it.
     pub(super) fn exclude(&mut self, patterns: &[String]) -> Result<(), String> {
-        self.excludes = Excludes::parse(patterns)?;
+        let is_one_directory =
+            matches!(&self.pending[..], [Source::Local { path, .. }] if path.is_dir());
+        self.excludes = Excludes::parse(patterns, is_one_directory)?;
         self.tally.lock().unmatched = patterns.iter().cloned().collect();
 
         for (path, name) in self.local_roots() {
             // With a single directory, even `*` can only mean its entries.
-            let is_whole_upload = self.pending.len() == 1 && path.is_dir();
-            if !is_whole_upload && let Some(pattern) = self.excludes.find(path, name) {
+            if !is_one_directory && let Some(pattern) = self.excludes.find(path, name) {
                 return Err(format!(
                     "{path:?} is an argument, but --exclude {pattern:?} matches it; leave it out, \
                      or give the directory that contains it"

@@ -5,11 +5,16 @@ use std::io::IsTerminal as _;
 
 use cluster_client::RestClient;
 use cluster_types::go::query::Query;
-use cluster_types::{Cid, FileQuery, Pin, PinOptions};
+use cluster_types::{Cid, FileQuery, Party, Pin, PinOptions};
 
-/// Most versions of a file that are compared with the upload. They are not sorted, because older
+use super::files::Files;
+
+/// Most pins of one search that are compared with the upload. They are not sorted, because older
 /// peers would scan the whole pinset for that.
-const MAX_VERSIONS: usize = 100;
+const MAX_COMPARED: usize = 100;
+
+/// The size of a directory includes its links. This much is allowed for those of small files.
+const MAX_LINK_BYTES: u64 = 1 << 20;
 
 /// Returns whether an upload is worth the further request. A script's plain upload stays one
 /// request, because its token may have a request limit.
@@ -20,23 +25,68 @@ pub(super) fn is_checked(options: &PinOptions) -> bool {
         || options.factors() != (0, 0)
 }
 
-/// The pins of a file name before an upload.
+/// What is known about the content of an upload before it has a CID.
+pub(super) struct Outline {
+    /// Several arguments, URLs and standard input have none.
+    file_name: Option<String>,
+    is_directory: bool,
+    n_bytes: Option<u64>,
+}
+
+impl Outline {
+    /// Performs blocking I/O.
+    pub(super) fn of(files: &Files, is_wrapped: bool) -> Self {
+        let root = files
+            .local_roots()
+            .next()
+            .filter(|_| files.local_roots().count() == 1);
+        Self {
+            file_name: root.map(|(_, name)| String::from_utf8_lossy(name).into_owned()),
+            is_directory: is_wrapped || root.is_some_and(|(path, _)| path.is_dir()),
+            n_bytes: files.local_bytes(),
+        }
+    }
+
+    /// Returns the search for content of the same kind and size.
+    fn similar(&self) -> Option<Query> {
+        let min = self.n_bytes?;
+        let (kind, max) = if self.is_directory {
+            ("directory", min.saturating_add(min / 10 + MAX_LINK_BYTES))
+        } else {
+            ("file", min)
+        };
+
+        let mut parameters = Query::default();
+        parameters.set("kind", kind);
+        parameters.set("min_size", min.to_string());
+        parameters.set("max_size", max.to_string());
+        Some(parameters)
+    }
+}
+
+/// The pins that an upload may replace, as they were before it.
 #[derive(Default)]
 pub(super) struct EarlierPins(Vec<Pin>);
 
 impl EarlierPins {
-    /// Reads the pins of a file name. A peer that knows no file names cannot tell, which must not
-    /// fail the upload.
-    pub(super) async fn read(client: &RestClient, file_name: &str) -> Self {
-        let mut parameters = Query::default();
-        parameters.set("file_name", file_name);
-        parameters.set("limit", MAX_VERSIONS.to_string());
-        if let Ok(query) = FileQuery::from_query(&parameters)
-            && let Ok(page) = client.find_files(&query).await
-        {
-            return Self(page.items.into_iter().map(|found| found.pin).collect());
+    /// Reads the pins that may have the content of an upload.
+    pub(super) async fn read(client: &RestClient, upload: Outline) -> Self {
+        let mut pins = Vec::new();
+        if let Some(name) = &upload.file_name {
+            let mut by_name = Query::default();
+            by_name.set("file_name", name.as_str());
+            pins = search(client, by_name).await;
         }
-        Self::default()
+
+        // The claim of a token keeps only one file name, so a copy would leave no trace of the
+        // original.
+        let is_token = |party: Party| party != Party::users();
+        if let Some(similar) = upload.similar()
+            && (upload.file_name.is_none() || client.party().await.is_ok_and(is_token))
+        {
+            pins.extend(search(client, similar).await);
+        }
+        Self(pins)
     }
 
     /// Returns a warning for each thing that the pin of `cid` has lost.
@@ -52,7 +102,7 @@ impl EarlierPins {
         if !old.options.name.is_empty() && old.options.name != new.options.name {
             warnings.push(format!(
                 "Warning: this content was already pinned as {:?}. A pin has one name, so that \
-                 name is replaced.",
+                 name is replaced. Removing the pin removes the content of both.",
                 old.options.name
             ));
         }
@@ -80,6 +130,17 @@ impl EarlierPins {
         }
         warnings
     }
+}
+
+/// A peer that knows no file names cannot tell, which must not fail the upload.
+async fn search(client: &RestClient, mut parameters: Query) -> Vec<Pin> {
+    parameters.set("limit", MAX_COMPARED.to_string());
+    if let Ok(query) = FileQuery::from_query(&parameters)
+        && let Ok(page) = client.find_files(&query).await
+    {
+        return page.items.into_iter().map(|found| found.pin).collect();
+    }
+    Vec::new()
 }
 
 /// A negative factor means all peers.

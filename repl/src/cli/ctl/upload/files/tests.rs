@@ -88,10 +88,7 @@ async fn arguments_are_validated_before_upload() {
         text("nothere", FileOptions::default()).await,
         "lstat nothere: no such file or directory"
     );
-    assert_eq!(
-        text("-", FileOptions::default()).await,
-        "lstat -: no such file or directory"
-    );
+    assert_eq!(text("-", FileOptions::default()).await, EMPTY_STDIN);
     let directory = root.path().to_str().unwrap();
     let expected = format!("{directory} is a directory, but Recursive option is not set");
     assert_eq!(
