@@ -42,6 +42,18 @@ impl Desk {
         stdout(self.ctl(&["completion", "values", &line]))
     }
 
+    /// Runs a line of a script that confirms every question.
+    fn script(&self, line: &str) -> Output {
+        self.ctl(&["shell", "--yes", "-c", line])
+    }
+
+    /// Stores a file, and returns its CID.
+    fn add(&self, name: &str, content: &str, flags: &[&str]) -> String {
+        fs::write(self.path().join(name), content).unwrap();
+        let args = [&["add", "-Q", "--wait"], flags, &[name]].concat();
+        stdout(self.ctl(&args)).trim().to_owned()
+    }
+
     /// Adds a file to `photos`, stores the directory and returns its CID.
     async fn add_photo(&self, name: &str) -> String {
         fs::write(self.path().join("photos").join(name), name).unwrap();
@@ -164,4 +176,86 @@ async fn shell_runs_archive_and_expands_local_paths() {
     let run: serde_json::Value =
         serde_json::from_str(&stdout(desk.shell("archive ls vault | json"))).unwrap();
     assert_eq!(run["pins"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn script_removes_nothing_that_its_selection_may_not_mean() {
+    let desk = Desk::new().await;
+    let photos = desk.add_photo("beach.txt").await;
+    desk.add("tmp-copy.pdf", "lease", &[]);
+    desk.add("lease.pdf", "lease", &[]);
+
+    let by_chance = format!("ls | grep {}", &photos[10..14]);
+    for (selection, reason) in [
+        ("pins where name~^tmp-", "share one pin"),
+        ("find tmp-", "share one pin"),
+        ("ls | grep tmp-", "share one pin"),
+        ("ls | grep -v lease", "share one pin"),
+        ("pin ls --file-name tmp-copy.pdf", "share one pin"),
+        (by_chance.as_str(), "only in the letters"),
+        ("pins where name!=*.pdf", "no wildcard"),
+        ("ls photos", "not pins"),
+        ("ls | grep ''", "empty search"),
+        ("pin ls --text ''", "empty search"),
+    ] {
+        stdout(desk.script(&format!("{selection} | each status")));
+        for removal in ["pin rm", "pin edit --expire-in 1s"] {
+            assert_refused(
+                &desk.script(&format!("{selection} | each {removal}")),
+                reason,
+            );
+        }
+    }
+    assert_eq!(stdout(desk.shell("pins | count")), "2\n");
+
+    stdout(desk.script("pins where name~^tmp- or name=lease.pdf | each pin rm --ns"));
+    stdout(desk.script(&format!("ls | grep {photos} | each pin rm --ns")));
+    assert_eq!(stdout(desk.shell("pins | count")), "0\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pin_that_is_named_after_its_file_hides_no_other_version() {
+    let desk = Desk::new().await;
+    desk.add("report.txt", "old", &["--name", "report.txt"]);
+    let new = desk.add("report.txt", "new", &[]);
+
+    assert_refused(&desk.ctl(&["pin", "rm", "report.txt"]), "several pins");
+
+    let read = desk.ctl(&["cat", "report.txt"]);
+    assert!(String::from_utf8_lossy(&read.stderr).contains(&new));
+    assert_eq!(stdout(read), "old");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guest_is_told_what_a_copy_does_to_her_original() {
+    let desk = Desk::new().await;
+    let token = stdout(desk.ctl(&["token", "create", "eva", "--scope", "own"]));
+    let add = ["--force-http", "--token", token.trim(), "add", "--wait"];
+    for name in ["thesis.pdf", "copy.pdf"] {
+        fs::write(desk.path().join(name), "thesis").unwrap();
+    }
+
+    stdout(desk.ctl(&[&add[..], &["thesis.pdf"]].concat()));
+    let added = desk.ctl(&[&add[..], &["--expire-in", "1h", "copy.pdf"]].concat());
+    let warnings = String::from_utf8_lossy(&added.stderr);
+    assert!(warnings.contains("pinned as \"thesis.pdf\""), "{warnings}");
+    assert!(warnings.contains("now expires"), "{warnings}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_argument_publishes_and_removes_nothing() {
+    let desk = Desk::new().await;
+    assert_refused(&desk.ctl(&["publish", "docs", ""]), "is empty");
+    assert_refused(&desk.script("publish docs photos ''"), "is empty");
+    assert_refused(&desk.script("names rm docs ''"), "is empty");
+    assert_eq!(stdout(desk.ctl(&["pin", "ls"])), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adding_several_files_again_warns_of_a_new_expiry() {
+    let desk = Desk::new().await;
+    desk.add("a.txt", "a", &["-r", "photos"]);
+
+    let added = desk.ctl(&["add", "--expire-in", "1h", "-r", "photos", "a.txt"]);
+    assert!(String::from_utf8_lossy(&added.stderr).contains("now expires"));
 }

@@ -53,7 +53,8 @@ pub(crate) enum Lookup {
     /// A published name, or else the name of a pin, or else that of a file. The user must not get
     /// the wrong one of two.
     Pin,
-    /// Like `Pin`, but a published name is an error, and so is a pin that several files share.
+    /// Like `Pin`, but a published name is an error, and so are a pin that several files share and
+    /// a file with several versions.
     Removal,
 }
 
@@ -134,7 +135,7 @@ pub(crate) async fn find_pin(
     lookup: Lookup,
     output: &mut Output<'_>,
 ) -> Result<Option<Cid>, NameError> {
-    match matching_pins(client, text, lookup).await?[..] {
+    match matching_pins(client, text, lookup, output).await?[..] {
         [] => Ok(None),
         [cid] => Ok(Some(cid)),
         ref several => {
@@ -199,7 +200,7 @@ pub(crate) async fn content_path_for(
         return Ok((ContentPath::below(root, &text[first.len()..]), name));
     }
 
-    let possible = possible_roots(client, text).await?;
+    let possible = possible_roots(client, text, output).await?;
     match possible[..] {
         [] => Err(failure(
             "starts with neither a CID nor a name; \"ls\" lists what is stored. Go peers and \
@@ -236,18 +237,26 @@ fn describe_first(candidates: &[FilePin]) -> &'static str {
 
 /// Returns the pins that `text`, a name with an optional path, may start with, each with the length
 /// of its name.
-async fn possible_roots(client: &RestClient, text: &[u8]) -> Result<Vec<(Cid, usize)>, Failure> {
+async fn possible_roots(
+    client: &RestClient,
+    text: &[u8],
+    output: &mut Output<'_>,
+) -> Result<Vec<(Cid, usize)>, Failure> {
     // A name may contain slashes, so each split of the argument into a name and a path is a
     // possible reading. The longest name comes first.
     let mut readings: Vec<(usize, Vec<Cid>)> = Vec::new();
+    let mut warnings = Vec::new();
     for end in (1..=text.len()).rev() {
         let ends_part = text.get(end).is_none_or(|byte| *byte == b'/');
         if ends_part && let Ok(name) = str::from_utf8(&text[..end]) {
-            let roots = stored_pins(client, name, Lookup::Pin).await?;
+            let roots = stored_pins(client, name, Lookup::Pin, &mut warnings).await?;
             if !roots.is_empty() {
                 readings.push((end, roots));
             }
         }
+    }
+    for warning in warnings {
+        output.note(&warning);
     }
 
     // Of several readings, those count whose path exists.
@@ -301,9 +310,11 @@ async fn matching_pins(
     client: &RestClient,
     text: &str,
     lookup: Lookup,
+    output: &mut Output<'_>,
 ) -> Result<Vec<Cid>, Failure> {
     // This request comes first, because its failure shows that the peer cannot be reached.
-    let found = stored_pins(client, text, lookup).await;
+    let mut warnings = Vec::new();
+    let found = stored_pins(client, text, lookup, &mut warnings).await;
     if lookup == Lookup::Abbreviation || matches!(found, Err(Failure::Call(_))) {
         return found;
     }
@@ -319,15 +330,23 @@ async fn matching_pins(
         return Ok(vec![current]);
     }
 
-    let found = found?;
+    let mut found = found?;
     if found.is_empty() && bare != text {
-        return stored_pins(client, bare, lookup).await;
+        found = stored_pins(client, bare, lookup, &mut warnings).await?;
+    }
+    for warning in warnings {
+        output.note(&warning);
     }
     Ok(found)
 }
 
 /// Returns the pins whose CID `text` abbreviates, or else those with that name or file name.
-async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<Vec<Cid>, Failure> {
+async fn stored_pins(
+    client: &RestClient,
+    text: &str,
+    lookup: Lookup,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Cid>, Failure> {
     if text.contains('…') {
         let query = PinQuery {
             text: text.to_owned(),
@@ -345,7 +364,7 @@ async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<
         return Ok(Vec::new());
     }
 
-    let found = super::ownership::pins_named(client, text, lookup).await?;
+    let found = super::ownership::pins_named(client, text, lookup, warnings).await?;
 
     if lookup == Lookup::Removal
         && let [cid] = found[..]

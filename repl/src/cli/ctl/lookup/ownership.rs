@@ -2,6 +2,7 @@
 //! guests last.
 
 use cluster_client::{self as client, RestClient};
+use cluster_types::go::time::Time;
 use cluster_types::{Cid, Claim, FilePin, FileQuery, Party, Pin, PinQuery};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
@@ -22,9 +23,21 @@ enum Fit {
     GuestName,
 }
 
+impl Fit {
+    /// Returns the fit that the same pin would have without its name.
+    fn unnamed(self) -> Self {
+        match self {
+            Self::OwnName => Self::OwnFile,
+            Self::Name => Self::File,
+            other => other,
+        }
+    }
+}
+
 /// A pin that has a name, or whose file has it.
 struct Candidate {
     cid: Cid,
+    pinned_at: Time,
     has_name: bool,
     is_unnamed: bool,
     parties: Vec<Party>,
@@ -38,6 +51,7 @@ impl Candidate {
         let lead = claims.first().filter(|lead| lead.is_guest);
         Self {
             cid: pin.cid,
+            pinned_at: pin.timestamp,
             has_name: pin.options.name == name,
             is_unnamed: pin.options.name.is_empty(),
             guest: lead.map(Claim::describe),
@@ -71,30 +85,41 @@ pub(crate) fn retain_best(found: &mut Vec<FilePin>, name: &str) {
     }
 }
 
-/// Returns the pins that `name` fits best.
+/// Returns the pins that `name` fits best, and adds a warning if it also fits a newer one.
 pub(super) async fn pins_named(
     client: &RestClient,
     name: &str,
     lookup: Lookup,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<Cid>, Failure> {
     let mut candidates = with_name(client, name).await?;
-    let is_only_for_users = |candidate: &Candidate| candidate.parties == [Party::users()];
-    if candidates.is_empty() || !candidates.iter().all(is_only_for_users) {
-        candidates.extend(with_file_name(client, name).await?);
-    }
+    let files = with_file_name(client, name).await?;
+    let (named_after_file, others): (Vec<_>, Vec<_>) =
+        files.into_iter().partition(|file| file.has_name);
+    candidates.extend(others);
 
+    let is_only_for_users = |candidate: &Candidate| candidate.parties == [Party::users()];
     let caller = if candidates.iter().all(is_only_for_users) {
         Party::users()
     } else {
         client.party().await?
     };
-    let fits = candidates
-        .iter()
-        .filter_map(|candidate| candidate.fit(&caller, lookup));
-    let Some(best) = fits.min() else {
+    let fit = |candidate: &Candidate| candidate.fit(&caller, lookup);
+    candidates.retain(|candidate| fit(candidate).is_some());
+    let Some(best) = candidates.iter().filter_map(fit).min() else {
         return Ok(Vec::new());
     };
-    candidates.retain(|candidate| candidate.fit(&caller, lookup) == Some(best));
+
+    // The web UI names a pin after its file, and ctl does not. Both make versions of that file.
+    let has_versions =
+        lookup == Lookup::Removal && named_after_file.iter().any(|file| fit(file) == Some(best));
+    let worst = if has_versions { best.unnamed() } else { best };
+    let (candidates, passed_over): (Vec<_>, Vec<_>) = candidates
+        .into_iter()
+        .partition(|candidate| fit(candidate) <= Some(worst));
+    if let [chosen] = &candidates[..] {
+        warnings.extend(newer_pin_warning(name, chosen, &passed_over));
+    }
 
     if lookup == Lookup::Removal
         && let [
@@ -112,6 +137,22 @@ pub(super) async fn pins_named(
         return Err(Failure::new(ERROR_CONTEXT, cause));
     }
     Ok(candidates.iter().map(|candidate| candidate.cid).collect())
+}
+
+/// Names the latest pin that `name` fits less well, unless it is older than the chosen one.
+fn newer_pin_warning(name: &str, chosen: &Candidate, others: &[Candidate]) -> Option<String> {
+    let latest = others
+        .iter()
+        .filter(|other| other.guest.is_none() && other.pinned_at >= chosen.pinned_at)
+        .max_by_key(|other| other.pinned_at)?;
+
+    Some(format!(
+        "Warning: {name:?} stands for {}, which may not be the latest version. The name also \
+         fits {}, pinned at {}. To use that one, give its CID.",
+        chosen.cid,
+        latest.cid,
+        latest.pinned_at.truncate_to_secs()
+    ))
 }
 
 /// Lists the pins with a name. Those of guests have a limit of their own, or a guest could push the
@@ -133,7 +174,7 @@ async fn with_name(client: &RestClient, name: &str) -> client::Result<Vec<Candid
     candidates.take(MAX_CANDIDATES).try_collect().await
 }
 
-/// Lists the pins whose file has a name, although they have another name or none.
+/// Lists the pins whose file has a name.
 async fn with_file_name(client: &RestClient, name: &str) -> client::Result<Vec<Candidate>> {
     let files = client.every_file(&FileQuery {
         file_name: name.to_owned(),
@@ -141,8 +182,7 @@ async fn with_file_name(client: &RestClient, name: &str) -> client::Result<Vec<C
     });
 
     let candidates = files.map_ok(|file| Candidate::of(&file.pin, name));
-    let others = candidates.try_filter(|candidate| future::ready(!candidate.has_name));
-    match others.take(MAX_CANDIDATES).try_collect().await {
+    match candidates.take(MAX_CANDIDATES).try_collect().await {
         Err(error) if error.is_files_unsupported() => Ok(Vec::new()),
         found => found,
     }
