@@ -109,14 +109,14 @@ impl EarlierPins {
         if old.options.expire_at.is_zero() && !new.options.expire_at.is_zero() {
             warnings.push(format!(
                 "Warning: this content was already pinned for good, and now expires. To keep it, \
-                 run \"pin edit --expire-in never {cid}\"."
+                 run \"pin edit --expire-in never {cid}\", or add it again without --expire-in."
             ));
         }
         if most_copies(&new) < most_copies(old) {
             let (min, max) = old.options.factors();
             warnings.push(format!(
                 "Warning: this content was already pinned with more copies. To keep them, run \
-                 \"pin edit --rmin {min} --rmax {max} {cid}\"."
+                 \"pin edit --rmin {min} --rmax {max} {cid}\", or add it again with these flags."
             ));
         }
 
