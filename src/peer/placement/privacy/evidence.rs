@@ -29,12 +29,18 @@ impl Evidence {
             .collect();
         if Privacy::of_addresses(&addrs) == Privacy::Public {
             Self::Public
-        } else if addrs.iter().all(|addr| addr.contains("/p2p-circuit")) {
-            Self::HiddenListeners(id)
-        } else {
+        } else if addrs.iter().any(|addr| is_tcp_listener(addr)) {
             Self::PrivateListeners
+        } else {
+            Self::HiddenListeners(id)
         }
     }
+}
+
+/// A relay's address shows nothing. Neither does the bare `/p2p/ID` that Kubo lists if it has no
+/// address to announce.
+fn is_tcp_listener(addr: &str) -> bool {
+    addr.contains("/tcp/") && !addr.contains("/p2p-circuit")
 }
 
 #[cfg(test)]
@@ -45,7 +51,9 @@ mod tests {
     fn missing_addresses_are_no_evidence_of_privacy() {
         let id = PeerId::random();
         let tcp = "/ip4/10.0.0.1/tcp/1";
+        let bare = format!("/p2p/{id}");
         for (addrs, expected) in [
+            (vec![bare.as_str()], Evidence::HiddenListeners(id)),
             (vec![], Evidence::HiddenListeners(id)),
             (
                 vec!["/ip4/1.2.3.4/tcp/1/p2p-circuit"],
