@@ -198,7 +198,8 @@ enum Position {
 impl Position {
     /// Classifies a CID that follows the text `before`.
     fn of(before: &str, is_comment: bool, is_ipns_link: bool) -> Self {
-        if is_comment && before.trim_matches(['#', ' ', '\t']).is_empty() {
+        // `## CID` may be a heading in Markdown.
+        if is_comment && before.trim() == "#" {
             Self::StartOfComment
         } else if is_comment {
             Self::InComment
@@ -239,7 +240,7 @@ fn account(
         Some(Verdict::Historical | Verdict::NotKept | Verdict::Excused) => {
             listing.skip(&entry, reason);
         }
-        Some(Verdict::Unclear) => listing.refuse(&entry, reason),
+        Some(Verdict::Unclear | Verdict::Suspected) => listing.refuse(&entry, reason),
         Some(Verdict::Companion) if is_container => {
             listing.skip(
                 &entry,

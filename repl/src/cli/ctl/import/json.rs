@@ -9,11 +9,12 @@ use serde_json::{Map, Value};
 use self::layout::{Layout, has_cid, has_own_cid, is_list, scalars};
 use super::field::{MIN_UNIX_TIME, join};
 use super::labels::{
-    CID_HEADINGS, Fault, Labels, Mention, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers,
+    CID_HEADINGS, Fault, Labels, Mention, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading,
+    may_be_peer_ids, names_peers,
 };
 use super::listing::Listing;
 use super::pages::Pages;
-use super::state::{self, State};
+use super::state::{self, Exclusion, State};
 use super::{scan, sign};
 
 /// What the enclosing objects say about a value.
@@ -153,6 +154,10 @@ fn describe(object: &Map<String, Value>, outer: &Record, labels: &mut Labels) ->
         .keys()
         .all(|key| matches!(heading(key).as_str(), "cid" | "name" | "type"));
     if is_kubo_pin && let Some(kind) = field(object, &["type"]) {
+        let has_kubo_keys = object
+            .keys()
+            .all(|key| matches!(key.as_str(), "Cid" | "Name" | "Type"));
+        labels.read_type(kind, has_kubo_keys);
         kind.clone_into(&mut record.mention.kind);
     }
 
@@ -182,8 +187,9 @@ fn read_state(object: &Map<String, Value>, path: &str, labels: &mut Labels) -> S
 
 /// `key` is the heading under which `value` stands.
 fn visit(value: &Value, key: &str, record: &Record, labels: &mut Labels, listing: &mut Listing) {
+    let is_about_peers = names_peers(key) || record.is_in_peer_map && key == "ipfs";
     match value {
-        Value::String(text) if names_peers(key) || record.is_in_peer_map && key == "ipfs" => {
+        Value::String(text) if is_about_peers && may_be_peer_ids(text) => {
             labels.excuse(&record.mention.field, text, PEER_ID);
         }
         Value::String(text) => {
@@ -195,17 +201,15 @@ fn visit(value: &Value, key: &str, record: &Record, labels: &mut Labels, listing
                 labels.mention(cid, &mention);
             }
 
-            // Other headings, such as `hash`, are also used for other things. The scan reports
-            // damaged CIDs.
-            let needs_cid =
-                key.ends_with("cid") && CID_HEADINGS.contains(&key) || key == "ipfspinhash";
-            let is_wanted = record.mention.state.needs_cid() && record.mention.historical.is_none();
-            if needs_cid && is_wanted && scan::tokens(text).next().is_none() {
-                listing.reject(
-                    &format!("the record {:?}", record.mention.name),
-                    Fault::not_a_cid(text).to_string(),
-                );
+            // The scan reports damaged CIDs.
+            if scan::tokens(text).next().is_none() {
+                reject_if_cid_is_due(text, key, record, listing);
             }
+        }
+        // JavaScript can serialise a CID as an object with the bytes of its hash.
+        Value::Object(object) if object.contains_key("version") && !has_cid(value) => {
+            reject_if_cid_is_due(&value.to_string(), key, record, listing);
+            visit_object(object, key, record, labels, listing);
         }
         Value::Array(items) => {
             for item in items {
@@ -227,6 +231,19 @@ fn visit(value: &Value, key: &str, record: &Record, labels: &mut Labels, listing
     }
 }
 
+/// Rejects a record that has `found` in place of its CID.
+fn reject_if_cid_is_due(found: &str, key: &str, record: &Record, listing: &mut Listing) {
+    // Other headings, such as `hash`, are also used for other things.
+    let needs_cid = key.ends_with("cid") && CID_HEADINGS.contains(&key) || key == "ipfspinhash";
+    let is_wanted = record.mention.state.needs_cid() && record.mention.exclusion.is_none();
+    if needs_cid && is_wanted {
+        listing.reject(
+            &format!("the record {:?}", record.mention.name),
+            Fault::not_a_cid(found).to_string(),
+        );
+    }
+}
+
 /// Labels the CIDs in the keys and the values of an object that stands under the heading `key`.
 fn visit_object(
     object: &Map<String, Value>,
@@ -243,28 +260,24 @@ fn visit_object(
     let is_record = record.has_subject || pin.is_some_and(has_subject);
     let is_page = !is_record && object.values().any(is_list) && !has_own_cid(object);
 
-    // If an object has only `versions`, those are its content.
-    let is_current = |(key, value): (&String, &Value)| {
-        has_cid(value) && !sign::is_about_list(key) && state::historical(key, false).is_none()
-    };
-    let has_current = is_record || object.iter().any(is_current);
-
     for (inner_key, inner) in object {
         let is_index = inner_key.parse::<u64>().is_ok() || scan::cids(inner_key).next().is_some();
         let (field, inner_heading) = match inner_key.as_str() {
             "/" => (path.clone(), key.to_owned()),
+            // A cluster's allocations are a list.
+            "allocations" if inner.is_string() => (join(path, inner_key), String::new()),
             _ if is_index => (join(path, "*"), String::new()),
             _ => (join(path, inner_key), heading(inner_key)),
         };
-        let historical = if is_page && sign::is_about_list(inner_key) && !is_list(inner) {
-            Some("it is in a cursor or a message")
-        } else if has_current && has_cid(inner) {
-            state::historical(inner_key, is_record)
+        let exclusion = if is_page && sign::is_about_list(inner_key) && !is_list(inner) {
+            Some(Exclusion::Guessed("it may be a cursor or a message"))
+        } else if has_cid(inner) {
+            state::exclusion(&field, record.has_subject)
         } else {
             None
         };
         record.mention.field = field;
-        record.mention.historical = outer.mention.historical.or(historical);
+        record.mention.exclusion = outer.mention.exclusion.or(exclusion);
 
         label_key(inner_key, inner, &record, labels);
         match inner.as_str() {

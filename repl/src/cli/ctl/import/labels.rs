@@ -10,7 +10,7 @@ use cluster_types::{Cid, PinMode};
 use super::field::{Field, join};
 use super::listing::FAILED;
 use super::scan;
-use super::state::{self, State};
+use super::state::{self, Exclusion, State};
 use crate::render::view::excerpt;
 
 /// Headings of the CID and of the name in a table or a JSON object, in order of preference, as
@@ -49,6 +49,7 @@ pub(super) enum Fault {
     /// A CID was expected, but this text was found. A long text is shortened.
     NotACid(String),
     DamagedJson(serde_json::Error),
+    Yaml,
 }
 
 impl Fault {
@@ -67,6 +68,10 @@ impl fmt::Display for Fault {
         match self {
             Self::NotACid(found) => write!(f, "{found:?} is not a CID"),
             Self::DamagedJson(cause) => write!(f, "the JSON is damaged or cut: {cause}"),
+            Self::Yaml => f.write_str(
+                "the file seems to be YAML, so its names, totals and removals were not read; \
+                 convert it to JSON",
+            ),
         }
     }
 }
@@ -84,13 +89,15 @@ pub(super) struct Mention {
     pub(super) state: State,
     /// The path of the object that has the field of the `state`.
     pub(super) state_at: String,
-    /// Why the field needs no pins, if it is a historical one.
-    pub(super) historical: Option<&'static str>,
+    pub(super) exclusion: Option<Exclusion>,
 }
 
 /// What becomes of a CID. If it is mentioned several times, the last of these verdicts wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict {
+    /// See [`Exclusion::Guessed`].
+    Suspected,
+    /// See [`Exclusion::Known`].
     Historical,
     NotKept,
     Unclear,
@@ -110,6 +117,17 @@ pub(super) struct Label {
     pub(super) reason: String,
 }
 
+/// What the `type` fields of a JSON file mean. The last of these that a record shows wins.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Types {
+    #[default]
+    Absent,
+    /// Messages and costs are `direct` too.
+    Ambiguous,
+    Kubo,
+    Foreign,
+}
+
 #[derive(Default)]
 pub(super) struct Labels {
     pub(super) by_cid: HashMap<Cid, Label>,
@@ -123,6 +141,7 @@ pub(super) struct Labels {
     pin_statuses: HashSet<String>,
     /// The mentions with a status whose meaning depends on the other records.
     undecided: Vec<(Cid, Mention)>,
+    types: Types,
 }
 
 impl Labels {
@@ -134,12 +153,29 @@ impl Labels {
         State::of(fields)
     }
 
+    /// Learns from the `type` of a record whether the file has Kubo's pin types.
+    pub(super) fn read_type(&mut self, kind: &str, has_kubo_keys: bool) {
+        let types = match kind.split(' ').next() {
+            Some("direct" | "indirect") if !has_kubo_keys => Types::Ambiguous,
+            Some("direct" | "indirect" | "recursive") => Types::Kubo,
+            _ => Types::Foreign,
+        };
+        self.types = self.types.max(types);
+    }
+
     pub(super) fn mention(&mut self, cid: Cid, mention: &Mention) {
         let own = mention.field.clone();
         let path = |marker: &Field| join(&mention.state_at, &marker.path);
 
-        let (verdict, field, reason) = match (&mention.state, mention.historical) {
-            (_, Some(reason)) => {
+        let (verdict, field, reason) = match (&mention.state, mention.exclusion) {
+            (_, Some(Exclusion::Guessed(guess))) => {
+                let reason = format!(
+                    "{guess}: it is only in {}; rename that field to pin it, or else delete it",
+                    excerpt(&own, 80)
+                );
+                (Verdict::Suspected, own, reason)
+            }
+            (_, Some(Exclusion::Known(reason))) => {
                 let reason = format!("{reason}: it is only in {}", excerpt(&own, 80));
                 (Verdict::Historical, own, reason)
             }
@@ -209,8 +245,17 @@ impl Labels {
         // An indirect pin needs a recursive pin that it could be a part of.
         let is_recursive_pin =
             |label: &Label| label.verdict == Verdict::Subject && label.mode == PinMode::Recursive;
-        if !self.by_cid.values().any(is_recursive_pin) {
-            self.by_cid.retain(|_, label| label.reason != INDIRECT);
+        let has_recursive_pin = self.by_cid.values().any(is_recursive_pin);
+        let ignores_types = matches!(self.types, Types::Ambiguous | Types::Foreign);
+
+        for label in self.by_cid.values_mut() {
+            if ignores_types {
+                label.mode = PinMode::Recursive;
+            }
+            if label.reason == INDIRECT && (ignores_types || !has_recursive_pin) {
+                label.verdict = Verdict::Subject;
+                label.reason.clear();
+            }
         }
     }
 
@@ -256,6 +301,12 @@ pub(super) fn names_peers(heading: &str) -> bool {
         heading,
         "peer" | "peers" | "allocations" | "userallocations"
     ) || heading.ends_with("peerid")
+}
+
+/// Returns whether the CIDs of a text could all be peer IDs.
+pub(super) fn may_be_peer_ids(text: &str) -> bool {
+    let has_form = |cid: Cid| cid.codec() == ipld::LIBP2P_KEY || cid.to_string().starts_with("Qm");
+    !text.contains("://") && scan::cids(text).all(has_form)
 }
 
 #[cfg(test)]

@@ -7,11 +7,13 @@
 mod pager;
 
 use cluster_types::Cid;
+use cluster_types::go::time::Time;
 
 use self::pager::Pager;
 use super::field::Field;
 use super::labels::{
-    CID_HEADINGS, Fault, Labels, Mention, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers,
+    CID_HEADINGS, Fault, Labels, Mention, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading,
+    may_be_peer_ids, names_peers,
 };
 use super::pages::Pages;
 use super::state::{self, State};
@@ -19,6 +21,11 @@ use super::{scan, sign};
 use crate::render::view::excerpt;
 
 const DELIMITERS: [char; 4] = ['\t', ';', ',', '|'];
+
+/// How a cell begins whose formula has failed.
+const SPREADSHEET_ERRORS: [&str; 9] = [
+    "#REF!", "#N/A", "#VALUE!", "#NAME?", "#NULL!", "#NUM!", "#DIV/0!", "#SPILL!", "#ERROR!",
+];
 
 /// Labels the CIDs of a text, records its bad lines, and returns its pages. Each guess about the
 /// text is passed to `note`.
@@ -29,6 +36,11 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
             .filter(|(_, line)| !is_ignored(line))
     };
     let (first_at, first) = lines().find(|(_, line)| has_cid(line)).unwrap_or_default();
+    if is_yaml(lines().map(|(_, line)| line)) {
+        labels.bad_lines.insert(first_at + 1, Fault::Yaml);
+        return Pages::default();
+    }
+
     let above = lines().take_while(|(at, _)| *at < first_at);
     let header = find_header(above.clone(), first);
 
@@ -74,6 +86,20 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
     pager.into_pages()
 }
 
+/// Returns whether the lines are nested YAML, with fields beside the CIDs.
+fn is_yaml<'a>(lines: impl Iterator<Item = &'a str>) -> bool {
+    let mut has_nested_field = false;
+    for line in lines {
+        let is_nested = line.starts_with(' ') || line.starts_with("- ");
+        let has_key = line.contains(": ") || line.ends_with(':');
+        if !is_nested && !has_key {
+            return false;
+        }
+        has_nested_field |= is_nested && has_key && !has_cid(line);
+    }
+    has_nested_field
+}
+
 /// Returns the header and its index, among the lines `above` the `first` line that has a CID.
 fn find_header<'a>(
     above: impl Iterator<Item = (usize, &'a str)> + Clone,
@@ -109,7 +135,12 @@ pub(super) fn is_ignored(line: &str) -> bool {
 /// `#1 CID` or `#,cid`.
 pub(super) fn is_comment(line: &str) -> bool {
     let line = line.trim_start_matches(|c: char| c.is_whitespace() || c == '"');
-    if !line.starts_with('#') {
+    let is_error = || {
+        SPREADSHEET_ERRORS
+            .iter()
+            .any(|error| line.starts_with(error))
+    };
+    if !line.starts_with('#') || is_error() {
         return false;
     }
 
@@ -386,6 +417,24 @@ fn column_titled(header: &[String], headings: &[&str]) -> Option<usize> {
         .find_map(|wanted| header.iter().position(|field| heading(field) == *wanted))
 }
 
+/// Returns the position of the name if a row comes from ctl's `ls` or `pin ls --long`.
+fn name_column_of_ls(row: &[String]) -> Option<usize> {
+    let [_, kind, size, rest @ ..] = row else {
+        return None;
+    };
+    let is_kind =
+        [" file ", " directory ", " symlink ", " other ", " unknown "].contains(&kind.as_str());
+    let is_size = size.ends_with("B ") || size == " unknown ";
+    if !is_kind || !is_size {
+        return None;
+    }
+
+    let has_time = rest
+        .first()
+        .is_some_and(|field| Time::parse_rfc3339(field.trim()).is_ok());
+    Some(3 + usize::from(has_time))
+}
+
 /// Labels the CIDs in the cells of a `record`. The headings count only if the row `is_aligned`.
 fn label_cells(
     cells: &[Field],
@@ -394,22 +443,15 @@ fn label_cells(
     record: &Mention,
     labels: &mut Labels,
 ) {
-    let cells: Vec<&Field> = cells.iter().filter(|cell| has_cid(&cell.text)).collect();
-    let has_current = cells
-        .iter()
-        .any(|cell| state::historical(&cell.path, true).is_none());
-
-    for cell in cells {
-        let title = if is_aligned && has_current {
-            cell.path.as_str()
-        } else {
-            ""
-        };
-        let historical = state::historical(title, true);
+    for cell in cells.iter().filter(|cell| has_cid(&cell.text)) {
+        let title = if is_aligned { cell.path.as_str() } else { "" };
+        let has_other_subject = subject.is_some() && scan::cids(&cell.text).next() != subject;
+        let exclusion = state::exclusion(title, has_other_subject);
         let title = heading(title);
 
         // The output of `ipfs-cluster-ctl pin ls` has no header.
-        if subject.is_some() && (names_peers(&title) || cell.text.starts_with("Allocations: [")) {
+        let is_about_peers = names_peers(&title) || cell.text.starts_with("Allocations: [");
+        if subject.is_some() && is_about_peers && may_be_peer_ids(&cell.text) {
             labels.excuse(&cell.path, &cell.text, PEER_ID);
         } else if subject.is_some() && title == "requestid" {
             labels.excuse(&cell.path, &cell.text, REQUEST_ID);
@@ -419,7 +461,7 @@ fn label_cells(
             let mention = Mention {
                 field: cell.path.clone(),
                 is_companion: subject.is_some_and(|subject| subject != cid),
-                historical,
+                exclusion,
                 ..record.clone()
             };
             labels.mention(cid, &mention);
@@ -487,6 +529,15 @@ impl Columns {
         }
 
         let first = with_cid().next().unwrap_or_default();
+        if let Some(name) = name_column_of_ls(&first) {
+            return Self {
+                cid: at,
+                name: Some(name),
+                width: name + 1,
+                has_status: false,
+            };
+        }
+
         let after =
             (at + 1..width).find(|at| first.get(*at).is_none_or(|field| cid(field).is_none()));
         Self {

@@ -70,7 +70,7 @@ whose MFS is imported too. A file is plain text, CSV or JSON, and every CID in i
 is pinned or reported. The file - means standard input. CAR files, or directories
 of them, also supply the content.
 
-Records that an export marks as removed, and earlier versions, are skipped.
+Records that an export marks as removed are skipped.
 Standard error names each field that supplied or excluded pins.
 
 The exit code is 4 if a pin did not arrive, part of the source was unreadable, or

@@ -5,6 +5,9 @@
 //! with what should be left, and after a mismatch that one time is listed separately. A Go cluster
 //! returns its pins in random order, but accepts any `limit`, so the last resort is one request for
 //! everything. Pins that are still unlisted then are an error.
+//!
+//! Some services count only the pins of the page. Without a total, the list is complete only if each
+//! full page is in order, and the pins of its oldest time fit into a page.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -22,10 +25,12 @@ use super::scan;
 use crate::cli::ctl::upload::add::DAG_CBOR;
 
 /// The page sizes to try: the largest of the specification first, and its default last.
-const LIMITS: [usize; 3] = [1000, 100, 10];
+const LIMITS: [usize; 3] = [1000, 100, DEFAULT_LIMIT];
+const DEFAULT_LIMIT: usize = 10;
 
-/// Without a filter, a service lists only `pinned`.
-const ALL_STATUSES: &str = "queued,pinning,pinned,failed";
+/// Without a filter, a service lists only `pinned`. That comes first, in case a service reads only
+/// one status.
+const ALL_STATUSES: &str = "pinned,queued,pinning,failed";
 
 #[derive(Deserialize)]
 struct Page {
@@ -57,6 +62,10 @@ struct Pin {
 struct Extent {
     count: usize,
     n_results: usize,
+    /// Whether the page has all pins that match the request.
+    is_whole: bool,
+    /// Whether each pin has a time, and the newest come first.
+    is_in_order: bool,
     oldest: Option<Time>,
     /// The precision of the page's times.
     tick: Duration,
@@ -70,6 +79,8 @@ struct Pager<'a, 'b, 'c> {
     seen: HashSet<u64>,
     hasher: RandomState,
     limit: usize,
+    /// The length of a full page, if the service's count may be only that of the page.
+    uncounted_page_len: Option<usize>,
 }
 
 /// Adds the service's pins to `listing`. Requests that have failed there are skipped.
@@ -85,12 +96,27 @@ pub(super) async fn read(
         seen: HashSet::new(),
         hasher: RandomState::new(),
         limit: LIMITS[0],
+        uncounted_page_len: None,
     };
 
     let first = pager.first_page().await?;
     let mut total = first.count;
     pager.progress.start("Listed", total);
+    if pager.may_count_only_page(&first).await? {
+        pager.uncounted_page_len = Some(first.n_results);
+    }
     let has_gap = pager.later_pages(first).await?;
+
+    if has_gap && pager.uncounted_page_len.is_some() {
+        let (_, is_complete) = pager.list_at_once(&[]).await?;
+        if !is_complete {
+            return Err(format!(
+                "the service states no total, and may have more pins than the {} that its pages \
+                 reach; export the list from the service, and import that file",
+                pager.seen.len()
+            ));
+        }
+    }
 
     let mut n_listed = pager.seen.len();
     if n_listed < total {
@@ -141,15 +167,34 @@ impl Pager<'_, '_, '_> {
         }
     }
 
+    /// Returns whether the first page may be full, although it has as many pins as it counts.
+    async fn may_count_only_page(&mut self, first: &Extent) -> Result<bool, String> {
+        // A service may lower the limit to a round number without saying so.
+        let len = first.n_results;
+        let may_be_full = len >= DEFAULT_LIMIT && (len.is_multiple_of(5) || len.is_power_of_two());
+        if first.count > len || !may_be_full {
+            return Ok(false);
+        }
+
+        let shorter = self.fetch(ALL_STATUSES, 1, &[]).await?;
+        Ok(shorter.count <= shorter.n_results)
+    }
+
     /// Lists the pages after `page`. Returns whether they may have skipped pins.
     async fn later_pages(&mut self, mut page: Extent) -> Result<bool, String> {
         let mut has_gap = false;
-        while let Some(oldest) = page.oldest {
+        loop {
+            let is_full_without_total = self.uncounted_page_len == Some(page.n_results);
+            has_gap |= is_full_without_total && !page.is_in_order;
+            let Some(oldest) = page.oldest else {
+                return Ok(has_gap);
+            };
+
             let earlier = oldest.add(Duration(-page.tick.0));
             let mut next = self
                 .fetch(ALL_STATUSES, self.limit, &[("before", oldest)])
                 .await?;
-            if next.count != page.count.saturating_sub(page.n_results) {
+            if is_full_without_total || next.count != page.count.saturating_sub(page.n_results) {
                 let tied = [("after", earlier), ("before", oldest.add(page.tick))];
                 let (_, is_complete) = self.list_at_once(&tied).await?;
                 has_gap |= !is_complete;
@@ -166,14 +211,13 @@ impl Pager<'_, '_, '_> {
             }
             page = next;
         }
-        Ok(has_gap)
     }
 
     /// Lists as many of the pins within `times` as the service returns without paging. Returns
     /// their count, and whether it has returned all of them.
     async fn list_at_once(&mut self, times: &[(&str, Time)]) -> Result<(usize, bool), String> {
         let page = self.fetch(ALL_STATUSES, self.limit, times).await?;
-        if page.n_results >= page.count {
+        if page.is_whole {
             return Ok((page.count, true));
         }
 
@@ -181,7 +225,7 @@ impl Pager<'_, '_, '_> {
             .fetch(ALL_STATUSES, page.count.saturating_add(self.limit), times)
             .await
         {
-            Ok(all) if all.n_results >= all.count => return Ok((all.count, true)),
+            Ok(all) if all.is_whole => return Ok((all.count, true)),
             Err(error) if !error.is_refusal() => return Err(error.into()),
             _ => {}
         }
@@ -189,7 +233,7 @@ impl Pager<'_, '_, '_> {
         let mut is_complete = true;
         for status in ALL_STATUSES.split(',') {
             let part = self.fetch(status, self.limit, times).await?;
-            is_complete &= part.n_results >= part.count;
+            is_complete &= part.is_whole;
         }
         Ok((page.count, is_complete))
     }
@@ -225,9 +269,14 @@ impl Pager<'_, '_, '_> {
         }
         self.progress.set(self.seen.len());
 
+        let may_be_cut = self
+            .uncounted_page_len
+            .is_some_and(|len| n_results == len || n_results == limit);
         Ok(Extent {
             count: page.count,
             n_results,
+            is_whole: n_results >= page.count && !may_be_cut,
+            is_in_order: created.len() == n_results && created.iter().rev().is_sorted(),
             oldest,
             tick: precision(&created),
         })

@@ -1,12 +1,15 @@
 //! Decides from the fields of a record whether its source still keeps the content.
 //!
 //! A wrong skip loses data, and a wrong pin publishes what was deleted. So a record is skipped only
-//! for a clear marker, and an unclear one fails the import.
+//! for a marker that says so literally, and a guess fails the import.
 
 use cluster_types::go::time::Time;
 
 use super::field::{Field, Terms, Words};
+use super::labels::heading;
 
+/// The words of [`REMOVED`] that have no other meaning. A token is `dropped` when it is released.
+static DELETED: Terms = Terms::new("deleted unpinned removed trashed purged gc");
 static REMOVED: Terms = Terms::new(
     "deleted unpinned removed trashed trash purged erased destroyed discarded tombstone tombstoned \
      evicted pruned wiped dropped gone gc garbage deleting unpinning removing",
@@ -27,9 +30,9 @@ static LIVE: Terms = Terms::new(
     "pinned active live ok success succeeded done complete completed ready available stored \
      uploaded published replicated remote sharded recursive direct",
 );
-/// Flags that may mean a removal if they are false.
+/// Flags that may mean a removal if they are false. A forum has `pinned` posts too.
 static PRESENT: Terms =
-    Terms::new("active live alive exists present kept keep retained stored current latest");
+    Terms::new("pinned active live alive exists present kept keep retained stored current latest");
 static STATUS: Terms = Terms::new("status state lifecycle phase");
 static PIN: Terms = Terms::new("pin pinned pinning unpinned");
 static DATE: Terms = Terms::new("at on date time datetime timestamp ts utc since when");
@@ -40,14 +43,17 @@ static FILLERS: Terms = Terms::new(
      storage upload attributes info dates timestamps currently",
 );
 
-static HISTORY: Terms = Terms::new(
-    "previous prev prior old older former earlier past replaced replaces superseded supersedes \
-     predecessor ancestors history historical versions revisions obsolete outdated",
-);
-static BATCH: Terms =
-    Terms::new("batch aggregate aggregates aggregated aggregation deal deals piece");
 static CONTENT: Terms =
     Terms::new("cid cids hash hashes root version pins files items uploads records");
+
+/// Why the CIDs in a field are not pinned.
+#[derive(Clone, Copy)]
+pub(super) enum Exclusion {
+    /// The field has this meaning in a provider's schema.
+    Known(&'static str),
+    /// The name of the field only suggests this, so the user must decide.
+    Guessed(&'static str),
+}
 
 /// What a record says about its content. A field is the one that says it.
 #[derive(Clone, Default)]
@@ -68,7 +74,7 @@ impl State {
     /// Reads the fields of a record.
     pub(super) fn of(fields: &[Field]) -> Self {
         let mut strongest = Self::Kept;
-        for field in fields {
+        for field in fields.iter().filter(|field| !is_waiting(field, fields)) {
             let state = Self::of_field(field);
             if state.outweighs(&strongest) {
                 strongest = state;
@@ -126,28 +132,23 @@ impl State {
         let mut words = name.without(&FILLERS);
         words.retain(|word| !STATUS.contains(word));
         let is_false = || field.flag() == Some(false) && !name.has_any(&DATE);
-        let is_past = || field.is_set() && !is_future(field);
+        // Go's zero time is a negative Unix time.
+        let is_past = || field.is_set() && !field.text.starts_with('-') && !is_future(field);
 
         let state = match words[..] {
-            ["pinned"] if is_false() => Self::Removed,
             [word] if PRESENT.contains(word) && is_false() => Self::Unclear,
             [word] | [word, "by" | "from", ..] if REMOVED.contains(word) && is_past() => {
                 let is_date = field.unix_time().is_some()
                     || field.year().is_some()
                     || name.has_any(&DATE) && field.text.contains(char::is_numeric);
-                if is_date || field.flag().is_some() {
+                let is_literal = words.len() == 1 && DELETED.contains(word);
+                if is_literal && (is_date || field.flag().is_some()) {
                     Self::Removed
                 } else {
                     Self::Unclear
                 }
             }
-            [word] if REMOVAL.contains(word) && is_past() => {
-                if field.unix_time().is_some() {
-                    Self::Removed
-                } else {
-                    Self::Unclear
-                }
-            }
+            [word] if REMOVAL.contains(word) && is_past() => Self::Unclear,
             [word] | [word, "by"] if ENDED.contains(word) && is_past() => Self::Unclear,
             _ if name.has_any(&REMOVED) && is_past() => {
                 if name.has_any(&DATE) {
@@ -169,9 +170,9 @@ impl State {
         let is_negated = value.has("not") || value.has_any(&FAILED);
         let is_live = value.has_any(&LIVE) || value.has_any(&PENDING);
 
-        if value.has_any(&REMOVED) && !is_negated {
+        if matches!(value.without(&FILLERS)[..], [word] if DELETED.contains(word)) {
             Self::Removed(field.clone())
-        } else if value.has_any(&REMOVAL) {
+        } else if value.has_any(&REMOVAL) || value.has_any(&REMOVED) && !is_negated {
             Self::Unclear(field.clone())
         } else if is_live && !is_negated || !field.is_set() {
             Self::Kept
@@ -194,11 +195,7 @@ impl State {
                 is_contradicted |= field.flag() == Some(true);
             }
 
-            // A request that still waits has `pinned: false` too.
-            let is_pending = is_status(&name) && Words::of(&field.text).has_any(&PENDING);
-            if is_pending && marker.flag() == Some(false) {
-                return Self::Kept;
-            }
+            is_contradicted |= is_status(&name) && field.text.eq_ignore_ascii_case("pinned");
         }
 
         if is_contradicted {
@@ -207,6 +204,16 @@ impl State {
             Self::Removed(marker)
         }
     }
+}
+
+/// Returns whether a field is the `pinned` flag of a request that still waits.
+fn is_waiting(flag: &Field, record: &[Field]) -> bool {
+    let is_pending = |field: &Field| {
+        is_status(&Words::of(&field.path)) && Words::of(&field.text).has_any(&PENDING)
+    };
+    flag.flag() == Some(false)
+        && Words::of(&flag.path).has("pinned")
+        && record.iter().any(is_pending)
 }
 
 fn is_future(field: &Field) -> bool {
@@ -244,23 +251,20 @@ fn names_removal(name: &str) -> bool {
     matches!(words[..], [word] if REMOVED.contains(word) || REMOVAL.contains(word))
 }
 
-/// Returns why the CIDs under `key` need no pin, provided that there are others beside them.
-///
-/// Outside a record, a key may be the name of a file, such as `old-town.jpg`.
-pub(super) fn historical(key: &str, is_in_record: bool) -> Option<&'static str> {
-    let name = Words::of(key);
-    let is_field =
-        is_in_record || name.has("cid") || name.has("hash") || name.without(&CONTENT).len() == 1;
+/// Returns why the CIDs in the field at `path` are not pinned. A provider's field stands in a
+/// record that has a CID of its own.
+pub(super) fn exclusion(path: &str, has_subject: bool) -> Option<Exclusion> {
+    let mut keys = path.rsplit('.');
+    let key = keys.next().unwrap_or_default();
 
-    if names_removal(key) {
-        Some("it was removed at the source")
-    } else if !is_field {
-        None
-    } else if name.has_any(&HISTORY) || name.iter().eq(["pin", "update"]) {
-        Some("it is an earlier version")
-    } else if name.has_any(&BATCH) {
-        Some("it belongs to a storage deal or a batch")
-    } else {
-        None
+    match (keys.next(), heading(key).as_str()) {
+        // ipfs-cluster writes this field.
+        (_, "pinupdate") if has_subject => Some(Exclusion::Known("it is an earlier version")),
+        // NFT.Storage and web3.storage write these.
+        (_, "batchrootcid") | (Some("deals"), "datacid") if has_subject => {
+            Some(Exclusion::Known("it belongs to a storage deal or a batch"))
+        }
+        _ if names_removal(key) => Some(Exclusion::Guessed("it may have been removed")),
+        _ => None,
     }
 }

@@ -149,6 +149,52 @@ async fn pins_that_paging_cannot_reach_are_an_error() {
 }
 
 #[tokio::test]
+async fn service_that_counts_only_its_page_succeeds_only_with_all_pins() {
+    for (fault, n_pins, n_tied, succeeds) in [
+        ("", 50_usize, 1, true),
+        ("", 20, 1, true),
+        ("", 21, 7, true),
+        ("", 50, 25, false),
+        ("oldest first", 50, 1, false),
+        ("oldest first", 17, 1, true),
+        ("ignores times", 50, 1, false),
+    ] {
+        let url = source(move |query, _| {
+            let created = |n: usize| Time::from_unix(1_700_000_000 + (n / n_tied) as i64, 0);
+            let time = |name| Time::parse_rfc3339(query.get(name)).ok();
+            let mut found: Vec<usize> = (0..n_pins).collect();
+            found.retain(|_| query.get("status").starts_with("pinned"));
+            if fault != "ignores times" {
+                found.retain(|n| time("before").is_none_or(|at| created(*n) < at));
+                found.retain(|n| time("after").is_none_or(|at| created(*n) > at));
+            }
+            if fault != "oldest first" {
+                found.reverse();
+            }
+            found.truncate(query.get("limit").parse::<usize>().unwrap().min(20));
+
+            let result = |n: &usize| {
+                let pin = json!({"cid": cid(*n).to_string()});
+                json!({"created": created(*n).to_string(), "pin": pin})
+            };
+            let results: Vec<Value> = found.iter().map(result).collect();
+            let page = json!({"count": found.len(), "results": results});
+            ("200 OK", page.to_string())
+        });
+
+        let remote = Remote::new(&url.await, String::new()).unwrap();
+        let mut listing = Listing::default();
+        let mut printed = Vec::new();
+        let mut output = Output::new(false, &mut printed);
+        let result =
+            super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await;
+
+        assert_eq!(result.is_ok(), succeeds, "{fault}, {n_pins}, {n_tied}");
+        assert_eq!(listing.entries().len() == n_pins, succeeds);
+    }
+}
+
+#[tokio::test]
 async fn changes_at_the_source_do_not_hide_unreachable_pins() {
     // Pins 0 to 10 have the same time and do not fit into one page. The five newest change after
     // the first request.

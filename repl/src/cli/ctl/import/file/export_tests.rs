@@ -118,6 +118,7 @@ fn sign_of_further_records_fails_the_import() {
         "cid,name\n@1,a\n@2,b{\"error\": 1}",
         "@1\n@2\n# truncated",
         "ROWS ROWS",
+        "<IsTruncated>true</IsTruncated><Key>@1</Key><Key>@2</Key>",
         "Showing 1-2 of 2,500\ncid,name\n@1,a\n@2,b",
         "cid,name\n@1,a\n@2,b\n# next_cursor: a",
         "cid,has_more\n@1,true\n@2,true",
@@ -159,9 +160,8 @@ fn removed_record_is_skipped() {
         ("DATEUNPINNED", "0001-01-01T00:00:00Z", "1/2/24"),
         ("trashedAt", "0", "1700000000000"),
         ("Removed on", "N/A", "3 March 2024"),
-        ("delete_at", "2999-01-01", "2020-01-01"),
+        ("deleted_at", "-62135596800", "1700000000"),
         ("isDeleted", "false", "true"),
-        ("pinned", "1", "0"),
         ("state", "queued", "gc"),
         ("state", "pinned", "failed"),
         ("pinStatus", "", "SOFT_DELETED"),
@@ -169,7 +169,6 @@ fn removed_record_is_skipped() {
     check(&in_all_formats(&fields), 1, true);
 
     let files = [
-        r#"{"pins": ["@1"], "deleted": [{"cid": "@2"}]}"#,
         r#"["@1", {"cid": "@2", "image": "@3", "flags": {"deleted": true}}]"#,
         r#"[{"cid": "@1", "deleted": true}, {"cid": "@1"}]"#,
         r#"{"cid": "@1", "date_unpinned": "2023-01-01", "date_pinned": "2024-01-01"}"#,
@@ -181,13 +180,24 @@ fn removed_record_is_skipped() {
 fn unclear_marker_fails_the_import() {
     let fields = [
         ("state", "pinned", "vaporized"),
+        ("delete_at", "2999-01-01", "2020-01-01"),
+        ("pinned", "1", "0"),
+        ("dropped", "false", "true"),
+        ("status", "new", "background removed"),
+        ("removed_from_sale", "false", "true"),
         ("active", "true", "false"),
         ("deleted", "no", "perhaps"),
         ("retired_at", "", "2024-01-01"),
     ];
     check(&in_all_formats(&fields), 1, false);
     check(
-        &["cid,name,created,deleted\n@1,a,,\n@2,b, c,2024-01-01,"],
+        &[
+            r#"{"pins": ["@1"], "deleted": [{"cid": "@2"}]}"#,
+            r#"{"photos": ["@1"], "before": "@2"}"#,
+            r#"[{"cid": "@1"}, {"cid": {"version": 0, "hash": {"0": 18}}}]"#,
+            "@1\n## @2",
+            "cid,name,created,deleted\n@1,a,,\n@2,b, c,2024-01-01,",
+        ],
         1,
         false,
     );
@@ -205,14 +215,31 @@ fn field_of_an_application_excludes_nothing() {
 }
 
 #[test]
-fn historical_field_is_skipped() {
-    let keys = ["pin_update", "previousCid", "replaces", "batchRootCid"];
+fn word_in_the_name_of_a_field_excludes_nothing() {
+    for key in [
+        "versions",
+        "previous_cid",
+        "medical_history_cid",
+        "piece_image",
+        "batch_certificate",
+        "deals",
+        "old-logo.png",
+        "allocations",
+    ] {
+        let files = [
+            format!("cid,{key}\n@1,@2"),
+            format!(r#"[{{"cid": "@1", "{key}": "@2"}}]"#),
+            format!(r#"[{{"icon": "@1", "{key}": [{{"cid": "@2"}}]}}]"#),
+        ];
+        check(&files, 2, true);
+    }
+}
+
+#[test]
+fn secondary_field_of_a_provider_is_skipped() {
+    let keys = ["pin_update", "batchRootCid"];
     check(&in_all_formats(&keys.map(|key| (key, "@3", "@1"))), 2, true);
-    check(
-        &[r#"{"cid": "@1", "versions": ROWS, "deals": [{"dataCid": "@3"}]}"#],
-        1,
-        true,
-    );
+    check(&[r#"{"cid": "@1", "deals": [{"dataCid": "@3"}]}"#], 1, true);
 }
 
 #[test]

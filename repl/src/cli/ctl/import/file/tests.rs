@@ -53,6 +53,8 @@ fn usual_forms_give_the_same_pins() {
         "#,cid,name\n1,@1,\"a, b\"\n2,@2,",
         "CID NAME\n@1 a, b\n@2",
         "a, b @1\n@2",
+        "@1 | file | 9 B | a, b\n@2 | directory | 1 KiB | ",
+        "@1 | file | 9 B | 2026-01-01T00:00:00Z | a, b\n@2 | other | 1 B | 2026-01-01T00:00:00Z | ",
         "@1 | a, b | PIN\n@2 |  | PIN",
         "@1\tpinned\ta, b\n@2\tqueued\t",
         "@1 recursive a, b\n@2 recursive\nbafkqaaa indirect",
@@ -94,6 +96,14 @@ fn other_encodings_keep_their_names() {
 
 #[test]
 fn unreadable_lines_are_rejected_by_number() {
+    check(
+        "cid,name\n@1,a\n#REF!,b\n#N/A,c",
+        &["@1=a", "line 3", "line 4"],
+    );
+    check(
+        "- cid: @1\n  name: a\n- cid: @2\n  name: b",
+        &["@1=", "@2=", "line 1"],
+    );
     check("not-a-cid\n@1\n\n@2@1", &["@1=", "line 1", "line 4"]);
     check("QmShort,a\n@1,b\n\nTotal,2", &["@1=b", "line 1", "line 4"]);
     check(
@@ -175,6 +185,17 @@ fn partial_export_is_rejected() {
 
 #[test]
 fn only_a_record_of_kubo_makes_a_direct_pin() {
+    for text in [
+        r#"[{"cid": "@1", "type": "direct"}, {"cid": "@2", "type": "direct"}]"#,
+        r#"[{"Cid": "@1", "Type": "direct"}, {"Cid": "@2", "Type": "group"}]"#,
+        r#"[{"cid": "@1", "type": "capital"}, {"cid": "@2", "type": "indirect"}]"#,
+    ] {
+        check(text, &["@1=", "@2="]);
+    }
+    check(
+        r#"[{"cid": "@1", "type": "direct"}, {"cid": "@2", "type": "recursive"}]"#,
+        &["@1= (direct)", "@2="],
+    );
     check(
         r#"{"Cid": "@1", "Name": "a", "Type": "direct"}"#,
         &["@1=a (direct)"],

@@ -36,6 +36,12 @@ impl Pager {
             }
         }
 
+        // S3 lists a bucket as XML.
+        let last_flag = text.rsplit_once("<IsTruncated>");
+        if last_flag.is_some_and(|(_, rest)| rest.starts_with("true")) {
+            pages.fail("IsTruncated is true on the last page".to_owned());
+        }
+
         Self {
             pages,
             remarks,
