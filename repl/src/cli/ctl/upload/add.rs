@@ -181,6 +181,13 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     }
 
     if flags.bool("wait") {
+        let content = printed
+            .iter()
+            .rfind(|added| !is_shard_metadata(&added.output, &params.options.name));
+        let awaited = match content.and_then(|root| root.output.cid) {
+            Some(root) if params.shard => stored_form(request, root, awaited).await,
+            _ => awaited,
+        };
         wait_until_pinned(request, &params, awaited, output).await?;
     }
     Ok(())
@@ -346,6 +353,16 @@ async fn warn_about_pin(
         && let Ok(found) = request.client.file(cid).await
     {
         pin::warn_overruled(&found.pin, expire_at, (min, max), output);
+    }
+}
+
+/// Returns the pins that hold a sharded upload. If its root stays pinned whole or in other shards,
+/// the peer discards the uploaded `parts`.
+async fn stored_form(request: &Request<'_>, root: Cid, parts: Vec<Cid>) -> Vec<Cid> {
+    match request.client.allocation(root).await {
+        Ok(pin) if pin.reference.is_none_or(|index| !parts.contains(&index)) => vec![root],
+        // A new root may still wait in a batch.
+        _ => parts,
     }
 }
 
