@@ -178,14 +178,15 @@ impl ShardedPins {
         pin.pin_type == PinType::Shard && !pin.options.name.ends_with(DERIVED_SHARD_SUFFIX)
     }
 
-    /// Returns whether the link `n` of a cluster DAG is a leaf. A leaf links only to index nodes,
+    /// Returns whether the link `n` of a cluster DAG is a leaf. A leaf links only to shards,
     /// and is full unless it is the last one.
     async fn is_leaf(&self, links: &[Cid], n: usize) -> Result<bool> {
+        let may_be_shard = |cid: &Cid| is_index_node(cid) || self.is_uploaded_shard(cid);
         let mut below = self.links(links[n]).await?;
-        if n + 1 == links.len() && below.iter().all(is_index_node) {
+        if n + 1 == links.len() && below.iter().all(may_be_shard) {
             below = self.links(links[0]).await?;
         }
-        Ok(below.len() == MAX_INDEX_LINKS && below.iter().all(is_index_node))
+        Ok(below.len() == MAX_INDEX_LINKS && below.iter().all(may_be_shard))
     }
 
     /// Finds the shards of a cluster DAG with unreadable leaves in the pinset.
