@@ -572,12 +572,14 @@ impl Host for UploadHost {
         let sender = &uploads.block_sender;
         let stored_by = sender.stream_blocks(destinations, hold, blocks).await?;
 
-        if !stored_by.contains(&uploads.peer) {
-            self.coverage.on_local_gap();
-        }
-        let mut others = stored_by.iter().filter(|peer| **peer != uploads.peer);
-        if !others.any(|peer| uploads.protects_blocks(peer)) {
+        let (here, others): (Vec<PeerId>, Vec<PeerId>) =
+            stored_by.iter().partition(|peer| **peer == uploads.peer);
+        let is_protected_elsewhere = others.iter().any(|peer| uploads.protects_blocks(peer));
+        if !others.is_empty() && !is_protected_elsewhere {
             self.coverage.on_remote_gap();
+            if here.is_empty() {
+                self.coverage.on_local_gap();
+            }
         }
         Ok(())
     }

@@ -33,7 +33,7 @@ impl Coverage {
         self.has_local_gap.store(true, Ordering::Relaxed);
     }
 
-    /// Records that no other peer is known to protect some of the blocks.
+    /// Records that other peers have stored some of the blocks, and none is known to protect them.
     pub(super) fn on_remote_gap(&self) {
         self.has_remote_gap.store(true, Ordering::Relaxed);
     }
