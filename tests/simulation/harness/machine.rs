@@ -65,6 +65,7 @@ impl Process {
         let (port, calls) = switch.plug(peer, peerstore.clone(), disk.clone());
         let network: SharedNetwork = Arc::new(port.clone());
         let ipfs = kubo::Client::in_process((&*config.ipfshttp).into(), daemon).unwrap();
+        ipfs.load_temp_pins(Arc::new(disk.clone())).unwrap();
         let (alerts_tx, alerts) = mpsc::channel(ALERTS_CAPACITY);
         let (events_tx, events) = mpsc::channel(PINSET_EVENTS);
         let monitor_args = MonitorArgs {
