@@ -34,6 +34,7 @@ pub(super) struct Cluster {
     pub(super) end_of_work: CancellationToken,
     machines: RefCell<Vec<Rc<Machine>>>,
     n_installed: Cell<usize>,
+    is_partitioned: Cell<bool>,
     lab: Lab,
 }
 
@@ -46,6 +47,7 @@ impl Cluster {
             end_of_work: CancellationToken::new(),
             machines: RefCell::default(),
             n_installed: Cell::new(0),
+            is_partitioned: Cell::new(false),
             lab,
         }
     }
@@ -122,6 +124,7 @@ impl Cluster {
 
     /// Drops all packets between `side` and the other machines.
     pub(super) fn partition(&self, side: &[Rc<Machine>]) {
+        self.is_partitioned.set(true);
         let ips: Vec<&str> = side.iter().map(|machine| machine.host.ip()).collect();
         let ips = ips.join(", ");
         for machine in side {
@@ -135,6 +138,9 @@ impl Cluster {
     }
 
     pub(super) fn end_partition(&self) {
+        if !self.is_partitioned.replace(false) {
+            return;
+        }
         for machine in self.machines() {
             machine.host.run("nft flush ruleset");
         }

@@ -16,8 +16,6 @@ use super::plan::Build;
 use super::requests::fetch;
 use super::survey::Inventory;
 
-const N_FAULTS_IN_STORM: usize = 5;
-
 /// The number of replicas in which one incident changes a bit.
 const N_DAMAGED_REPLICAS: usize = 20;
 
@@ -175,7 +173,8 @@ impl<'a, 'j> Incidents<'a, 'j> {
             ("POST", "/peers/rebalance"),
         ];
 
-        for (method, target) in commands.into_iter().cycle().take(N_FAULTS_IN_STORM) {
+        let n_faults = self.cluster.plan.n_faults_in_storm;
+        for (method, target) in commands.into_iter().cycle().take(n_faults) {
             let result = fetch(self.cluster.first().rest(method, target)).await;
             self.cluster.journal.count("operator's command", &result);
             self.short_fault(&self.cluster.machines()[1..]).await;

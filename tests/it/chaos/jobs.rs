@@ -133,8 +133,7 @@ async fn keep_collecting(cluster: &Cluster, position: usize) {
             continue;
         };
 
-        let _lock = machine.gc_lock.lock().await;
-        let result = fetch(machine.daemon("repo/gc").timeout(cluster.plan.timeout)).await;
+        let result = machine.collect_garbage(cluster.plan.timeout).await;
         cluster.journal.count(COLLECTION, &result);
     }
 }

@@ -17,6 +17,7 @@ use tokio::sync::{Mutex, RwLock};
 use super::cluster::Cluster;
 use super::disk::Disk;
 use super::plan::{Build, Software};
+use super::requests::fetch;
 
 /// Timeout of a request, unless it sets its own.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -179,6 +180,12 @@ impl Machine {
         self.peer.is_enabled.set(true);
         self.kubo.is_enabled.set(true);
         self.supervise();
+    }
+
+    pub(super) async fn collect_garbage(&self, timeout: Duration) -> Result<(), String> {
+        let _lock = self.gc_lock.lock().await;
+        fetch(self.daemon("repo/gc").timeout(timeout)).await?;
+        Ok(())
     }
 
     pub(super) fn rest(&self, method: &str, target: &str) -> RequestBuilder {

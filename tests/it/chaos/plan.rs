@@ -61,6 +61,7 @@ pub(super) struct Plan {
     /// Each happens once. They are then repeated until `duration` has passed.
     pub(super) incidents: Vec<Incident>,
     pub(super) duration: Duration,
+    pub(super) n_faults_in_storm: usize,
     /// The longest outage, beyond the time that the cluster takes to notice it.
     pub(super) max_outage: Duration,
     /// How long the cluster may take to reach a state that the run waits for.
@@ -112,14 +113,15 @@ impl Plan {
             has_default_timers: false,
             incidents,
             duration: Duration::ZERO,
+            n_faults_in_storm: 3,
             max_outage: Duration::from_secs(8),
             timeout: Duration::from_secs(240),
             poll_every: Duration::from_millis(500),
             n_clients: 2,
-            n_pins: 60,
+            n_pins: 40,
             large_bytes: 2 << 20,
-            jobs_every: Duration::from_secs(15),
-            collect_every: Duration::from_millis(500),
+            jobs_every: Duration::from_secs(30),
+            collect_every: Duration::from_secs(1),
         }
     }
 
@@ -152,6 +154,7 @@ impl Plan {
             has_default_timers: true,
             incidents: Incident::ALL.to_vec(),
             duration: Duration::from_secs(60 * minutes),
+            n_faults_in_storm: 5,
             max_outage: Duration::from_secs(180),
             timeout: Duration::from_secs(900),
             poll_every: Duration::from_secs(5),

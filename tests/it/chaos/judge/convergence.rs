@@ -5,7 +5,6 @@ use std::slice;
 use super::{Judge, Pinset, read_pinset};
 use crate::chaos::ledger::Fate;
 use crate::chaos::plan::Build;
-use crate::chaos::requests::fetch;
 use crate::chaos::survey::Inventory;
 
 impl Judge<'_> {
@@ -13,7 +12,7 @@ impl Judge<'_> {
         let cluster = self.cluster;
         let check = async || {
             for machine in cluster.machines() {
-                fetch(machine.daemon("repo/gc").timeout(cluster.plan.timeout)).await?;
+                machine.collect_garbage(cluster.plan.timeout).await?;
                 let pinset = read_pinset(&machine).await?;
                 let daemon = Inventory::of(machine).await?;
                 self.check_pinned(&pinset, &daemon).await?;

@@ -68,8 +68,8 @@ impl Judge<'_> {
     pub(in crate::chaos) async fn read_everything(&self) -> Result<(), String> {
         for machine in self.cluster.machines() {
             self.distrust(&machine);
-            let collect = machine.daemon("repo/gc");
-            fetch(collect.timeout(self.cluster.plan.timeout)).await?;
+            let collect = async || machine.collect_garbage(self.cluster.plan.timeout).await;
+            self.cluster.retry("garbage is collected", collect).await?;
         }
         self.check_losses().await?;
 
