@@ -42,6 +42,8 @@ struct Write {
     seen: Option<Vec<Party>>,
     /// The pin of the latest event of another write.
     replaced: Option<Box<Pin>>,
+    /// The value and author of this peer's previous write, if its event has not arrived yet.
+    overtaken: Option<(Option<Vec<u8>>, String)>,
 }
 
 /// What is known about the write that caused an event.
@@ -69,6 +71,10 @@ impl PendingWrites {
             writes.clear();
         }
 
+        let previous = writes.remove(&cid);
+        let overtaken = previous
+            .filter(|write| write.at.elapsed() < MAX_RACE)
+            .map(|write| (write.value, write.author));
         writes.insert(
             cid,
             Write {
@@ -77,6 +83,7 @@ impl PendingWrites {
                 at: Instant::now(),
                 seen,
                 replaced: None,
+                overtaken,
             },
         );
     }
@@ -127,9 +134,13 @@ impl PendingWrites {
         let Some(write) = writes.get_mut(cid) else {
             return Applied::default();
         };
-        if write.value != pin.map(pin_pb::encode) {
+        let value = pin.map(pin_pb::encode);
+        if write.value != value {
             write.replaced = pin.cloned().map(Box::new);
-            return Applied::default();
+            return match write.overtaken.take_if(|(earlier, _)| *earlier == value) {
+                Some((_, author)) => Applied { author, lost: None },
+                None => Applied::default(),
+            };
         }
 
         let Some(Write {
@@ -174,6 +185,17 @@ mod tests {
     use cluster_types::{Claim, PinOptions};
 
     use super::*;
+
+    #[test]
+    fn write_keeps_its_author_if_the_next_one_precedes_its_event() {
+        let pending = PendingWrites::default();
+        let pin = Pin::new(Cid::default());
+        pending.insert(pin.cid, None, "first", None);
+        pending.insert(pin.cid, Some(&pin), "second", None);
+
+        assert_eq!(pending.on_event(&pin.cid, None).author, "first");
+        assert_eq!(pending.on_event(&pin.cid, Some(&pin)).author, "second");
+    }
 
     #[test]
     fn concurrent_write_of_the_same_party_is_not_reported_as_lost() {

@@ -375,10 +375,11 @@ async fn access_log_and_events_name_the_token_and_revocation_ends_subscriptions(
     .send()
     .await
     .unwrap();
-    for (method, authorization) in [
-        ("POST", deploy.as_str()),
-        ("DELETE", &deploy),
-        ("POST", ADMIN),
+    let mut text = String::new();
+    for (n_events, method, authorization) in [
+        (1, "POST", deploy.as_str()),
+        (2, "DELETE", &deploy),
+        (3, "POST", ADMIN),
     ] {
         assert_eq!(
             call(
@@ -391,10 +392,9 @@ async fn access_log_and_events_name_the_token_and_revocation_ends_subscriptions(
             .status,
             200
         );
-    }
-    let mut text = String::new();
-    while text.matches("pinned\"").count() < 3 {
-        text.push_str(std::str::from_utf8(&events.chunk().await.unwrap().unwrap()).unwrap());
+        while text.matches("pinned\"").count() < n_events {
+            text.push_str(std::str::from_utf8(&events.chunk().await.unwrap().unwrap()).unwrap());
+        }
     }
     let documents = Reply {
         status: 200,
