@@ -10,6 +10,7 @@ VOLATILE = [
     (r"12D3Koo\w{45}|k51\w{59}|\b12\*\w{6}\b", "<peer>"),
     (r"(?<=mfs/<peer>/)\d+", "<id>"),
     (r"ipfs-cluster-rs/[\w.+-]+( \([\w-]+\))?", "<build>"),
+    (r'(?<=ipfscluster_build_info\{version=")[\d.]+', "<version>"),
     (r"(?!0001)\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z| UTC|[+-]\d\d:?\d\d)?", "<time>"),
     (r"\d{8}-\d{6}[\w.-]*", "<run>"),
     (r'(?<=\.line = ")[0-9a-f]{8}', "<line>"),
