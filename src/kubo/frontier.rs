@@ -26,6 +26,13 @@ pub(super) struct Frontier {
 }
 
 impl Frontier {
+    pub(super) fn starting_at(root: CidBytes) -> Self {
+        Self {
+            waiting: vec![root],
+            ..Self::default()
+        }
+    }
+
     pub(super) fn pop(&mut self) -> Option<CidBytes> {
         self.waiting.pop()
     }

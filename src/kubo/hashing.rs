@@ -19,7 +19,7 @@ use super::verify::{RefLine, VERIFY_TIMEOUT, judge_failed_read, means_missing};
 use super::{Client, Error, Verified};
 
 /// Number of blocks of one DAG that are read at a time.
-const MAX_CONCURRENT_READS: usize = 8;
+pub(super) const MAX_CONCURRENT_READS: usize = 8;
 
 /// Blocks up to this size are hashed on the task's own thread.
 const MAX_INLINE_BYTES: usize = 16 << 10;
@@ -28,7 +28,7 @@ const MAX_INLINE_BYTES: usize = 16 << 10;
 const MAX_COMPARED_BYTES: u8 = 64;
 
 /// Any CID that Kubo accepts. Its digest may be too long for [`Cid`].
-type AnyCid = CidGeneric<128>;
+pub type AnyCid = CidGeneric<128>;
 
 /// What has been found in one block.
 enum Inspected {
@@ -98,7 +98,7 @@ impl Client {
     }
 
     /// Returns the unchecked bytes of a block, without fetching it.
-    pub(super) async fn read_block<const SIZE: usize>(
+    pub async fn read_block<const SIZE: usize>(
         &self,
         cid: &CidGeneric<SIZE>,
     ) -> Result<Bytes, Error> {
@@ -165,7 +165,7 @@ fn mismatch(cid: &AnyCid) -> Verified {
     Verified::Damaged(format!("block {cid} does not match its hash"))
 }
 
-fn decode_cid(bytes: &[u8]) -> Result<AnyCid, Error> {
+pub(super) fn decode_cid(bytes: &[u8]) -> Result<AnyCid, Error> {
     AnyCid::try_from(bytes).map_err(|cause| {
         let bytes = hex::encode(bytes);
         Error::Argument(format!("cannot follow the link {bytes}: {cause}"))
@@ -191,19 +191,28 @@ async fn inspect(cid: AnyCid, data: Bytes) -> Result<Inspected, Error> {
 }
 
 fn hash_and_decode(cid: &AnyCid, data: &[u8]) -> Result<Inspected, Error> {
-    let hash = cid.hash();
-    if hash.code() != IDENTITY {
-        let n_bytes = hash.size().min(MAX_COMPARED_BYTES);
-        let Some(actual) = ipld::hash::digest(hash.code(), n_bytes, data) else {
-            return Err(Error::Argument(format!(
-                "this peer does not know the hash function of block {cid}"
-            )));
-        };
-        if !hash.digest().starts_with(actual.digest()) {
-            return Ok(Inspected::Corrupt);
-        }
+    if cid.hash().code() != IDENTITY && !has_digest(cid, &digest_like(cid, data)?) {
+        return Ok(Inspected::Corrupt);
     }
+    Ok(links_in(cid, data).map_or(Inspected::Opaque, Inspected::Intact))
+}
 
+/// Hashes `data` with the hash function of a CID.
+pub(super) fn digest_like(cid: &AnyCid, data: &[u8]) -> Result<Multihash<64>, Error> {
+    let n_bytes = cid.hash().size().min(MAX_COMPARED_BYTES);
+    ipld::hash::digest(cid.hash().code(), n_bytes, data).ok_or_else(|| {
+        Error::Argument(format!(
+            "this peer does not know the hash function of block {cid}"
+        ))
+    })
+}
+
+pub(super) fn has_digest(cid: &AnyCid, actual: &Multihash<64>) -> bool {
+    cid.hash().digest().starts_with(actual.digest())
+}
+
+/// Returns the links of a block, or `None` if this peer cannot decode it.
+pub(super) fn links_in(cid: &AnyCid, data: &[u8]) -> Option<Vec<CidBytes>> {
     // The decoders look only at the codec.
     let format = Cid::new_v1(cid.codec(), Multihash::default());
     let mut links = Vec::new();
@@ -212,8 +221,5 @@ fn hash_and_decode(cid: &AnyCid, data: &[u8]) -> Result<Inspected, Error> {
         Ok(())
     });
 
-    Ok(match decoded {
-        Ok(()) => Inspected::Intact(links),
-        Err(_) => Inspected::Opaque,
-    })
+    decoded.ok().map(|()| links)
 }

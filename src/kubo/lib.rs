@@ -22,6 +22,7 @@
 //!
 //! The modules `gc_lock` and `temp_pin` protect newly added blocks from garbage collection.
 
+mod batch_walk;
 mod block;
 mod burst;
 mod command;
@@ -66,8 +67,10 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+pub use self::batch_walk::{BatchWalk, WalkError};
 pub use self::command::Output;
 pub use self::gc_lock::GcLock;
+pub use self::hashing::AnyCid;
 use self::http_proxy::HttpProxy;
 pub use self::in_process::{InProcessBody, InProcessDaemon};
 pub use self::link::Link;
@@ -82,7 +85,7 @@ use self::request::{Daemon, Limit};
 pub use self::swarm::Route;
 use self::temp_pin::TempPins;
 pub use self::temp_pin::{AwaitedPins, DueTempPin, TempPinGuard, temp_pin_rows};
-pub use self::verify::{Verified, means_absence, means_corruption, means_overload};
+pub use self::verify::{Verified, means_absence, means_corruption, means_denial, means_overload};
 
 /// Delay between connection attempts while waiting for the daemon to start.
 const READY_PAUSE: Duration = Duration::from_secs(1);

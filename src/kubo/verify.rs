@@ -80,7 +80,7 @@ pub(super) fn means_missing(message: &str) -> bool {
 }
 
 /// Returns whether a daemon's denylist has refused a CID. The daemon may still store the block.
-pub(super) fn means_denial(message: &str) -> bool {
+pub fn means_denial(message: &str) -> bool {
     DENIAL_ERRORS.iter().any(|text| message.contains(text))
 }
 

@@ -1,6 +1,7 @@
 //! Selects the addresses to listen on, to announce and to store. Go: `clusterhost.go`,
 //! `makeAddrsFactory`.
 
+mod guessed;
 mod selection;
 
 use std::cmp::Reverse;
@@ -10,6 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use cluster_types::{Multiaddr, PeerId};
 use libp2p::multiaddr::Protocol;
 
+pub use self::guessed::guessed_addresses;
 pub use self::selection::most_useful;
 use super::Error;
 

@@ -1,5 +1,5 @@
 //! A minimal libp2p host, separate from the cluster's swarm, that serves or calls an HTTP API over
-//! libp2p.
+//! libp2p, or reads from an IPFS daemon.
 //!
 //! ```text
 //!   serve ──▶ listen ──▶ inbound streams            open ──▶ dial ──▶ outbound stream
@@ -76,6 +76,12 @@ pub struct Host {
     listening: Arc<[Multiaddr]>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Api,
+    IpfsClient,
+}
+
 struct Dial {
     peer: PeerId,
     addrs: Vec<Multiaddr>,
@@ -95,7 +101,7 @@ impl Host {
     /// Starts a host that accepts no streams. Returns once its listeners are bound.
     pub async fn start(args: HostArgs) -> Result<Self, Error> {
         let streams = Streams::new(args.keypair.public().to_peer_id(), DIAL_TIMEOUT);
-        Self::run(args, Arc::new(streams)).await
+        Self::run(args, Role::Api, Arc::new(streams)).await
     }
 
     /// Starts a host and returns the queue of its inbound streams for `protocol`. The queue holds
@@ -105,22 +111,46 @@ impl Host {
         protocol: &'static str,
         capacity: usize,
     ) -> Result<(Self, mpsc::Receiver<(PeerId, Stream)>), Error> {
+        Self::serve_as(Role::Api, args, protocol, capacity).await
+    }
+
+    /// Like [`Host::serve`], for a host with a new identity that only dials IPFS daemons.
+    pub(crate) async fn for_ipfs(
+        tasks: Tasks,
+        protocol: &'static str,
+        capacity: usize,
+    ) -> Result<(Self, mpsc::Receiver<(PeerId, Stream)>), Error> {
+        let args = HostArgs {
+            keypair: Keypair::generate_ed25519(),
+            secret: None,
+            listen: Vec::new(),
+            tasks,
+        };
+        Self::serve_as(Role::IpfsClient, args, protocol, capacity).await
+    }
+
+    async fn serve_as(
+        role: Role,
+        args: HostArgs,
+        protocol: &'static str,
+        capacity: usize,
+    ) -> Result<(Self, mpsc::Receiver<(PeerId, Stream)>), Error> {
         let streams = Streams::new(args.keypair.public().to_peer_id(), DIAL_TIMEOUT);
         let streams = streams.with_inbound(MAX_STREAMS_PER_PEER);
         // The protocol must be registered before the first connection, on which identify announces
         // it.
         let accepted = streams.accept(&[protocol], capacity)?;
-        Ok((Self::run(args, Arc::new(streams)).await?, accepted))
+        Ok((Self::run(args, role, Arc::new(streams)).await?, accepted))
     }
 
-    async fn run(args: HostArgs, streams: Arc<Streams>) -> Result<Self, Error> {
+    async fn run(args: HostArgs, role: Role, streams: Arc<Streams>) -> Result<Self, Error> {
         let HostArgs {
             keypair,
             secret,
             listen,
             tasks,
         } = args;
-        let mut swarm = swarm(&keypair, secret, Arc::clone(&streams))?;
+        let mut swarm = swarm(role, &keypair, secret, Arc::clone(&streams))?;
         let listening = listen_on(&mut swarm, &listen).await?;
 
         let (dials, inbox) = mpsc::channel(MAX_DIALS);
@@ -199,6 +229,7 @@ impl Host {
 }
 
 fn swarm(
+    role: Role,
     keypair: &Keypair,
     secret: Option<[u8; 32]>,
     streams: Arc<Streams>,
@@ -209,9 +240,9 @@ fn swarm(
     let transport = transport::build(transport::Args {
         keypair,
         secret,
-        is_ipfs_node: false,
+        is_ipfs_node: role == Role::IpfsClient,
         dial_timeout: DIAL_TIMEOUT,
-        has_quic: false,
+        has_quic: role == Role::IpfsClient,
         traffic,
         relayed: libp2p::Transport::boxed(relayed),
         options: &OpenOptions::default(),

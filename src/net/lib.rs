@@ -82,11 +82,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, warn};
 pub use wire::bitswap_pb::MAX_BLOCK_BYTES;
 
-pub use self::addrs::{announced, has_public_name, is_dialable, is_public, most_useful};
+pub use self::addrs::{
+    announced, guessed_addresses, has_public_name, is_dialable, is_public, most_useful,
+};
 pub use self::admission::{Admission, Permit, Quota, Trust};
 use self::bandwidth::Traffic;
 use self::bitswap::Bitswap;
-pub use self::bitswap::{Blocks, Digest, Fetched, Stat};
+pub use self::bitswap::{BlockResponse, Blocks, Digest, DirectReader, Fetched, Stat};
 pub use self::cluster_network::{ClusterNetwork, SharedNetwork};
 use self::contacts::Contacts;
 pub use self::contacts::{Connection, Contact, Identity};

@@ -40,7 +40,7 @@ impl Shared {
             return Ok(possession);
         }
 
-        if self.ipfs.has_block(cid).await? {
+        if self.ipfs.may_have_block(cid).await? {
             Ok(Possession::Blocks)
         } else {
             Ok(Possession::Nothing)

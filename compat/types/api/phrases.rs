@@ -23,3 +23,6 @@ pub const GC_REFUSED: &str = "collecting garbage is not safe yet";
 
 /// The start of the error that ends a list of statuses if a member has not sent all of its own.
 pub const INCOMPLETE_LIST: &str = "the list is incomplete";
+
+/// The error in the activity of a Go peer. No other response tells the implementations apart.
+pub const UNSUPPORTED_BY_GO_PEER: &str = "it is a Go peer, which does not report its activity";

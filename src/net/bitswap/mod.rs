@@ -20,6 +20,7 @@
 //!
 //! This module neither stores nor interprets blocks.
 
+mod direct;
 mod fetch;
 mod frames;
 mod peer;
@@ -39,6 +40,7 @@ use multihash_codetable::{Code, MultihashDigest as _};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
+pub use self::direct::{BlockResponse, DirectReader};
 use self::peer::Server;
 use self::stat::Counters;
 pub use self::stat::Stat;

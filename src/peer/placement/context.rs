@@ -28,8 +28,8 @@ use super::membership::Membership;
 use super::moves::Moves;
 use super::privacy::MemberPrivacy;
 use super::probe::{BATCH_TIMEOUT, Probe, STATUS_TIMEOUT};
+use super::remote_checks::RemoteChecks;
 use super::reports::Reports;
-use super::safeguards::Safeguards;
 use super::sizes::{Failure, SizeError, query_json};
 use super::statements::Statements;
 use super::view::{ClusterView, PeerView};
@@ -67,7 +67,7 @@ pub(super) struct Context {
     pub(super) privacy: MemberPrivacy,
     pub(super) probe: Probe,
     pub(super) batches: Batches,
-    pub(super) safeguards: Safeguards,
+    pub(super) remote_checks: RemoteChecks,
     pub(super) directives: Directives,
     pub(super) statements: Statements,
     pub(super) introductions: Introductions,
@@ -247,7 +247,7 @@ impl Context {
         if peer != self.peer {
             let mut replicas = self.probe.replicas(peer, cids).await;
             for (cid, evidence) in cids.iter().zip(&mut replicas) {
-                self.safeguards.correct(peer, *cid, evidence);
+                self.remote_checks.correct(peer, *cid, evidence);
             }
             return replicas;
         }
@@ -326,21 +326,22 @@ impl Context {
     /// Verifies the replica of a Go peer, an older peer or a follower, as far as that is possible.
     async fn verify_without_query(&self, peer: PeerId, cid: &Cid) -> Verification {
         let answer = self.probe.holds(peer, cid).await;
-        // An untrusted peer could send an endless export.
-        let can_export = !self.is_go_peer(&peer) && self.consensus.is_trusted(&peer);
-        if answer != Verification::Whole || !can_export {
+        // An untrusted peer could make this one dial any address.
+        if answer != Verification::Whole || !self.consensus.is_trusted(&peer) {
             return answer;
         }
 
         match self.consensus.pinset().get(cid) {
-            Ok(Some(pin)) => self.safeguards.hash_replica(peer, pin).await,
+            Ok(Some(pin)) if self.is_go_peer(&peer) => {
+                self.remote_checks.check_go_peer(peer, pin).await
+            }
+            Ok(Some(pin)) => self.remote_checks.check_older_peer(peer, pin).await,
             Ok(None) => Verification::NotStored,
             Err(cause) => Verification::failed(cause),
         }
     }
 
-    /// Returns whether a peer that has been asked about its replicas has turned out to run Go, so
-    /// that nobody can read them.
+    /// Returns whether a peer that has been asked about its replicas has turned out to run Go.
     pub(super) fn is_go_peer(&self, peer: &PeerId) -> bool {
         self.probe.has_rejected(peer) && !self.network.speaks(peer, wire::tokens::PROTOCOL)
     }

@@ -39,8 +39,8 @@ use super::moves::Moves;
 use super::peer_commands::PeerCommands;
 use super::plan::Replication;
 use super::probe::Probe;
+use super::remote_checks::RemoteChecks;
 use super::reports::{Report, Reports};
-use super::safeguards::Safeguards;
 use super::scanner::Scanner;
 use super::statements::{Acceptance, Statements};
 use super::view::ClusterView;
@@ -133,7 +133,12 @@ impl Placement {
 
         let context = Arc::new_cyclic(|context| Context {
             batches: Batches::new(context.clone()),
-            safeguards: Safeguards::new(ipfs.clone(), rpc.clone(), tasks.clone()),
+            remote_checks: RemoteChecks::new(
+                ipfs.clone(),
+                rpc.clone(),
+                Arc::clone(&network),
+                tasks.clone(),
+            ),
             directives: Directives::load(db.clone(), peer),
             statements: Statements::load(db.clone(), peer),
             reports: Reports::new(peer, config.monitor_ping_interval.to_std(), monitor.clone()),

@@ -206,11 +206,22 @@ pub(super) async fn query_json<T: DeserializeOwned>(
     holder: PeerId,
     command: &str,
 ) -> Result<T, Failure> {
+    let body = query_bytes(&context.rpc, holder, command, MAX_RESPONSE_BYTES).await?;
+    serde_json::from_slice(&body).map_err(|cause| Failure::Unreadable {
+        command: command.to_owned(),
+        cause,
+    })
+}
+
+/// Runs a command on another peer. Stops reading once the output exceeds `max_bytes`.
+pub(super) async fn query_bytes(
+    client: &rpc::Client,
+    holder: PeerId,
+    command: &str,
+    max_bytes: usize,
+) -> Result<Vec<u8>, Failure> {
     let argument = wire::daemon::encode_bytes(command.as_bytes());
-    let mut replies =
-        context
-            .rpc
-            .stream(holder, Call::Query, stream::iter([argument.into()]).boxed());
+    let mut replies = client.stream(holder, Call::Query, stream::iter([argument.into()]).boxed());
 
     let head = replies.try_next().await?.ok_or(Failure::Unsupported)?;
     wire::daemon::decode_head(&head)
@@ -218,14 +229,10 @@ pub(super) async fn query_json<T: DeserializeOwned>(
         .map_err(Failure::Daemon)?;
 
     let mut body = Vec::new();
-    while body.len() <= MAX_RESPONSE_BYTES
+    while body.len() <= max_bytes
         && let Some(reply) = replies.try_next().await?
     {
         body.extend(wire::daemon::decode_bytes(&reply).map_err(rpc::Error::from)?);
     }
-
-    serde_json::from_slice(&body).map_err(|cause| Failure::Unreadable {
-        command: command.to_owned(),
-        cause,
-    })
+    Ok(body)
 }

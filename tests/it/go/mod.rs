@@ -9,5 +9,6 @@ mod interop_net;
 mod metrics;
 mod migrate;
 mod parity;
+mod replica_checks;
 mod rolling_migration;
 mod takeover;

@@ -11,7 +11,7 @@ use test_support::{Peer, eventually};
 const CHUNK_BYTES: u64 = 200_000;
 
 /// Returns the paths of all data chunks in a Kubo blockstore.
-fn chunks(blocks: &Path) -> Vec<PathBuf> {
+pub(crate) fn chunks(blocks: &Path) -> Vec<PathBuf> {
     let dirs = std::fs::read_dir(blocks)
         .unwrap()
         .map(|dir| dir.unwrap().path());

@@ -4,7 +4,7 @@ mod gc_gate;
 mod gc_races;
 pub(crate) mod handover;
 mod health;
-mod lost_blocks;
+pub(crate) mod lost_blocks;
 pub(crate) mod moves;
 mod pin_tracker;
 mod placement;

@@ -4,14 +4,12 @@
 //! It does once all tests have failed for [`GRACE_PERIOD`] while the member said that its daemon
 //! runs. One successful test ends that. A test that cannot be made changes nothing.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_types::{Multiaddr, PeerId};
 use kubo::{Link, LinkFault, Route};
-use libp2p::multiaddr::Protocol;
 use net::SharedNetwork;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep};
@@ -40,9 +38,6 @@ const PING_LIFETIME: Duration = Duration::from_secs(15);
 
 /// Maximum number of links that are checked at the same time. Kubo takes a second for a ping.
 const MAX_CONCURRENT_CHECKS: usize = 16;
-
-/// Maximum number of guessed addresses of one daemon.
-const MAX_GUESSED_ADDRESSES: usize = 16;
 
 /// What the links of one peer share.
 pub(super) struct LinkDeps {
@@ -171,7 +166,7 @@ impl Worker {
             }
 
             let ips = self.deps.network.ips_of(&self.member);
-            addresses.extend(guessed_addresses(&addresses, ips.into_iter()));
+            addresses.extend(net::guessed_addresses(&addresses, ips.into_iter()));
             let began_at = *first_test_at.get_or_insert_with(Instant::now);
             let link = self.deps.ipfs.test_link(&daemon, &addresses).await;
 
@@ -234,35 +229,4 @@ impl Worker {
             Link::Stalled | Link::Unknown => {}
         }
     }
-}
-
-/// Combines a daemon's ports with IP addresses of its cluster peer that the daemon does not list. A
-/// daemon in a container knows only the container's address, although its port may be published on
-/// the machine.
-fn guessed_addresses(listed: &[Multiaddr], ips: impl Iterator<Item = IpAddr>) -> Vec<Multiaddr> {
-    let mut guessed = Vec::new();
-    for ip in ips.map(Protocol::from) {
-        let is_listed = listed
-            .iter()
-            .any(|addr| addr.iter().next().as_ref() == Some(&ip));
-        if is_listed {
-            continue;
-        }
-
-        for addr in listed {
-            let is_relayed = addr.iter().any(|part| part == Protocol::P2pCircuit);
-            if is_relayed {
-                continue;
-            }
-
-            let with_ip = addr.replace(0, |own| (own.tag() == ip.tag()).then(|| ip.clone()));
-            if let Some(addr) = with_ip
-                && !guessed.contains(&addr)
-                && guessed.len() < MAX_GUESSED_ADDRESSES
-            {
-                guessed.push(addr);
-            }
-        }
-    }
-    guessed
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cluster_api::{Error, Items};
 use cluster_config as config;
+use cluster_types::api::phrases::UNSUPPORTED_BY_GO_PEER;
 use cluster_types::{Orphan, PeerId};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
@@ -16,7 +17,6 @@ use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
 use crate::cluster::pins::reader::PinReader;
 use crate::cluster::refuse_follower;
-use crate::cluster::reports::diagnostics::UNSUPPORTED_BY_GO_PEER;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use cluster_api::{Items, Result};
+use cluster_types::api::phrases::UNSUPPORTED_BY_GO_PEER;
 use cluster_types::go::time::Time;
 use cluster_types::{
     Activity, Cid, Fetching, PeerId, Pin, PinType, Summary, TrackerStatus, Why, WhyPeer,
@@ -26,10 +27,6 @@ use crate::cluster::pins::allocate::PinAllocator;
 use crate::cluster::pins::pinset_watch::PinsetWatch;
 use crate::cluster::pins::reader::PinReader;
 use crate::placement::Placement;
-
-/// The error shown for a Go peer, which does not implement the call.
-pub(crate) const UNSUPPORTED_BY_GO_PEER: &str =
-    "it is a Go peer, which does not report its activity";
 
 /// Answers the `why`, `fetching`, `summary` and `activity` requests.
 pub(crate) struct Diagnostics {

@@ -246,24 +246,26 @@ impl Inquiry {
         }
     }
 
-    /// Has a peer verify its replica. A Go peer cannot, so it is sent the blocks that this peer is
-    /// about to unpin.
+    /// Has a peer verify its replica. If that of a Go peer cannot be read, that peer is sent the
+    /// blocks that this one is about to unpin.
     async fn verification_by(&self, context: &Context, peer: PeerId) -> Verification {
         let verification = context.verify(peer, &self.pin.cid).await;
 
         let is_own_copy = |witness: &Witness| witness.peer == context.peer && !witness.is_allocated;
         let is_handover = self.leaving.iter().any(is_own_copy);
-        if verification != Verification::Whole || !is_handover || !context.is_go_peer(&peer) {
+        let is_unread =
+            context.is_go_peer(&peer) && !context.remote_checks.has_read(peer, self.pin.cid);
+        if verification != Verification::Whole || !is_handover || !is_unread {
             return verification;
         }
 
         if let Err(refusal) = Box::pin(context.privacy.check_destination(peer)).await {
             return Verification::failed(refusal);
         }
-        Box::pin(context.safeguards.send_copy(peer, self.pin.clone())).await
+        Box::pin(context.remote_checks.send_copy(peer, self.pin.clone())).await
     }
 
-    /// Returns the next peer to ask. Go peers come last, because they only give their word.
+    /// Returns the next peer to ask. Go peers come last, because they cannot check their replicas.
     fn next_verifier(&self, context: &Context, asked: &[PeerId]) -> Option<PeerId> {
         let verdict = self.verdict();
         let verifiers = verdict.shortfall()?.unverified.iter().copied();

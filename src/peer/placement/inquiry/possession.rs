@@ -73,7 +73,9 @@ async fn infer(context: &Context, peer: PeerId, cids: &[Cid]) -> Vec<Possession>
         if can_probe && possession == Possession::Blocks && evidence.replica != Replica::Lost {
             let command = format!("block/stat?arg={cid}&offline=true");
             match query_json::<serde_json::Value>(context, peer, &command).await {
-                Err(Failure::Daemon(message)) if kubo::means_absence(&message) => {
+                Err(Failure::Daemon(message))
+                    if kubo::means_absence(&message) && !kubo::means_denial(&message) =>
+                {
                     possession = Possession::Nothing;
                 }
                 Ok(_) | Err(Failure::Daemon(_)) => {}

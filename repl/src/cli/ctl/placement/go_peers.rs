@@ -1,14 +1,13 @@
-//! Warns that the replicas on Go peers count without a check.
+//! Warns that the replicas on Go peers may count without a check.
 
 use std::time::Duration;
 
+use cluster_types::api::phrases::UNSUPPORTED_BY_GO_PEER;
 use futures::StreamExt as _;
 
 use crate::cli::ctl::output::Output;
 use crate::cli::ctl::request::Request;
 
-/// How the activity of a Go peer is reported. No other response tells the implementations apart.
-const GO_PEER: &str = "it is a Go peer";
 /// How long a silent member may delay a command that has already succeeded.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -25,7 +24,7 @@ pub(super) async fn warn(request: &Request<'_>, leaving: &str, output: &mut Outp
     let names: Vec<String> = members
         .iter()
         .flatten()
-        .filter(|member| member.error.starts_with(GO_PEER))
+        .filter(|member| member.error.starts_with(UNSUPPORTED_BY_GO_PEER))
         .filter(|member| member.peername != leaving && member.peer.to_string() != leaving)
         .map(|member| format!("{:?}", member.peername))
         .collect();
@@ -34,9 +33,9 @@ pub(super) async fn warn(request: &Request<'_>, leaving: &str, output: &mut Outp
     }
 
     output.note(&format!(
-        "Warning: replicas on Go peers ({}) count although the cluster cannot read them. Before \
-         you erase {leaving} or collect its garbage, run \"ipfs repo verify\" and \"ipfs --offline \
-         dag stat CID\" on their daemons.",
+        "Warning: replicas on Go peers ({}) count without a check if their IPFS daemons have a \
+         swarm key or cannot be dialled. In that case, run \"ipfs repo verify\" and \"ipfs \
+         --offline dag stat CID\" there before you erase {leaving} or collect its garbage.",
         names.join(", ")
     ));
 }

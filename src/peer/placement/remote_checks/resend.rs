@@ -1,46 +1,29 @@
-//! The two transfers: from an older Rust peer, and to a Go peer.
+//! Sends the blocks of this peer's copy to a Go peer whose replica cannot be read.
 
 use std::pin::pin;
 
 use bytes::Bytes;
-use cluster_types::{Block, PeerId, Pin};
+use cluster_types::{Block, Cid, PeerId, Pin};
 use futures::channel::mpsc;
+use futures::stream::BoxStream;
 use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _, future};
-use ipld::names::IDENTITY;
+use kubo::AnyCid;
 use net::rpc::{self, Call};
-use tokio::time::timeout;
 
-use super::export::{self, Blocks};
-use super::{Fault, IDLE_TIMEOUT};
-
-/// Compares each block of another peer's replica with its CID.
-pub(super) async fn hash(rpc: rpc::Client, peer: PeerId, pin: Pin) -> Result<(), Fault> {
-    let mut blocks = export::remote(&rpc, peer, &pin);
-
-    while let Some(Block { cid, data, .. }) = unless_idle(blocks.try_next()).await?? {
-        // A hash function that only Kubo knows is left to it.
-        let differs = move || matches!(ipld::hash::verify(&cid, &data), Err(Some(_)));
-        let hashed = base::task::spawn_blocking(differs).await;
-        if hashed.map_err(Fault::interrupted)? {
-            return Err(Fault::Damaged(format!(
-                "block {cid} does not match its hash"
-            )));
-        }
-    }
-    Ok(())
-}
+use super::{Fault, sources, unless_idle};
 
 /// Stores the blocks of this peer's copy in another peer's daemon.
 pub(super) async fn send(
-    ipfs: kubo::Client,
+    mut ipfs: kubo::Client,
     rpc: rpc::Client,
     peer: PeerId,
     pin: Pin,
 ) -> Result<(), Fault> {
-    let is_stored = |block: &Block| future::ready(block.cid.hash().code() != IDENTITY);
-    let mut blocks = export::own(ipfs, &pin).try_filter(is_stored).boxed();
+    let mut blocks = sources::intact_blocks(&mut ipfs, &pin)
+        .map(to_block)
+        .boxed();
 
-    let mut next = unless_idle(blocks.try_next()).await??;
+    let mut next = blocks.try_next().await?;
     while let Some(first) = next {
         let (tx, rx) = mpsc::channel(1);
         let replies = rpc.stream(peer, Call::BlockStream, rx.boxed());
@@ -65,7 +48,7 @@ pub(super) async fn send(
 async fn feed(
     mut tx: mpsc::Sender<Bytes>,
     first: Block,
-    blocks: &mut Blocks,
+    blocks: &mut BoxStream<'_, Result<Block, Fault>>,
 ) -> Result<Option<Block>, Fault> {
     let hash_kind = |block: &Block| (block.cid.hash().code(), block.cid.hash().size());
     let kind = hash_kind(&first);
@@ -74,12 +57,22 @@ async fn feed(
     while let Some(block) = next.take_if(|block| hash_kind(block) == kind) {
         let sent = unless_idle(tx.send(wire::add::encode(&block).into())).await?;
         sent.map_err(Fault::interrupted)?;
-        next = unless_idle(blocks.try_next()).await??;
+        next = blocks.try_next().await?;
     }
     Ok(next)
 }
 
-async fn unless_idle<T>(step: impl Future<Output = T>) -> Result<T, Fault> {
-    let done = timeout(IDLE_TIMEOUT, step).await;
-    done.map_err(|_| Fault::Interrupted(format!("no progress for {IDLE_TIMEOUT:?}")))
+fn to_block(read: Result<(AnyCid, Bytes), Fault>) -> Result<Block, Fault> {
+    let (cid, data) = match read {
+        // The damage is in this peer's copy, which is therefore not worth keeping.
+        Err(Fault::Damaged(message)) => return Err(Fault::Unreadable(message)),
+        read => read?,
+    };
+
+    let too_long = |_| Fault::Unreadable(format!("the CID {cid} is too long to be sent"));
+    Ok(Block {
+        cid: Cid::try_from(cid.to_bytes()).map_err(too_long)?,
+        data,
+        is_spare: false,
+    })
 }

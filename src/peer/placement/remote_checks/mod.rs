@@ -1,0 +1,249 @@
+//! Does the work of a verification for a peer that cannot hash its own replica.
+//!
+//! The replica is read over the network, and hashed here. An older Rust peer relays the reads. A Go
+//! peer does not, so its daemon is asked over Bitswap. If that daemon cannot be reached, the Go
+//! peer is at least sent the blocks of a copy before that copy goes.
+//!
+//! A transfer can outlast a question. It runs in the background, and its result is kept.
+
+mod go_daemons;
+mod resend;
+mod sources;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_types::{Cid, PeerId, Pin, Replica, TrackerStatus};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use kubo::WalkError;
+use net::{SharedNetwork, rpc};
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout};
+use tracing::warn;
+use wire::custody::Verification;
+use wire::replicas::Evidence;
+
+use self::go_daemons::GoDaemons;
+use self::sources::OlderPeer;
+
+/// How long a question waits for a transfer.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a result is kept, in addition to the time that the transfer took.
+const KEEP_FOR: Duration = Duration::from_mins(5);
+/// The same for a transfer that was interrupted.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// The same for a block that is not served. A lower cluster may still be fetching it.
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(30);
+/// Longest time without progress in a transfer.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
+/// Maximum number of transfers at a time.
+const MAX_RUNNING: usize = 4;
+/// Maximum number of results that are kept.
+const MAX_KEPT: usize = 32_768;
+
+/// Why a transfer has not covered all blocks.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum Fault {
+    #[error("{0} (upgrade that peer, so that it repairs its replica)")]
+    Damaged(String),
+    #[error(
+        "its IPFS daemon does not serve the block {0} (fetch the pin there with \"ipfs refs -r\", \
+         or migrate that Go peer)"
+    )]
+    NotServed(String),
+    /// Another attempt would fail too.
+    #[error("the peer's word is taken for its replica: {0}")]
+    Unreadable(String),
+    #[error("a transfer of the blocks has failed, and is tried again: {0}")]
+    Interrupted(String),
+}
+
+impl Fault {
+    fn interrupted(cause: impl ToString) -> Self {
+        Self::Interrupted(cause.to_string())
+    }
+}
+
+impl From<WalkError> for Fault {
+    fn from(cause: WalkError) -> Self {
+        match cause {
+            WalkError::Corrupt(_) => Self::Damaged(cause.to_string()),
+            WalkError::Unsupported(reason) => Self::Unreadable(reason),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Direction {
+    Read,
+    Send,
+}
+
+/// Identifies a transfer by the other peer and the pin.
+type Key = (PeerId, Cid, Direction);
+
+type Transfer = BoxFuture<'static, Result<(), Fault>>;
+
+/// The result of a transfer, once it has ended.
+type Outcome = watch::Receiver<Option<Ended>>;
+
+struct Ended {
+    result: Result<(), Fault>,
+    expires_at: Instant,
+}
+
+/// The running and the recent transfers.
+pub(super) struct RemoteChecks {
+    ipfs: kubo::Client,
+    rpc: rpc::Client,
+    go_daemons: Arc<GoDaemons>,
+    tasks: Tasks,
+    slots: Arc<Semaphore>,
+    /// The lock is never held across an await.
+    outcomes: Mutex<HashMap<Key, Outcome>>,
+}
+
+impl RemoteChecks {
+    pub(super) fn new(
+        ipfs: kubo::Client,
+        rpc: rpc::Client,
+        network: SharedNetwork,
+        tasks: Tasks,
+    ) -> Self {
+        Self {
+            ipfs,
+            rpc,
+            go_daemons: GoDaemons::new(network, tasks.clone()),
+            tasks,
+            slots: Arc::new(Semaphore::new(MAX_RUNNING)),
+            outcomes: Mutex::default(),
+        }
+    }
+
+    /// Hashes the replica of an older Rust peer, which has found that no block is missing.
+    pub(super) async fn check_older_peer(&self, peer: PeerId, pin: Pin) -> Verification {
+        let key = (peer, pin.cid, Direction::Read);
+        let mut source = OlderPeer {
+            rpc: self.rpc.clone(),
+            peer,
+        };
+        let transfer = async move { sources::check(&mut source, &pin).await };
+        self.ask(key, transfer.boxed()).await
+    }
+
+    /// Hashes the replica that a Go peer reports.
+    pub(super) async fn check_go_peer(&self, peer: PeerId, pin: Pin) -> Verification {
+        let key = (peer, pin.cid, Direction::Read);
+        let transfer = Arc::clone(&self.go_daemons).check(peer, pin);
+        self.ask(key, transfer.boxed()).await
+    }
+
+    /// Sends this peer's copy to a Go peer that reports a replica.
+    pub(super) async fn send_copy(&self, peer: PeerId, pin: Pin) -> Verification {
+        let key = (peer, pin.cid, Direction::Send);
+        let transfer = resend::send(self.ipfs.clone(), self.rpc.clone(), peer, pin);
+        self.ask(key, transfer.boxed()).await
+    }
+
+    /// Returns whether all blocks of a peer's replica have recently been hashed here.
+    pub(super) fn has_read(&self, peer: PeerId, cid: Cid) -> bool {
+        self.result_of_read(peer, cid) == Some(Ok(()))
+    }
+
+    /// Withdraws a peer's confirmation of a replica that was found damaged without its knowledge.
+    pub(super) fn correct(&self, peer: PeerId, cid: Cid, evidence: &mut Evidence) {
+        if evidence.replica == Replica::Confirmed
+            && let Some(Err(damage @ Fault::Damaged(_))) = self.result_of_read(peer, cid)
+        {
+            evidence.replica = Replica::Lost;
+            evidence.status = TrackerStatus::PIN_ERROR;
+            evidence.error = damage.to_string();
+        }
+    }
+
+    fn result_of_read(&self, peer: PeerId, cid: Cid) -> Option<Result<(), Fault>> {
+        let outcome = self.current((peer, cid, Direction::Read))?;
+        let ended = outcome.borrow();
+        Some(ended.as_ref()?.result.clone())
+    }
+
+    async fn ask(&self, key: Key, transfer: Transfer) -> Verification {
+        let ended = timeout(RESPONSE_TIMEOUT, self.run(key, transfer)).await;
+        ended.unwrap_or(Verification::StillReading)
+    }
+
+    async fn run(&self, key: Key, transfer: Transfer) -> Verification {
+        let mut outcome = self.join_or_start(key, transfer).await;
+        let ended = outcome.wait_for(Option::is_some).await;
+        let Ok(Some(ended)) = ended.as_deref() else {
+            return Verification::failed("the peer is stopping");
+        };
+
+        match &ended.result {
+            Ok(()) | Err(Fault::Unreadable(_)) => Verification::Whole,
+            Err(fault) => Verification::failed(fault),
+        }
+    }
+
+    fn current(&self, key: Key) -> Option<Outcome> {
+        let outcome = self.outcomes.lock().get(&key)?.clone();
+        let expires_at = outcome.borrow().as_ref().map(|ended| ended.expires_at);
+        if expires_at.is_some_and(|at| at <= Instant::now()) {
+            return None;
+        }
+        Some(outcome)
+    }
+
+    async fn join_or_start(&self, key: Key, transfer: Transfer) -> Outcome {
+        if let Some(outcome) = self.current(key) {
+            return outcome;
+        }
+
+        let slot = Arc::clone(&self.slots).acquire_owned().await;
+        // Another question may have started the transfer while this one waited.
+        if let Some(outcome) = self.current(key) {
+            return outcome;
+        }
+
+        let (done, outcome) = watch::channel(None);
+        self.tasks
+            .spawn_until_stopped("remote replica check", async move {
+                done.send_replace(Some(finish(key, transfer).await));
+                drop(slot);
+            });
+
+        let mut outcomes = self.outcomes.lock();
+        if outcomes.len() >= MAX_KEPT {
+            outcomes.retain(|_, outcome| outcome.borrow().is_none());
+        }
+        outcomes.insert(key, outcome.clone());
+        outcome
+    }
+}
+
+async fn finish((peer, cid, _): Key, transfer: Transfer) -> Ended {
+    let began = Instant::now();
+    let result = transfer.await;
+    if let Err(fault) = &result {
+        warn!(target: "cluster", %cid, %peer, "checking a replica: {fault}");
+    }
+
+    let lifetime = match result {
+        Err(Fault::Interrupted(_)) => RETRY_AFTER,
+        Err(Fault::NotServed(_)) => ASK_AGAIN_AFTER,
+        _ => KEEP_FOR,
+    };
+    Ended {
+        result,
+        expires_at: Instant::now() + began.elapsed() + lifetime,
+    }
+}
+
+async fn unless_idle<T>(step: impl Future<Output = T>) -> Result<T, Fault> {
+    let done = timeout(IDLE_TIMEOUT, step).await;
+    done.map_err(|_| Fault::Interrupted(format!("no progress for {IDLE_TIMEOUT:?}")))
+}
