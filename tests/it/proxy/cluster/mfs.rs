@@ -270,3 +270,29 @@ async fn unavailable_tree_is_reported_and_stops_neither_replication_nor_garbage_
         "later"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_linked_by_its_own_cid_survives_the_removal_of_its_directory_on_another_peer() {
+    let members = start("kubo", false).await;
+    let peer = &members.peers[0];
+    let holder = &members.peers[1];
+    let query = "chunker=size-4&wrap-with-directory=true";
+    let directory = add_elsewhere(&members, query, b"only on another peer").await;
+    let listed = succeed(holder, &format!("refs?arg={directory}"), None).await;
+    let file = listed["Ref"].as_str().unwrap();
+    succeed(peer, "repo/gc", None).await;
+
+    succeed(peer, &format!("files/cp?arg=/ipfs/{file}&arg=/f"), None).await;
+    succeed(holder, &format!("pin/rm?arg={directory}"), None).await;
+    succeed(holder, "repo/gc", None).await;
+
+    let read = command(peer, "proxy", "files/read?arg=/f&timeout=100s", None).await;
+    assert_eq!(read.text(), "only on another peer");
+    let root = succeed(peer, "files/stat?arg=/", None).await;
+    wait_for_pins(
+        &members,
+        0,
+        &[(root["Hash"].as_str().unwrap(), "mfs/peer0")],
+    )
+    .await;
+}

@@ -7,6 +7,7 @@
 
 mod directories;
 mod history;
+mod links;
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -249,29 +250,6 @@ impl MfsReplicator {
         }
     }
 
-    /// Keeps the pin of content that a client has linked into MFS, until a root that includes the
-    /// link is replicated.
-    pub(crate) async fn on_link(&self, cid: Cid) {
-        if !self.is_started.load(Ordering::Relaxed) {
-            return;
-        }
-        let existing = self.writer.reader.get_submitted(&cid).await;
-        if !existing.is_ok_and(|pin| pin.is_some_and(|pin| !pin.is_internal())) {
-            return;
-        }
-
-        let claimed = async {
-            let (_, link_party) = self.parties().await?;
-            self.apply(cid, &link_party, Change::Join).await
-        };
-        if let Err(cause) = claimed.await {
-            warn!(
-                target: "cluster",
-                "{cid} is in MFS, but is not protected until the MFS root is replicated: {cause}"
-            );
-        }
-    }
-
     /// Asks for a check soon, because a user may have removed the pin of the root.
     pub(crate) fn on_unpinned(&self, pin: &Pin) {
         if pin.options.mfs_owners().next().is_some() {
@@ -363,7 +341,7 @@ impl MfsReplicator {
             };
             if is_covered {
                 for link in &links {
-                    if is_complete || self.is_stored(link).await {
+                    if is_complete || self.is_settled(link).await {
                         self.apply(link.cid, &link_party, Change::Release).await?;
                     }
                 }
