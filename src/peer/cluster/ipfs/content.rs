@@ -178,7 +178,7 @@ impl Content {
         let fetchable = match &pin {
             None => Fetchable::Nothing,
             Some(pin) if names_blocks || is_direct(pin) => Fetchable::Block(pin.cid),
-            Some(_) => Fetchable::Dag,
+            Some(pin) => Fetchable::Dag(pin.cid),
         };
 
         if let Some(pin) = &pin {

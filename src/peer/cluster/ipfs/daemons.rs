@@ -18,6 +18,7 @@ use net::monitor::Monitor;
 use net::rpc::{self, Call, Failure, Outcomes};
 use state::consensus::Consensus;
 use tokio::sync::Notify;
+use tracing::debug;
 use tracker::Tracker;
 use wire::custody::{Possessions, Query};
 
@@ -362,6 +363,12 @@ impl BlockReader for Arc<Daemons> {
             .get()
             .filter(|_| location == Location::Stored(self.peer))
             .map(|blocks| &**blocks)
+    }
+
+    async fn request_check(&self, peer: PeerId, root: Cid) {
+        if let Err(cause) = self.query(peer, &Query::Verify(root).to_command()).await {
+            debug!(target: "cluster", %peer, "cannot have the replica of {root} checked: {cause}");
+        }
     }
 
     async fn read_block(&self, location: Location, cid: Cid) -> Result<Bytes> {

@@ -53,6 +53,9 @@ pub(crate) trait BlockReader: Send + Sync {
     /// Returns a block without verifying it. There is no timeout.
     async fn read_block(&self, location: Location, cid: Cid) -> api::Result<Bytes>;
 
+    /// Has a peer verify its replica of a pin, which starts its repair if it is damaged.
+    async fn request_check(&self, peer: PeerId, root: Cid);
+
     /// Returns the verified blocks of a location if they are in this process.
     fn in_process(&self, _location: Location) -> Option<&dyn BlockSource> {
         None
@@ -65,7 +68,8 @@ pub(crate) trait BlockReader: Send + Sync {
 pub(crate) enum Fetchable {
     Nothing,
     Block(Cid),
-    Dag,
+    /// The DAG below this root.
+    Dag(Cid),
 }
 
 type Read = Shared<BoxFuture<'static, Result<Bytes, read::Error>>>;
@@ -167,7 +171,8 @@ struct Search {
 
 impl Search {
     async fn find(&self, cid: Cid) -> Result<Bytes, read::Error> {
-        let is_pinned = self.fetchable == Fetchable::Dag || self.fetchable == Fetchable::Block(cid);
+        let is_pinned =
+            matches!(self.fetchable, Fetchable::Dag(_)) || self.fetchable == Fetchable::Block(cid);
         let mut waiting: VecDeque<Location> = self.order.lock().iter().copied().collect();
         waiting.retain(|location| is_pinned || *location != Location::Network);
 
@@ -227,6 +232,7 @@ impl Search {
             && let Err(Some(_)) = ipld::hash::verify(&cid, &block)
         {
             warn!(target: "cluster", "the block {cid} from {location:?} does not match its hash");
+            self.report_corruption(location).await;
             return None;
         }
 
@@ -234,5 +240,14 @@ impl Search {
             .lock()
             .sort_by_key(|other| (*other != location, *other == Location::Network));
         Some(block)
+    }
+
+    async fn report_corruption(&self, location: Location) {
+        if let Location::Stored(peer) = location
+            && let Fetchable::Dag(root) | Fetchable::Block(root) = self.fetchable
+        {
+            // The check continues on that peer.
+            let _ = timeout(HEDGE_AFTER, self.daemons.request_check(peer, root)).await;
+        }
     }
 }

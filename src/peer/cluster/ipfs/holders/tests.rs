@@ -16,10 +16,15 @@ enum Behaviour {
 struct Scripted {
     behaviours: Mutex<Vec<(Location, Behaviour)>>,
     asked: Mutex<Vec<Location>>,
+    checked: Mutex<Vec<(Location, Cid)>>,
 }
 
 #[async_trait]
 impl BlockReader for Scripted {
+    async fn request_check(&self, peer: PeerId, root: Cid) {
+        self.checked.lock().push((Location::Stored(peer), root));
+    }
+
     async fn read_block(&self, location: Location, cid: Cid) -> api::Result<Bytes> {
         self.asked.lock().push(location);
         let behaviour = self
@@ -62,6 +67,7 @@ fn holders(behaviours: &[Behaviour], fetchable: Fetchable) -> (Holders, Arc<Scri
     let daemons = Arc::new(Scripted {
         behaviours,
         asked: Mutex::default(),
+        checked: Mutex::default(),
     });
     (
         Holders::new(Arc::clone(&daemons) as _, peers, fetchable, Tasks::new()),
@@ -72,7 +78,7 @@ fn holders(behaviours: &[Behaviour], fetchable: Fetchable) -> (Holders, Arc<Scri
 #[tokio::test(start_paused = true)]
 async fn failed_hung_and_corrupt_holders_are_passed_over_once() {
     use Behaviour::*;
-    let (holders, daemons) = holders(&[Fails, Hangs, Corrupts, Serves], Fetchable::Dag);
+    let (holders, daemons) = holders(&[Fails, Hangs, Corrupts, Serves], Fetchable::Dag(block(0)));
     let began = Instant::now();
     for n in 0..3 {
         assert_eq!(holders.block(block(n)).await.unwrap(), vec![n]);
@@ -96,7 +102,7 @@ async fn only_pinned_blocks_are_fetched() {
         (Fetchable::Nothing, false),
         (Fetchable::Block(block(1)), false),
         (Fetchable::Block(block(0)), true),
-        (Fetchable::Dag, true),
+        (Fetchable::Dag(block(0)), true),
     ] {
         let (holders, daemons) = holders(&[Behaviour::Fails, Behaviour::Hangs], fetchable);
         let is_absent = holders
@@ -119,4 +125,15 @@ async fn prefetched_block_is_read_once() {
     holders.prefetch(&mut [block(7)].into_iter());
     assert_eq!(holders.block(block(7)).await.unwrap(), vec![7]);
     assert_eq!(daemons.asked.lock().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn corrupt_block_has_the_replica_of_its_pin_checked() {
+    let behaviours = [Behaviour::Fails, Behaviour::Corrupts, Behaviour::Serves];
+    let (source, daemons) = holders(&behaviours, Fetchable::Dag(block(0)));
+
+    source.block(block(1)).await.unwrap();
+
+    let corrupt = daemons.behaviours.lock()[1].0;
+    assert_eq!(*daemons.checked.lock(), [(corrupt, block(0))]);
 }
