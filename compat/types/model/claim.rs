@@ -62,6 +62,8 @@ pub struct Claim {
     pub is_guest: bool,
     /// Whether a guest has sent all of the content itself, and so may read it.
     pub has_uploaded: bool,
+    /// The file names under which a guest has uploaded the content, the oldest first.
+    pub file_names: Vec<String>,
 }
 
 impl Claim {
@@ -76,6 +78,7 @@ impl Claim {
             since: None,
             is_guest: false,
             has_uploaded: false,
+            file_names: Vec::new(),
         }
     }
 

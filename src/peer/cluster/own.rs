@@ -151,15 +151,27 @@ impl OwnView {
         Ok(own.map(|pin| with_options(info, pin)))
     }
 
-    fn view_file(&self, FilePin { pin, file }: FilePin) -> Option<FilePin> {
-        let pin = self.view(pin)?;
-        Some(with_own_name(FilePin { pin, file }))
-    }
-
-    /// Adds the sizes and kinds to pins that [`Self::view`] has returned.
+    /// Adds the sizes, kinds and file names to pins that [`Self::view`] has returned.
     async fn with_files(&self, pins: Vec<Pin>) -> Result<Vec<FilePin>> {
         let files = self.0.inner.files.join(pins).await?;
-        Ok(files.into_iter().map(with_own_name).collect())
+        files
+            .into_iter()
+            .map(|file| self.with_own_names(file))
+            .collect()
+    }
+
+    /// Replaces the names of a file, which any party may have given, with those of the token's
+    /// claim. A single file goes by the name of the claim.
+    fn with_own_names(&self, FilePin { pin, mut file }: FilePin) -> Result<FilePin> {
+        let whole = self.0.inner.reader.get_local(&pin.cid)?;
+        let claim = whole.and_then(|whole| self.claim_on(&whole));
+        let names = claim.map(|claim| claim.file_names).unwrap_or_default();
+
+        (file.name, file.other_names) = match &names[..] {
+            [] | [_] => (pin.options.name.clone(), Vec::new()),
+            [first, others @ ..] => (first.clone(), others.to_vec()),
+        };
+        Ok(FilePin { pin, file })
     }
 
     /// An update of another pin would copy the options of its other parties.
@@ -171,13 +183,6 @@ impl OwnView {
             None => Ok(()),
         }
     }
-}
-
-/// Replaces the names of a file, which any party may have given, with that of the token's claim.
-fn with_own_name(FilePin { pin, mut file }: FilePin) -> FilePin {
-    file.name.clone_from(&pin.options.name);
-    file.other_names = Vec::new();
-    FilePin { pin, file }
 }
 
 fn with_options(
@@ -546,8 +551,9 @@ impl FileInfoApi for OwnView {
 
     async fn file(&self, cid: Cid) -> Result<FilePin> {
         self.allocation(cid).await?;
-        self.view_file(self.0.inner.files.file(cid).await?)
-            .ok_or_else(Error::not_found)
+        let FilePin { pin, file } = self.0.inner.files.file(cid).await?;
+        let pin = self.view(pin).ok_or_else(Error::not_found)?;
+        self.with_own_names(FilePin { pin, file })
     }
 
     async fn set_file_names(&self, _: Cid, _: &[&str]) -> Result<FilePin> {

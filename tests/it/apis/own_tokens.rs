@@ -203,6 +203,29 @@ async fn edit_does_not_change_the_name_or_metadata_of_the_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn token_cannot_remove_its_original_by_the_name_of_a_copy() {
+    let members = start().await;
+    let peer = &members.peers[0];
+    let guest = guest_flag(peer);
+    let cid = run(peer, "add -Q shared");
+    for name in ["original", "copy"] {
+        fs::write(peer.path(name), "shared").unwrap();
+        run(peer, &format!("{guest} add -Q {name}"));
+    }
+
+    for name in ["original", "copy"] {
+        let reason = "\"original\" and \"copy\" have the same content";
+        assert_refused(peer, &format!("{guest} pin rm {name}"), reason);
+    }
+
+    // Her names are not the operator's, and they end with her claim.
+    run(peer, "pin rm --ns shared");
+    run(peer, &format!("{guest} pin rm {cid}"));
+    run(peer, &format!("{guest} add -Q copy"));
+    run(peer, &format!("{guest} pin rm copy"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn removal_by_name_spares_the_token_and_removal_by_cid_names_it() {
     let members = start().await;
     let peer = &members.peers[0];

@@ -50,6 +50,8 @@ pub(super) struct Mark {
     /// updates a pin.
     #[serde(skip_serializing_if = "Option::is_none")]
     uploaded: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    files: Vec<String>,
     /// The lead claim's own value of [`REVIEW_KEY`], which the cluster may need to replace in the
     /// pin.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -76,6 +78,7 @@ impl Mark {
             origins: origins.map(multiaddr_text).collect(),
             supersedes: claim.supersedes.clone(),
             direct: claim.is_direct(),
+            files: claim.file_names.clone(),
             ..Self::default()
         }
     }
@@ -139,6 +142,7 @@ impl Mark {
             peers: peers.flatten().collect(),
             since: self.since.map(time),
             is_guest: self.guest,
+            file_names: self.files.clone(),
             has_uploaded: self
                 .uploaded
                 .as_ref()

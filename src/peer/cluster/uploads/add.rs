@@ -374,14 +374,14 @@ impl UploadHost {
         }
     }
 
-    async fn write_pin(&self, pin: Pin) -> Result<Pin, Error> {
+    async fn write_pin(&self, pin: Pin, file_names: Vec<String>) -> Result<Pin, Error> {
         if let Some(restored) = &self.restored {
             return self.write_restored(restored, pin).await;
         }
 
         let cid = pin.cid;
         let change = match pin.pin_type {
-            PinType::Meta => return self.pin_meta(pin).await,
+            PinType::Meta => return self.pin_meta(pin, file_names).await,
             PinType::Shard | PinType::ClusterDag => {
                 self.parts.lock().insert(cid);
                 if pin.pin_type == PinType::Shard {
@@ -394,7 +394,10 @@ impl UploadHost {
             _ => Change::Claim(Box::new(pin), self.client.options),
         };
 
-        let request = self.request(cid, change);
+        let request = Request {
+            file_names,
+            ..self.request(cid, change)
+        };
         Ok(match &self.client.draft {
             Some(draft) => Box::pin(draft.write(request)).await?,
             None => self.uploads.writer.apply(request).await?,
@@ -475,11 +478,15 @@ impl UploadHost {
     }
 
     /// Writes a meta pin. Then ends the claims of this upload on its parts.
-    async fn pin_meta(&self, meta: Pin) -> Result<Pin, Error> {
+    async fn pin_meta(&self, meta: Pin, file_names: Vec<String>) -> Result<Pin, Error> {
         let writer = &self.uploads.writer;
         self.check_parts().await?;
         let claim = Change::Claim(Box::new(meta.clone()), self.client.options);
-        let pin = writer.apply(self.request(meta.cid, claim)).await?;
+        let request = Request {
+            file_names,
+            ..self.request(meta.cid, claim)
+        };
+        let pin = writer.apply(request).await?;
 
         // If the pin has kept its old shards or is not sharded, the new parts are removed when the
         // upload ends. But they may be the only source of a pin that is not stored yet.
@@ -656,10 +663,15 @@ impl Host for UploadHost {
         let mut visible = existing.as_ref().map(Pin::claims).unwrap_or_default();
         visible.retain(|claim| !claim.is_guest);
         let is_shared = visible.iter().any(|claim| claim.party != *party);
+        let mut guest_names = Vec::new();
         if let Some(file) = &mut file
             && self.client.draft.is_none()
             && (self.client.is_own_only || party.is_restricted() && is_shared)
         {
+            if self.client.is_own_only {
+                guest_names.extend(file.names().map(str::to_owned));
+            }
+
             let name = std::mem::take(&mut file.name);
             file.other_names.clear();
             if pin.options.name.is_empty() {
@@ -669,7 +681,7 @@ impl Host for UploadHost {
 
         self.check_stored_copies(&cid).await?;
         let was_removed = visible.is_empty() && matches!(pinset.is_known(&cid), Ok(true));
-        let pin = self.write_pin(pin).await?;
+        let pin = self.write_pin(pin, guest_names).await?;
         if let Some(file) = file {
             self.uploads
                 .records

@@ -20,6 +20,8 @@ pub(crate) struct Request {
     pub(crate) may_remove: bool,
     /// Whether the client has sent every block of the content itself.
     pub(crate) has_all_content: bool,
+    /// The file names of a guest's upload, which her claim keeps.
+    pub(crate) file_names: Vec<String>,
     /// The guard of content that the caller has already protected.
     pub(crate) protection: Option<Protection>,
 }
@@ -112,6 +114,7 @@ impl Request {
             is_forwarded: false,
             may_remove: false,
             has_all_content: false,
+            file_names: Vec::new(),
             protection: None,
         }
     }

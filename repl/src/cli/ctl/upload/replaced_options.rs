@@ -78,8 +78,7 @@ impl EarlierPins {
             pins = search(client, by_name).await;
         }
 
-        // The claim of a token keeps only one file name, so a copy would leave no trace of the
-        // original.
+        // A token's claim is named after its latest file, so a copy renames the original.
         let is_token = |party: Party| party != Party::users();
         if let Some(similar) = upload.similar()
             && (upload.file_name.is_none() || client.party().await.is_ok_and(is_token))

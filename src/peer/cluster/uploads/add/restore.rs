@@ -34,7 +34,7 @@ impl Uploads {
             if existing.is_none() && pin.pin_type != PinType::Meta && !pin.is_pin_everywhere() {
                 pin.allocations = Some(self.allocator.allocate_blocks(&options, &[]).await?);
             }
-            return Ok(host.write_pin(pin).await?);
+            return Ok(host.write_pin(pin, Vec::new()).await?);
         };
 
         let params = AddParams {

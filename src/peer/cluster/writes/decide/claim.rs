@@ -4,7 +4,8 @@
 use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
-    Claim, Party, PartyKind, Pin, PinMode, PinOptions, PinType, larger_factors, later_expiry,
+    Claim, MAX_FILE_NAMES, Party, PartyKind, Pin, PinMode, PinOptions, PinType, larger_factors,
+    later_expiry,
 };
 
 use super::super::request::{Options, Request, Source};
@@ -91,6 +92,7 @@ pub(super) fn claim(
     let mut new = new_claim(party, pin.options.clone(), facts);
     new.is_guest = request.may_remove;
     new.has_uploaded = request.may_remove && request.has_all_content;
+    new.file_names = file_names(claiming, &new, &request.file_names);
     new.options.mode = if is_direct && !claiming.has_recursive_claim() {
         PinMode::Direct
     } else {
@@ -146,6 +148,28 @@ pub(super) fn claim(
         action => action,
     };
     Ok((pin, action))
+}
+
+/// Returns the file names of the party's `new` claim: the earlier ones, and then the `uploaded`.
+fn file_names(claiming: Claiming<'_>, new: &Claim, uploaded: &[String]) -> Vec<String> {
+    let mut names = Vec::new();
+    if let Some(own) = claiming.claims.iter().find(|own| own.party == new.party) {
+        names.clone_from(&own.file_names);
+
+        // Earlier releases have kept a file name only as the name of the claim.
+        let name = &own.options.name;
+        let is_replaced = uploaded.contains(&new.options.name);
+        if names.is_empty() && is_replaced && !name.is_empty() {
+            names.push(name.clone());
+        }
+    }
+
+    for name in uploaded {
+        if names.len() < MAX_FILE_NAMES && !names.contains(name) {
+            names.push(name.clone());
+        }
+    }
+    names
 }
 
 /// Returns the claims of the pin, with `new` in place of the party's earlier one.
