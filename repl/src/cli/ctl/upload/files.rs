@@ -243,13 +243,7 @@ impl Files {
             if let Source::Local { path, .. } = source
                 && path.is_symlink()
             {
-                *path = std::fs::canonicalize(&*path).map_err(|error| {
-                    format!(
-                        "cannot follow the link {}: {}",
-                        path.display(),
-                        error_text(&error)
-                    )
-                })?;
+                *path = link_target(path)?;
             }
         }
         Ok(())
@@ -451,13 +445,25 @@ fn to_upload_metadata(local: &Metadata) -> FileMetadata {
 
 /// Resolves a local path argument to an upload source.
 fn local(argument: &OsStr, options: FileOptions) -> Result<Source, String> {
-    let path = if argument == "." {
+    let mut path = if argument == "." {
         std::env::current_dir()
             .and_then(std::fs::canonicalize)
             .map_err(|error| format!("getwd: {}", error_text(&error)))?
     } else {
         clean(Path::new(argument))
     };
+
+    let name = match path.components().next_back() {
+        Some(Component::Normal(name)) => name.as_bytes().to_vec(),
+        Some(other) => other.as_os_str().as_bytes().to_vec(),
+        None => b".".to_vec(),
+    };
+
+    // As in other programs, `link/` means the directory that the link points to.
+    let typed = argument.as_bytes();
+    if (typed.ends_with(b"/") || typed.ends_with(b"/.")) && path.is_symlink() {
+        path = link_target(&path)?;
+    }
 
     if file_metadata(&path)?.is_dir() && !options.recursive {
         return Err(format!(
@@ -466,12 +472,17 @@ fn local(argument: &OsStr, options: FileOptions) -> Result<Source, String> {
         ));
     }
 
-    let name = match path.components().next_back() {
-        Some(Component::Normal(name)) => name.as_bytes().to_vec(),
-        Some(other) => other.as_os_str().as_bytes().to_vec(),
-        None => b".".to_vec(),
-    };
     Ok(Source::Local { path, name })
+}
+
+fn link_target(link: &Path) -> Result<PathBuf, String> {
+    std::fs::canonicalize(link).map_err(|error| {
+        format!(
+            "cannot follow the link {}: {}",
+            link.display(),
+            error_text(&error)
+        )
+    })
 }
 
 /// Returns the metadata of a path. Fails unless the path is a file, directory or symbolic link.

@@ -164,9 +164,28 @@ async fn different_arguments_with_one_name_are_refused() {
 }
 
 #[tokio::test]
+async fn link_with_a_trailing_slash_is_its_directory() {
+    let root = tempfile::tempdir().unwrap();
+    std::fs::create_dir(root.path().join("disk")).unwrap();
+    std::fs::write(root.path().join("disk/a"), "x").unwrap();
+    symlink("disk", root.path().join("photos")).unwrap();
+    symlink("unmounted", root.path().join("broken")).unwrap();
+    let options = FileOptions {
+        recursive: true,
+        ..FileOptions::default()
+    };
+
+    for typed in ["photos/", "photos/."] {
+        let entries = uploaded_entries(&[root.path().join(typed)], options).await;
+        assert_eq!(entries, ["photos/", "photos/a=x"]);
+    }
+    assert!(local(root.path().join("broken/").as_os_str(), options).is_err());
+}
+
+#[tokio::test]
 async fn link_as_an_argument_is_reported() {
     let root = tempfile::tempdir().unwrap();
-    let link = format!("{}/photos/", root.path().display());
+    let link = format!("{}/photos", root.path().display());
     symlink(".", root.path().join("photos")).unwrap();
     assert_eq!(
         files_of(&[link.as_str(), "-"])
