@@ -221,9 +221,15 @@ async fn pin_that_is_named_after_its_file_hides_no_other_version() {
 
     assert_refused(&desk.ctl(&["pin", "rm", "report.txt"]), "several pins");
 
-    let read = desk.ctl(&["cat", "report.txt"]);
-    assert!(String::from_utf8_lossy(&read.stderr).contains(&new));
-    assert_eq!(stdout(read), "old");
+    assert_refused(&desk.ctl(&["cat", "report.txt"]), &new);
+
+    desk.add("notes.txt", "first", &[]);
+    let renamed = desk.add("notes.txt", "second", &["--name", "final"]);
+    assert_refused(&desk.ctl(&["get", "notes.txt", "out"]), &renamed);
+
+    // The name of a pin still wins over the name of an unrelated file.
+    desk.add("final", "unrelated", &[]);
+    assert_eq!(stdout(desk.ctl(&["cat", "final"])), "second");
 }
 
 #[tokio::test(flavor = "multi_thread")]

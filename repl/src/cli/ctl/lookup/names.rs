@@ -53,6 +53,8 @@ pub(crate) enum Lookup {
     /// A published name, or else the name of a pin, or else that of a file. The user must not get
     /// the wrong one of two.
     Pin,
+    /// Like `Pin`, but a name with several versions is an error, whoever has added them.
+    Content,
     /// Like `Pin`, but a published name is an error, and so are a pin that several files share and
     /// a file with several versions.
     Removal,
@@ -249,7 +251,7 @@ async fn possible_roots(
     for end in (1..=text.len()).rev() {
         let ends_part = text.get(end).is_none_or(|byte| *byte == b'/');
         if ends_part && let Ok(name) = str::from_utf8(&text[..end]) {
-            let roots = stored_pins(client, name, Lookup::Pin, &mut warnings).await?;
+            let roots = stored_pins(client, name, Lookup::Content, &mut warnings).await?;
             if !roots.is_empty() {
                 readings.push((end, roots));
             }

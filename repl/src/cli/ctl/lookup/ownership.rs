@@ -39,6 +39,8 @@ struct Candidate {
     cid: Cid,
     pinned_at: Time,
     has_name: bool,
+    has_file_name: bool,
+    /// Whether the pin has no name apart from those of its files.
     is_unnamed: bool,
     parties: Vec<Party>,
     /// The description of a guest, if no other client needs the pin.
@@ -53,10 +55,28 @@ impl Candidate {
             cid: pin.cid,
             pinned_at: pin.timestamp,
             has_name: pin.options.name == name,
+            has_file_name: false,
             is_unnamed: pin.options.name.is_empty(),
             guest: lead.map(Claim::describe),
             parties: claims.into_iter().map(|claim| claim.party).collect(),
         }
+    }
+
+    /// Returns the candidate for a pin whose file has the name.
+    fn of_file(found: &FilePin, name: &str) -> Self {
+        Self {
+            has_file_name: true,
+            is_unnamed: found.file.names().any(|file| file == found.label()),
+            ..Self::of(&found.pin, name)
+        }
+    }
+
+    /// Returns whether two pins have the same name, or the same file name. Their times cannot tell
+    /// which is the current one, because a restore renews them.
+    fn is_version_of(&self, other: &Self) -> bool {
+        let is_namesake =
+            self.has_name && other.has_name || self.has_file_name && other.has_file_name;
+        is_namesake && self.guest.is_none()
     }
 
     fn fit(&self, caller: &Party, lookup: Lookup) -> Option<Fit> {
@@ -93,10 +113,12 @@ pub(super) async fn pins_named(
     warnings: &mut Vec<String>,
 ) -> Result<Vec<Cid>, Failure> {
     let mut candidates = with_name(client, name).await?;
-    let files = with_file_name(client, name).await?;
-    let (named_after_file, others): (Vec<_>, Vec<_>) =
-        files.into_iter().partition(|file| file.has_name);
-    candidates.extend(others);
+    for file in with_file_name(client, name).await? {
+        match candidates.iter_mut().find(|known| known.cid == file.cid) {
+            Some(known) => *known = file,
+            None => candidates.push(file),
+        }
+    }
 
     let is_only_for_users = |candidate: &Candidate| candidate.parties == [Party::users()];
     let caller = if candidates.iter().all(is_only_for_users) {
@@ -111,12 +133,19 @@ pub(super) async fn pins_named(
     };
 
     // The web UI names a pin after its file, and ctl does not. Both make versions of that file.
-    let has_versions =
-        lookup == Lookup::Removal && named_after_file.iter().any(|file| fit(file) == Some(best));
+    let is_best_file = |file: &Candidate| file.has_file_name && fit(file) == Some(best);
+    let has_versions = lookup == Lookup::Removal && candidates.iter().any(is_best_file);
     let worst = if has_versions { best.unnamed() } else { best };
-    let (candidates, passed_over): (Vec<_>, Vec<_>) = candidates
+    let (mut candidates, mut passed_over): (Vec<_>, Vec<_>) = candidates
         .into_iter()
         .partition(|candidate| fit(candidate) <= Some(worst));
+
+    if lookup == Lookup::Content {
+        let is_version =
+            |other: &mut Candidate| candidates.iter().any(|best| other.is_version_of(best));
+        let versions: Vec<Candidate> = passed_over.extract_if(.., is_version).collect();
+        candidates.extend(versions);
+    }
     if let [chosen] = &candidates[..] {
         warnings.extend(newer_pin_warning(name, chosen, &passed_over));
     }
@@ -181,7 +210,7 @@ async fn with_file_name(client: &RestClient, name: &str) -> client::Result<Vec<C
         ..FileQuery::default()
     });
 
-    let candidates = files.map_ok(|file| Candidate::of(&file.pin, name));
+    let candidates = files.map_ok(|file| Candidate::of_file(&file, name));
     match candidates.take(MAX_CANDIDATES).try_collect().await {
         Err(error) if error.is_files_unsupported() => Ok(Vec::new()),
         found => found,
