@@ -150,7 +150,7 @@ fn failure(cause: Error, done: &[Cid]) -> Response {
 /// call to report.
 async fn check_direct(api: &dyn ClusterApi, cid: Cid) -> Result<(), Error> {
     match api.allocation_for_write(cid).await {
-        Ok(pin) if mode(&pin) == PinMode::Recursive || pin.pin_type == PinType::Meta => {
+        Ok(pin) if mode(&pin) == PinMode::Recursive => {
             Err(Error::internal(format!("{cid} is pinned recursively")))
         }
         Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
@@ -242,9 +242,13 @@ impl Filter {
     }
 }
 
-/// Derives the mode of a stored pin from its `max_depth`.
+/// Derives the mode of a stored pin from its `max_depth`. The root of a sharded pin has the depth
+/// 0, but stands for its whole DAG.
 fn mode(pin: &Pin) -> PinMode {
-    PinMode::from_depth(pin.max_depth)
+    match pin.pin_type {
+        PinType::Meta => PinMode::Recursive,
+        _ => PinMode::from_depth(pin.max_depth),
+    }
 }
 
 /// One line of a streamed `pin/ls` response.

@@ -174,6 +174,20 @@ async fn lists_are_filtered_by_type_and_name() {
 }
 
 #[tokio::test]
+async fn sharded_root_is_listed_as_recursive() {
+    let (server, _kubo) = with_kubo().await;
+    let mut root = pin(ALPHA, PinMode::Direct, "");
+    root.pin_type = cluster_compat::types::PinType::Meta;
+    server.fake.insert_pin(root);
+
+    let line = format!("{{\"Cid\":\"{ALPHA}\",\"Type\":\"recursive\"}}\n");
+    for (kind, expected) in [("all", &*line), ("recursive", &*line), ("direct", "")] {
+        let response = post(&server, &format!("/api/v0/pin/ls?stream=true&type={kind}")).await;
+        assert_eq!(text(&response), expected, "{kind}");
+    }
+}
+
+#[tokio::test]
 async fn late_error_is_the_last_line_behind_nginx() {
     let (server, _kubo) = with_kubo().await;
     server.fake.insert_pin(pin(ALPHA, PinMode::Recursive, ""));
