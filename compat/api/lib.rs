@@ -18,6 +18,7 @@ mod archive;
 pub mod auth;
 mod direct;
 mod file_info;
+pub mod held_lines;
 #[doc(hidden)]
 pub mod listing;
 mod names;

@@ -1581,6 +1581,8 @@ components:
         bytes: { type: integer, minimum: 1 }
         size: { type: integer, minimum: 1 }
         allocations: { type: array, items: { $ref: "#/components/schemas/PeerId" } }
+        warning: { type: string, description: Says that a CAR file lacks blocks or was not checked. }
+        error: { type: string, description: Why the upload has failed. Only the last line can have it. }
     GlobalRepoGc:
       type: object
       additionalProperties: false

@@ -1,28 +1,24 @@
 //! The upload handler, `POST /add`. Go: `addHandler` in `api/rest/restapi.go`.
 
-use std::pin::Pin;
-use std::task::{Context, Poll};
+mod lines;
 
-use bytes::Bytes;
 use cluster_api::rpc::add::rest_options;
 use cluster_api::server::ReplacesConfigured;
 use cluster_api::{self as api, ErrorKind, Items, LocalBlocks, PREFERS_REASONS};
 use cluster_http::multipart::Multipart;
-use cluster_http::relay::{Relay, prefers};
-use cluster_http::respond::{
-    self, Body, BodyError, Lines, MAX_COLLECTED_BYTES, Response, X_STREAM_ERROR, header_safe,
-};
+use cluster_http::relay::{Relay, STREAM_END, prefers};
+use cluster_http::respond::{self, Body, MAX_COLLECTED_BYTES, Response};
 use cluster_types::go::json;
 use cluster_types::go::quote::quote;
-use cluster_types::{AddParams, AddedOutput, PinOptions};
-use futures::StreamExt;
+use cluster_types::{AddParams, ImportEvent, PinOptions};
+use futures::{Stream, StreamExt, stream};
 use http::header::{
-    CACHE_CONTROL, CONNECTION, CONTENT_TYPE, EXPECT, HeaderMap, HeaderName, HeaderValue, TRAILER,
+    CACHE_CONTROL, CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, TRAILER,
 };
 use http::request::Parts;
 use http::{Response as HttpResponse, StatusCode};
-use http_body::Frame;
 
+use self::lines::{Entry, Line};
 use super::error::{Failure, document};
 use super::{Answer, Call};
 
@@ -58,8 +54,7 @@ pub(super) async fn add(call: Call) -> Answer {
         }
     };
 
-    let events = api::space::explained_items(cluster, events);
-    let mut outputs: Items<AddedOutput> = events.map(|event| Ok(event?.output)).boxed();
+    let mut outputs = api::space::explained_items(cluster, events);
     if !prefers(&head.headers, PREFERS_REASONS) {
         outputs = api::without_reasons(outputs);
     }
@@ -79,37 +74,35 @@ pub(super) async fn add(call: Call) -> Answer {
 }
 
 /// Starts a streamed response, unless an early error needs a status of its own.
-async fn start_stream(head: &Parts, mut outputs: Items<AddedOutput>) -> Answer {
+async fn start_stream(head: &Parts, outputs: Items<ImportEvent>) -> Answer {
+    let reads_errors = prefers(&head.headers, STREAM_END);
+    let mut lines = lines::of_events(outputs, reads_errors);
+
     if head.headers.contains_key(EXPECT) {
         // The client sent `Expect: 100-continue`. Like the Go implementation, send the final status
         // immediately instead of "100 Continue".
-        return Ok(streamed(None, outputs));
+        return Ok(streamed(lines));
     }
 
     // A client error that occurs before the first result gets a normal error response. So does any
     // other error, if a reverse proxy would drop the trailer.
     let relay = head.extensions.get::<Relay>();
     let hides_errors = relay.is_some_and(|relay| relay.hides_errors);
-    match outputs.next().await {
-        Some(Err(error)) if hides_errors || error.kind == ErrorKind::BadRequest => {
+    match lines.next().await {
+        Some(Line::Failure { error, .. })
+            if hides_errors || error.kind == ErrorKind::BadRequest =>
+        {
             Err(error.into())
         }
-        first => Ok(streamed(Some(first), outputs)),
+        first => Ok(streamed(stream::iter(first).chain(lines))),
     }
 }
 
 /// Builds a response that streams the results of an add request. Any error is reported in the HTTP
 /// trailer.
-fn streamed(
-    first: Option<Option<api::Result<AddedOutput>>>,
-    outputs: Items<AddedOutput>,
-) -> Response {
-    let mut response = HttpResponse::new(Body::frames(Outputs {
-        first,
-        outputs,
-        lines: Lines::default(),
-        is_done: false,
-    }));
+fn streamed(lines: impl Stream<Item = Line> + Send + 'static) -> Response {
+    let frames = lines.flat_map(|line| stream::iter(line.into_frames()));
+    let mut response = HttpResponse::new(Body::frames(frames.map(Ok)));
 
     let headers = response.headers_mut();
     headers.insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
@@ -118,14 +111,14 @@ fn streamed(
 }
 
 /// Responds with one JSON array of at most `limit` bytes, or with only the first error.
-async fn buffered(mut outputs: Items<AddedOutput>, limit: usize) -> Answer {
+async fn buffered(mut outputs: Items<ImportEvent>, limit: usize) -> Answer {
     let mut body = Vec::new();
 
     while let Some(output) = outputs.next().await {
         match output {
             Ok(output) => {
                 body.push(if body.is_empty() { b'[' } else { b',' });
-                json::write_into(&mut body, &output);
+                json::write_into(&mut body, &Entry::of(&output));
                 if body.len() > limit {
                     return Err(Failure::bad_request(respond::too_large_to_collect(limit)));
                 }
@@ -147,47 +140,10 @@ async fn buffered(mut outputs: Items<AddedOutput>, limit: usize) -> Answer {
     Ok(respond::document(StatusCode::OK, body))
 }
 
-/// The body of a streamed add response. Unlike other streams, it sends no trailer on success.
-struct Outputs {
-    /// The stream's first item, if it has already been polled.
-    first: Option<Option<api::Result<AddedOutput>>>,
-    outputs: Items<AddedOutput>,
-    lines: Lines,
-    is_done: bool,
-}
-
-impl futures::Stream for Outputs {
-    type Item = Result<Frame<Bytes>, BodyError>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let this = &mut *self;
-        if this.is_done {
-            return Poll::Ready(None);
-        }
-
-        let next = match this.first.take() {
-            Some(first) => Poll::Ready(first),
-            None => this.outputs.poll_next_unpin(cx),
-        };
-
-        next.map(|next| match next {
-            Some(Ok(output)) => Some(Ok(Frame::data(this.lines.line(&output)))),
-            Some(Err(error)) => {
-                this.is_done = true;
-                let trailers =
-                    HeaderMap::from_iter([(X_STREAM_ERROR, header_safe(&error.message))]);
-                Some(Ok(Frame::trailers(trailers)))
-            }
-            None => {
-                this.is_done = true;
-                None
-            }
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use cluster_types::AddedOutput;
+
     use super::*;
 
     #[tokio::test]
@@ -197,7 +153,7 @@ mod tests {
                 name: "n".repeat(100),
                 ..AddedOutput::default()
             };
-            futures::stream::iter(vec![Ok(output); n]).boxed()
+            stream::iter(vec![Ok(ImportEvent::of_add(output, false)); n]).boxed()
         };
         assert!(buffered(outputs(8), 1000).await.is_ok());
         assert!(buffered(outputs(9), 1000).await.is_err());

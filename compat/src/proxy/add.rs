@@ -3,10 +3,9 @@
 //! Progress is streamed, but CIDs are held back until the content is stored and pinned. Many
 //! clients cannot read HTTP trailers, and would take a CID as proof of success.
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 use cluster_api::access::Caller;
+use cluster_api::held_lines::{HeldLines, MAX_HELD_BYTES};
 use cluster_api::rpc::add::{AddRequest, ImportDefaults, Output};
 use cluster_api::rpc::call::Call;
 use cluster_api::rpc::commands::ADD;
@@ -32,10 +31,6 @@ use super::provide::Provide;
 use super::{error, options, to_files};
 
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
-
-/// Maximum size of the held lines that are not about roots, which is enough for about 300,000
-/// files. Beyond it, the oldest of them are sent early.
-const MAX_HELD_BYTES: usize = 32 << 20;
 
 /// Handles Kubo's `add` command by adding the uploaded files to the cluster.
 pub(super) async fn add(context: Context, request: Request) -> Response {
@@ -109,7 +104,7 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         to_files,
         provide,
         roots: Vec::new(),
-        held: Held::default(),
+        held: HeldLines::default(),
     };
     let lines = upload.lines();
 
@@ -262,43 +257,6 @@ fn lenient_query(query: &Query, is_sha256: bool) -> Query {
     lenient
 }
 
-/// The output lines that wait for the end of the upload.
-#[derive(Default)]
-struct Held {
-    /// Each line, and whether it reports a root.
-    lines: VecDeque<(Bytes, bool)>,
-    n_bytes: usize,
-    /// The lines of roots that were skipped when later lines were sent early.
-    roots: Vec<Bytes>,
-}
-
-impl Held {
-    fn push(&mut self, line: Bytes, is_root: bool) {
-        self.n_bytes += line.len();
-        self.lines.push_back((line, is_root));
-    }
-
-    /// Removes the oldest line that is not about a root, if more than `limit` bytes are held.
-    fn pop_excess(&mut self, limit: usize) -> Option<Bytes> {
-        while self.n_bytes > limit {
-            let (line, is_root) = self.lines.pop_front()?;
-            self.n_bytes -= line.len();
-            if is_root {
-                self.roots.push(line);
-            } else {
-                return Some(line);
-            }
-        }
-        None
-    }
-
-    fn into_lines(self) -> impl Iterator<Item = Bytes> {
-        self.roots
-            .into_iter()
-            .chain(self.lines.into_iter().map(|(line, _)| line))
-    }
-}
-
 /// A running upload.
 struct Upload {
     context: Context,
@@ -310,7 +268,7 @@ struct Upload {
     to_files: Option<String>,
     provide: Option<Provide>,
     roots: Vec<(String, Cid)>,
-    held: Held,
+    held: HeldLines,
 }
 
 impl Upload {
@@ -377,7 +335,7 @@ impl Upload {
     }
 
     /// Runs the steps that follow a successful import.
-    async fn finish(self) -> Result<Held, Error> {
+    async fn finish(self) -> Result<HeldLines, Error> {
         let Self {
             context,
             pins,
@@ -480,26 +438,4 @@ async fn collected(lines: Items<Bytes>) -> Response {
 struct ErrorBody<'a> {
     code: u16,
     message: &'a str,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn root_is_never_sent_early() {
-        let mut held = Held::default();
-        for (line, is_root) in [
-            ("a/1", false),
-            ("a", true),
-            ("b/1", false),
-            ("b/2", false),
-            ("b", true),
-        ] {
-            held.push(line.into(), is_root);
-        }
-        let early: Vec<Bytes> = std::iter::from_fn(|| held.pop_excess(4)).collect();
-        assert_eq!(early, ["a/1", "b/1"]);
-        assert_eq!(held.into_lines().collect::<Vec<Bytes>>(), ["a", "b/2", "b"]);
-    }
 }

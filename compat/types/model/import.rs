@@ -167,6 +167,8 @@ pub struct ImportEvent {
     pub is_root: bool,
     /// The metadata that was uploaded with the root above this entry, whether or not it is stored.
     pub root_metadata: FileMetadata,
+    /// For the root of a CAR file, why the upload may not be enough to store it.
+    pub warning: Option<&'static str>,
 }
 
 impl ImportEvent {
@@ -177,6 +179,7 @@ impl ImportEvent {
             subject,
             is_root,
             root_metadata: FileMetadata::default(),
+            warning: None,
         }
     }
 

@@ -11,6 +11,7 @@ use cluster_types::{AddedOutput, Block, Cid, ImportEvent, Imported};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use super::completeness::Completeness;
 use super::sink::Sink;
 use super::{Error, decode, paths};
 use crate::car;
@@ -26,12 +27,23 @@ const MAX_ROOTS: usize = 16384;
 /// Maximum number of sections that are being verified while the next section is read.
 const MAX_CHECKING: usize = 4;
 
+/// Maximum number of blocks among which missing ones are searched. They take about 4 MiB.
+const MAX_TRACKED_BLOCKS: usize = 100_000;
+
+/// An incomplete file is accepted as in the Go implementation, because another upload or another
+/// IPFS node may have the rest.
+const INCOMPLETE: &str = "the CAR file lacks some blocks, so the pin is stored only when the \
+                          cluster has found them; upload the rest, or check the pin's status";
+const UNCHECKED: &str = "the CAR file was not checked for missing blocks, because it has too many \
+                         blocks or unreadable links; check the pin's status";
+
 /// Imports the first part of an upload as a CAR file and returns its roots. Further parts are
-/// ignored.
+/// ignored. With `reports_gaps`, the events of the roots say if blocks may be missing.
 pub(super) async fn read(
     upload: &mut dyn Upload,
     sink: &mut Sink,
     outputs: &mpsc::Sender<ImportEvent>,
+    reports_gaps: bool,
 ) -> Result<Vec<Cid>, Error> {
     let Some(entry) = upload.next_entry().await? else {
         return Err(Error::NoParts);
@@ -50,6 +62,7 @@ pub(super) async fn read(
         sizes,
         n_bytes: 0,
         n_blocks: 0,
+        completeness: reports_gaps.then(Completeness::default),
     };
     let mut checking = VecDeque::with_capacity(MAX_CHECKING);
     while let Some(section) = sections.next().await? {
@@ -77,11 +90,20 @@ pub(super) async fn read(
         sizes,
         n_bytes,
         n_blocks,
+        completeness,
         ..
     } = blocks;
     if n_blocks == 0 {
         return Err(Error::NoBlocks);
     }
+
+    let warning = match completeness {
+        Some(mut blocks) => {
+            let has_gap = roots.iter().any(|root| blocks.check(*root).is_err());
+            has_gap.then_some(INCOMPLETE)
+        }
+        None => reports_gaps.then_some(UNCHECKED),
+    };
 
     for root in &roots {
         sink.set_root(*root);
@@ -92,11 +114,12 @@ pub(super) async fn read(
             size: sizes.get(root).copied().unwrap_or_default(),
             allocations: sink.allocations(),
         };
+        let mut event = ImportEvent::new(output, Imported::Other, true);
+        event.warning = warning;
+
         // A send error is ignored. It means that the client dropped the event stream, which also
         // cancels the import.
-        let _ = outputs
-            .send(ImportEvent::new(output, Imported::Other, true))
-            .await;
+        let _ = outputs.send(event).await;
     }
 
     Ok(roots)
@@ -128,6 +151,8 @@ struct BlockWriter<'a> {
     sizes: HashMap<Cid, u64>,
     n_bytes: u64,
     n_blocks: u64,
+    /// `None` if missing blocks are not searched, or no longer.
+    completeness: Option<Completeness>,
 }
 
 impl BlockWriter<'_> {
@@ -142,6 +167,13 @@ impl BlockWriter<'_> {
         }
         self.n_bytes += block.data.len() as u64;
         self.n_blocks += 1;
+
+        if let Some(blocks) = &mut self.completeness {
+            let is_readable = blocks.add(&block.cid, &block.data).is_ok();
+            if !is_readable || blocks.n_known() > MAX_TRACKED_BLOCKS {
+                self.completeness = None;
+            }
+        }
 
         self.sink.put(block).await
     }

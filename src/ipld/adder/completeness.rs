@@ -54,6 +54,11 @@ impl Completeness {
         Ok(())
     }
 
+    /// Returns the number of blocks that have arrived or are linked to.
+    pub(super) fn n_known(&self) -> usize {
+        self.present.len() + self.missing.len()
+    }
+
     /// Fails unless the root and all linked blocks have arrived.
     pub fn check(&mut self, root: Cid) -> Result<(), Error> {
         self.require(&root)?;

@@ -170,7 +170,10 @@ async fn import_and_pin(
         if params.wrap_with_directory {
             return Err(Error::car("cannot wrap a CAR file upload"));
         }
-        let roots = car::read(&mut *upload, &mut sink, &outputs).await?;
+
+        // A sharded upload refuses an incomplete file by itself.
+        let reports_gaps = !params.no_pin && !params.shard;
+        let roots = car::read(&mut *upload, &mut sink, &outputs, reports_gaps).await?;
         return sink.finish(&roots).await;
     }
 

@@ -221,8 +221,8 @@ async fn add_fails_if_its_only_destination_fails() {
         (200, Some(failure))
     );
     assert!(
-        response.body.lines().count() == 3,
-        "objects already sent stay sent: {}",
+        response.body.lines().count() == 1 && response.body.contains(failure),
+        "the error takes the place of the roots: {}",
         response.body
     );
     for header in [

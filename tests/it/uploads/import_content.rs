@@ -6,8 +6,10 @@ use serde_json::json;
 use test_support::{Members, eventually};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
+use crate::drivers::raw_http::{Body, exchange};
 use crate::node::cluster::{call_node, start_with};
 use crate::programs::ctl::ctl;
+use crate::uploads::multipart_attacks::{form, named, part};
 
 type Block = (Cid, Vec<u8>);
 
@@ -91,6 +93,32 @@ async fn serve(body: Vec<u8>) -> String {
         }
     });
     url
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn both_apis_report_an_incomplete_car_file() {
+    let members = start_with(|_, _| ()).await;
+    let blocks = dag();
+
+    for (n_blocks, has_warning) in [(2, true), (3, false)] {
+        let file = car(&[blocks[0].0], &blocks[..n_blocks]);
+        let body = Body::Fixed(form(&[part(&named("a.car"), &file)]));
+        for (socket, target) in [
+            ("rest", "/add?format=car"),
+            ("rest", "/add?format=car&stream-channels=false"),
+            ("proxy", "/api/v0/add?format=car"),
+        ] {
+            let socket = members.peers[0].path(socket);
+            let response =
+                exchange(&socket, target, "multipart/form-data; boundary=b", &body).await;
+            assert!(response.failure().is_none(), "{response:?}");
+            assert_eq!(
+                response.body.contains("lacks some blocks"),
+                has_warning,
+                "{response:?}"
+            );
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -26,6 +26,9 @@ pub struct AddEvent {
     mtime: i64,
     #[serde(skip_serializing_if = "is_zero")]
     mtime_nsecs: u32,
+    /// Only for the upload of a CAR file, which Kubo's `add` does not offer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<&'static str>,
 }
 
 fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
@@ -70,6 +73,7 @@ impl Output {
             output,
             subject,
             root_metadata,
+            warning,
             ..
         } = event;
         if self.is_silent && subject == Imported::File {
@@ -90,6 +94,7 @@ impl Output {
             mode: (root_metadata.mode != 0).then(|| format!("0{:o}", root_metadata.mode)),
             mtime,
             mtime_nsecs,
+            warning,
         })
     }
 

@@ -62,6 +62,14 @@ Go:
     situation: Status.*(Above|Below)Go
     difference: 'pin is not part of the pinset|unpin_error|status: 200 => 204|trailers'
 
+  - row: a streamed upload that fails after its first file
+    situation: ^Rest Add.*; the baseline failed
+    difference: ^response\.body
+
+  - row: the root of a sharded file in `pin/ls`
+    situation: ^Proxy (Status|List).*(stream=true|type=direct).*a sharded file exists
+    difference: ^response
+
   - row: shards of a failed upload
     situation: shard=true.*; the baseline failed
     difference: '^state\.(daemons|pinset)\.\*: .* => "<absent>"'

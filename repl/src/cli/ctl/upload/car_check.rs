@@ -1,7 +1,8 @@
 //! Finds out during an upload whether a CAR file has all blocks of its DAGs.
 //!
 //! A peer accepts an incomplete file, as in the Go implementation, because an earlier upload or
-//! another IPFS node may have the rest. Its response does not tell.
+//! another IPFS node may have the rest. Go peers and older Rust peers do not tell, and others
+//! check fewer blocks.
 
 use async_trait::async_trait;
 use bytes::Bytes;
