@@ -72,14 +72,8 @@ pub async fn prune(context: &Context<'_>, options: &PruneOptions) -> Result<Prun
         .await
 }
 
-/// Returns how many runs of a line the options remove. The IDs are sorted, and the oldest are
-/// removed.
-fn n_removed(ids: &[&String], options: &PruneOptions) -> usize {
-    let has_rule = options.keep_last > 0 || options.keep_within.is_some();
-    if !has_rule && options.dropped_line.is_some() {
-        return 0;
-    }
-
+/// Returns the ages of a line's runs in milliseconds, as their sorted IDs state them.
+fn ages(ids: &[&String], options: &PruneOptions) -> Vec<i64> {
     let millis = |id: &str| manifest::time_of(id).map_or(0, |time| time.as_millisecond());
     // A run that a wrong clock has dated in the future must not make all others old.
     let now = jiff::Timestamp::now().as_millisecond();
@@ -89,18 +83,46 @@ fn n_removed(ids: &[&String], options: &PruneOptions) -> usize {
         ids.last().map_or(0, |id| millis(id)).min(now)
     };
 
-    let is_old = |id: &str| {
-        let age = u128::try_from(newest - millis(id)).unwrap_or(0);
+    ids.iter().map(|id| (newest - millis(id)).max(0)).collect()
+}
+
+/// Returns how many runs of a line the options remove. The oldest come first, and are removed.
+fn n_removed(ages: &[i64], options: &PruneOptions) -> usize {
+    let has_rule = options.keep_last > 0 || options.keep_within.is_some();
+    if !has_rule && options.dropped_line.is_some() {
+        return 0;
+    }
+
+    let is_old = |age: i64| {
+        let age = u128::try_from(age).unwrap_or(0);
         options
             .keep_within
             .is_none_or(|span| age > span.as_millis())
     };
-    let n_old = ids.iter().take_while(|id| is_old(id)).count();
-    let n_removable = ids.len().saturating_sub(options.keep_last.max(1));
+    let n_old = ages.iter().take_while(|age| is_old(**age)).count();
+    let n_removable = ages.len().saturating_sub(options.keep_last.max(1));
     n_old.min(n_removable)
 }
 
-/// Lowers [`n_removed`] to the runs that are also old by the peer's clock. The IDs have only the
+/// Lowers [`n_removed`] to the runs that are old even if the clock has jumped between two runs.
+fn n_removed_despite_jumps(
+    context: &Context<'_>,
+    ids: &[&String],
+    options: &PruneOptions,
+) -> usize {
+    let ages = ages(ids, options);
+    let n_old = n_removed(&clock::without_jumps(&ages), options);
+    if n_old < n_removed(&ages, options) {
+        context.progress.warn(&format!(
+            "run {} and later ones are kept, because an unusually long pause between two runs \
+             may be a jump of the clock; check the clock, or prune with --keep-last alone",
+            ids[n_old]
+        ));
+    }
+    n_old
+}
+
+/// Lowers that number to the runs that are also old by the peer's clock. The IDs have only the
 /// time of the machine that made the runs.
 async fn n_removed_by_both_clocks(
     context: &Context<'_>,
@@ -108,7 +130,7 @@ async fn n_removed_by_both_clocks(
     ids: &[&String],
     options: &PruneOptions,
 ) -> Result<usize> {
-    let n_old = n_removed(ids, options);
+    let n_old = n_removed_despite_jumps(context, ids, options);
     let (Some(span), Some(newest), 1..) = (options.keep_within, ids.last(), n_old) else {
         return Ok(n_old);
     };
@@ -495,7 +517,7 @@ mod tests {
                 ..PruneOptions::default()
             };
             assert_eq!(
-                n_removed(&ids.iter().collect::<Vec<_>>(), &options),
+                n_removed(&ages(&ids.iter().collect::<Vec<_>>(), &options), &options),
                 4 - n_kept,
                 "{keep_last} {days:?}"
             );

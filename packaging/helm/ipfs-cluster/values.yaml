@@ -86,6 +86,8 @@ archive:
   envSecret: ""
   # Runs that are this much older than the newest are removed, such as 30d. If empty, all are kept.
   keepWithin: ""
+  # This many runs are kept whatever the clock says, unless the storage is full.
+  keepLast: 7
   # Set this for the first run only. Otherwise a missing archive, as after a change of the location, fails the Job.
   begin: false
   # A Job is stopped after this time, and the next one continues its run.

@@ -7,7 +7,7 @@ use std::process::Command;
 use test_support::write_script;
 
 const CREATE: &str = "--retry-lock 1h --prune-if-full 30d offsite\n";
-const PRUNE: &str = "--retry-lock 1h --keep-within 30d offsite\n";
+const PRUNE: &str = "--retry-lock 1h --keep-within 30d --keep-last 7 offsite\n";
 
 #[test]
 fn packaged_job_begins_no_archive_unasked_and_does_not_prune_after_a_failed_run() {

@@ -48,7 +48,7 @@ spec:
                 - |
                   trap 'exit 130' TERM
                   ipfs-cluster-ctl --host "$API" --force-http archive create {{ if not $archive.begin }}--require-existing {{ end }}--retry-lock 1h --prune-if-full "${KEEP_WITHIN:-0s}" "$ARCHIVE"
-                  [ -z "$KEEP_WITHIN" ] || ipfs-cluster-ctl archive prune --retry-lock 1h --keep-within "$KEEP_WITHIN" "$ARCHIVE"
+                  [ -z "$KEEP_WITHIN" ] || ipfs-cluster-ctl archive prune --retry-lock 1h --keep-within "$KEEP_WITHIN" --keep-last {{ $archive.keepLast | default 7 | int }} "$ARCHIVE"
               env:
                 - {name: API, value: /dns4/{{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}/tcp/9094}
                 - {name: ARCHIVE, value: {{ $archive.location | default "/archive/cluster" | quote }}}
