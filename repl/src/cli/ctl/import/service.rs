@@ -6,10 +6,11 @@
 //! returns its pins in random order, but accepts any `limit`, so the last resort is one request for
 //! everything. Pins that are still unlisted then are an error.
 //!
-//! Some services count only the pins of the page. Without a total, the list is complete only if each
-//! full page is in order, and the pins of its oldest time fit into a page.
+//! Some services count only the pins of the page, or stop counting. Without a total, the times are
+//! split into ranges until no range fills a page, which needs no order. Some services also
+//! misread a list of statuses, so each status is tried alone too.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 
 use cluster_types::go::time::{Duration, Time};
@@ -28,9 +29,9 @@ use crate::cli::ctl::upload::add::DAG_CBOR;
 const LIMITS: [usize; 3] = [1000, 100, DEFAULT_LIMIT];
 const DEFAULT_LIMIT: usize = 10;
 
-/// Without a filter, a service lists only `pinned`. That comes first, in case a service reads only
-/// one status.
+/// Without a filter, a service lists only `pinned`.
 const ALL_STATUSES: &str = "pinned,queued,pinning,failed";
+const IMPORTED_STATUSES: [&str; 3] = ["pinned", "queued", "pinning"];
 
 #[derive(Deserialize)]
 struct Page {
@@ -64,8 +65,8 @@ struct Extent {
     n_results: usize,
     /// Whether the page has all pins that match the request.
     is_whole: bool,
-    /// Whether each pin has a time, and the newest come first.
-    is_in_order: bool,
+    /// The times of the pins, sorted.
+    times: Vec<Time>,
     oldest: Option<Time>,
     /// The precision of the page's times.
     tick: Duration,
@@ -75,8 +76,12 @@ struct Pager<'a, 'b, 'c> {
     remote: &'a Remote,
     listing: &'a mut Listing,
     progress: &'a mut Progress<'b, 'c>,
-    /// Hashes of the pin requests that were listed. Several requests can have the same CID.
-    seen: HashSet<u64>,
+    /// Hashes of the pin requests that were listed, and whether the current pass has listed them.
+    /// Several requests can have the same CID.
+    seen: HashMap<u64, bool>,
+    /// The filter of the current pass, and the number of requests that it has listed.
+    statuses: &'static str,
+    n_listed: usize,
     hasher: RandomState,
     limit: usize,
     /// The length of a full page, if the service's count may be only that of the page.
@@ -93,48 +98,19 @@ pub(super) async fn read(
         remote,
         listing,
         progress,
-        seen: HashSet::new(),
+        seen: HashMap::new(),
+        statuses: ALL_STATUSES,
+        n_listed: 0,
         hasher: RandomState::new(),
         limit: LIMITS[0],
         uncounted_page_len: None,
     };
 
-    let first = pager.first_page().await?;
-    let mut total = first.count;
-    pager.progress.start("Listed", total);
-    if pager.may_count_only_page(&first).await? {
-        pager.uncounted_page_len = Some(first.n_results);
-    }
-    let has_gap = pager.later_pages(first).await?;
-
-    if has_gap && pager.uncounted_page_len.is_some() {
-        let (_, is_complete) = pager.list_at_once(&[]).await?;
-        if !is_complete {
-            return Err(format!(
-                "the service states no total, and may have more pins than the {} that its pages \
-                 reach; export the list from the service, and import that file",
-                pager.seen.len()
-            ));
+    pager.list(ALL_STATUSES).await?;
+    for status in IMPORTED_STATUSES {
+        if pager.has_unlisted(status).await? {
+            pager.list(status).await?;
         }
-    }
-
-    let mut n_listed = pager.seen.len();
-    if n_listed < total {
-        // The count is read again, because pins may have been removed meanwhile.
-        let (count, is_complete) = pager.list_at_once(&[]).await?;
-        // Pins that were added or removed meanwhile must not make up for those that paging could
-        // not reach.
-        if is_complete || !has_gap {
-            n_listed = pager.seen.len();
-            total = total.min(count);
-        }
-    }
-
-    if n_listed < total {
-        return Err(format!(
-            "the service counts {total} pins, but its pages have only {n_listed}; export the list \
-             from the service, and import that file"
-        ));
     }
     Ok(())
 }
@@ -154,11 +130,128 @@ fn precision(times: &[Time]) -> Duration {
 }
 
 impl Pager<'_, '_, '_> {
+    /// Makes one pass over the pins with these statuses. Fails if it may have missed some.
+    async fn list(&mut self, statuses: &'static str) -> Result<(), String> {
+        self.statuses = statuses;
+        self.n_listed = 0;
+        self.uncounted_page_len = None;
+        for is_in_pass in self.seen.values_mut() {
+            *is_in_pass = false;
+        }
+
+        let first = self.first_page().await?;
+        let total = first.count;
+        let page_len = first.n_results;
+        self.progress.start("Listed", total);
+        if self.may_count_only_page(&first).await? {
+            self.uncounted_page_len = Some(page_len);
+        }
+        let has_gap = self.later_pages(first).await?;
+
+        if self.uncounted_page_len.is_some() || self.n_listed > total {
+            self.complete_without_total(page_len).await?;
+        }
+        self.complete_to_total(total, has_gap).await
+    }
+
+    /// Returns whether the first page of one status has pins that no pass has listed.
+    async fn has_unlisted(&mut self, status: &str) -> Result<bool, String> {
+        let n_seen = self.seen.len();
+        match self.fetch(status, self.limit, &[]).await {
+            Err(error) if !error.is_refusal() => Err(error.into()),
+            _ => Ok(self.seen.len() > n_seen),
+        }
+    }
+
+    /// Lists the pins that paging has missed, and fails if they are still fewer than `total`.
+    async fn complete_to_total(&mut self, mut total: usize, has_gap: bool) -> Result<(), String> {
+        let mut n_listed = self.n_listed;
+        if n_listed < total {
+            // The count is read again, because pins may have been removed meanwhile.
+            let (count, is_complete) = self.list_at_once(&[]).await?;
+            // Pins that were added or removed meanwhile must not make up for those that paging could
+            // not reach.
+            if is_complete || !has_gap {
+                n_listed = self.n_listed;
+                total = total.min(count);
+            }
+        }
+
+        if n_listed < total {
+            return Err(format!(
+                "the service counts {total} pins, but its pages have only {n_listed}; export the list \
+                 from the service, and import that file"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Lists the pins that paging has missed, and fails if a page of `page_len` may still hide some.
+    async fn complete_without_total(&mut self, page_len: usize) -> Result<(), String> {
+        self.uncounted_page_len = Some(page_len);
+        if self.list_by_ranges().await? {
+            return Ok(());
+        }
+
+        let (_, is_complete) = self.list_at_once(&[]).await?;
+        // No request has found more pins, and they do not fill even a page of the default size.
+        let is_short = self.n_listed == page_len && page_len < DEFAULT_LIMIT;
+        if is_complete || is_short {
+            return Ok(());
+        }
+
+        Err(format!(
+            "the service states no total, and may have more pins than the {} that its pages \
+             reach; export the list from the service, and import that file",
+            self.seen.len()
+        ))
+    }
+
+    /// Splits the times into ranges that do not fill a page. Returns whether that was possible.
+    async fn list_by_ranges(&mut self) -> Result<bool, String> {
+        let mut ranges: Vec<(Option<Time>, Option<Time>)> = vec![(None, None)];
+        let mut n_splits = 0;
+
+        while let Some((after, before)) = ranges.pop() {
+            let mut bounds = Vec::new();
+            bounds.extend(after.map(|time| ("after", time)));
+            bounds.extend(before.map(|time| ("before", time)));
+            let mut page = self.fetch(self.statuses, self.limit, &bounds).await?;
+            if page.is_whole {
+                continue;
+            }
+
+            page.times
+                .retain(|time| Some(*time) > after && before.is_none_or(|end| *time < end));
+            let Some(&middle) = page.times.get(page.times.len() / 2) else {
+                return Ok(false);
+            };
+
+            // Each split uses up the time of one pin, unless the service keeps changing them.
+            n_splits += 1;
+            if n_splits > self.n_listed || !self.list_tied(middle, page.tick).await? {
+                return Ok(false);
+            }
+            ranges.extend([(after, Some(middle)), (Some(middle), before)]);
+        }
+        Ok(true)
+    }
+
+    /// Lists the pins of one time. Returns whether the service has returned all of them.
+    async fn list_tied(&mut self, time: Time, tick: Duration) -> Result<bool, String> {
+        let bounds = [
+            ("after", time.add(Duration(-tick.0))),
+            ("before", time.add(tick)),
+        ];
+        let (_, is_complete) = self.list_at_once(&bounds).await?;
+        Ok(is_complete)
+    }
+
     /// Fetches the first page, with the largest limit that the service accepts.
     async fn first_page(&mut self) -> Result<Extent, String> {
         let mut smaller = LIMITS.iter().skip(1);
         loop {
-            let result = self.fetch(ALL_STATUSES, self.limit, &[]).await;
+            let result = self.fetch(self.statuses, self.limit, &[]).await;
             let is_refused = result.as_ref().is_err_and(RequestError::is_refusal);
             match smaller.next() {
                 Some(limit) if is_refused => self.limit = *limit,
@@ -169,14 +262,15 @@ impl Pager<'_, '_, '_> {
 
     /// Returns whether the first page may be full, although it has as many pins as it counts.
     async fn may_count_only_page(&mut self, first: &Extent) -> Result<bool, String> {
-        // A service may lower the limit to a round number without saying so.
-        let len = first.n_results;
-        let may_be_full = len >= DEFAULT_LIMIT && (len.is_multiple_of(5) || len.is_power_of_two());
-        if first.count > len || !may_be_full {
+        if first.count > first.n_results || first.n_results < 2 {
             return Ok(false);
         }
+        if first.n_results == self.limit {
+            return Ok(true);
+        }
 
-        let shorter = self.fetch(ALL_STATUSES, 1, &[]).await?;
+        // A service may lower the limit without saying so.
+        let shorter = self.fetch(self.statuses, 1, &[]).await?;
         Ok(shorter.count <= shorter.n_results)
     }
 
@@ -184,26 +278,23 @@ impl Pager<'_, '_, '_> {
     async fn later_pages(&mut self, mut page: Extent) -> Result<bool, String> {
         let mut has_gap = false;
         loop {
-            let is_full_without_total = self.uncounted_page_len == Some(page.n_results);
-            has_gap |= is_full_without_total && !page.is_in_order;
             let Some(oldest) = page.oldest else {
                 return Ok(has_gap);
             };
 
             let earlier = oldest.add(Duration(-page.tick.0));
             let mut next = self
-                .fetch(ALL_STATUSES, self.limit, &[("before", oldest)])
+                .fetch(self.statuses, self.limit, &[("before", oldest)])
                 .await?;
-            if is_full_without_total || next.count != page.count.saturating_sub(page.n_results) {
-                let tied = [("after", earlier), ("before", oldest.add(page.tick))];
-                let (_, is_complete) = self.list_at_once(&tied).await?;
-                has_gap |= !is_complete;
+            let n_left = page.count.saturating_sub(page.n_results);
+            if self.uncounted_page_len.is_some() || next.count != n_left {
+                has_gap |= !self.list_tied(oldest, page.tick).await?;
             }
 
             // In some services `before` includes the time itself.
             if next.oldest >= Some(oldest) {
                 next = self
-                    .fetch(ALL_STATUSES, self.limit, &[("before", earlier)])
+                    .fetch(self.statuses, self.limit, &[("before", earlier)])
                     .await?;
             }
             if next.oldest >= Some(oldest) {
@@ -216,13 +307,13 @@ impl Pager<'_, '_, '_> {
     /// Lists as many of the pins within `times` as the service returns without paging. Returns
     /// their count, and whether it has returned all of them.
     async fn list_at_once(&mut self, times: &[(&str, Time)]) -> Result<(usize, bool), String> {
-        let page = self.fetch(ALL_STATUSES, self.limit, times).await?;
+        let page = self.fetch(self.statuses, self.limit, times).await?;
         if page.is_whole {
             return Ok((page.count, true));
         }
 
         match self
-            .fetch(ALL_STATUSES, page.count.saturating_add(self.limit), times)
+            .fetch(self.statuses, page.count.saturating_add(self.limit), times)
             .await
         {
             Ok(all) if all.is_whole => return Ok((all.count, true)),
@@ -231,7 +322,7 @@ impl Pager<'_, '_, '_> {
         }
 
         let mut is_complete = true;
-        for status in ALL_STATUSES.split(',') {
+        for status in self.statuses.split(',') {
             let part = self.fetch(status, self.limit, times).await?;
             is_complete &= part.is_whole;
         }
@@ -259,26 +350,27 @@ impl Pager<'_, '_, '_> {
         let created = results
             .iter()
             .filter_map(|result| Time::parse_rfc3339(result.created.as_ref()?).ok());
-        let created: Vec<Time> = created.filter(|time| time.unix() > 0).collect();
+        let mut created: Vec<Time> = created.filter(|time| time.unix() > 0).collect();
+        created.sort_unstable();
 
         let n_results = results.len();
-        let oldest = created.iter().min().copied();
+        let oldest = created.first().copied();
         for result in results {
             self.add(result)
                 .map_err(|message| RequestError { status: 0, message })?;
         }
-        self.progress.set(self.seen.len());
+        self.progress.set(self.n_listed);
 
-        let may_be_cut = self
-            .uncounted_page_len
-            .is_some_and(|len| n_results == len || n_results == limit);
+        let may_be_cut = self.uncounted_page_len.is_some_and(|len| {
+            (len..=self.limit.max(len)).contains(&n_results) || n_results == limit
+        });
         Ok(Extent {
             count: page.count,
             n_results,
             is_whole: n_results >= page.count && !may_be_cut,
-            is_in_order: created.len() == n_results && created.iter().rev().is_sorted(),
             oldest,
             tick: precision(&created),
+            times: created,
         })
     }
 
@@ -293,7 +385,9 @@ impl Pager<'_, '_, '_> {
         } = request;
         let text = pin.cid.unwrap_or_default();
         let key = self.hasher.hash_one((requestid.to_string(), &text));
-        if !self.seen.insert(key) {
+        let earlier = self.seen.insert(key, true);
+        self.n_listed += usize::from(earlier != Some(true));
+        if earlier.is_some() {
             return Ok(());
         }
         self.listing.check_space()?;

@@ -148,49 +148,93 @@ async fn pins_that_paging_cannot_reach_are_an_error() {
     );
 }
 
+/// Lists a service that has two faults, and pages of at most `page_len` pins.
+async fn list_faulty(
+    faults: [&'static str; 2],
+    n_pins: usize,
+    page_len: usize,
+) -> (usize, Result<(), String>) {
+    let has = move |fault: &'static str| faults.contains(&fault);
+    let n_tied = if has("long ties") { 30 } else { 2 };
+    let created = move |n: usize| Time::from_unix(1_700_000_000 + (n / n_tied) as i64, 0);
+
+    let url = source(move |query, _| {
+        let mut statuses: Vec<&str> = query.get("status").split(',').collect();
+        if has("first status") {
+            statuses.truncate(1);
+        } else if has("no list of statuses") {
+            statuses = vec![query.get("status")];
+        }
+
+        let time = |name| Time::parse_rfc3339(query.get(name)).ok();
+        let mut found: Vec<usize> = (0..n_pins).rev().collect();
+        found.retain(|n| statuses.contains(&if n % 9 == 8 { "queued" } else { "pinned" }));
+        if !has("ignores times") {
+            found.retain(|n| time("before").is_none_or(|at| created(*n) < at));
+            found.retain(|n| time("after").is_none_or(|at| created(*n) > at));
+        }
+        if has("oldest first") {
+            found.reverse();
+        } else if has("no order") || has("sorts only the page") {
+            found.sort_by_key(|n| n * 37 % 53);
+        }
+
+        let total = found.len();
+        found.truncate(query.get("limit").parse::<usize>().unwrap().min(page_len));
+        if has("sorts only the page") {
+            found.sort_by_key(|n| std::cmp::Reverse(*n));
+        }
+        let count = match faults[0] {
+            "counts the page" => found.len(),
+            "counts nothing" => 0,
+            _ => total,
+        };
+
+        let result = |n: &usize| {
+            let pin = json!({"cid": cid(*n).to_string()});
+            json!({"created": created(*n).to_string(), "pin": pin})
+        };
+        let results: Vec<Value> = found.iter().map(result).collect();
+        (
+            "200 OK",
+            json!({"count": count, "results": results}).to_string(),
+        )
+    });
+
+    let remote = Remote::new(&url.await, String::new()).unwrap();
+    let mut listing = Listing::default();
+    let mut printed = Vec::new();
+    let mut output = Output::new(false, &mut printed);
+    let result = super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await;
+    (listing.entries().len(), result)
+}
+
 #[tokio::test]
-async fn service_that_counts_only_its_page_succeeds_only_with_all_pins() {
-    for (fault, n_pins, n_tied, succeeds) in [
-        ("", 50_usize, 1, true),
-        ("", 20, 1, true),
-        ("", 21, 7, true),
-        ("", 50, 25, false),
-        ("oldest first", 50, 1, false),
-        ("oldest first", 17, 1, true),
-        ("ignores times", 50, 1, false),
-    ] {
-        let url = source(move |query, _| {
-            let created = |n: usize| Time::from_unix(1_700_000_000 + (n / n_tied) as i64, 0);
-            let time = |name| Time::parse_rfc3339(query.get(name)).ok();
-            let mut found: Vec<usize> = (0..n_pins).collect();
-            found.retain(|_| query.get("status").starts_with("pinned"));
-            if fault != "ignores times" {
-                found.retain(|n| time("before").is_none_or(|at| created(*n) < at));
-                found.retain(|n| time("after").is_none_or(|at| created(*n) > at));
+async fn faulty_service_succeeds_only_with_all_pins() {
+    for counting in ["", "counts the page", "counts nothing"] {
+        for (fault, can_be_listed) in [
+            ("", true),
+            ("oldest first", true),
+            ("no order", true),
+            ("sorts only the page", true),
+            ("first status", true),
+            ("no list of statuses", true),
+            ("long ties", false),
+            ("ignores times", false),
+        ] {
+            for (n_pins, page_len) in [(50, 20), (50, 13), (17, 20), (3, 20)] {
+                let (n_listed, result) = list_faulty([counting, fault], n_pins, page_len).await;
+
+                let case = format!("{counting}, {fault}, {n_pins}, {page_len}: {result:?}");
+                match result {
+                    Ok(()) => assert_eq!(n_listed, n_pins, "{case}"),
+                    Err(_) => assert!(
+                        n_pins > 3 && (!can_be_listed || counting.is_empty()),
+                        "{case}"
+                    ),
+                }
             }
-            if fault != "oldest first" {
-                found.reverse();
-            }
-            found.truncate(query.get("limit").parse::<usize>().unwrap().min(20));
-
-            let result = |n: &usize| {
-                let pin = json!({"cid": cid(*n).to_string()});
-                json!({"created": created(*n).to_string(), "pin": pin})
-            };
-            let results: Vec<Value> = found.iter().map(result).collect();
-            let page = json!({"count": found.len(), "results": results});
-            ("200 OK", page.to_string())
-        });
-
-        let remote = Remote::new(&url.await, String::new()).unwrap();
-        let mut listing = Listing::default();
-        let mut printed = Vec::new();
-        let mut output = Output::new(false, &mut printed);
-        let result =
-            super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await;
-
-        assert_eq!(result.is_ok(), succeeds, "{fault}, {n_pins}, {n_tied}");
-        assert_eq!(listing.entries().len() == n_pins, succeeds);
+        }
     }
 }
 
