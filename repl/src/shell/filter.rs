@@ -4,7 +4,7 @@
 //! This module performs no I/O. A filter also reports which data it needs (statuses, pins or both),
 //! so that the caller can avoid unnecessary requests.
 
-mod doubt;
+mod ambiguity;
 mod pushdown;
 
 use std::collections::BTreeMap;
@@ -123,10 +123,11 @@ enum Node {
 pub(crate) struct Filter {
     node: Node,
     /// The refusal to remove the first pin whose match may not be meant.
-    doubt: OnceLock<String>,
+    ambiguity: OnceLock<String>,
 }
 
-/// The names that the field `name` compares. Only `Pin` selects pins; see [`doubt`] for the others.
+/// The names that the field `name` compares. Only `Pin` selects pins; see [`ambiguity`] for the
+/// others.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NameOf<'a> {
     Pin,
@@ -158,7 +159,7 @@ impl Filter {
         match parser.tokens.pop() {
             None => Ok(Self {
                 node,
-                doubt: OnceLock::new(),
+                ambiguity: OnceLock::new(),
             }),
             Some(token) => Err(format!(
                 "{} is not expected here; join conditions with and or with or",
@@ -272,17 +273,17 @@ impl Filter {
             return false;
         }
 
-        if self.doubt.get().is_none()
-            && let Some(doubt) = self.doubt_about(subject)
+        if self.ambiguity.get().is_none()
+            && let Some(ambiguity) = self.ambiguity_of(subject)
         {
-            self.doubt.get_or_init(|| doubt);
+            self.ambiguity.get_or_init(|| ambiguity);
         }
         true
     }
 
     /// Returns why the pins that have matched so far must not be removed.
-    pub(crate) fn doubt(&self) -> Option<&str> {
-        self.doubt.get().map(String::as_str)
+    pub(crate) fn ambiguity(&self) -> Option<&str> {
+        self.ambiguity.get().map(String::as_str)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Refuses a line such as `… | each pin rm` if it selects pins that its author may not have meant.
 //!
 //! The checks never change a selection, so a line removes what it would list, or nothing. `--yes`
-//! does not skip them. The conditions of `pins where` are checked in `filter::doubt`.
+//! does not skip them. The conditions of `pins where` are checked in `filter::ambiguity`.
 
 use cluster_client::RestClient;
 use cluster_types::{Cid, FileInfo, FilePin, Pin, PinQuery, parse_cid};

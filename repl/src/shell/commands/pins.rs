@@ -140,7 +140,7 @@ pub(crate) async fn pins(
     }
 
     let printed = print_filtered(host, &filter, &names, now, pipe).await;
-    match filter.doubt() {
+    match filter.ambiguity() {
         Some(refusal) if pipe.feeds_removal => Err(CommandError::Usage(refusal.to_owned())),
         _ => printed,
     }

@@ -103,8 +103,8 @@ fn pins_match_by_every_field() {
 }
 
 #[test]
-fn match_is_doubtful_if_the_condition_may_mean_something_else() {
-    for (text, is_doubtful) in [
+fn match_is_ambiguous_if_the_condition_may_mean_something_else() {
+    for (text, is_ambiguous) in [
         ("name!~sql", true),
         ("not name=dump.sql", true),
         ("name!~txt", false),
@@ -115,7 +115,7 @@ fn match_is_doubtful_if_the_condition_may_mean_something_else() {
     ] {
         let filter = parse(text).unwrap();
         assert!(applies(&filter), "{text}");
-        assert_eq!(filter.doubt().is_some(), is_doubtful, "{text}");
+        assert_eq!(filter.ambiguity().is_some(), is_ambiguous, "{text}");
     }
 }
 

@@ -31,8 +31,8 @@ use tracker::Tracker;
 use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
 use super::blocks::BlockSender;
-use super::coverage::Coverage;
 use super::ingest::Ingest;
+use super::protection_gaps::ProtectionGaps;
 use super::running::RunningUploads;
 use crate::cluster::files::Records;
 use crate::cluster::handles::Handles;
@@ -124,7 +124,7 @@ impl Uploads {
             party: self.running.begin(),
             sent: Mutex::default(),
             guards: Arc::default(),
-            coverage: Arc::default(),
+            gaps: Arc::default(),
             parts: Mutex::default(),
             files: Mutex::default(),
             restored: None,
@@ -215,7 +215,7 @@ struct LocalDestination {
     /// Whether a pin must protect the blocks before the response, as in Kubo.
     needs_pin: bool,
     guards: Guards,
-    coverage: Arc<Coverage>,
+    gaps: Arc<ProtectionGaps>,
 }
 
 impl LocalDestination {
@@ -285,7 +285,7 @@ impl LocalDestination {
             return Err(Error::Api(api::Error::internal(text)));
         }
         warn!(target: "adder", "the daemon does not hold what was added, others do: {cause}");
-        self.coverage.on_local_gap();
+        self.gaps.on_local_gap();
         Ok(())
     }
 }
@@ -348,7 +348,7 @@ struct UploadHost {
     /// The bytes of the finished shards. The lock is never held across an await.
     sent: Mutex<SentBytes>,
     guards: Guards,
-    coverage: Arc<Coverage>,
+    gaps: Arc<ProtectionGaps>,
     /// The parts that have such a claim. The lock is never held across an await.
     parts: Mutex<HashSet<Cid>>,
     /// The descriptions of the roots that are not pinned yet. The lock is never held across an
@@ -583,9 +583,9 @@ impl Host for UploadHost {
             stored_by.iter().partition(|peer| **peer == uploads.peer);
         let is_protected_elsewhere = others.iter().any(|peer| uploads.protects_blocks(peer));
         if !others.is_empty() && !is_protected_elsewhere {
-            self.coverage.on_remote_gap();
+            self.gaps.on_remote_gap();
             if here.is_empty() {
-                self.coverage.on_local_gap();
+                self.gaps.on_local_gap();
             }
         }
         Ok(())
@@ -620,7 +620,7 @@ impl Host for UploadHost {
             is_alone: AtomicBool::new(false),
             needs_pin: self.client.options == Options::Merge && is_kubo_mode,
             guards: Arc::clone(&self.guards),
-            coverage: Arc::clone(&self.coverage),
+            gaps: Arc::clone(&self.gaps),
             uploads,
         }))
     }
@@ -696,7 +696,7 @@ impl Host for UploadHost {
         // A meta pin has no blocks of its own.
         if pin.pin_type != PinType::Meta {
             let replicas = &self.uploads.writer.replicas;
-            self.coverage.wait_until_safe(&pin, replicas).await?;
+            self.gaps.wait_until_safe(&pin, replicas).await?;
         }
         Ok(pin)
     }

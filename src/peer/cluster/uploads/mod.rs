@@ -2,7 +2,7 @@
 
 pub(super) mod add;
 pub(super) mod blocks;
-mod coverage;
 pub(super) mod ingest;
+mod protection_gaps;
 pub(super) mod received;
 pub(super) mod running;

@@ -8,7 +8,7 @@ use crate::shell::removal;
 
 impl Filter {
     /// Returns why a pin that has matched must not be removed.
-    pub(super) fn doubt_about(&self, subject: &Subject<'_>) -> Option<String> {
+    pub(super) fn ambiguity_of(&self, subject: &Subject<'_>) -> Option<String> {
         let cid = subject.cid;
         let matches = |name_of: NameOf<'_>| evaluate(&self.node, subject, name_of);
 

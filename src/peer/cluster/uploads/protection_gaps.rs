@@ -22,12 +22,12 @@ const BACKOFF: Policy = Policy::new(Duration::from_millis(50), Duration::from_se
 
 /// Who has failed to protect some blocks of one upload.
 #[derive(Default)]
-pub(super) struct Coverage {
+pub(super) struct ProtectionGaps {
     has_local_gap: AtomicBool,
     has_remote_gap: AtomicBool,
 }
 
-impl Coverage {
+impl ProtectionGaps {
     /// Records that this peer does not protect some of the blocks.
     pub(super) fn on_local_gap(&self) {
         self.has_local_gap.store(true, Ordering::Relaxed);
