@@ -9,11 +9,12 @@
 //! started counts as private.
 //!
 //! A ping can be missing or stale, so it never permits an upload. Each destination is examined
-//! first, and one that fails counts as exposed until it passes.
+//! first, and one that fails counts as exposed until it passes. A daemon whose peer does not call
+//! it private passes only by a connection to this peer's daemon.
 
-mod evidence;
+mod connection;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -31,7 +32,6 @@ use store::{Kv, Table, kv, meta};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use self::evidence::Evidence;
 use super::membership::{Membership, Ping};
 use super::write_store;
 
@@ -59,6 +59,14 @@ struct Listeners {
     addrs: Option<Vec<String>>,
 }
 
+/// When an examination dials a daemon that is not connected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dial {
+    Always,
+    /// An upload does not wait for a dial that has failed before.
+    UnlessFailed,
+}
+
 /// What this peer knows about the privacy of the members.
 pub(crate) struct MemberPrivacy {
     peer: PeerId,
@@ -75,8 +83,8 @@ pub(crate) struct MemberPrivacy {
     started_at: Instant,
     /// Whether the cluster was private at the last count. The lock is never held across an await.
     counted: Mutex<Option<(Instant, bool)>>,
-    /// The members that failed their last examination. The lock is never held across an await.
-    failed: Mutex<BTreeSet<PeerId>>,
+    /// Whether each member passed its last examination. The lock is never held across an await.
+    results: Mutex<BTreeMap<PeerId, bool>>,
 }
 
 impl MemberPrivacy {
@@ -109,7 +117,7 @@ impl MemberPrivacy {
             was_private: AtomicBool::new(matches!(stored, Ok(true))),
             started_at: Instant::now(),
             counted: Mutex::default(),
-            failed: Mutex::default(),
+            results: Mutex::default(),
         }
     }
 
@@ -181,8 +189,7 @@ impl MemberPrivacy {
 
     /// Returns whether a member counts as public although the cluster is private.
     pub(crate) fn is_exposed(&self, peer: &PeerId) -> bool {
-        self.is_cluster_private()
-            && (self.of(peer) == Privacy::Public || self.failed.lock().contains(peer))
+        self.is_cluster_private() && (self.of(peer) == Privacy::Public || self.has_failed(peer))
     }
 
     /// Returns whether a member is private although most members are public.
@@ -238,16 +245,59 @@ impl MemberPrivacy {
         let is_exposed = if is_starting {
             Box::pin(self.ask_whether_cluster_is_private()).await
         } else {
-            self.is_cluster_private() && Box::pin(self.examine_own()).await == Privacy::Public
+            self.is_cluster_private()
+                && Box::pin(self.is_own_daemon_outside(Dial::UnlessFailed)).await
         };
 
         if is_exposed {
             return Err(Error::forbidden(
                 "the cluster is private, but the IPFS daemon of this peer is public, so it would \
-                 publish the content; give it the cluster's swarm.key, and restart it",
+                 publish the content; give it the cluster's swarm.key, and restart it. If it has \
+                 that key, set ipfs_connector.network.private",
             ));
         }
         Ok(())
+    }
+
+    /// Returns whether this peer's daemon is outside the network of its private cluster.
+    async fn is_own_daemon_outside(&self, dial: Dial) -> bool {
+        let privacy = self.examine_own().await;
+        if !privacy.is_unknown() {
+            return privacy == Privacy::Public;
+        }
+
+        // The other daemons of unknown privacy may be public too, and the key a stray one.
+        let all = self.of_trusted_members();
+        let n_private = all
+            .iter()
+            .filter(|privacy| **privacy == Privacy::Private)
+            .count();
+        if n_private * 2 < all.len() {
+            self.record(self.peer, true);
+            return false;
+        }
+
+        let may_dial = self.may_dial(&self.peer, dial);
+        let mut private = self.membership.live_members();
+        private.retain(|peer| self.of(peer) == Privacy::Private);
+        let mut tests = stream::iter(private)
+            .map(|peer| self.shares_network_with(peer, may_dial))
+            .buffer_unordered(MAX_EXAMINATIONS);
+
+        // The last result stands while no private member responds.
+        let mut has_passed = self.results.lock().get(&self.peer).copied();
+        while let Some(test) = tests.next().await {
+            let Ok(is_shared) = test else { continue };
+            has_passed = Some(is_shared);
+            if is_shared {
+                break;
+            }
+        }
+
+        if let Some(has_passed) = has_passed {
+            self.record(self.peer, has_passed);
+        }
+        has_passed != Some(true)
     }
 
     /// Counts the members, and asks those whose first ping has not arrived yet.
@@ -273,9 +323,9 @@ impl MemberPrivacy {
         }
 
         if self.of(&peer) == Privacy::Public
-            || Box::pin(self.examine(peer)).await? == Privacy::Public
+            || !Box::pin(self.examine(peer, Dial::UnlessFailed)).await?
         {
-            let refusal = "its IPFS daemon is public or hides its addresses, but the cluster is \
+            let refusal = "its IPFS daemon is public or cannot be reached, but the cluster is \
                 private; see `health summary`";
             return Err(rpc::Error::Method(refusal.to_owned()));
         }
@@ -289,62 +339,80 @@ impl MemberPrivacy {
             return;
         }
 
-        self.failed
+        // A connection to a daemon that is outside itself shows nothing about the others.
+        if self.configured != Privacy::Private
+            && Box::pin(self.is_own_daemon_outside(Dial::Always)).await
+        {
+            return;
+        }
+
+        self.results
             .lock()
-            .retain(|peer| self.pinged_by(peer).is_some());
+            .retain(|peer, _| self.pinged_by(peer).is_some());
         let pings = self.monitor.latest_valid(PING).into_iter();
         let mut doubtful: Vec<PeerId> = pings.filter_map(|ping| ping.peer).collect();
         doubtful.retain(|peer| {
-            *peer != self.peer && (self.of(peer).is_unknown() || self.failed.lock().contains(peer))
+            *peer != self.peer && (self.of(peer).is_unknown() || self.has_failed(peer))
         });
 
         stream::iter(doubtful)
             .for_each_concurrent(MAX_EXAMINATIONS, |peer| async move {
                 // The last result stands while a member does not respond.
-                let _ = Box::pin(self.examine(peer)).await;
+                let _ = Box::pin(self.examine(peer, Dial::Always)).await;
             })
             .await;
     }
 
-    /// Finds out how a member's daemon counts now, and records the result.
-    async fn examine(&self, peer: PeerId) -> Result<Privacy, rpc::Error> {
-        let privacy = match self.ask(peer).await? {
-            Some(privacy) => privacy,
-            None => self.examine_daemon_of(peer).await?,
+    /// Finds out whether a member's daemon may get content now, and records the result.
+    async fn examine(&self, peer: PeerId, dial: Dial) -> Result<bool, rpc::Error> {
+        let has_passed = match self.ask(peer).await? {
+            Some(Privacy::Private) => true,
+            Some(Privacy::Public) => false,
+            _ => {
+                self.shares_network_with(peer, self.may_dial(&peer, dial))
+                    .await?
+            }
         };
 
-        if privacy == Privacy::Public {
-            self.failed.lock().insert(peer);
-        } else {
-            self.failed.lock().remove(&peer);
-        }
-        Ok(privacy)
+        self.record(peer, has_passed);
+        Ok(has_passed)
     }
 
-    /// Judges a member that cannot examine its daemon itself.
-    async fn examine_daemon_of(&self, peer: PeerId) -> Result<Privacy, rpc::Error> {
+    fn record(&self, peer: PeerId, has_passed: bool) {
+        self.results.lock().insert(peer, has_passed);
+    }
+
+    fn has_failed(&self, peer: &PeerId) -> bool {
+        self.results.lock().get(peer) == Some(&false)
+    }
+
+    fn may_dial(&self, examined: &PeerId, dial: Dial) -> bool {
+        dial == Dial::Always || !self.has_failed(examined)
+    }
+
+    /// Returns whether a member's daemon could have a swarm key, and connects to this peer's.
+    async fn shares_network_with(&self, peer: PeerId, may_dial: bool) -> Result<bool, rpc::Error> {
         let client = rpc::Client::on(Arc::clone(&self.network));
         let reply = client
             .call(peer, Call::Id, rpc::NOTHING.to_vec(), Some(QUERY_TIMEOUT))
             .await?;
         let daemon = wire::id::decode(&reply)?.ipfs;
+        let Some(id) = daemon.id else {
+            return Err(undecided(cluster_types::excerpt(&daemon.error)));
+        };
 
-        match Evidence::of(&daemon) {
-            Evidence::Public => Ok(Privacy::Public),
-            Evidence::PrivateListeners => Ok(Privacy::Unknown),
-            // Only a daemon with the same swarm key can connect to this peer's.
-            Evidence::HiddenListeners(id) if self.is_connected_to(&id).await? => {
-                Ok(Privacy::Private)
-            }
-            Evidence::HiddenListeners(_) => Ok(Privacy::Public),
-            Evidence::NoResponse => Err(undecided(cluster_types::excerpt(&daemon.error))),
+        let addrs = daemon.addresses.unwrap_or_default();
+        let texts: Vec<String> = addrs.iter().map(ToString::to_string).collect();
+        if Privacy::of_addresses(&texts) == Privacy::Public {
+            return Ok(false);
         }
-    }
 
-    async fn is_connected_to(&self, daemon: &PeerId) -> Result<bool, rpc::Error> {
-        let listed = timeout(QUERY_TIMEOUT, self.ipfs.swarm_peers()).await;
-        let connected = listed.map_err(undecided)?.map_err(undecided)?;
-        Ok(connected.contains(daemon))
+        let dialled = if may_dial { &addrs[..] } else { &[] };
+        let test = timeout(
+            QUERY_TIMEOUT,
+            connection::can_connect(&self.ipfs, id, dialled),
+        );
+        test.await.map_err(undecided)?.map_err(undecided)
     }
 
     /// Asks a member for its privacy. Returns `None` if it does not know or refuses the question.

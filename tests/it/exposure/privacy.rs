@@ -6,24 +6,28 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use test_support::kubo::{self, Kubo, Rpc};
-use test_support::{Members, Peer, eventually, send};
+use test_support::{Members, Peer, SECRET, eventually, send, tolerate_stalls};
 
 use super::init_members;
 use crate::apis::publish::{assert_refused, run};
-use crate::proxy::cluster::{add, command};
+use crate::proxy::cluster::{add, command, use_embedded_node};
 
 /// Starts members of which the first `n_private` have a swarm key, as if it were copied by hand.
 async fn start(n: usize, n_private: usize) -> Members {
     let mut members = init_members(n, |_, _| {}).await;
-    let key = format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", "ab".repeat(32));
     for peer in &members.peers[..n_private] {
-        fs::write(peer.path("swarm.key"), &key).unwrap();
+        write_key(peer);
     }
 
     members
         .start_and_wait_for_metrics(&Vec::from_iter(0..n))
         .await;
     members
+}
+
+fn write_key(peer: &Peer) {
+    let key = format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", "ab".repeat(32));
+    fs::write(peer.path("swarm.key"), key).unwrap();
 }
 
 async fn has_block(peer: &Peer, cid: &str) -> bool {
@@ -242,5 +246,33 @@ async fn stranger_gets_no_block_whichever_file_a_member_loses() {
 
         peer.kill();
         copy_directory(saved.path(), &dir);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn daemon_of_unknown_privacy_gets_no_content_without_a_connection() {
+    let mut members = Members::init(2, |at, daemon| {
+        Peer::init_member(daemon, SECRET, |config| {
+            tolerate_stalls(config);
+            config["cluster"]["peername"] = format!("peer{at}").into();
+            if at == 0 {
+                use_embedded_node(config);
+            }
+        })
+    })
+    .await;
+    members.exchange_addresses();
+    write_key(&members.peers[0]);
+    members.start_and_wait_for_metrics(&[0, 1]).await;
+    let [private, unknown] = &members.peers[..] else {
+        unreachable!()
+    };
+
+    add(private, "", b"diary").await;
+    fs::write(unknown.path("letter"), "letter").unwrap();
+    assert_refused(unknown, "add letter", "the cluster is private");
+
+    for upload in ["block/put", "dag/import"] {
+        assert_eq!(members.daemons[1].n_requests(upload), 0, "{upload}");
     }
 }

@@ -106,8 +106,7 @@ fn privacy_problem(name: &str, member: &Member) -> Option<HealthProblem> {
         format!(
             "The IPFS daemon of {name} is public, but the cluster is private. It gets no content, \
              and anyone can fetch what it has already. Give it the cluster's swarm.key and restart \
-             it, or remove the peer. If it has the key but announces no address, connect it to \
-             this peer's daemon."
+             it, or remove the peer. If it has the key, connect it to the other daemons."
         )
     } else if member.is_isolated {
         format!(
