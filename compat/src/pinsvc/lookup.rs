@@ -27,6 +27,8 @@ pub(super) struct Lookup {
     pub(super) api: Arc<dyn ClusterApi>,
     /// The client's party.
     pub(super) party: Party,
+    /// Whether the members ignore this peer, so that it cannot tell which pins they have.
+    pub(super) is_untrusted: bool,
 }
 
 impl Lookup {
@@ -108,7 +110,11 @@ impl Lookup {
         if let Ok(min @ 1..) = u64::try_from(options.replication_factor_min) {
             count.minimum = count.minimum.min(min);
         }
-        let status = convert::status_of(&count);
+        let status = match convert::status_of(&count) {
+            // The request reaches the cluster once a member trusts this peer.
+            Status::PINNED if self.is_untrusted => Status::QUEUED,
+            status => status,
+        };
 
         let info = GlobalPinInfo {
             cid: Some(cid),

@@ -175,7 +175,9 @@ fn handle(
     let lookup = Lookup {
         api: Arc::clone(&api),
         party,
+        is_untrusted: shared.api.is_untrusted(),
     };
+    let is_ignored = lookup.is_untrusted && !request.method().is_safe();
 
     let answer = endpoint.answer(Call {
         shared: Arc::clone(shared),
@@ -185,7 +187,17 @@ fn handle(
         query: call.query,
         request,
     });
-    async move { answer.await.unwrap_or_else(Failure::into_response) }.boxed()
+    async move {
+        let mut response = answer.await.unwrap_or_else(Failure::into_response);
+        if is_ignored {
+            let value = http::HeaderValue::from_static("true");
+            response
+                .headers_mut()
+                .insert(cluster_api::UNTRUSTED_HEADER, value);
+        }
+        response
+    }
+    .boxed()
 }
 
 server_methods!(PinSvc, permissions);

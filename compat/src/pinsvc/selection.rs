@@ -84,7 +84,8 @@ impl Search<'_> {
             return self.among(self.lookup.statuses(cids)).await;
         }
 
-        let Some(mut confirmations) = self.lookup.api.confirmations().await? else {
+        let confirmations = self.lookup.api.confirmations().await?;
+        let Some(mut confirmations) = confirmations.filter(|_| !self.lookup.is_untrusted) else {
             return self.among(self.all_statuses()).await;
         };
         confirmations.exceptions.extend(self.sharded_pins().await?);

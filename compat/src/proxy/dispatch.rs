@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_api::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
 use cluster_api::rpc::commands;
 use cluster_api::rpc::signature::Signature;
-use cluster_api::{ClusterApi, MfsWrite, Requester};
+use cluster_api::{ClusterApi, MfsWrite, Requester, UNTRUSTED_HEADER};
 use cluster_http::conn::{PeerAddr, Request, boxed};
 use cluster_http::mux::{self, Found, Mux, Route};
 use cluster_http::respond::Response;
@@ -37,6 +37,22 @@ enum Target {
     Command(Command),
     Add,
     Put(Put),
+}
+
+impl Target {
+    /// Returns whether a request pins or unpins something.
+    fn changes_pins(self, query: &Query) -> bool {
+        let is_off = |name| options::switch(query, &[name]) == Ok(Some(false));
+        match self {
+            Self::Add => !is_off("pin") && !options::is_on(query, &["only-hash", "n"]),
+            Self::Put(Put::Import) => !is_off("pin-roots"),
+            Self::Put(put) => put.may_pin(query),
+            Self::Command(command) => matches!(
+                command,
+                Command::PinAdd | Command::PinRm | Command::PinUpdate
+            ),
+        }
+    }
 }
 
 /// The commands that act on the pinset or on all repositories.
@@ -175,6 +191,9 @@ impl Dispatcher {
         let shared = Arc::clone(&self.shared);
         let is_upload = is_upload_to_daemon(&request);
         let handled = match self.route(&request) {
+            Handling::Intercept(matched) if shared.api.is_untrusted() => {
+                self.intercept_untrusted(matched, request, peer)
+            }
             Handling::Intercept(matched) => self.intercept(matched, request, peer),
             Handling::Read(path) => {
                 admission::download(boxed(reads::read(shared, path, request, peer)))
@@ -235,6 +254,36 @@ impl Dispatcher {
         } else {
             Handling::Forward
         }
+    }
+
+    /// Like [`Self::intercept`] while the members ignore this peer's writes. The default mode
+    /// accepts a write as Go does, but in `kubo` mode a success means that it has taken effect.
+    fn intercept_untrusted(
+        &self,
+        matched: Matched,
+        request: Request,
+        peer: PeerAddr,
+    ) -> BoxFuture<'static, Response> {
+        let query = Query::parse(&long_query::of(&request));
+        if !matched.target.changes_pins(&query) {
+            return self.intercept(matched, request, peer);
+        }
+
+        if self.shared.is_kubo_mode {
+            let refusal = reply::internal(
+                "no connected member trusts this peer, so they ignore its changes; use a trusted \
+                 peer, or add this one's ID to their consensus.crdt.trusted_peers",
+            );
+            return boxed(async { refusal });
+        }
+
+        let handled = self.intercept(matched, request, peer);
+        boxed(async move {
+            let mut response = handled.await;
+            let value = HeaderValue::from_static("true");
+            response.headers_mut().insert(UNTRUSTED_HEADER, value);
+            response
+        })
     }
 
     fn intercept(

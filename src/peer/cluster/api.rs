@@ -561,6 +561,7 @@ impl ClusterApi for Cluster {
 
     async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
         refuse_follower(&self.inner.config)?;
+        self.refuse_ignored_directive(peer).await?;
         self.inner.placement.peers().drain(peer, to).await
     }
 
@@ -623,6 +624,9 @@ impl ClusterApi for Cluster {
 
     async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
         refuse_follower(&self.inner.config)?;
+        if is_on {
+            self.refuse_ignored_directive(peer).await?;
+        }
         self.inner
             .placement
             .peers()

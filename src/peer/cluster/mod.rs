@@ -319,6 +319,23 @@ impl Cluster {
         self.inner.content.relay_through(node)
     }
 
+    /// Fails if a drain or a maintenance of `peer` would have no effect, because nobody trusts this
+    /// peer. The members still believe what it says about itself.
+    async fn refuse_ignored_directive(&self, peer: &str) -> cluster_api::Result<()> {
+        let own = self.inner.peer;
+        let membership = self.inner.placement.membership();
+        if !cluster_api::ClusterApi::is_untrusted(self)
+            || membership.member_named(peer).await? == own
+        {
+            return Ok(());
+        }
+
+        Err(cluster_api::Error::forbidden(format!(
+            "no connected member trusts this peer, so they ignore its changes; use a trusted \
+             peer, or add {own} to their consensus.crdt.trusted_peers"
+        )))
+    }
+
     /// Lists the pins outside the pinset that a member has adopted. An unknown member has none.
     fn adopted_pins_at_risk(&self, peer: String) -> cluster_api::Items<cluster_types::PinAtRisk> {
         let inner = Arc::clone(&self.inner);

@@ -4,6 +4,8 @@
 //! Every pin is put to the release rule, whoever it is allocated to. The pinset is read in small
 //! pages, and the members' daemons are asked about each page. Memory is therefore constant.
 
+mod ignored_pins;
+
 use std::sync::Arc;
 
 use cluster_api::{Error, Items};
@@ -77,12 +79,19 @@ fn list_refused(context: Arc<Context>, peer: PeerId, goal: Goal) -> Items<PinAtR
         let root = mfs.as_ref().and_then(Unprotected::root);
         let mfs_row = mfs.map(|mfs| mfs_row(&context, peer, &mfs));
 
+        // An untrusted peer must not be able to prevent its own removal.
+        let ignored = match goal {
+            Goal::Stop => Box::pin(ignored_pins::of(&context, peer)).await?,
+            Goal::Drain | Goal::Remove => Vec::new(),
+        };
+        let outside_pinset = ignored.into_iter().map(Ok).chain(mfs_row);
+
         let pages = context.consensus.pinset().pages();
         let pins = survey(context, peer, goal, pages)
             .try_filter_map(|inquiry| future::ok(at_risk(inquiry)))
             .try_filter(move |row| future::ready(Some(row.cid) != root))
             .map_err(failed);
-        Ok::<_, Error>(pins.chain(stream::iter(mfs_row)))
+        Ok::<_, Error>(pins.chain(stream::iter(outside_pinset)))
     };
 
     stream::once(rows).try_flatten().boxed()

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
-use test_support::{Members, Peer, SECRET, cid, eventually, tolerate_stalls};
+use test_support::{Members, Peer, SECRET, cid, eventually, send, tolerate_stalls};
 
 use crate::apis::publish::{assert_refused, ctl};
+use crate::proxy::cluster::command;
 
 /// Initialises three peers that all trust only the first two. `change` edits the configuration of
 /// the third.
@@ -173,7 +174,9 @@ async fn writes_through_an_untrusted_member_warn_until_it_is_trusted() {
     eventually("a write warns", async || warns(newcomer, &pin))
         .await
         .unwrap();
-    assert!(warns(newcomer, "peers maintenance on peer0"));
+    for line in ["peers maintenance on peer0", "peers drain peer0"] {
+        assert_refused(newcomer, line, "they ignore its changes");
+    }
     assert!(!warns(newcomer, "pin ls") && !warns(trusted, &pin));
     assert_refused(
         newcomer,
@@ -192,4 +195,39 @@ async fn writes_through_an_untrusted_member_warn_until_it_is_trusted() {
     eventually("the warning ends", async || !warns(newcomer, &pin))
         .await
         .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pin_that_only_an_untrusted_member_has_is_not_reported_as_safe() {
+    let mut members = cluster(|config| config["api"]["ipfsproxy"]["mode"] = "kubo".into()).await;
+    members.start_and_wait_for_metrics(&[0, 2]).await;
+    let [trusted, _, newcomer] = &members.peers[..] else {
+        unreachable!()
+    };
+    let is_safe = || ctl(trusted, "peers safe-to-stop peer2").status.success();
+    eventually("it has nothing to lose", async || is_safe())
+        .await
+        .unwrap();
+
+    let is_refused = async || {
+        let reply = command(newcomer, "proxy", &format!("pin/rm?arg={}", cid(1)), None).await;
+        reply.text().contains("they ignore its changes")
+    };
+    eventually("the proxy refuses writes", is_refused)
+        .await
+        .unwrap();
+
+    let pin = format!(
+        "pin add --wait --replication 1 --allocations peer2 {}",
+        cid(1)
+    );
+    assert_refused(newcomer, &pin, "only on this peer");
+    let status = send(
+        &newcomer.client("pinsvc"),
+        "GET",
+        &format!("/pins/{}", cid(1)),
+    )
+    .await;
+    assert_eq!(status.unwrap().documents()[0]["status"], "queued");
+    assert!(!is_safe());
 }
