@@ -84,9 +84,6 @@ pub(super) struct Context {
     /// An MFS root with unavailable entries, and the root without them that is replicated in its
     /// place.
     pub(super) pruned_mfs_root: Mutex<Option<(Cid, Cid)>>,
-    /// The lowest member whose marker is in this peer's lower Go cluster, which identifies that
-    /// cluster.
-    pub(super) lower_go_cluster: Mutex<Option<PeerId>>,
     pub(super) last_view: Mutex<Option<Arc<ClusterView>>>,
 }
 
@@ -344,28 +341,6 @@ impl Context {
     /// Returns whether a peer that has been asked about its replicas has turned out to run Go.
     pub(super) fn is_go_peer(&self, peer: &PeerId) -> bool {
         self.probe.has_rejected(peer) && !self.network.speaks(peer, wire::tokens::PROTOCOL)
-    }
-
-    /// Identifies this peer's lower Go cluster by the markers that members have pinned there.
-    pub(super) async fn identify_lower_go_cluster(&self) {
-        if let Ok(lowest) = self.lowest_marker().await {
-            *self.lower_go_cluster.lock() = lowest;
-        }
-    }
-
-    async fn lowest_marker(&self) -> Result<Option<PeerId>, kubo::Error> {
-        let mut members = self.membership.members();
-        if members.len() < 2 || !self.ipfs.is_go_cluster() {
-            return Ok(None);
-        }
-
-        members.sort_unstable();
-        for member in members {
-            if self.ipfs.has_marker_of(&member).await? {
-                return Ok(Some(member));
-            }
-        }
-        Ok(None)
     }
 
     /// Returns the time on the slowest clock among the members. Only a pin that has expired by then

@@ -142,6 +142,12 @@ async fn release(
         return Ok(Handover::unconfirmed(pin));
     }
 
+    // A peer that uses a Rust proxy of the same cluster has no marker.
+    let allocated = pin.allocations.as_deref().unwrap_or_default();
+    if context.ipfs.is_go_cluster() && context.view().has_twin_among(&context.peer, allocated) {
+        return Ok(Handover::Share);
+    }
+
     // This comes after the verification, because a peer pins its marker before it verifies.
     if context.ipfs.is_shared_pin(pin).await? {
         return Ok(Handover::Share);

@@ -147,7 +147,6 @@ impl Placement {
             leaving: Mutex::default(),
             replicates_mfs: AtomicBool::new(false),
             pruned_mfs_root: Mutex::default(),
-            lower_go_cluster: Mutex::default(),
             last_view: Mutex::default(),
             report_due: Notify::new(),
             privacy: MemberPrivacy::new(
@@ -235,7 +234,6 @@ impl Placement {
         });
         self.every("daemon checks", ping_every, |placement| async move {
             placement.context.poll_daemons().await;
-            placement.context.identify_lower_go_cluster().await;
         });
 
         let placement = self.clone();
@@ -419,13 +417,6 @@ impl Placement {
     /// Returns the ID that all members give to an upper cluster: the lowest of their own.
     pub(crate) fn cluster_id(&self) -> Option<PeerId> {
         self.context.membership.members().into_iter().min()
-    }
-
-    /// Identifies the lower cluster that is this peer's daemon, if there is one and that is
-    /// possible.
-    pub(crate) fn lower_cluster(&self) -> Option<PeerId> {
-        let go_cluster = *self.context.lower_go_cluster.lock();
-        self.context.ipfs.lower_cluster_id().or(go_cluster)
     }
 
     /// Says why a pin keeps a peer from being drained, or from releasing the replica that it

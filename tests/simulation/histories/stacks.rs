@@ -5,7 +5,7 @@
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::testing::chance::{Chance, histories};
-use cluster_compat::types::HealthState;
+use cluster_compat::types::{HealthState, ProblemKind};
 use tokio::time::sleep;
 
 use crate::harness::{Content, Lower, Sim, mins, on, replicas, secs, simulate};
@@ -54,19 +54,48 @@ fn drain_onto_a_go_cluster_waits_for_the_content_and_names_the_override() {
     });
 }
 
+/// The upper peers n0 and n1 use n2 and n3, which are one cluster.
+async fn on_one_cluster(kinds: [Lower; 2]) -> Sim {
+    let mut sim = Sim::new(4);
+    for cluster in [[0, 1], [2, 3]] {
+        for at in &cluster {
+            sim.tell(*at, &cluster);
+        }
+    }
+    for (upper, kind) in kinds.into_iter().enumerate() {
+        sim.stack(upper, upper + 2, kind);
+    }
+
+    sim.start_all(&[2, 3]).await;
+    sim.start_all(&[0, 1]).await;
+    sim
+}
+
+#[test]
+fn upper_peers_of_one_cluster_count_once_whichever_proxies_they_use() {
+    use Lower::{Go, Rust};
+
+    for kinds in [[Go, Go], [Go, Rust], [Rust, Go], [Rust, Rust]] {
+        simulate(0, async {
+            let sim = on_one_cluster(kinds).await;
+            let content = Content::new(0);
+            sim.ipfs.put(2, &content);
+            sim.pin(0, &content, replicas(2, 2)).await.unwrap();
+            sleep(secs(90)).await;
+
+            for via in [0, 1] {
+                let summary = sim.health(via).await;
+                let n_short = summary.n_pins_with(ProblemKind::PinsUnderReplicated);
+                assert_eq!(n_short, 1, "{summary:#?}");
+            }
+        });
+    }
+}
+
 #[test]
 fn drain_between_upper_peers_of_one_go_cluster_keeps_its_pin_until_the_unpin() {
     simulate(0, async {
-        let mut sim = Sim::new(4);
-        for cluster in [[0, 1], [2, 3]] {
-            for at in &cluster {
-                sim.tell(*at, &cluster);
-            }
-        }
-        sim.stack(0, 2, Lower::Go);
-        sim.stack(1, 3, Lower::Go);
-        sim.start_all(&[2, 3]).await;
-        sim.start_all(&[0, 1]).await;
+        let sim = on_one_cluster([Lower::Go, Lower::Go]).await;
         let content = Content::new(0);
         sim.ipfs.put(2, &content);
         sim.pin(0, &content, on(&[0])).await.unwrap();

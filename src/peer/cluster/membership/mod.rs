@@ -5,6 +5,7 @@ pub(super) mod alerts;
 pub(super) mod connector;
 pub(super) mod go_recovery;
 pub(super) mod join;
+mod lower_cluster;
 pub(super) mod members;
 pub(super) mod peers;
 pub(super) mod publisher;

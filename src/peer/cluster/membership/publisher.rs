@@ -14,6 +14,7 @@ use tokio::sync::{Notify, watch};
 use tracker::Tracker;
 
 use super::PING;
+use super::lower_cluster::{Announcement, LowerCluster};
 use crate::cluster::DaemonSeen;
 use crate::cluster::handles::Handles;
 use crate::informer::Informer;
@@ -45,6 +46,7 @@ pub(crate) struct MetricPublisher {
     tracker: Tracker,
     monitor: Monitor,
     placement: Placement,
+    lower_cluster: LowerCluster,
     daemon_seen: DaemonSeen,
     tasks: Tasks,
     informers: Vec<Arc<Informer>>,
@@ -63,6 +65,7 @@ impl MetricPublisher {
             tracker: handles.tracker.clone(),
             monitor: handles.monitor.clone(),
             placement: handles.placement.clone(),
+            lower_cluster: LowerCluster::new(handles),
             daemon_seen: handles.daemon_seen.clone(),
             tasks: handles.tasks.clone(),
             informers: informers.into_iter().map(Arc::new).collect(),
@@ -96,16 +99,13 @@ impl MetricPublisher {
         }
 
         let privacy = self.placement.privacy().to_announce().await;
+        let lower_cluster = Box::pin(self.lower_cluster.to_announce()).await;
         let (ipfs_id, ipfs_addresses) = self.daemon_seen.get();
         let value = PingValue {
             peer_name: &self.config.peername,
             ipfs_id: ipfs_id.map(|id| id.to_string()).unwrap_or_default(),
             ipfs_addresses: ipfs_addresses.iter().map(Multiaddr::to_string).collect(),
-            lower_cluster: self
-                .placement
-                .lower_cluster()
-                .as_ref()
-                .map(PeerId::to_string),
+            lower_cluster,
             privacy,
             storage_failed_ms: self
                 .tracker
@@ -281,9 +281,8 @@ struct PingValue<'a> {
     ipfs_id: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ipfs_addresses: Vec<String>,
-    /// Identifies the cluster whose proxy is the daemon. Go peers ignore it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lower_cluster: Option<String>,
+    #[serde(flatten)]
+    lower_cluster: Announcement,
     #[serde(skip_serializing_if = "Privacy::is_unknown")]
     privacy: Privacy,
     /// How long ago the peer's disks were last known to work, while one of them has failed.
