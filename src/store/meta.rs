@@ -56,6 +56,9 @@ pub const DRAIN_SURPLUS_PREFIX: &[u8] = b"undrained/";
 /// notified, each preceded by its length (`u8`).
 pub const DRAIN_END_PREFIX: &[u8] = b"drain end/";
 
+/// Placement: the IDs of the members' databases, and when one was last lost, in JSON.
+pub const MEMBER_DATABASES: &[u8] = b"member databases";
+
 /// [`crate::tokens`]: key prefix, followed by the id of an API token. Value: the token's record, in
 /// the JSON that peers exchange.
 pub const TOKEN_PREFIX: &[u8] = b"token/";

@@ -9,7 +9,7 @@ use super::msgpack::{Reader, Writer};
 use super::statements::{self, Statement};
 
 const KEYS: [&str; 8] = ["p", "k", "v", "a", "t", "u", "m", "s"];
-const EXCHANGE_KEYS: [&str; 4] = ["d", "w", "s", "m"];
+const EXCHANGE_KEYS: [&str; 7] = ["d", "w", "s", "m", "p", "b", "l"];
 
 /// The kind of an operator's instruction about a peer: drain or maintenance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +53,12 @@ pub struct Exchange {
     pub statements: Vec<Statement>,
     /// All present and former members that the sender knows. Older peers send none.
     pub members: Vec<MemberRecord>,
+    /// The sender. Older peers omit it.
+    pub sender: Option<PeerId>,
+    /// Identifies the sender's database. Zero if that is unknown.
+    pub database_id: i64,
+    /// When a member's database was last found to be lost, in Unix seconds. Zero if none was.
+    pub database_lost_at: i64,
 }
 
 /// Encodes one drain or maintenance instruction.
@@ -87,6 +93,10 @@ pub fn encode_exchange(exchange: &Exchange) -> Vec<u8> {
         for member in &exchange.members {
             members::write(list, member);
         }
+
+        record.peer("p", exchange.sender.as_ref());
+        record.int("b", exchange.database_id);
+        record.int("l", exchange.database_lost_at);
         record.end();
     })
 }
@@ -99,6 +109,9 @@ pub fn decode_exchange(data: &[u8]) -> Result<Exchange, Error> {
             "d" => exchange.directives = r.list(read)?.unwrap_or_default(),
             "w" => exchange.can_write = r.bool()?,
             "s" => exchange.statements = r.list(statements::read)?.unwrap_or_default(),
+            "p" => exchange.sender = r.peer()?,
+            "b" => exchange.database_id = r.int()?,
+            "l" => exchange.database_lost_at = r.int()?,
             _ => exchange.members = r.list(members::read)?.unwrap_or_default(),
         }
         Ok(())
@@ -201,6 +214,9 @@ mod tests {
                 seen_at: 7,
                 progress: 9,
             }],
+            sender: Some(PeerId::random()),
+            database_id: 11,
+            database_lost_at: 13,
         };
         let bytes = encode_exchange(&exchange);
         assert_eq!(decode_exchange(&bytes).unwrap(), exchange);

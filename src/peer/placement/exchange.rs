@@ -22,19 +22,24 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 const N_PROGRESS_WITNESSES: usize = 2;
 
 /// The members with which this peer has exchanged records since it started and since they came
-/// online, each with the generation of the member list at that time. The lock is never held across
-/// an await.
+/// online, each with the generation of the member list and the time of the last lost database
+/// that it knew then. The lock is never held across an await.
 #[derive(Default)]
-pub(super) struct Introductions(Mutex<BTreeMap<PeerId, u64>>);
+pub(super) struct Introductions(Mutex<BTreeMap<PeerId, (u64, i64)>>);
 
 /// Exchanges records with the live Rust members that may know of other members than this peer.
 pub(super) async fn introduce(context: &Context) {
-    let generation = context.membership.generation();
+    note_members(context).await;
+
+    let known = (
+        context.membership.generation(),
+        context.membership.databases.lost_at(),
+    );
     let mut peers = rust_members(context);
     {
         let mut introduced = context.introductions.0.lock();
         introduced.retain(|peer, _| peers.contains(peer));
-        peers.retain(|peer| introduced.insert(*peer, generation) != Some(generation));
+        peers.retain(|peer| introduced.insert(*peer, known) != Some(known));
     }
 
     let exchanges = peers.into_iter().map(|peer| async move {
@@ -46,6 +51,15 @@ pub(super) async fn introduce(context: &Context) {
         }
     });
     join_all(exchanges).await;
+}
+
+/// Records whose databases the cluster has gained or lost with the last changes of its members.
+pub(super) async fn note_members(context: &Context) {
+    let membership = &context.membership;
+    membership
+        .databases
+        .update_members(membership, &context.statements);
+    membership.databases.save().await;
 }
 
 /// Tells a few members whenever this peer has confirmed replicas, and looks for that at the given
@@ -205,6 +219,9 @@ fn own(context: &Context) -> Exchange {
         can_write: !context.config.follower_mode,
         statements: context.statements.all(),
         members: own_members(context),
+        sender: Some(context.peer),
+        database_id: context.membership.databases.own_id(),
+        database_lost_at: context.membership.databases.lost_at(),
     }
 }
 
@@ -225,10 +242,16 @@ async fn merge(context: &Context, theirs: Exchange) -> Result<(), store::Error> 
         .iter()
         .find(|record| record.peer == context.peer);
     if let Some(own) = own {
+        if own.progress > context.tracker.progress() {
+            context.membership.databases.on_own_gap();
+        }
         context.tracker.on_remembered_progress(own.progress).await;
     }
 
-    context.membership.merge(theirs.members).await;
+    context.membership.databases.merge(&theirs);
+    // A removal must find the clearance that has preceded it.
     context.statements.merge(theirs.statements).await;
+    context.membership.merge(theirs.members).await;
+    note_members(context).await;
     context.directives.merge(theirs.directives).await
 }

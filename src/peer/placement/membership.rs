@@ -1,5 +1,7 @@
 //! Tracks which peers are members, which of them are online, and their names.
 
+mod lost_databases;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +20,7 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 use wire::members::MemberRecord;
 
+use self::lost_databases::LostDatabases;
 use super::failure_detector::{FailureDetector, Uptime};
 use super::registry::MemberRegistry;
 
@@ -71,6 +74,7 @@ pub struct Membership {
     events: EventSink,
     detector: Mutex<FailureDetector>,
     registry: MemberRegistry,
+    pub(super) databases: LostDatabases,
 }
 
 impl Membership {
@@ -84,7 +88,7 @@ impl Membership {
         events: EventSink,
     ) -> Self {
         let ping_every = config.monitor_ping_interval.to_std();
-        let registry = MemberRegistry::new(db);
+        let registry = MemberRegistry::new(Arc::clone(&db));
 
         let mut detector = FailureDetector::new(
             ping_every,
@@ -111,6 +115,7 @@ impl Membership {
             events,
             detector: Mutex::new(detector),
             registry,
+            databases: LostDatabases::load(db),
         }
     }
 
@@ -339,6 +344,12 @@ impl Membership {
     /// Returns the records of all present and former members.
     pub(super) fn records(&self) -> Vec<MemberRecord> {
         self.registry.all()
+    }
+
+    /// Returns when the cluster last lost the database of a member, in Unix seconds. Nobody may
+    /// remember that an older pin was stored.
+    pub(crate) fn database_lost_at(&self) -> Option<i64> {
+        Some(self.databases.lost_at()).filter(|at| *at > 0)
     }
 
     /// Returns a number that changes whenever a member is removed or readmitted.

@@ -273,6 +273,7 @@ impl PeerCommands {
     /// Forgets a member that has left the cluster permanently, and ends its drain and maintenance.
     pub async fn forget(&self, peer: PeerId) {
         self.context.membership.forget(&peer).await;
+        exchange::note_members(&self.context).await;
 
         for kind in [DirectiveKind::Drain, DirectiveKind::Maintenance] {
             if self.context.directives.get(&peer, kind).is_some()

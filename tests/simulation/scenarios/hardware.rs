@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::config::Config;
 use cluster_compat::go::time;
-use cluster_compat::types::{HealthState, PinEdit, ProblemKind};
+use cluster_compat::types::{HealthState, PinEdit, PinOptions, ProblemKind};
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{
@@ -428,5 +428,59 @@ fn latest_pins_are_healed_after_a_power_cut_and_read_before_a_collection() {
             let is_healed = async || sim.ipfs.holders(&latest) == [0, 1];
             sim.until("the replica is whole", mins(3), is_healed).await;
         });
+    }
+}
+
+/// Loses the only copy before another peer has asked for it, and restarts the peers that remain.
+async fn lose_source_at_once(options: PinOptions, is_removed: bool) -> Sim {
+    let mut sim = Sim::started_without_repair(3).await;
+    sleep(secs(10)).await;
+    let content = Content::new(0);
+    for at in [0, 1] {
+        sim.ipfs.set_block_time(at, mins(1));
+    }
+    sim.ipfs.put(2, &content);
+    sim.pin(2, &content, options).await.unwrap();
+    sleep(secs(1)).await;
+
+    sim.crash(2).await;
+    sim.ipfs.wipe(2, false);
+    sim.replace_disk(2, Disk::default()).await;
+    sleep(mins(1)).await;
+    if is_removed {
+        sim.remove_peer(0, 2).await;
+    } else {
+        sim.start(2);
+    }
+
+    sleep(mins(1)).await;
+    for at in [0, 1] {
+        sim.crash(at).await;
+    }
+    sim.start(0);
+    sim.start(1);
+    sleep(mins(1)).await;
+    sim
+}
+
+#[test]
+fn only_a_pin_that_is_newer_than_a_lost_database_is_called_never_stored() {
+    for options in [on(&[0]), on(&[0, 2]), replicas(-1, -1)] {
+        for is_removed in [false, true] {
+            simulate(0, async {
+                let sim = lose_source_at_once(options.clone(), is_removed).await;
+                assert_ne!(sim.health(1).await.state, HealthState::Healthy);
+
+                let typo = Content::new(1);
+                sim.pin(0, &typo, on(&[0])).await.unwrap();
+                sleep(mins(5)).await;
+
+                for via in (0..3).filter(|via| sim.is_running(*via)) {
+                    let mut problems = sim.health(via).await.problems;
+                    problems.retain(|problem| problem.message.contains("never been stored"));
+                    assert_eq!(problems[0].examples, [typo.cid], "{options:?} {is_removed}");
+                }
+            });
+        }
     }
 }

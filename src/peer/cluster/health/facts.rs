@@ -1,5 +1,6 @@
 //! The facts about a cluster and its members, from which the summary is computed.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use cluster_types::go::time::{self, Time};
@@ -31,6 +32,8 @@ pub(super) struct Facts {
     pub(super) counts_untrusted: bool,
     /// The sharded pins whose shards are not known to contain their DAG.
     pub(super) broken_roots: Vec<Cid>,
+    /// The pending pins that a member may have stored before its database was lost.
+    pub(super) maybe_forgotten: HashSet<Cid>,
     pub(super) repair: RepairState,
     pub(super) n_moves: u64,
 }

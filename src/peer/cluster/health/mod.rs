@@ -23,7 +23,7 @@ mod sources;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -31,7 +31,7 @@ use std::time::Duration;
 use cluster_api::Result;
 use cluster_api::listing::Confirmations;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, HealthSummary, PeerId, PinAtRisk};
+use cluster_types::{Cid, HealthSummary, PeerId, PinAtRisk, Replica};
 use net::monitor::Monitor;
 use state::consensus::Consensus;
 use store::Storage;
@@ -269,12 +269,14 @@ impl Health {
             ids.push(self.peer);
         }
 
+        let members: Vec<Member> = ids.into_iter().map(member).collect();
         let facts = Facts {
             now: Time::now(),
             n_pins: self.consensus.pinset().len().map_err(internal_error)?,
             counts_age,
             counts,
-            members: ids.into_iter().map(member).collect(),
+            maybe_forgotten: self.maybe_forgotten(&members)?,
+            members,
             has_waited_for_pings: conditions.has_waited_for_pings,
             not_ready: self.readiness.check_startup().err(),
             never_synced: self.sync.require().err().map(|cause| cause.message),
@@ -286,6 +288,31 @@ impl Health {
         };
 
         Ok(assess(&facts, &|peers| conditions.could_spread(peers)))
+    }
+
+    /// Returns [`Facts::maybe_forgotten`]. Performs blocking I/O.
+    fn maybe_forgotten(&self, members: &[Member]) -> Result<HashSet<Cid>> {
+        let Some(lost_at) = self.placement.membership().database_lost_at() else {
+            return Ok(HashSet::new());
+        };
+
+        let pending: HashSet<Cid> = members
+            .iter()
+            .filter_map(|member| member.report.as_ref().ok())
+            .flat_map(|report| &report.unconfirmed)
+            .filter(|(pin, _)| pin.replica == Replica::Pending)
+            .map(|(pin, _)| pin.cid)
+            .collect();
+
+        let pinset = self.consensus.pinset();
+        let mut older = HashSet::new();
+        for cid in pending {
+            let pin = pinset.get(&cid).map_err(internal_error)?;
+            if pin.is_some_and(|pin| pin.timestamp.unix() <= lost_at) {
+                older.insert(cid);
+            }
+        }
+        Ok(older)
     }
 
     /// Returns the recent report of a member, or the reason why there is none.

@@ -77,8 +77,8 @@ pub(super) struct Replicas {
     pub(super) fetching: Affected,
     /// The pins whose first download has failed.
     pub(super) never_stored: Affected,
-    /// The pins for every peer that one peer has never had, that another may have lost, and whose
-    /// download has failed.
+    /// The pins that one peer has never had, that another may have lost, and whose download has
+    /// failed.
     pub(super) maybe_lost: Affected,
     /// The CIDs of `fetching` and `never_stored`, except those that a peer may once have had.
     pub(super) first_downloads: Vec<Cid>,
@@ -288,6 +288,8 @@ impl DefaultHolders {
 struct Exception<'a> {
     allocation: &'a Allocation,
     listed: Vec<(PeerId, Replica, bool)>,
+    /// Whether the pin is among [`Facts::maybe_forgotten`].
+    may_be_forgotten: bool,
 }
 
 impl Replicas {
@@ -323,7 +325,11 @@ impl Replicas {
 
     /// Judges one pin that members have listed as unconfirmed.
     fn record_exception(&mut self, cid: Cid, exception: &Exception<'_>, defaults: &DefaultHolders) {
-        let Exception { allocation, listed } = exception;
+        let Exception {
+            allocation,
+            listed,
+            may_be_forgotten,
+        } = exception;
         let mut holders = defaults.of(allocation);
         for (peer, holder) in &mut holders {
             if let Some((_, replica, has_failed)) =
@@ -334,7 +340,11 @@ impl Replicas {
             }
         }
 
-        let verdict = judge(allocation, &holders, defaults.has_silent_member);
+        let verdict = match judge(allocation, &holders, defaults.has_silent_member) {
+            Verdict::Fetching if *may_be_forgotten => Verdict::Unconfirmed,
+            Verdict::NeverStored if *may_be_forgotten => Verdict::MaybeLost,
+            verdict => verdict,
+        };
         let has_never_arrived = matches!(verdict, Verdict::Fetching | Verdict::NeverStored);
         if has_never_arrived && !may_have_had(&holders) {
             self.first_downloads.push(cid);
@@ -398,6 +408,7 @@ fn exceptions(facts: &Facts) -> BTreeMap<Cid, Exception<'_>> {
             let exception = exceptions.entry(pin.cid).or_insert_with(|| Exception {
                 allocation,
                 listed: Vec::new(),
+                may_be_forgotten: facts.maybe_forgotten.contains(&pin.cid),
             });
             exception
                 .listed

@@ -92,10 +92,9 @@ impl Oracle {
     }
 
     /// Truth: the loss of one database does not make stored content pass for content that has never
-    /// arrived. A removed member takes its knowledge with it.
+    /// arrived. Neither does the removal of a member.
     pub(super) fn check_denials(&mut self, sim: &Sim, via: usize, summary: &HealthSummary) {
-        let has_all_members = self.members.len() == sim.ids.len();
-        if self.memory.n_lost_databases > 1 || self.is_partitioned || !has_all_members {
+        if self.memory.n_lost_databases > 1 || self.is_partitioned {
             return;
         }
 
