@@ -512,8 +512,9 @@ impl Edit {
     /// Moves a file or directory. Go: boxo `mfs`, `Mv`.
     pub(crate) async fn rename(&self, from: &str, to: &str) -> Result<(), Error> {
         let (from_dir, from_name) = from.rsplit_once('/').unwrap_or(("", from));
-        let (mut to_dir, mut to_name) = to.rsplit_once('/').unwrap_or(("", to));
-        if to_name.is_empty() {
+        let (to_dir, mut to_name) = to.rsplit_once('/').unwrap_or(("", to));
+        let keeps_name = to_name.is_empty();
+        if keeps_name {
             to_name = from_name;
         }
 
@@ -523,18 +524,18 @@ impl Edit {
             .await?
             .ok_or(Error::NoSuchFile)?;
 
+        let mut to = format!("{to_dir}/{to_name}");
         if let Some(existing) = child(&self.source, target, to_name).await?
             && is_directory(&self.source, existing).await?
+            && !(keeps_name && names(&to) == names(from))
         {
-            to_dir = to;
-            to_name = from_name;
-            if child(&self.source, existing, to_name).await?.is_some() {
+            if child(&self.source, existing, from_name).await?.is_some() {
                 return Err(Error::message(HAS_ENTRY));
             }
+            to = format!("{to}/{from_name}");
         }
 
         let item = item(&self.source, moved).await?;
-        let to = format!("{}/{to_name}", to_dir.trim_end_matches('/'));
         if names(&to) == names(from) {
             return Ok(());
         }

@@ -405,3 +405,36 @@ async fn daemon_init_keeps_an_existing_configuration() {
             && config["ipfs_connector"]["ipfshttp"].is_null()
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_move_of_a_directory_loses_a_file() {
+    const PATHS: [&str; 8] = ["a", "a/", "a/x", "a/x/", "b", "b/", "b/x", "b/x/"];
+    let mut node = NodeProcess::new();
+    let client = node.start().await;
+    let hash_of = async |path: &str| {
+        let stat = call(&client, &format!("files/stat?arg={path}"), None).await;
+        stat.unwrap()[0]["Hash"].as_str().unwrap().to_owned()
+    };
+
+    let mut files = Vec::new();
+    for path in ["/tree/a/x/one", "/tree/b/x/two"] {
+        let write = format!("files/write?arg={path}&create=true&parents=true");
+        call(&client, &write, Some(path.into())).await.unwrap();
+        files.push(hash_of(path).await);
+    }
+
+    let pairs = PATHS.iter().flat_map(|from| PATHS.map(|to| (from, to)));
+    for (n, (from, to)) in pairs.enumerate() {
+        let copy = format!("files/cp?arg=/tree&arg=/{n}");
+        call(&client, &copy, None).await.unwrap();
+        let command = format!("files/mv?arg=/{n}/{from}&arg=/{n}/{to}");
+        call(&client, &command, None).await;
+
+        let root = hash_of(&format!("/{n}")).await;
+        let refs = format!("refs?recursive=true&arg={root}");
+        let left = call(&client, &refs, None).await.unwrap();
+        for file in &files {
+            assert!(left.iter().any(|line| line["Ref"] == *file), "{command}");
+        }
+    }
+}
