@@ -57,6 +57,8 @@ pub struct Claim {
     pub peers: Vec<PeerId>,
     /// For a token that shares the pin, when it first claimed it. Otherwise the pin's time applies.
     pub since: Option<Time>,
+    /// When the party last repeated its request through a peer that may have missed a removal.
+    pub renewed_at: Option<Time>,
     /// Whether the party is a guest, which is a token with the scope `own`. Claims that earlier
     /// releases have written do not say so.
     pub is_guest: bool,
@@ -76,6 +78,7 @@ impl Claim {
             supersedes: Vec::new(),
             peers: Vec::new(),
             since: None,
+            renewed_at: None,
             is_guest: false,
             has_uploaded: false,
             file_names: Vec::new(),

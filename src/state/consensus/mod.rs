@@ -71,7 +71,7 @@ pub struct Replacement {
 
 impl Replacement {
     /// Whether this edit must win over a concurrent removal of the pin. That is the case if it
-    /// makes a claim, or if it changes an expiry time at which another member may unpin.
+    /// makes or renews a claim, or changes an expiry time at which another member may unpin.
     pub fn survives_deletes(&self) -> bool {
         let before = &self.read.pin;
         let now = &self.pin;
@@ -83,7 +83,11 @@ impl Replacement {
         }
 
         let old_claims = before.claims();
-        let is_new = |claim: &Claim| old_claims.iter().all(|old| old.party != claim.party);
+        let is_new = |claim: &Claim| {
+            old_claims
+                .iter()
+                .all(|old| old.party != claim.party || old.renewed_at < claim.renewed_at)
+        };
         now.claims()
             .iter()
             .any(|claim| is_new(claim) && !claim.party.is_handover())

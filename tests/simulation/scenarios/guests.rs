@@ -382,3 +382,31 @@ fn replica_of_a_direct_pin_never_counts_for_its_recursive_version() {
         }
     });
 }
+
+#[test]
+fn repeated_request_wins_over_a_removal_that_its_peer_has_missed() {
+    for is_shared in [false, true] {
+        simulate(0, async {
+            let sim = Sim::started(3).await;
+            let content = Content::new(1);
+            sim.ipfs.put(0, &content);
+            if is_shared {
+                sim.pin(0, &content, on(&[1])).await.unwrap();
+            }
+            pin_as_guest(&sim, 0, &content, on(&[0])).await;
+            sleep(secs(30)).await;
+
+            sim.partition(&[0]);
+            sleep(mins(1)).await;
+            guest(&sim, 1).unpin(content.cid).await.unwrap();
+            pin_as_guest(&sim, 0, &content, on(&[0])).await;
+            sim.partition(&[]);
+            sleep(mins(5)).await;
+
+            for via in 0..3 {
+                let own = guest(&sim, via).allocation(content.cid).await;
+                assert!(own.is_ok(), "shared: {is_shared}, {own:?}");
+            }
+        });
+    }
+}

@@ -41,6 +41,8 @@ pub(super) struct Mark {
     peers: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    renewed: Option<i64>,
     /// Whether the claim is direct although the pin is recursive.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     direct: bool,
@@ -78,6 +80,7 @@ impl Mark {
             origins: origins.map(multiaddr_text).collect(),
             supersedes: claim.supersedes.clone(),
             direct: claim.is_direct(),
+            renewed: claim.renewed_at.map(Time::unix),
             files: claim.file_names.clone(),
             ..Self::default()
         }
@@ -141,6 +144,7 @@ impl Mark {
             supersedes: self.supersedes.clone(),
             peers: peers.flatten().collect(),
             since: self.since.map(time),
+            renewed_at: self.renewed.map(time),
             is_guest: self.guest,
             file_names: self.files.clone(),
             has_uploaded: self
@@ -188,6 +192,7 @@ pub(super) fn write(pin: &mut Pin, claims: &[Claim]) {
         let is_plain = is_alone
             && mark.supersedes.is_empty()
             && mark.since.is_none()
+            && mark.renewed.is_none()
             && mark.review.is_none()
             && !mark.guest;
         let value = if is_plain {

@@ -30,6 +30,9 @@ pub(super) struct Facts<'a> {
     pub(super) guests: &'a [Party],
     /// What is known about the shards of the existing pin.
     pub(super) shards: ShardState,
+    /// Whether a member that is out of reach may have removed the existing pin. A repeated request
+    /// must then be written, so that it wins over that removal.
+    pub(super) may_be_removed: bool,
     pub(super) default_factors: (i64, i64),
     pub(super) peername: &'a str,
     pub(super) now: Time,
@@ -96,7 +99,9 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
         (Change::ClaimPart(pin, upload), _) => part::claim(party, Pin::clone(pin), upload, facts),
         (Change::KeepPart(pin), existing) => Ok(part::keep(pin, existing)),
         (Change::Restore(pin), None) => Ok(restore_pin(pin, request.source, facts.now)),
-        (Change::Restore(pin), Some(existing)) => Ok(restore_claims(existing, pin, facts)),
+        (Change::Restore(pin), Some(existing)) => {
+            Ok(restore_claims(existing, pin, request.source, facts))
+        }
         (_, None) => Err(Error::not_found()),
         (Change::Edit(_), Some(existing)) if is_part(existing) => Err(Error::internal(format!(
             "{} is a part of a sharded pin",
@@ -172,7 +177,12 @@ fn restore_pin(earlier: &Pin, source: Source, now: Time) -> (Pin, Action) {
 }
 
 /// Adds to an existing pin those claims of its `earlier` version that it lacks.
-fn restore_claims(existing: &Pin, earlier: &Pin, facts: Facts<'_>) -> (Pin, Action) {
+fn restore_claims(
+    existing: &Pin,
+    earlier: &Pin,
+    source: Source,
+    facts: Facts<'_>,
+) -> (Pin, Action) {
     let mut claims = facts.claims();
     let mut missing = earlier.claims();
     for claim in &mut claims {
@@ -197,7 +207,12 @@ fn restore_claims(existing: &Pin, earlier: &Pin, facts: Facts<'_>) -> (Pin, Acti
         let is_present = |other: &Claim| other.party.is_equivalent(&claim.party);
         !claim.party.is_handover() && !claims.iter().any(is_present)
     });
-    with_claims(existing.clone(), [claims, missing].concat(), facts)
+
+    let mut pin = existing.clone();
+    if facts.may_be_removed && source == Source::Upload {
+        pin.timestamp = facts.now;
+    }
+    with_claims(pin, [claims, missing].concat(), facts)
 }
 
 /// Returns the claims that an existing pin has after a change that affects nothing but its claims.

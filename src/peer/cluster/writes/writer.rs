@@ -309,6 +309,7 @@ impl PinWriter {
         let facts = Facts {
             shards,
             existing,
+            may_be_removed: existing.is_some() && self.may_miss_writes(cid),
             guests: &self.guests_of(request, existing),
             updated: updated.as_ref(),
             default_factors: (
@@ -322,6 +323,15 @@ impl PinWriter {
         let (pin, action) = decide(request, facts)?;
         request.check_round_trip()?;
         Ok((read, pin, action))
+    }
+
+    /// Returns whether a CRDT member may have written a pin without this peer's knowledge.
+    fn may_miss_writes(&self, cid: &Cid) -> bool {
+        let membership = self.placement.membership();
+        let is_away =
+            |peer: &PeerId| self.consensus.is_trusted(peer) && !membership.is_online(peer);
+
+        membership.members().iter().any(is_away) && self.consensus.version_of(cid).is_some()
     }
 
     /// Returns the tokens with the scope `own` that have a claim on a pin, because the claims that
