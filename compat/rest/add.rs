@@ -13,7 +13,7 @@ use cluster_types::go::quote::quote;
 use cluster_types::{AddParams, ImportEvent, PinOptions};
 use futures::{Stream, StreamExt, stream};
 use http::header::{
-    CACHE_CONTROL, CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, TRAILER,
+    CACHE_CONTROL, CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, TRAILER, USER_AGENT,
 };
 use http::request::Parts;
 use http::{Response as HttpResponse, StatusCode};
@@ -75,7 +75,13 @@ pub(super) async fn add(call: Call) -> Answer {
 
 /// Starts a streamed response, unless an early error needs a status of its own.
 async fn start_stream(head: &Parts, outputs: Items<ImportEvent>) -> Answer {
-    let reads_errors = prefers(&head.headers, STREAM_END);
+    // Go's client reads the trailer, and would print an error line as an added file.
+    let agent = head.headers.get(USER_AGENT);
+    let is_go_client = agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Go-http-client/"));
+    let relay = head.extensions.get::<Relay>();
+    let hides_errors = relay.is_some_and(|relay| relay.hides_errors);
+
+    let reads_errors = prefers(&head.headers, STREAM_END) || is_go_client && !hides_errors;
     let mut lines = lines::of_events(outputs, reads_errors);
 
     if head.headers.contains_key(EXPECT) {
@@ -86,8 +92,6 @@ async fn start_stream(head: &Parts, outputs: Items<ImportEvent>) -> Answer {
 
     // A client error that occurs before the first result gets a normal error response. So does any
     // other error, if a reverse proxy would drop the trailer.
-    let relay = head.extensions.get::<Relay>();
-    let hides_errors = relay.is_some_and(|relay| relay.hides_errors);
     match lines.next().await {
         Some(Line::Failure { error, .. })
             if hides_errors || error.kind == ErrorKind::BadRequest =>
