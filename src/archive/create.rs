@@ -16,6 +16,7 @@ use crate::load::{Purpose, doomed_packs, load};
 use crate::lock::{Access, Context, Lock};
 use crate::manifest::{self, COPIES, MAX_MEMORY_BYTES, Manifest, Notes, Run};
 use crate::scratch::Scratch;
+use crate::settings;
 use crate::source::{Source, record};
 use crate::storage::{Archive, CAR};
 use crate::table::Table;
@@ -159,6 +160,11 @@ async fn run(
         ));
     }
 
+    let earlier = lines
+        .header(archive, place.parent.as_ref().unwrap_or(&newest))
+        .await?;
+    let earlier_settings = earlier.and_then(|header| header.settings);
+
     let never_stored: HashSet<Cid> = state
         .iter()
         .flat_map(|state| &state.never_stored)
@@ -211,6 +217,7 @@ async fn run(
     header.recorded = recorded;
     header.includes = place.includes;
     header.settings = state.map(|state| state.settings);
+    settings::inherit_privacy(&mut header.settings, earlier_settings.as_ref());
     let text = Manifest::encode(header, run.clone(), &pins)?;
     commit(archive, lock, &catalog, &run.id, &text).await?;
 

@@ -35,6 +35,22 @@ pub(crate) fn check_privacy(
     )))
 }
 
+/// Marks a run as private if the `earlier` one was. It can have content from that run, which its
+/// own cluster has never stored or published.
+pub(crate) fn inherit_privacy(
+    own: &mut Option<ClusterSettings>,
+    earlier: Option<&ClusterSettings>,
+) {
+    if earlier.and_then(|settings| settings.private) != Some(true) {
+        return;
+    }
+
+    let is_unknown = own.is_none();
+    let own = own.get_or_insert_default();
+    own.partial |= is_unknown;
+    own.private = Some(true);
+}
+
 /// Returns the names that only the old cluster had, by their kind.
 pub(crate) fn lacking(
     old: Option<ClusterSettings>,

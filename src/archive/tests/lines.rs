@@ -351,8 +351,11 @@ async fn private_content_needs_a_private_cluster_and_what_is_lacking_is_listed()
         settings.tokens = tokens.iter().map(|name| (*name).to_owned()).collect();
     };
     let (world, _) = archived().await;
-    set(&world, Some(true), &["ci", "web"]);
-    world.create().await.unwrap();
+    // A later run through a public peer has the same content.
+    for private in [true, false] {
+        set(&world, Some(private), &["ci", "web"]);
+        world.create().await.unwrap();
+    }
     let new = world.successor();
     for private in [Some(false), None] {
         set(&new, private, &[]);

@@ -257,6 +257,20 @@ async fn kills_lose_nothing_while_blocks_are_deleted() {
 }
 
 #[test]
+fn unannounced_mfs_is_not_published_without_consent() {
+    let Some(lab) = Lab::new("ed25519") else {
+        return;
+    };
+    lab.ipfs(&["config", "Provide.Strategy", "pinned"]);
+
+    let (code, printed) = lab.adopt(&[]);
+
+    assert_ne!(code, Some(0));
+    assert!(printed.contains("does not announce its MFS"), "{printed}");
+    assert!(!lab.peer.path().join("service.json").exists());
+}
+
+#[test]
 fn existing_peer_is_switched_and_damage_is_reported_and_kept() {
     let Some(lab) = Lab::new("ed25519") else {
         return;

@@ -18,7 +18,7 @@ use crate::daemon::{ADOPTED_PINS, offline};
 /// Number of threads that write pins, whose writes then share one sync.
 const N_WRITERS: usize = 64;
 
-fn is_empty_directory(cid: &Cid) -> bool {
+pub(super) fn is_empty_directory(cid: &Cid) -> bool {
     ipld::hash::verify(cid, ::node::EMPTY_DIRECTORY).is_ok()
 }
 

@@ -1,7 +1,9 @@
 //! Switches the peer's configuration to the embedded node, with Kubo's settings and denylists.
 
 use ::node::swarm_key;
-use cluster_compat::config::{Config, display_source, read_text, with_value, write_private};
+use cluster_compat::config::{
+    Config, ProvideStrategy, display_source, read_text, with_value, write_private,
+};
 use cluster_compat::go::size;
 use cluster_compat::http::cors::NO_ORIGIN;
 use serde_json::json;
@@ -9,6 +11,7 @@ use serde_json::json;
 use super::super::Context;
 use super::super::storage::LIMIT_VARIABLE;
 use super::repository::Repository;
+use super::roots::is_empty_directory;
 use super::translate::{Adopter, Translation, embedded, network, translate};
 use super::{Leftovers, OPERATION, denylists};
 use crate::cli::exit::{Failure, failed};
@@ -53,8 +56,25 @@ pub(super) fn plan(
     let mut plan = translate(&kubo.config, peer);
     if is_private {
         plan.changes.push((network("private"), json!(true)));
+    } else if (is_new || config.ipfsproxy.is_kubo_mode()) && has_unannounced_mfs(kubo, &plan) {
+        let loss = "Provide.Strategy: Kubo does not announce its MFS, but the cluster pins it for \
+            replication, so it is announced like any pin";
+        plan.lost_restrictions.push(loss.to_owned());
     }
     Ok(plan)
+}
+
+/// Returns whether Kubo has files in its MFS, and announces only its pins.
+fn has_unannounced_mfs(kubo: &Repository, plan: &Translation) -> bool {
+    let has_files = kubo
+        .data
+        .mfs_root
+        .is_some_and(|root| !is_empty_directory(&root));
+    let mut changes = plan.changes.iter();
+    let change = changes.find(|(key, _)| *key == embedded("provide_strategy"));
+    let strategy = change.and_then(|(_, text)| text.as_str()?.parse::<ProvideStrategy>().ok());
+
+    has_files && strategy.is_some_and(|strategy| !strategy.has_all && !strategy.has_files)
 }
 
 /// Edits the configuration as planned. It also raises a storage limit that is too low for the
