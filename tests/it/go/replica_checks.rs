@@ -129,6 +129,10 @@ async fn drain_keeps_each_copy_whose_replica_on_a_go_peer_is_damaged() {
     let checked = eventually("all replicas are checked", has_checked_all).await;
     checked.unwrap_or_else(|missing| panic!("{missing}\n{}", members.logs()));
 
-    assert!(is_kept(&roots[0]).await);
-    assert!(is_kept(&roots[1]).await);
+    let safe_to_stop = format!("/peers/{}/safe-to-stop", members.ids[0]);
+    let at_risk = peer.rest("GET", &safe_to_stop).await.text();
+    for root in &roots[..2] {
+        assert!(is_kept(root).await);
+        assert!(at_risk.contains(root), "{at_risk}");
+    }
 }

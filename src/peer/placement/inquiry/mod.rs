@@ -58,11 +58,20 @@ impl Inquiry {
             .map(|(peer, evidence)| (*peer, evidence.about(&question.pin)))
             .collect();
 
+        // A question about a stop reads nothing, but must not contradict an earlier read.
+        let is_incomplete = |peer: &PeerId| {
+            question.intent == Intent::Stop
+                && context
+                    .remote_checks
+                    .has_missed_block(*peer, question.pin.cid)
+        };
+
         // The view assumes that a peer is trusted until it has heard of it, which is safe only for
         // a leaving peer.
         let staying = question.staying.iter().map(|peer| Witness {
             is_trusted: context.is_trusted(peer),
             ..match evidence.get(peer) {
+                Some(_) if is_incomplete(peer) => view.witness(peer, Possession::Blocks),
                 Some(evidence) => view.witness_of(peer, evidence),
                 None => view.witness(peer, Possession::Nothing),
             }

@@ -154,6 +154,20 @@ impl RemoteChecks {
         self.result_of_read(peer, cid) == Some(Ok(()))
     }
 
+    /// Returns whether the last read of a peer's replica has missed a block. That outlasts the
+    /// result, so that it also holds until the next read.
+    pub(super) fn has_missed_block(&self, peer: PeerId, cid: Cid) -> bool {
+        let outcomes = self.outcomes.lock();
+        let Some(outcome) = outcomes.get(&(peer, cid, Direction::Read)) else {
+            return false;
+        };
+
+        outcome.borrow().as_ref().is_some_and(|ended| {
+            matches!(ended.result, Err(Fault::NotServed(_)))
+                && ended.expires_at.elapsed() < KEEP_FOR
+        })
+    }
+
     /// Withdraws a peer's confirmation of a replica that was found damaged without its knowledge.
     pub(super) fn correct(&self, peer: PeerId, cid: Cid, evidence: &mut Evidence) {
         if evidence.replica == Replica::Confirmed
