@@ -21,6 +21,8 @@ export const MAX_FILES = 20000;
 /** The storage key of the chosen CID version. */
 const CID_VERSION_KEY = 'ipfs-cluster cid-version';
 
+const READING = 'Reading the files…';
+
 const STOPPED = 'Stopped; it is not pinned.';
 
 const ONLY_HIDDEN = 'Nothing was uploaded, because the folder has only hidden files.';
@@ -263,6 +265,25 @@ export function chosen(files, includesHidden) {
  * @returns {Promise<Selection>}
  */
 export async function dropped(transfer, includesHidden) {
+  // Reading a large folder takes long. The result of an earlier upload must not pass for this one's.
+  const reading = new AbortController();
+  window.addEventListener('beforeunload', (event) => ask(event), { signal: reading.signal });
+  if (!isRunning) show({ text: READING });
+
+  try {
+    return await readDropped(transfer, includesHidden);
+  } finally {
+    reading.abort();
+    if (uploads.text === READING) show({ text: '' });
+  }
+}
+
+/**
+ * @param {DataTransfer} transfer
+ * @param {boolean} includesHidden
+ * @returns {Promise<Selection>}
+ */
+async function readDropped(transfer, includesHidden) {
   /** @type {Item[]} */
   const items = [];
   /** @type {string[]} */

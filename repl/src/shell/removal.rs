@@ -91,6 +91,10 @@ pub(crate) async fn check_selection(
         )));
     }
 
+    for stage in stages {
+        check_habits(stage).map_err(CommandError::Usage)?;
+    }
+
     let searches = Search::all(run, stages).map_err(CommandError::Usage)?;
     if searches.is_empty() || cids.is_empty() {
         return Ok(());
@@ -109,6 +113,29 @@ pub(crate) async fn check_selection(
         }
     }
     Ok(())
+}
+
+/// Fails for a stage that selects something else than the Unix program of the same name.
+fn check_habits(stage: &[Word]) -> Result<(), String> {
+    const GREP_OPERATORS: [&str; 5] = [r"\|", r"\(", r"\{", r"\+", r"\?"];
+
+    let words: Vec<String> = stage.iter().map(Word::to_string).collect();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let advice = match words[..] {
+        ["tail", .., n] if n.starts_with('+') => "keeps the last rows, and does not skip the first",
+        ["head", "-n", n] if n.starts_with('-') => {
+            "keeps the first rows, and does not skip the last"
+        }
+        ["grep", "-v", text] if GREP_OPERATORS.iter().any(|sign| text.contains(sign)) => {
+            "works like grep -E: write a|b for a choice, and [|] for the character itself"
+        }
+        _ => return Ok(()),
+    };
+
+    Err(format!(
+        "nothing was removed, because \"{}\" {advice}",
+        words.join(" ")
+    ))
 }
 
 /// Fails if only some of the files that share a pin match. A pin that matches by a name of its own

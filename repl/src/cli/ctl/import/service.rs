@@ -49,6 +49,16 @@ struct PinStatus {
     created: Option<String>,
     pin: Pin,
     delegates: Option<Vec<String>>,
+    #[serde(default)]
+    info: Value,
+}
+
+impl PinStatus {
+    /// Returns whether the service has given up without the content. A cluster also says `failed`
+    /// while a peer is offline, although it has replicas.
+    fn was_never_stored(&self) -> bool {
+        self.status == "failed" && self.info["source"] != "IPFS cluster API"
+    }
 }
 
 #[derive(Deserialize)]
@@ -376,9 +386,9 @@ impl Pager<'_, '_, '_> {
 
     /// Lists, skips or rejects the pin of a request, unless an earlier page had that request.
     fn add(&mut self, request: PinStatus) -> Result<(), String> {
+        let was_never_stored = request.was_never_stored();
         let PinStatus {
             requestid,
-            status,
             pin,
             delegates,
             ..
@@ -394,7 +404,7 @@ impl Pager<'_, '_, '_> {
 
         let name = pin.name.unwrap_or_default();
         let cid = match parse_cid(&text) {
-            Ok(cid) if status == "failed" => {
+            Ok(cid) if was_never_stored => {
                 let entry = Entry {
                     cid,
                     name,
@@ -404,7 +414,7 @@ impl Pager<'_, '_, '_> {
                 return Ok(());
             }
             Ok(cid) => cid,
-            Err(_) if status == "failed" => {
+            Err(_) if was_never_stored => {
                 self.progress.note(&format!(
                     "Skipping request {requestid}, which has no CID: {FAILED}"
                 ));

@@ -359,6 +359,22 @@ async fn failed_requests_are_skipped_after_a_retry_of_status_522() {
     assert_eq!(ctl(&host, &["pin", "import", &url]).await, (0, expected));
 }
 
+#[tokio::test]
+async fn failed_pin_of_a_cluster_is_imported() {
+    let request = json!({
+        "status": "failed",
+        "pin": {"cid": cid(0).to_string()},
+        "info": {"source": "IPFS cluster API"},
+    });
+    let page = json!({"count": 1, "results": [request]});
+    let url = source(move |_, _| ("200 OK", page.to_string())).await;
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+
+    assert_eq!(ctl(&host, &["pin", "import", &url]).await.0, 0);
+    assert_eq!(cluster.pins().len(), 1);
+}
+
 #[test]
 fn typed_host_is_the_first_origin() {
     let address = |host: &str| format!("/ip4/{host}/tcp/4001/p2p/{PEER}");

@@ -3,7 +3,8 @@
 //! Their syntax is that of `.gitignore`. As in restic and rsync, a pattern with a slash in the
 //! middle matches at any depth, and a local path is a pattern too.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
 
@@ -73,6 +74,9 @@ impl Rule {
         if glob.is_empty() {
             return Err("it names no file");
         }
+        if glob.starts_with("~/") {
+            return Err("the shell has not expanded ~; write $HOME instead");
+        }
 
         let relative = glob.strip_prefix("./");
         let anchored = relative.or_else(|| glob.strip_prefix('/'));
@@ -123,6 +127,26 @@ impl Rule {
         directory
             .is_ok_and(|real| pattern.matches_with(&real.join(name).to_string_lossy(), MATCHING))
     }
+}
+
+/// Fails if the shell has probably expanded a pattern. All its matches but the first have then
+/// become arguments, inside the directory that is added. Performs blocking I/O.
+pub(super) fn refuse_expansion(patterns: &[String], arguments: &[&Path]) -> Result<(), String> {
+    let Some(pattern) = patterns.iter().find(|text| Path::new(text).exists()) else {
+        return Ok(());
+    };
+
+    let absolute = arguments.iter().flat_map(std::path::absolute);
+    let paths: BTreeSet<PathBuf> = absolute.map(|path| clean(&path)).collect();
+    for path in &paths {
+        if path.ancestors().skip(1).any(|above| paths.contains(above)) {
+            return Err(format!(
+                "the argument {path:?} is inside another, so the shell has probably expanded \
+                 --exclude to {pattern:?} and more; put the pattern in quotes"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Resolves the directories before the first wildcard, because a pattern and an argument may reach
@@ -209,6 +233,16 @@ mod tests {
     }
 
     #[test]
+    fn pattern_that_the_shell_has_expanded_is_refused() {
+        let first = tempfile::NamedTempFile::new().unwrap();
+        let directory = first.path().parent().unwrap();
+        let patterns = [first.path().display().to_string()];
+
+        assert!(refuse_expansion(&patterns, &[directory]).is_ok());
+        assert!(refuse_expansion(&patterns, &[&directory.join("b.key"), directory]).is_err());
+    }
+
+    #[test]
     fn malformed_patterns_are_refused() {
         for pattern in [
             "",
@@ -222,6 +256,7 @@ mod tests {
             "*.pem,*.key",
             "*.pem *.key",
             "a|b",
+            "~/site/secret",
             "*.pem\r",
             "a\nb",
             "*.pem ",

@@ -21,7 +21,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
-use super::exclude::Excludes;
+use super::exclude::{Excludes, refuse_expansion};
 use super::local_file::LocalFile;
 use super::name_clash::{self, NamedOrigin};
 use super::tally::Tally;
@@ -162,6 +162,8 @@ impl Files {
         let is_one_directory =
             matches!(&self.pending[..], [Source::Local { path, .. }] if path.is_dir());
         self.excludes = Excludes::parse(patterns, is_one_directory)?;
+        let paths: Vec<&Path> = self.local_roots().map(|(path, _)| path).collect();
+        refuse_expansion(patterns, &paths)?;
         self.tally.lock().unmatched = patterns.iter().cloned().collect();
 
         for (path, name) in self.local_roots() {

@@ -274,6 +274,16 @@ async fn publish_files(
     query: &Query,
     params: &AddParams,
 ) -> Result<(NameVersion, Option<String>), Failure> {
+    if let [_, second, ..] = request.args
+        && request.flags.string("format") == "car"
+    {
+        let refusal = format!(
+            "a version has one CAR file, so {second:?} would be left out; upload all with \"add \
+             --format car\", and publish the root with --cid"
+        );
+        return Err(Failure::new("", refusal));
+    }
+
     let mut files = sources(request, params).await?;
     files
         .check_names()
