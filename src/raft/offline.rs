@@ -34,7 +34,29 @@ pub struct RaftDirectory {
     pub n_backups: usize,
 }
 
+/// A directory has the states of both implementations, and only the operator knows the right one.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "a Go peer has started in {} beside this peer's own state. To keep the own state, delete \
+     raft.db and snapshots there, and to keep the Go peer's, move data.mdb away",
+    .0.display()
+)]
+pub struct TwoStates(PathBuf);
+
 impl RaftDirectory {
+    /// Must precede each use of a Go peer's files in this directory. Performs blocking I/O.
+    pub fn require_only_go_state(&self) -> Result<(), TwoStates> {
+        // An interrupted takeover leaves a database too, but one that has never had a leader.
+        let has_run = store::exists(&self.path)
+            && Self::open(&self.path, self.map_size_bytes)
+                .and_then(|db| kv::read(&db, schema::cluster_id))
+                .is_ok_and(|id| id.is_some());
+        if has_run {
+            return Err(TwoStates(self.path.clone()));
+        }
+        Ok(())
+    }
+
     fn failed(&self) -> impl Fn(std::io::Error) -> Error {
         move |cause| message(format!("{}: {cause}", self.path.display()))
     }

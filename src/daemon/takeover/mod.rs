@@ -35,6 +35,8 @@ pub(crate) enum Error {
     Compacted,
     #[error(transparent)]
     Store(#[from] store::Error),
+    #[error(transparent)]
+    TwoStates(#[from] raft::offline::TwoStates),
     #[error("{0}")]
     Other(String),
 }
@@ -371,6 +373,7 @@ pub(crate) type GoPins = Box<dyn Iterator<Item = Result<Pin, gostore::Error>>>;
 pub(crate) fn pending_pins(config: &Config) -> Result<Option<GoPins>, Error> {
     let path = data::path(config);
     if config.consensus() == Some(Consensus::Raft) && backups::is_go_state(&path) {
+        offline::raft_folder(config).require_only_go_state()?;
         let (_, pins) = gostore::raft::read(&path, &scratch(config))?;
         return Ok(Some(Box::new(pins)));
     }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use cluster_types::PeerId;
 use store::{KvRead, Table, backups, kv};
 
-use super::super::offline::RaftDirectory;
+use super::super::offline::{RaftDirectory, TwoStates};
 use super::super::schema;
 use super::decision::{OwnLog, State};
 use super::member_file::MemberRecord;
@@ -181,12 +181,8 @@ fn examine_database(
 /// Why the Raft log of a Go peer cannot be taken over.
 #[derive(Debug, thiserror::Error)]
 enum GoLogError {
-    #[error(
-        "a Go peer has started in {} beside this peer's own state. To keep the own state, delete \
-         raft.db and snapshots there, and to keep the Go peer's, move data.mdb away",
-        directory.display()
-    )]
-    BesideOwnState { directory: PathBuf },
+    #[error(transparent)]
+    TwoStates(#[from] TwoStates),
     #[error(
         "{0}. Nothing was changed. If a majority of the members have intact logs, start them with \
          ipfs-cluster-rs, and this peer joins them at its next start. Otherwise restore its \
@@ -198,16 +194,7 @@ enum GoLogError {
 /// Reads all of a Go peer's state, so that a peer offers only a log from which it can found a
 /// cluster.
 fn examine_go_log(directory: &RaftDirectory, scratch: &Path) -> Result<GoLog, GoLogError> {
-    // An interrupted takeover leaves a database too, but one that has never had a leader.
-    let has_run = store::exists(&directory.path)
-        && RaftDirectory::open(&directory.path, directory.map_size_bytes)
-            .and_then(|db| kv::read(&db, schema::cluster_id))
-            .is_ok_and(|id| id.is_some());
-    if has_run {
-        return Err(GoLogError::BesideOwnState {
-            directory: directory.path.clone(),
-        });
-    }
+    directory.require_only_go_state()?;
 
     let (position, mut pins) = gostore::raft::read(&directory.path, scratch)?;
     let n_pins = pins.try_fold(0, |n_pins, pin| pin.map(|_| n_pins + 1))?;

@@ -41,6 +41,23 @@ async fn go_raft_directory_is_rejected_and_left_intact() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn export_refuses_a_directory_in_which_go_has_started_later() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = Peer::init_raft(&daemon, SECRET, |_| {});
+    peer.start().await;
+    let pinned = peer.rest("POST", &format!("/pins/{}", cid(1))).await;
+    assert_eq!(pinned.status, 200);
+    assert!(peer.stop().await.success());
+    std::fs::write(peer.path("raft/raft.db"), b"bolt").unwrap();
+
+    let exported = peer.service(&["state", "export"]);
+
+    let error = String::from_utf8_lossy(&exported.stderr);
+    assert!(!exported.status.success());
+    assert!(error.contains("beside this peer's own state"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn directory_of_another_member_is_rejected() {
     let mut three = start_three().await;
     assert_eq!(
