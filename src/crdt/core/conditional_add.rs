@@ -25,7 +25,7 @@ use wire::pin_pb::may_have_marks;
 
 use super::adds::{self, AddRef, best, live};
 use super::claims::{self, Merged};
-use super::{Effects, Error, Row, State};
+use super::{Effects, Error, Row, State, later_pins};
 
 /// Key prefix in [`Table::Meta`] that flags the pins for which a repair or an edit may conflict
 /// with a concurrent write or delete.
@@ -144,6 +144,11 @@ impl State {
             },
         };
 
+        // A conditional add would lose against the higher plain one again.
+        if !is_hidden && let Some(value) = later_pins::hidden_among(&adds) {
+            return self.write_one(Element { key, id: "", value }, view, effects);
+        }
+
         let corrected = if claims::are_involved(&adds) {
             Merged::of(&adds).correct(add.value)
         } else {
@@ -161,8 +166,17 @@ impl State {
         }
 
         let id = &name_after(&add, 0);
+        self.write_one(Element { key, id, value }, view, effects)
+    }
+
+    fn write_one(
+        &mut self,
+        element: Element<'_>,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
         let delta = Delta {
-            elements: vec![Element { key, id, value }],
+            elements: vec![element],
             ..Delta::default()
         };
         self.make_node(delta, view, effects)

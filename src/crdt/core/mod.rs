@@ -35,6 +35,7 @@ mod error;
 mod goldens;
 mod heads;
 pub mod keys;
+mod later_pins;
 pub mod prune;
 mod reconcile;
 mod repair;

@@ -122,7 +122,9 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
 
     // A key with an unresolved conflict keeps all its versions.
     let verdict = conditional_add::evaluate_adds(&live, |id| adds::is_dead(&key, id, view))?;
-    if verdict != conditional_add::Verdict::Valid {
+    let is_open = conditional_add::is_unsettled(&key, view)?
+        && super::later_pins::hidden_among(&live).is_some();
+    if is_open || verdict != conditional_add::Verdict::Valid {
         return Ok(None);
     }
     let hides_claims = |winner: &AddRef<'_>| Merged::of(&live).correct(winner.value).is_some();

@@ -18,7 +18,7 @@ use wire::pin_pb::may_have_marks;
 
 use super::{
     Change, Effects, Error, Row, adds, causal_context, checkpoint, conditional_add, keys,
-    tombstone_of,
+    later_pins, tombstone_of,
 };
 
 /// Merges the writes and deletes of the DAG node with multihash `node`. `view` shows the state
@@ -280,7 +280,14 @@ fn merge_elements(
             conditional_add::on_element(&key, element, wins, view, effects)?;
             let may_hide_claims = stored
                 .is_some_and(|row| may_have_marks(row.value) || may_have_marks(element.value));
-            if may_hide_claims {
+            let hides_later_pin = stored.is_some_and(|row| {
+                if wins {
+                    later_pins::is_hidden(row.value, element.value)
+                } else {
+                    later_pins::is_hidden(element.value, row.value)
+                }
+            });
+            if may_hide_claims || hides_later_pin {
                 conditional_add::flag_conflict(&key, effects);
             }
         }

@@ -550,7 +550,8 @@ fn join(
         conditional_add::on_joined(key, is_conditional, is_valid, view, effects)?;
     }
 
-    if live.len() > 1 && super::claims::are_involved(&live) {
+    let hides_later_pin = super::later_pins::hidden_among(&live).is_some();
+    if hides_later_pin || live.len() > 1 && super::claims::are_involved(&live) {
         conditional_add::flag_conflict(key, effects);
     }
 

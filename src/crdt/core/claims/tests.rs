@@ -172,3 +172,32 @@ fn each_party_ends_with_its_own_last_write_after_random_partitions() {
         }
     }
 }
+
+#[test]
+fn later_pin_is_not_hidden_by_an_expiring_or_direct_one() {
+    let at = |seconds| Pin {
+        timestamp: Time::from_unix(seconds, 0),
+        ..Pin::new(consensus_suite::cid(1))
+    };
+    let mut expiring = at(10);
+    expiring.options.expire_at = Time::from_unix(1000, 0);
+    let direct = Pin {
+        max_depth: 0,
+        ..at(10)
+    };
+
+    for weak in [expiring, direct].map(|pin| pin_pb::encode(&pin)) {
+        for (seconds, is_later) in [(20, true), (5, false)] {
+            let strong = pin_pb::encode(&at(seconds));
+            let mut replicas = [Replica::new(), Replica::new()];
+            for (side, key, value) in [(0, "/OTHER", &weak), (0, KEY, &weak), (1, KEY, &strong)] {
+                replicas[side].feed(Event::Put { key, value });
+            }
+
+            heal(&mut replicas);
+
+            let expected = if is_later { &strong } else { &weak };
+            assert_eq!(value_of(&replicas[0]).as_ref(), Some(expected));
+        }
+    }
+}

@@ -124,7 +124,11 @@ pub(super) fn claim(
         let replaces_shards = existing.is_some_and(|existing| existing.pin_type == PinType::Meta);
         let has_others = claims.len() > 1;
         pin.set_claims(claims);
-        pin.timestamp = facts.now;
+        pin.timestamp = match existing {
+            // The CRDT would take an expiring pin with an earlier time for a concurrent one.
+            Some(existing) if !pin.options.expire_at.is_zero() => facts.now.max(existing.timestamp),
+            _ => facts.now,
+        };
         budget::check(party, &before, &pin)?;
 
         if replaces_shards && has_others && pin.pin_type == PinType::Data {
