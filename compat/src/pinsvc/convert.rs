@@ -10,12 +10,10 @@ use super::types::{Filters, Pin, PinStatus, Status};
 /// Returns the status of a pin. Clients delete failed pins, so any doubt counts as an unfinished
 /// pin.
 pub(super) fn status_of(count: &ReplicaCount) -> Status {
-    let awaits_offline_peer =
-        count.has(Threshold::One) && count.has_status(TrackerStatus::CLUSTER_ERROR);
     let all_have_started =
         count.has_status(TrackerStatus::PINNING) && !count.has_status(TrackerStatus::PIN_QUEUED);
-    let is_partly_pinned = count.has_status(TrackerStatus::PINNED)
-        || (awaits_offline_peer && !count.has_status(TrackerStatus::PIN_ERROR));
+    let may_be_stored =
+        count.has_status(TrackerStatus::PINNED) || count.has_status(TrackerStatus::CLUSTER_ERROR);
 
     if count.has(Threshold::Minimum) {
         Status::PINNED
@@ -23,7 +21,7 @@ pub(super) fn status_of(count: &ReplicaCount) -> Status {
         Status::PINNING
     } else if count.n_trying() > 0 || count.is_undecided() {
         Status::QUEUED
-    } else if is_partly_pinned {
+    } else if may_be_stored {
         Status::PINNING
     } else {
         Status::FAILED
@@ -173,6 +171,11 @@ mod tests {
             ([S::PINNED, S::PIN_QUEUED, S::PIN_ERROR], Status::QUEUED),
             (
                 [S::PINNED, S::CLUSTER_ERROR, S::CLUSTER_ERROR],
+                Status::PINNING,
+            ),
+            ([S::CLUSTER_ERROR; 3], Status::PINNING),
+            (
+                [S::CLUSTER_ERROR, S::PIN_ERROR, S::PIN_ERROR],
                 Status::PINNING,
             ),
             ([S::PINNED, S::PIN_ERROR, S::PIN_ERROR], Status::FAILED),
