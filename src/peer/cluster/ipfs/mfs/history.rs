@@ -17,8 +17,6 @@ pub(super) struct History {
     complete: Option<String>,
     /// Fingerprints of the recent roots, the current one last. An empty MFS is 0.
     seen: Vec<u32>,
-    /// Whether a client may have written to MFS since the root was last read.
-    pub(super) has_writes: bool,
 }
 
 fn fingerprint(root: Option<Cid>) -> u32 {
@@ -37,15 +35,14 @@ impl History {
 
     /// Returns whether a root that no reported write explains may be older than the pinned ones.
     /// That is the case if MFS has become empty, has returned to an earlier root, or has changed
-    /// while it `was_unwatched`.
+    /// while it `was_unwatched`. A write before a crash looks the same as an older disk image.
     pub(super) fn may_be_rollback(&self, root: Option<Cid>, was_unwatched: bool) -> bool {
         if self.is_current(root) || self.pinned.is_empty() {
             return false;
         }
 
         let was_seen = self.seen.contains(&fingerprint(root));
-        let is_unexplained = was_unwatched && !self.has_writes;
-        root.is_none() || was_seen || is_unexplained
+        root.is_none() || was_seen || was_unwatched
     }
 
     pub(super) fn observe(&mut self, root: Option<Cid>) {
@@ -94,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn root_is_newer_only_if_it_is_new_and_the_daemon_was_watched_or_written_to() {
+    fn root_is_newer_only_if_it_is_new_and_the_daemon_was_watched() {
         let root = |n: u8| Some(wire::crdt_pb::node_cid(&[n]));
         let mut history = History::default();
         for n in [1, 2] {
@@ -116,7 +113,5 @@ mod tests {
                 "{found:?} {was_unwatched}"
             );
         }
-        history.has_writes = true;
-        assert!(!history.may_be_rollback(root(3), true) && history.may_be_rollback(None, true));
     }
 }

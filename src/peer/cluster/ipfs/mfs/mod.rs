@@ -8,8 +8,8 @@
 mod directories;
 mod history;
 mod links;
+mod restore;
 
-use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +19,7 @@ use base::task::Tasks;
 use cluster_api::{Error, ErrorKind, MfsWrite, Result};
 use cluster_config as config;
 use cluster_types::backoff::Policy;
-use cluster_types::{CLAIM_PREFIX, Cid, Claim, Party, PartyKind, Pin, PinOptions, PinQuery};
+use cluster_types::{CLAIM_PREFIX, Cid, Party, Pin, PinOptions};
 use custody::Intent;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
@@ -58,6 +58,9 @@ const FIRST_REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a root may have no replica before it is searched for unavailable entries.
 const PRUNE_AFTER: Duration = Duration::from_secs(2);
 
+/// The metadata key of a root that may be older than the root that its value names.
+const RIVAL_KEY: &str = "mfs-may-precede";
+
 /// Maximum number of unavailable paths that are named.
 const MAX_NAMED_GAPS: usize = 3;
 
@@ -94,8 +97,8 @@ struct Progress {
     complete: HashSet<Cid>,
     /// The unavailable paths, in words.
     gaps: String,
-    /// The root of another history about which the log has warned.
-    reported: Option<Cid>,
+    /// A pinned root of another history, which may have files that the current root lacks.
+    rival: Option<Cid>,
     /// When a client's write last began or ended.
     written_at: Option<Instant>,
 }
@@ -225,29 +228,16 @@ impl MfsReplicator {
         }
     }
 
-    /// Checks for a loss of data, which a write would hide, and records the write in case this peer
-    /// crashes.
+    /// Checks for a loss of data, which a write would hide.
     async fn prepare_write(&self) -> Result<()> {
         let root = read_mfs_root(&self.ipfs).await?;
-        let mut history = self.history()?;
-        let is_known = history
-            .as_ref()
-            .is_some_and(|history| history.is_current(root));
-        if !is_known {
+        if !self
+            .history()?
+            .is_some_and(|history| history.is_current(root))
+        {
             self.sync().await?;
-            history = self.history()?;
         }
-
-        // A synchronisation that is running may have read the history already, and takes its time.
-        let turn = self.turn.try_acquire();
-        let must_record = turn.is_ok() && history.is_some_and(|history| !history.has_writes);
-        match self.history()? {
-            Some(mut history) if must_record => {
-                history.has_writes = true;
-                self.save(&history).await
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// Asks for a check soon, because a user may have removed the pin of the root.
@@ -400,15 +390,16 @@ impl MfsReplicator {
         if let Some(root) = root {
             history.add(root);
         }
-        history.has_writes = self.has_writes.load(Ordering::Relaxed);
         if stored.as_ref() != Some(&history) {
             self.save(&history).await?;
         }
 
         let own = history.pinned();
         let newest_other = claimed.iter().rfind(|pin| !own.contains(&pin.cid));
-        if let Some(other) = newest_other.map(|pin| pin.cid)
-            && self.progress.lock().reported.replace(other) != Some(other)
+        let rival = newest_other.map(|pin| pin.cid);
+        let reported = std::mem::replace(&mut self.progress.lock().rival, rival);
+        if let Some(other) = rival
+            && reported != rival
         {
             warn!(
                 target: "cluster",
@@ -587,7 +578,7 @@ impl MfsReplicator {
         &self,
         party: &Party,
         root: Cid,
-        options: PinOptions,
+        mut options: PinOptions,
         source: Source,
     ) -> Result<Pin> {
         let reader = &self.writer.reader;
@@ -595,6 +586,11 @@ impl MfsReplicator {
             && pin.claims().iter().any(|claim| claim.party == *party)
         {
             return Ok(pin);
+        }
+
+        if let Some(rival) = self.progress.lock().rival {
+            let metadata = options.metadata.get_or_insert_default();
+            metadata.insert(RIVAL_KEY.to_owned(), rival.to_string());
         }
 
         let request = Request::claim(
@@ -688,51 +684,6 @@ impl MfsReplicator {
             }
         }
         None
-    }
-
-    /// Copies the entries of a replicated root into the local MFS, and returns the pin of that
-    /// root. `peer` is the CID of the root, or names a peer or a daemon whose newest root is meant.
-    pub(crate) async fn restore(&self, peer: &str) -> Result<Pin> {
-        let (own, _) = self.parties().await?;
-        let current = self.history()?.unwrap_or_default().pinned();
-        let is_wanted = |pin: &Pin, claim: &Claim| {
-            let is_named =
-                claim.peername == peer || claim.party.id().split('/').next() == Some(peer);
-            let is_current = claim.party == own && current.contains(&pin.cid);
-            claim.party.kind() == PartyKind::Mfs
-                && (is_named && !is_current || pin.cid.to_string() == peer)
-        };
-
-        let mut query = PinQuery::default();
-        let mut pins = Vec::new();
-        loop {
-            let mut page = self.writer.reader.find_pins(query.clone()).await?;
-            page.items
-                .retain(|pin| pin.claims().iter().any(|claim| is_wanted(pin, claim)));
-            pins.append(&mut page.items);
-            let Some(cursor) = page.next else { break };
-            query.cursor = cursor;
-        }
-
-        pins.sort_by_key(|pin| Reverse(pin.timestamp));
-        let Some(pin) = self.newest_with_replica(&pins).await else {
-            return Err(match pins.first() {
-                Some(pin) => Error::internal(format!(
-                    "no online peer has all of {}, the MFS root of {peer:?}",
-                    pin.cid
-                )),
-                None => Error::bad_request(format!(
-                    "the pinset has no MFS root of another daemon for the peer {peer:?}; MFS \
-                     roots are the pins whose names start with mfs/"
-                )),
-            });
-        };
-
-        self.connect_daemons.notify_one();
-        self.on_write(MfsWrite::Starting).await;
-        let copied = directories::copy(&self.ipfs, pin.cid).await;
-        self.on_write(MfsWrite::Finished).await;
-        copied.map(|()| pin.clone())
     }
 }
 
