@@ -278,7 +278,7 @@ impl Components {
             &successors,
             &name_directory,
         );
-        let backups = Backups::new(&handles, scratch);
+        let backups = Backups::new(&handles, &writer, scratch);
 
         let files = Arc::new(Files {
             public_hosts: std::sync::OnceLock::new(),

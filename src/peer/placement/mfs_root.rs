@@ -5,10 +5,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_api::Result;
+use cluster_types::go::time::Time;
 use cluster_types::{Cid, Claim, PartyKind, PeerId, Pin, PinQuery, parse_cid};
 use futures::TryStreamExt as _;
+use futures::future::try_join_all;
 use serde::Deserialize;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::context::Context;
 use super::inquiry::Explanation;
@@ -24,6 +26,10 @@ pub(crate) const MFS_GAPS_KEY: &str = "mfs-lacks";
 
 /// Timeout for a member to report its root.
 const ROOT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a member may take to pin its root after a write, and how often that is checked.
+const PIN_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// The output of `files/stat`.
 #[derive(Deserialize)]
@@ -140,11 +146,45 @@ pub(super) async fn unprotected(
         }
         Root::Unknown if context.statements.is_cleared(&peer) => Ok(None),
         Root::Unknown => {
-            let last = last_pinned(context, &peer).await?;
+            let last = last_pinned(context, &peer).await?.map(|(_, cid)| cid);
             let has_mfs = last.is_some() || context.statements.has_mfs(&peer);
             Ok(has_mfs.then_some(Unprotected::Unknown(last)))
         }
     }
+}
+
+/// Waits until the pinset covers what has been written so far to the MFS of each online member.
+pub(super) async fn wait_until_all_pinned(context: &Context) -> Result<()> {
+    let mut members = context.membership.live_members();
+    members.retain(|peer| context.statements.has_mfs(peer));
+
+    let waits: Vec<_> = members
+        .into_iter()
+        .map(|peer| wait_until_pinned(context, peer))
+        .collect();
+    try_join_all(waits).await.map(drop)
+}
+
+async fn wait_until_pinned(context: &Context, peer: PeerId) -> Result<()> {
+    let asked_at = Time::now();
+    let deadline = Instant::now() + PIN_TIMEOUT;
+    while Instant::now() < deadline {
+        match unprotected(context, peer).await.map_err(failed)? {
+            Some(Unprotected::Unpinned(_)) => sleep(POLL_EVERY).await,
+            Some(Unprotected::Unknown(_)) | None => return Ok(()),
+        }
+    }
+
+    // An MFS that keeps changing is always ahead of its pin.
+    let last = last_pinned(context, &peer).await.map_err(failed)?;
+    if last.is_some_and(|(pinned_at, _)| pinned_at > asked_at) {
+        return Ok(());
+    }
+
+    let name = context.membership.label_of(&peer);
+    Err(failed(format!(
+        "the latest files in the MFS of {name} are not pinned yet"
+    )))
 }
 
 async fn ask(context: &Context, peer: PeerId) -> Root {
@@ -167,8 +207,11 @@ async fn ask(context: &Context, peer: PeerId) -> Root {
     }
 }
 
-/// Returns the newest root in the pinset of the MFS of `peer`.
-async fn last_pinned(context: &Context, peer: &PeerId) -> Result<Option<Cid>, state::Error> {
+/// Returns the newest root in the pinset of the MFS of `peer`, and when it was pinned.
+async fn last_pinned(
+    context: &Context,
+    peer: &PeerId,
+) -> Result<Option<(Time, Cid)>, state::Error> {
     let name = context.membership.name_of(peer);
     let mut pages = context.consensus.pinset().pages();
     let mut newest = None;
@@ -180,7 +223,7 @@ async fn last_pinned(context: &Context, peer: &PeerId) -> Result<Option<Cid>, st
             .filter(|pin| mfs_claims(pin).any(|claim| claim.peername == name));
         newest = newest.max(roots.map(|pin| (pin.timestamp, pin.cid)).max());
     }
-    Ok(newest.map(|(_, cid)| cid))
+    Ok(newest)
 }
 
 /// Returns whether a pin is an MFS root that nobody can complete, and a later root without its

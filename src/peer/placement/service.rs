@@ -490,6 +490,24 @@ impl Placement {
         self.context.slowest_clock()
     }
 
+    /// Returns how far this peer's clock is behind those of more than half of the members.
+    pub(crate) fn clock_lag(&self) -> cluster_types::go::time::Duration {
+        let context = &self.context;
+        let mut members = context.membership.members();
+        members.retain(|peer| *peer != context.peer);
+        members.push(context.peer);
+
+        let skew_of = |peer| context.monitor.clock_skew(peer).unwrap_or_default();
+        let mut skews: Vec<_> = members.iter().map(skew_of).collect();
+        skews.sort_unstable();
+        skews[(skews.len() - 1) / 2]
+    }
+
+    /// Waits until the pinset covers what has been written so far to the online members' MFS.
+    pub(crate) fn wait_for_mfs_pins(&self) -> BoxFuture<'_, cluster_api::Result<()>> {
+        Box::pin(super::mfs_root::wait_until_all_pinned(&self.context))
+    }
+
     /// Records that this peer keeps the root of its daemon's MFS pinned, so that it is needed until
     /// others have that root.
     pub(crate) fn protect_mfs(&self) {

@@ -17,6 +17,7 @@ use state::consensus::Consensus;
 use tokio::sync::mpsc;
 
 use crate::cluster::handles::Handles;
+use crate::cluster::writes::PinWriter;
 use crate::cluster::{internal_error, with_memory};
 use crate::memory::Memory;
 use crate::pinset_sync::PinsetSync;
@@ -41,6 +42,7 @@ pub(crate) struct Backups {
     consensus: Arc<dyn Consensus>,
     sync: Arc<PinsetSync>,
     placement: Placement,
+    writer: Arc<PinWriter>,
     list_memory: Memory,
     /// Limits the number of concurrent backups to [`MAX_BACKUPS`].
     slots: Memory,
@@ -49,12 +51,13 @@ pub(crate) struct Backups {
 }
 
 impl Backups {
-    pub(crate) fn new(handles: &Handles, scratch: PathBuf) -> Arc<Self> {
+    pub(crate) fn new(handles: &Handles, writer: &Arc<PinWriter>, scratch: PathBuf) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             consensus: Arc::clone(&handles.consensus),
             sync: Arc::clone(&handles.sync),
             placement: handles.placement.clone(),
+            writer: Arc::clone(writer),
             list_memory: handles.list_memory.clone(),
             slots: Memory::new(MAX_BACKUPS * BACKUP_BYTES),
             scratch,
@@ -75,9 +78,11 @@ impl Backups {
         if let Err(cause) = self.sync.require() {
             return stream::iter([Err(cause)]).boxed();
         }
+
+        let mfs = self.placement.wait_for_mfs_pins().await;
         let unconfirmed = match tokio::time::timeout(CONFIRM_TIMEOUT, self.confirm_current()).await
         {
-            Ok(confirmed) => confirmed.err(),
+            Ok(confirmed) => confirmed.and(mfs.map_err(|cause| cause.message)).err(),
             Err(_elapsed) => Some(format!(
                 "no confirmation from the cluster within {} s",
                 CONFIRM_TIMEOUT.as_secs()
@@ -151,7 +156,9 @@ impl Backups {
 
         let mut batch = vec![Ok(header)];
         let mut n_bytes = 0;
-        while let Some(pin) = snapshot.next_pin().map_err(internal_error)? {
+        while let Some(mut pin) = snapshot.next_pin().map_err(internal_error)? {
+            // A restored cluster has no tokens from which it could tell.
+            self.writer.mark_guests(&mut pin);
             let line = encoder.pin(&pin).map_err(internal_error)?;
             n_bytes += line.as_bytes().len();
             batch.push(Ok(line));

@@ -24,6 +24,7 @@ pub(super) mod pending;
 pub(super) mod protection;
 mod quota;
 mod request;
+mod slow_clock;
 mod writer;
 
 pub(super) use self::decide::{UPLOAD_LIFETIME, covers};

@@ -23,6 +23,7 @@ use super::pending::PendingWrites;
 use super::protection::{Protection, Protector};
 use super::quota::{Write, WriteQuota};
 use super::request::{Change, Guests, Options, Request, Source};
+use super::slow_clock;
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::MemberClient;
 use crate::cluster::pins::allocate::PinAllocator;
@@ -306,11 +307,16 @@ impl PinWriter {
         };
 
         let existing = read.as_ref().map(|read| &read.pin);
+        let mut guests = self.guests_of(existing);
+        if request.may_remove {
+            guests.push(request.party.clone());
+        }
+
         let facts = Facts {
             shards,
             existing,
             may_be_removed: existing.is_some() && self.may_miss_writes(cid),
-            guests: &self.guests_of(request, existing),
+            guests: &guests,
             updated: updated.as_ref(),
             default_factors: (
                 self.config.replication_factor_min,
@@ -322,7 +328,20 @@ impl PinWriter {
 
         let (pin, action) = decide(request, facts)?;
         request.check_round_trip()?;
+        self.check_clock(request, facts.now)?;
         Ok((read, pin, action))
+    }
+
+    fn check_clock(&self, request: &Request, now: Time) -> Result<()> {
+        let expire_at = match &request.change {
+            Change::Claim(pin, _) => pin.options.expire_at,
+            Change::Edit(edit) => edit.expire_at.unwrap_or(Time::ZERO),
+            _ => return Ok(()),
+        };
+        if expire_at.is_zero() {
+            return Ok(());
+        }
+        slow_clock::check_expiry(expire_at, now, self.placement.clock_lag())
     }
 
     /// Returns whether a CRDT member may have written a pin without this peer's knowledge.
@@ -336,7 +355,7 @@ impl PinWriter {
 
     /// Returns the tokens with the scope `own` that have a claim on a pin, because the claims that
     /// earlier releases have written do not say so.
-    fn guests_of(&self, request: &Request, pin: Option<&Pin>) -> Vec<Party> {
+    fn guests_of(&self, pin: Option<&Pin>) -> Vec<Party> {
         let marks = pin.iter().flat_map(|pin| pin.options.owners());
         let parties: Vec<Party> = marks
             .map(|(key, _)| Party::from(key[CLAIM_PREFIX.len()..].to_owned()))
@@ -344,13 +363,26 @@ impl PinWriter {
             .collect();
 
         let tokens = self.tokens.get().filter(|_| !parties.is_empty());
-        let mut guests = tokens
+        tokens
             .map(|tokens| tokens.guests_among(&parties))
-            .unwrap_or_default();
-        if request.may_remove {
-            guests.push(request.party.clone());
+            .unwrap_or_default()
+    }
+
+    /// Records in a copy of a pin which claims of an earlier release are those of guests.
+    pub(crate) fn mark_guests(&self, pin: &mut Pin) {
+        let guests = self.guests_of(Some(pin));
+        if guests.is_empty() {
+            return;
         }
-        guests
+
+        let mut claims = pin.claims();
+        let is_unmarked = |claim: &Claim| !claim.is_guest && guests.contains(&claim.party);
+        if claims.iter().any(is_unmarked) {
+            for claim in &mut claims {
+                claim.is_guest |= guests.contains(&claim.party);
+            }
+            pin.set_claims(claims);
+        }
     }
 
     /// Counts the write of a token or a secret against its quota.

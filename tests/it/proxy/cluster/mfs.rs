@@ -158,6 +158,11 @@ async fn mfs_is_restored_on_another_peer_and_after_the_loss_of_the_repository() 
         wait_for_pins(&members, at, &[(&root, "mfs/peer0"), (&fresh, "mfs/peer0")]).await;
     }
     let restore = "/ipfs/mfs/restore?peer=peer0";
+    let refusal = members.peers[1].rest("POST", restore).await.text();
+    assert!(
+        refusal.contains(&root) && refusal.contains(&fresh),
+        "{refusal}"
+    );
     assert!(
         peer.rest("POST", restore)
             .await
@@ -295,4 +300,14 @@ async fn file_linked_by_its_own_cid_survives_the_removal_of_its_directory_on_ano
         &[(root["Hash"].as_str().unwrap(), "mfs/peer0")],
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_through_another_peer_has_the_latest_write() {
+    let members = start("kubo", false).await;
+    let root = write(&members.peers[0], "/a", b"first").await;
+
+    let backup = members.peers[1].rest("GET", "/backup").await.text();
+
+    assert!(backup.contains(&root), "{backup}");
 }
