@@ -75,6 +75,8 @@ pub struct Session {
     /// Background tasks, which are aborted when the session is dropped.
     pub(crate) background: JoinSet<()>,
     script_depth: usize,
+    /// Whether `each` has supplied the arguments of the current command.
+    is_in_each: bool,
     /// The connection that was selected before the current top-level statement started. It is
     /// selected again if the statement is cancelled.
     checkpoint_host: usize,
@@ -108,6 +110,7 @@ impl Session {
             history: Vec::new(),
             background: JoinSet::new(),
             script_depth: 0,
+            is_in_each: false,
             checkpoint_host: 0,
         }
     }
@@ -152,6 +155,7 @@ impl Session {
         let outcome = until_interrupted(Box::pin(self.run(text)), stop).await;
         if outcome.is_none() {
             (self.screen, self.confirm_policy, self.script_depth) = before;
+            self.is_in_each = false;
             self.current = self.checkpoint_host;
             self.restore_arguments(arguments);
         }
@@ -449,7 +453,8 @@ impl Session {
             screen: &self.screen,
         };
 
-        let run = local_paths::expand(run, words)?;
+        let mut run = local_paths::expand(run, words)?;
+        run.flags.spares_guests = self.is_in_each;
         if let Err(refusal) = catalog::check_arity(&self.app, &run) {
             // A script must not run the lines after `exit 1`.
             if run.path == ["exit"] {
@@ -614,7 +619,9 @@ impl Session {
             words: words.clone(),
             ..statement
         };
+        self.is_in_each = true;
         let done = Box::pin(self.command(&statement, &words)).await;
+        self.is_in_each = false;
         self.confirm_policy = policy;
         done
     }

@@ -16,8 +16,8 @@ pub struct Values {
     values: BTreeMap<&'static str, FlagValue>,
     /// The canonical names of the flags that were given on the command line.
     arguments: Vec<&'static str>,
-    /// Whether the shell has replaced the name of a pin that is removed with its CID.
-    pub(crate) had_pin_name: bool,
+    /// Whether the CIDs of a removal come from names or from `each`, so that it is no takedown.
+    pub(crate) spares_guests: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -31,7 +31,8 @@ enum Value {
     Bool(bool),
     String(String),
     Int(i64),
-    Duration(Duration),
+    /// The value, and how the user wrote it.
+    Duration(Duration, String),
     List(Vec<String>),
 }
 
@@ -44,7 +45,7 @@ impl Values {
                 Kind::Bool => Value::Bool(false),
                 Kind::String(default) => Value::String(default.clone()),
                 Kind::Int(default) => Value::Int(*default),
-                Kind::Duration(default) => Value::Duration(*default),
+                Kind::Duration(default) => Value::Duration(*default, String::new()),
                 Kind::List => Value::List(Vec::new()),
             };
 
@@ -124,8 +125,16 @@ impl Values {
     /// Returns the value of a duration flag, or zero if there is no such flag.
     pub fn duration(&self, name: &str) -> Duration {
         match self.get(name) {
-            Some(Value::Duration(span)) => *span,
+            Some(Value::Duration(span, _)) => *span,
             _ => Duration::ZERO,
+        }
+    }
+
+    /// Returns a duration flag as the user wrote it, or an empty string if it is not set.
+    pub(crate) fn duration_text(&self, name: &str) -> &str {
+        match self.get(name) {
+            Some(Value::Duration(_, text)) => text,
+            _ => "",
         }
     }
 
@@ -173,7 +182,8 @@ impl Values {
                 NumberError::Range => invalid("value out of range"),
             })?),
             Kind::Duration(_) => {
-                Value::Duration(parse_duration(text).map_err(|_| invalid("parse error"))?)
+                let span = parse_duration(text).map_err(|_| invalid("parse error"))?;
+                Value::Duration(span, text.to_owned())
             }
             Kind::List => {
                 let mut texts = self.list(flag.name()).to_vec();

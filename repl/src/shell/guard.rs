@@ -200,7 +200,7 @@ impl Confirmer<'_> {
     /// Asks on a terminal before `pin rm CID` ends the pins of tokens.
     async fn confirm_takedowns(self, client: &RestClient, run: &Run) -> CommandResult {
         let is_takedown = run.path == ["pin", "rm"]
-            && !run.flags.had_pin_name
+            && !run.flags.spares_guests
             && !run.flags.bool(catalog::DRY_RUN);
         if !is_takedown || self.policy != ConfirmPolicy::Terminal {
             return Ok(());

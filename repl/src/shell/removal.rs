@@ -4,7 +4,7 @@
 //! does not skip them. The conditions of `pins where` are checked in `filter::ambiguity`.
 
 use cluster_client::RestClient;
-use cluster_types::{Cid, FileInfo, FilePin, Pin, PinQuery, parse_cid};
+use cluster_types::{Cid, FileInfo, FilePin, Pin, PinQuery, PinTypes, parse_cid};
 use regex::Regex;
 
 use crate::answer::{Cell, Rows};
@@ -91,6 +91,7 @@ pub(crate) async fn check_selection(
         )));
     }
 
+    check_filters(run).map_err(CommandError::Usage)?;
     for stage in stages {
         check_habits(stage).map_err(CommandError::Usage)?;
     }
@@ -111,6 +112,25 @@ pub(crate) async fn check_selection(
                     .map_err(CommandError::Usage)?;
             }
         }
+    }
+    Ok(())
+}
+
+/// Fails for a flag that looks like a restriction, but that the list ignores.
+fn check_filters(run: &Run) -> Result<(), String> {
+    for name in ["filter", "peer", "after", "before", "kind"] {
+        if run.flags.is_set(name) && run.flags.string(name).trim().is_empty() {
+            return Err(format!("--{name}: {EMPTY_SEARCH}"));
+        }
+    }
+
+    let filter = run.flags.string("filter");
+    let is_ignored = PinTypes::parse(filter).is_none() || filter.split(',').any(str::is_empty);
+    if run.path == ["pin", "ls"] && run.flags.is_set("filter") && is_ignored {
+        return Err(format!(
+            "pin ls --filter {filter:?} selects every pin, so nothing was removed. Give types \
+             such as pin or meta-pin, or select by status with \"status --filter\""
+        ));
     }
     Ok(())
 }

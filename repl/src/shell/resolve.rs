@@ -34,7 +34,7 @@ pub(crate) async fn resolve_arguments(
     }
 
     let mut flags = run.flags.clone();
-    flags.had_pin_name = removes_by_name(run);
+    flags.spares_guests = removes_by_name(run);
     Ok(Run {
         path: run.path.clone(),
         globals: Default::default(),

@@ -226,6 +226,21 @@ async fn token_cannot_remove_its_original_by_the_name_of_a_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn removal_of_a_selection_spares_the_token() {
+    let members = start().await;
+    let peer = &members.peers[0];
+    let guest = guest_flag(peer);
+    run(peer, "add -Q shared");
+    run(peer, &format!("{guest} add -Q --name hers shared"));
+    fs::write(peer.path("tidy"), "pins | each pin rm --ns").unwrap();
+
+    // The tab keeps the line in one argument.
+    run(peer, "shell --yes -c source\ttidy");
+
+    assert!(run(peer, &format!("{guest} pin ls")).contains("hers"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn removal_by_name_spares_the_token_and_removal_by_cid_names_it() {
     let members = start().await;
     let peer = &members.peers[0];

@@ -179,6 +179,20 @@ async fn shell_runs_archive_and_expands_local_paths() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn age_that_may_mean_months_removes_no_run() {
+    let desk = Desk::new().await;
+    desk.add("thesis.txt", "thesis", &[]);
+    for _ in 0..2 {
+        stdout(desk.ctl(&["archive", "create", "vault"]));
+    }
+    let prune = |age: &str| desk.ctl(&["archive", "prune", "--keep-within", age, "vault"]);
+
+    assert_refused(&prune("0.00001m"), "not months");
+    assert!(stdout(prune("6m")).contains("kept 2 runs"));
+    assert!(stdout(prune("0.00001m0s")).contains("kept 1 run"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn script_removes_nothing_that_its_selection_may_not_mean() {
     let desk = Desk::new().await;
     let photos = desk.add_photo("beach.txt").await;
@@ -200,6 +214,10 @@ async fn script_removes_nothing_that_its_selection_may_not_mean() {
         ("ls photos", "not pins"),
         ("ls | grep ''", "empty search"),
         ("pin ls --text ''", "empty search"),
+        ("pin ls --before ''", "empty search"),
+        ("status --filter ''", "empty search"),
+        ("pin ls --filter pin_error", "selects every pin"),
+        ("pin ls --filter meta-pin,", "selects every pin"),
     ] {
         stdout(desk.script(&format!("{selection} | each status")));
         for removal in ["pin rm", "pin edit --expire-in 1s"] {

@@ -172,6 +172,21 @@ fn duration(flags: &Values, name: &str) -> Result<Duration, Failure> {
     })
 }
 
+/// Returns how to rewrite an age such as `6m`, which restic reads as months. `1h30m` and `6m0s`
+/// can only be minutes.
+fn ambiguous_age(flags: &Values, name: &str) -> Option<String> {
+    let text = flags.duration_text(name);
+    let (before, after) = text.split_once('m')?;
+    let is_clear = before.contains('h') || after.contains('s');
+
+    (!is_clear).then(|| {
+        format!(
+            "the m in --{name} {text} means minutes, not months; write 30d for each month, or \
+             {text}0s for minutes"
+        )
+    })
+}
+
 struct Command<'a, 'b> {
     run: &'a Run,
     location: &'a str,
@@ -214,12 +229,20 @@ impl<'a> Command<'a, '_> {
     async fn create(&mut self, client: &RestClient) -> Result<(), Failure> {
         let flags = &self.run.flags;
         let requires_existing = flags.bool("require-existing");
-        let options = CreateOptions {
+        let mut options = CreateOptions {
             parallel: parallel(flags)?,
             allows_empty: flags.bool("allow-empty"),
             requires_existing,
             prune_if_full: Some(duration(flags, "prune-if-full")?).filter(|span| !span.is_zero()),
         };
+
+        if options.prune_if_full.is_some()
+            && let Some(advice) = ambiguous_age(flags, "prune-if-full")
+        {
+            self.reporter
+                .warn(&format!("no run will be pruned, because {advice}"));
+            options.prune_if_full = None;
+        }
 
         let archive = self.open(!requires_existing)?;
         let run = archive::create(&self.context(&archive)?, client, options)
@@ -385,6 +408,28 @@ impl<'a> Command<'a, '_> {
         )
     }
 
+    /// Returns whether a prune would remove other runs than those of a dropped line.
+    async fn would_remove_old_runs(
+        &mut self,
+        archive: &Archive,
+        options: &PruneOptions,
+    ) -> Result<bool, Failure> {
+        let dry_run = PruneOptions {
+            is_dry_run: true,
+            ..options.clone()
+        };
+        let context = self.context(archive)?;
+        let planned = Box::pin(archive::prune(&context, &dry_run))
+            .await
+            .map_err(failure)?;
+
+        let dropped = options.dropped_line.as_deref();
+        Ok(planned
+            .removed_runs
+            .iter()
+            .any(|id| Some(archive::line_of(id)) != dropped))
+    }
+
     async fn prune(&mut self) -> Result<(), Failure> {
         let flags = &self.run.flags;
         let keep_last = usize::try_from(flags.int("keep-last")).map_err(|_| {
@@ -407,7 +452,7 @@ impl<'a> Command<'a, '_> {
             ));
         }
 
-        let options = PruneOptions {
+        let mut options = PruneOptions {
             keep_last,
             keep_within,
             peer_now: None,
@@ -416,6 +461,20 @@ impl<'a> Command<'a, '_> {
         };
 
         let archive = self.open(false)?;
+        if keep_within.is_some()
+            && let Some(advice) = ambiguous_age(flags, "keep-within")
+        {
+            if options.is_dry_run {
+                self.reporter.warn(&advice);
+            } else if self.would_remove_old_runs(&archive, &options).await? {
+                let cause = format!("nothing was removed, because {advice}");
+                return Err(Failure::new(READING_ARGUMENTS, cause));
+            } else {
+                // A run that is added after the check must not make the others old.
+                options.keep_within = Some(Duration::MAX);
+            }
+        }
+
         let pruned = archive::prune(&self.context(&archive)?, &options)
             .await
             .map_err(failure)?;

@@ -89,7 +89,7 @@ pub(crate) fn removes_by_name(run: &Run) -> bool {
         let text = arg.to_string_lossy();
         Lookup::of(run, n, &text) == Some(Lookup::Removal) && !text.contains('…')
     };
-    run.flags.had_pin_name || run.args.iter().enumerate().any(is_name)
+    run.flags.spares_guests || run.args.iter().enumerate().any(is_name)
 }
 
 /// Returns the arguments of a command, with names and abbreviated CIDs replaced by full CIDs.
