@@ -33,6 +33,14 @@ impl Unavailable {
     }
 }
 
+/// A page of a listing that is not the last, but does not lead to the next.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the server has truncated the list without a NextContinuationToken; use a server that fully \
+     supports ListObjectsV2"
+)]
+struct TruncatedList;
+
 /// Wraps an HTTP client, or the connector that makes one.
 #[derive(Debug, Clone)]
 pub(crate) struct Transport<T>(pub(crate) T);
@@ -46,8 +54,15 @@ impl<T: HttpConnector> HttpConnector for Transport<Arc<T>> {
 #[async_trait]
 impl HttpService for Transport<HttpClient> {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let query = request.uri().query().unwrap_or_default();
+        let is_list = query.split('&').any(|pair| pair == "list-type=2");
+
         let response = self.0.execute(request).await?;
         let status = response.status();
+        if is_list && status.is_success() {
+            return check_page(response).await;
+        }
+
         // 501 and 507 say that a feature or free space is lacking, which no retry changes.
         if !matches!(status.as_u16(), 408 | 429 | 500 | 502..=506 | 508..) {
             return Ok(response);
@@ -73,6 +88,27 @@ impl HttpService for Transport<HttpClient> {
         };
         Err(HttpError::new(HttpErrorKind::Unknown, response))
     }
+}
+
+/// Fails for a [`TruncatedList`], which the client would take for the whole list.
+async fn check_page(response: HttpResponse) -> Result<HttpResponse, HttpError> {
+    let (headers, body) = response.into_parts();
+    let body = body.bytes().await?;
+
+    let page = String::from_utf8_lossy(&body);
+    let is_truncated = text_after(&page, "<IsTruncated>").eq_ignore_ascii_case("true");
+    if is_truncated && text_after(&page, "<NextContinuationToken>").is_empty() {
+        // This kind of error is not retried.
+        return Err(HttpError::new(HttpErrorKind::InvalidRequest, TruncatedList));
+    }
+    Ok(HttpResponse::from_parts(headers, body.into()))
+}
+
+/// Returns the text of the XML element that starts with `tag`, or an empty string.
+fn text_after<'a>(xml: &'a str, tag: &str) -> &'a str {
+    let (_, rest) = xml.split_once(tag).unwrap_or_default();
+    let (text, _) = rest.split_once("</").unwrap_or_default();
+    text.trim()
 }
 
 /// Parses a number of seconds or a date.

@@ -101,6 +101,8 @@ pub(super) struct State {
     /// Once this many bytes are stored, not even an empty object is accepted.
     pub(super) quota: Option<usize>,
     pub(super) is_append_only: bool,
+    /// The elements that precede the rows of each list.
+    pub(super) list_header: &'static str,
     /// With Object Lock, an upload needs a checksum.
     pub(super) is_locked: bool,
     pub(super) absent_until: Option<Instant>,
@@ -388,7 +390,10 @@ impl State {
             .filter(|(key, _)| key.starts_with(prefix))
             .map(row)
             .collect();
-        format!("<ListBucketResult>{rows}</ListBucketResult>")
+        format!(
+            "<ListBucketResult>{}{rows}</ListBucketResult>",
+            self.list_header
+        )
     }
 
     fn read(&self, key: &str, range: Option<&str>) -> HttpResponse {

@@ -77,6 +77,23 @@ async fn locked_bucket_accepts_uploads_with_each_setting() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn truncated_list_is_not_taken_for_the_whole() {
+    let bucket = Bucket::default();
+    let archive = bucket.open();
+    bucket.state().list_header = "<IsTruncated>false</IsTruncated>";
+    archive.list(MANIFEST, |_| true).await.unwrap();
+
+    for header in [
+        "<IsTruncated>true</IsTruncated><NextMarker>a</NextMarker>",
+        "<IsTruncated>true</IsTruncated><NextContinuationToken></NextContinuationToken>",
+    ] {
+        bucket.state().list_header = header;
+        let error = archive.list(MANIFEST, |_| true).await.err().unwrap();
+        assert!(error.to_string().contains("truncated the list"), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn refused_upload_is_aborted() {
     for failure in [
         (Operation::UploadPart(1), DENIED),
