@@ -23,10 +23,20 @@ impl Record {
         }
     }
 
-    /// Fails if a list still exists, but has lost all its rules.
+    /// Fails if a list still exists, but has lost all its rules, or a directory all its lists.
     pub(super) fn check(&self, snapshot: &Snapshot, lists: &Lists) -> Result<(), String> {
         let recorded = self.read()?;
         for (path, found) in snapshot {
+            let is_below = |line: &str| self.config_dir.join(line).starts_with(path);
+            if matches!(found, Found::EmptyDirectory(_)) && recorded.lines().any(is_below) {
+                return Err(format!(
+                    "the directory {} has lost all its denylists; mount or restore it, or delete \
+                     {} to lift their rules",
+                    path.display(),
+                    self.path().display()
+                ));
+            }
+
             let is_empty = matches!(found, Found::File(_))
                 && !lists.files_with_rules().any(|file| file == path);
             if is_empty && recorded.lines().any(|line| line == self.name_of(path)) {

@@ -20,6 +20,9 @@ use super::format::{Pattern, Root, Rule};
 const MAX_RULES: u32 = 20_000_000;
 /// Maximum number of hash functions in double hashes. Each lookup computes all of them.
 const MAX_HASH_FUNCTIONS: usize = 8;
+/// Maximum number of directories on a path that are looked up. Each one is hashed separately, and
+/// a client chooses the path.
+const MAX_DIRECTORIES: usize = 16;
 /// The codecs with which a legacy hash is tried, because a client can request the same bytes with
 /// any codec.
 const LEGACY_CODECS: [u64; 6] = [
@@ -169,27 +172,50 @@ impl Rules {
         self.entries.chunk_by(|a, b| a.0 == b.0).count()
     }
 
-    /// Judges a path below `root`. A denied root denies every path below it, unless a later rule
-    /// allows the path.
+    /// Judges a path below `root`. A denied root or directory denies every path below it, unless a
+    /// later rule allows the path. To override a denied root, that rule must name the root.
     pub(super) fn verdict(&self, root: &Root, path: &[u8]) -> Verdict {
         if matches!(root, Root::Block(hash) if is_empty_block(hash)) {
             return Verdict::Allowed;
         }
 
         let root_denial = self.last_match(root, b"").filter(|rank| rank.denies());
-        let mut of_path = None;
-        if !path.is_empty() {
-            of_path = self.last_match(root, path);
-            if self.has_rootless_paths {
-                of_path = of_path.max(self.last_match(&Root::Any, path));
-            }
+        let of_path = self.last_path_match(root, path);
+        if of_path.is_some_and(Rank::denies) || self.directory_denial(root, path) > of_path {
+            return Verdict::Denied;
         }
 
-        match (root_denial, of_path) {
-            (_, Some(rank)) if rank.denies() => Verdict::Denied,
-            (None, _) => Verdict::Allowed,
-            (Some(denial), Some(exception)) if exception > denial => Verdict::Excepted,
-            (Some(_), _) => Verdict::Denied,
+        if root_denial.is_none() {
+            return Verdict::Allowed;
+        }
+        let exception = self.last_match(root, path).filter(|rank| !rank.denies());
+        if exception > root_denial {
+            Verdict::Excepted
+        } else {
+            Verdict::Denied
+        }
+    }
+
+    /// Returns the last rule that keeps a directory between `root` and `path` denied.
+    fn directory_denial(&self, root: &Root, path: &[u8]) -> Option<Rank> {
+        let ends = (0..path.len()).filter(|at| path[*at] == b'/');
+        ends.take(MAX_DIRECTORIES)
+            .filter_map(|end| self.last_path_match(root, &path[..end]))
+            .filter(|rank| rank.denies())
+            .max()
+    }
+
+    /// Returns the last rule for a path below `root`, including the rules for every root.
+    fn last_path_match(&self, root: &Root, path: &[u8]) -> Option<Rank> {
+        if path.is_empty() {
+            return None;
+        }
+
+        let last = self.last_match(root, path);
+        if self.has_rootless_paths {
+            last.max(self.last_match(&Root::Any, path))
+        } else {
+            last
         }
     }
 

@@ -145,7 +145,7 @@ fn rules_that_kubo_enforces_apply_beside_invalid_lines() {
     let long = "x".repeat(3 << 20);
     let (rules, errors) = load_leniently(format!(
         "/ipns/a.example reported on Monday\nnonsense\n{long}\n/ipns/b.example/*\n+/ipns/b.example/one\n\
-         -/ipns/b.example/two\n/ipns/c.example/a+b\n/secret*\n/*\n"
+         -/ipns/b.example/two\n/ipns/c.example/a+b\n/secret*\n/*\n/private\n!/index.html\n"
     ));
     assert_eq!(
         errors.iter().map(|(line, _)| *line).collect::<Vec<_>>(),
@@ -157,6 +157,8 @@ fn rules_that_kubo_enforces_apply_beside_invalid_lines() {
         "c.example/a b",
         "c.example/a+b",
         "d.example/secret/x",
+        "d.example/private/sub/x",
+        "a.example/index.html",
     ] {
         assert!(is_denied(&rules, &format!("/ipns/{path}")), "{path}");
     }
@@ -350,8 +352,9 @@ fn random_lists_agree_with_a_linear_search_and_survive_damage() {
                     .rposition(|rule| rule.root == root && matches(rule))
             };
             let denial = |path: &str| last(path).filter(|at| !model[*at].allows);
+            let (directory, _) = path.split_once('/').unwrap_or_default();
             let expected =
-                denial(&path).is_some() || denial("").is_some() && denial("") > last(&path);
+                denial(&path).is_some() || denial("").max(denial(directory)) > last(&path);
             let path = format!("{}/{path}", roots[root]);
             assert_eq!(
                 is_denied(&rules, &path),
@@ -394,6 +397,10 @@ async fn rules_are_not_lost_silently_at_a_start() {
 
     std::fs::remove_file(&list).unwrap();
     check_denylists(dir.path(), &paths).await.unwrap();
+
+    std::fs::remove_file(dir.path().join("unused.deny")).unwrap();
+    let refusal = Denylist::open(dir.path(), &paths).await.err().unwrap();
+    assert!(refusal.to_string().contains("mount or"), "{refusal}");
 
     std::fs::write(dir.path().join("a.deny.txt"), "/ipns/example.org").unwrap();
     let fault = check_denylists(dir.path(), &paths).await.unwrap_err();
