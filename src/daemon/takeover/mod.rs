@@ -235,12 +235,21 @@ impl<'a> GoDatastore<'a> {
         let facts = Facts {
             comparison: &comparison,
             has_recorded_heads,
+            knows_peers,
             datastore_modified_at: self.fingerprint.modified_at,
             database_modified_at,
         };
 
         match plan(&facts) {
             Plan::Keep => self.record(Some(heads), !has_news),
+            Plan::Refuse => Err(Error::Other(format!(
+                "the Go program has emptied {path} since this peer last ran, so its database may \
+                 bring back removed pins and old expiries. To get the pinset from the other \
+                 peers, move {} away. To keep the database, which is safe if no peer has run \
+                 `state import` since, delete {}",
+                data::path(self.config).display(),
+                Record::path(&self.config.folder).display()
+            ))),
             Plan::Ignore => {
                 warn!(
                     target: "service",

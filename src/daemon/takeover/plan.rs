@@ -11,6 +11,7 @@ pub(super) struct Facts<'a> {
     /// Whether the Go peer has the heads that were recorded. `None` if none were, as after an
     /// earlier release.
     pub(super) has_recorded_heads: Option<bool>,
+    pub(super) knows_peers: bool,
     pub(super) datastore_modified_at: SystemTime,
     pub(super) database_modified_at: SystemTime,
 }
@@ -27,15 +28,24 @@ pub(super) enum Plan {
     /// would bring back the pins that it removed, because its tombstones do not name the database's
     /// adds.
     Replace,
+    /// The Go program has emptied the datastore. Only the operator knows whether the other peers
+    /// still have the database's history, or one that was imported since.
+    Refuse,
 }
 
 pub(super) fn plan(facts: &Facts<'_>) -> Plan {
     let Facts {
         comparison,
         has_recorded_heads,
+        knows_peers,
         datastore_modified_at,
         database_modified_at,
     } = *facts;
+
+    let was_emptied = comparison.heads.is_empty() && has_recorded_heads == Some(false);
+    if was_emptied && knows_peers {
+        return Plan::Refuse;
+    }
     if !comparison.has_news || has_recorded_heads == Some(true) {
         return Plan::Keep;
     }
@@ -85,6 +95,7 @@ mod tests {
         plan(&Facts {
             comparison: &comparison,
             has_recorded_heads,
+            knows_peers: false,
             datastore_modified_at,
             database_modified_at,
         })
@@ -98,6 +109,24 @@ mod tests {
         );
         assert_eq!(check(true, Some(false), 0, 0), Plan::Merge);
         assert_eq!(check(false, Some(false), 0, 0), Plan::Replace);
+    }
+
+    #[test]
+    fn member_does_not_resume_its_database_after_a_cleanup_by_go() {
+        let when_empty = |has_recorded_heads, knows_peers| {
+            plan(&Facts {
+                comparison: &Comparison::default(),
+                has_recorded_heads,
+                knows_peers,
+                datastore_modified_at: SystemTime::UNIX_EPOCH,
+                database_modified_at: SystemTime::UNIX_EPOCH,
+            })
+        };
+
+        assert_eq!(when_empty(Some(false), true), Plan::Refuse);
+        assert_eq!(when_empty(Some(false), false), Plan::Keep);
+        assert_eq!(when_empty(Some(true), true), Plan::Keep);
+        assert_eq!(when_empty(None, true), Plan::Keep);
     }
 
     #[test]
