@@ -10,6 +10,14 @@ pub(crate) fn needs_credentials(api: &HttpApi) -> bool {
     api.require_token || api.basic_auth_credentials.is_some()
 }
 
+pub(crate) fn is_proxy_guarded(config: &Config) -> bool {
+    let proxy = &config.ipfsproxy;
+    proxy.require_token
+        || !proxy.basic_auth_credentials.is_empty()
+        || proxy.authorizations != Authorizations::default()
+        || (config.embedded.present && !config.embedded.api_token.is_empty())
+}
+
 /// Returns each address that other machines can use without credentials, with the key of its API.
 pub(crate) fn open_addresses(config: &Config) -> Vec<(&'static str, &Multiaddr)> {
     let mut open_addrs = Vec::new();
@@ -24,11 +32,7 @@ pub(crate) fn open_addresses(config: &Config) -> Vec<(&'static str, &Multiaddr)>
     }
 
     let proxy = &config.ipfsproxy;
-    let is_proxy_guarded = proxy.require_token
-        || !proxy.basic_auth_credentials.is_empty()
-        || proxy.authorizations != Authorizations::default()
-        || (config.embedded.present && !config.embedded.api_token.is_empty());
-    if proxy.present && !is_proxy_guarded {
+    if proxy.present && !is_proxy_guarded(config) {
         open_addrs.extend(
             proxy
                 .listen_multiaddress

@@ -25,6 +25,7 @@ mod shell;
 mod state;
 mod storage;
 mod system;
+mod unannounced_mfs;
 mod up;
 
 use std::ffi::OsString;

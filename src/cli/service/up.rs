@@ -18,7 +18,7 @@ use super::invitation::{self, Invitation, consensus_name, parse_consensus};
 use super::invite::is_host_name;
 use super::run::check_sections;
 use super::storage::{self, LIMIT_VARIABLE, StorageLimit};
-use super::{Context, NAME, init, next_steps, release_lock};
+use super::{Context, NAME, init, next_steps, release_lock, unannounced_mfs};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::{Run, Values};
 use crate::daemon::{self, RunArgs};
@@ -56,7 +56,11 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
 async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
     let is_new = !context.service_json().exists();
     if is_new {
-        create(context, request)?;
+        let config = prepare(context, request)?;
+        unannounced_mfs::check(&config, &context.env)
+            .await
+            .map_err(failed(OPERATION))?;
+        init::save(context, &config, &request.bootstrap())?;
     }
 
     let loaded = context.load_to_run().await;
@@ -138,9 +142,8 @@ fn conflict_advice(context: &Context, request: &Request) -> String {
     advice
 }
 
-/// Writes the configuration, the identity, the peerstore file and, for a private IPFS network, the
-/// swarm key.
-fn create(context: &Context, request: &Request) -> Result<(), Failure> {
+/// Returns the configuration of a new peer. For a private IPFS network, it writes the swarm key.
+fn prepare(context: &Context, request: &Request) -> Result<Config, Failure> {
     let invitation = request.invitation.as_ref();
     let consensus = invitation
         .map(|invitation| invitation.consensus)
@@ -185,12 +188,13 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
         }
         swarm_key::require(&config.folder).map_err(failed("marking the IPFS node as private"))?;
     }
-    init::save(context, &config, &request.bootstrap())
+    Ok(config)
 }
 
 /// Creates a peer as `up` does without flags.
 pub(super) fn create_default(context: &Context) -> Result<(), Failure> {
-    create(context, &Request::default())
+    let config = prepare(context, &Request::default())?;
+    init::save(context, &config, &[])
 }
 
 /// Applies the settings in which `up` differs from `init` to a default configuration.

@@ -170,6 +170,20 @@ fn last_password_of_a_reachable_api_is_removed_only_by_force() {
 }
 
 #[test]
+fn api_behind_a_reverse_proxy_is_opened_only_by_force() {
+    for api in ["restapi", "pinsvcapi", "ipfsproxy"] {
+        let peer = Peer::new();
+        let key = format!("api.{api}.require_token");
+        peer.set(&format!("{key} true api.{api}.allowed_hosts a.example"))
+            .unwrap();
+
+        let error = peer.set(&format!("{key} false")).unwrap_err();
+        assert!(error.contains("serves a.example"), "{error}");
+        peer.set(&format!("--force {key} false")).unwrap();
+    }
+}
+
+#[test]
 fn gateway_of_a_private_peer_is_opened_only_by_force() {
     let peer = Peer::new();
     let key = "ipfs_connector.embedded.gateway_listen_multiaddress";
