@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use cluster_client as client;
+use cluster_types::go::time::Time;
 use cluster_types::text::one_line;
 use cluster_types::values::PeerError;
 use cluster_types::{Cid, MAX_COUNTED_PINS, PeerId, Purpose, Threshold, parse_peer_id};
@@ -68,6 +69,9 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
         )),
     };
 
+    // A peer that removes itself cannot be asked afterwards. Go peers have no tokens to list.
+    let tokens = request.client.tokens().await.unwrap_or_default();
+
     // The removal of a running peer may move its pins first, or be refused.
     let name = one_line(&text);
     let is_offline = is_offline(request, peer).await;
@@ -85,6 +89,13 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
             "Warning: {name} was removed without a complete check for last replicas: {}. Run \
              \"audit\" before you delete its IPFS repository.",
             one_line(&cause)
+        ));
+    }
+
+    if tokens.iter().any(|token| token.is_active(Time::now())) {
+        output.note(&format!(
+            "API tokens that were created through {name} stay valid. If you no longer trust its \
+             operator, run \"token ls\", and revoke every token that you did not create."
         ));
     }
     Ok(())

@@ -57,7 +57,11 @@ impl PinStatus {
     /// Returns whether the service has given up without the content. A cluster also says `failed`
     /// while a peer is offline, although it has replicas.
     fn was_never_stored(&self) -> bool {
-        self.status == "failed" && self.info["source"] != "IPFS cluster API"
+        self.status == "failed" && !self.is_of_cluster()
+    }
+
+    fn is_of_cluster(&self) -> bool {
+        self.info["source"] == "IPFS cluster API"
     }
 }
 
@@ -96,6 +100,8 @@ struct Pager<'a, 'b, 'c> {
     limit: usize,
     /// The length of a full page, if the service's count may be only that of the page.
     uncounted_page_len: Option<usize>,
+    /// Whether a pin has shown that the service is no cluster.
+    is_other_service: bool,
 }
 
 /// Adds the service's pins to `listing`. Requests that have failed there are skipped.
@@ -114,6 +120,7 @@ pub(super) async fn read(
         hasher: RandomState::new(),
         limit: LIMITS[0],
         uncounted_page_len: None,
+        is_other_service: false,
     };
 
     pager.list(ALL_STATUSES).await?;
@@ -121,6 +128,15 @@ pub(super) async fn read(
         if pager.has_unlisted(status).await? {
             pager.list(status).await?;
         }
+    }
+
+    // No response shows such a gap, or whether a Go peer has sent it.
+    if !pager.is_other_service {
+        pager.progress.note(
+            "Warning: if the source is a Go cluster, its pinning service omits the pins whose \
+             peers or daemons are offline. Before you shut it down, also import the output of \
+             its \"ipfs-cluster-ctl --enc json pin ls\"",
+        );
     }
     Ok(())
 }
@@ -386,6 +402,7 @@ impl Pager<'_, '_, '_> {
 
     /// Lists, skips or rejects the pin of a request, unless an earlier page had that request.
     fn add(&mut self, request: PinStatus) -> Result<(), String> {
+        self.is_other_service |= !request.is_of_cluster();
         let was_never_stored = request.was_never_stored();
         let PinStatus {
             requestid,
