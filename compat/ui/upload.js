@@ -272,6 +272,9 @@ export async function dropped(transfer, includesHidden) {
 
   try {
     return await readDropped(transfer, includesHidden);
+  } catch (error) {
+    if (!isRunning) show({ text: `Nothing was uploaded, because a file cannot be read: ${errorText(error)}` });
+    throw error;
   } finally {
     reading.abort();
     if (uploads.text === READING) show({ text: '' });

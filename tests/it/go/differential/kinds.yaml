@@ -147,6 +147,14 @@ Go:
     difference: ^state\.(daemons|pinset\.\*\.(name|metadata|replication_factor|allocations|shard_size|pin_update|expire_at))
 
 Release:
+  - row: A failed REST upload ends with an error line
+    situation: ^Rest Add.*; the baseline failed
+    difference: ^response\.body
+
+  - row: The proxy lists a sharded file as recursive
+    situation: ^Proxy (Status|List).*(stream=true|type=direct).*a sharded file exists
+    difference: ^response
+
   - row: "`add` replaces the options of a pin"
     situation: ^(Ctl|Shell) Add.*; was
     difference: '^response\.stderr: .* => "Warning: (this content was already pinned|the pin has lost its metadata)'
