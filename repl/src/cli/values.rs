@@ -16,7 +16,7 @@ pub struct Values {
     values: BTreeMap<&'static str, FlagValue>,
     /// The canonical names of the flags that were given on the command line.
     arguments: Vec<&'static str>,
-    /// Whether the CIDs of a removal come from names or from `each`, so that it is no takedown.
+    /// Whether the CIDs of a removal come from names, so that it is no takedown.
     pub(crate) spares_guests: bool,
 }
 

@@ -75,6 +75,17 @@ impl Search {
     }
 }
 
+/// Returns whether a command and its stages select pins by their names, which a guest's pins can
+/// share with the operator's.
+pub(crate) fn is_by_name(run: &Run, stages: &[Vec<Word>]) -> bool {
+    let has_name_condition = run.args.iter().any(|arg| {
+        let text = arg.to_string_lossy();
+        text.split(|c: char| !c.is_alphanumeric())
+            .any(|word| word == "name")
+    });
+    has_name_condition || Search::all(run, stages).is_ok_and(|all| !all.is_empty())
+}
+
 /// Checks the `cids` that a command and its stages have selected for a removal.
 pub(crate) async fn check_selection(
     client: &RestClient,

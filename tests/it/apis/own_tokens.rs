@@ -232,7 +232,11 @@ async fn removal_of_a_selection_spares_the_token() {
     let guest = guest_flag(peer);
     run(peer, "add -Q shared");
     run(peer, &format!("{guest} add -Q --name hers shared"));
-    fs::write(peer.path("tidy"), "pins | each pin rm --ns").unwrap();
+    fs::write(
+        peer.path("tidy"),
+        "pins where name=shared | each pin rm --ns",
+    )
+    .unwrap();
 
     // The tab keeps the line in one argument.
     run(peer, "shell --yes -c source\ttidy");

@@ -175,9 +175,12 @@ fn duration(flags: &Values, name: &str) -> Result<Duration, Failure> {
 /// Returns how to rewrite an age such as `6m`, which restic reads as months. `1h30m` and `6m0s`
 /// can only be minutes.
 fn ambiguous_age(flags: &Values, name: &str) -> Option<String> {
+    const MAX_LIKELY_MONTHS: u32 = 24;
+
     let text = flags.duration_text(name);
     let (before, after) = text.split_once('m')?;
-    let is_clear = before.contains('h') || after.contains('s');
+    let is_many = before.parse().is_ok_and(|n: u32| n > MAX_LIKELY_MONTHS);
+    let is_clear = is_many || before.contains('h') || after.contains('s');
 
     (!is_clear).then(|| {
         format!(
