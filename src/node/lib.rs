@@ -313,6 +313,9 @@ impl Node {
         let scrub_interval = blockstore.scrub_interval.to_std();
         let repo_args = RepoArgs::new(&config, blockstore, &dir, keypair.public().to_peer_id());
         let repo = blocking(move || open(&repo_args)).await?;
+        if network.private {
+            swarm_key::mark_separate_disk(&node_dir, &dir);
+        }
         let peer_lists = Arc::new(PeerLists::open(&config.path(&dir), &config.bootstrap)?);
 
         config.swarm_listen_multiaddress = listen::swarm(&config.swarm_listen_multiaddress);

@@ -9,7 +9,7 @@ use cluster_config::{Config, Embedded, write_private};
 use cluster_types::text;
 use libp2p::pnet::PreSharedKey;
 use multihash_codetable::{Code, MultihashDigest as _};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::error::Error;
 
@@ -60,6 +60,19 @@ pub fn require(dir: &Path) -> Result<(), String> {
         &dir.join(MARKER),
         "While this file exists, the IPFS node does not start without a swarm.key.\n",
     )
+}
+
+/// Marks the directory of a private node if it can outlive the configuration directory. Performs
+/// blocking I/O.
+pub(crate) fn mark_separate_disk(node_dir: &Path, config_dir: &Path) {
+    if node_dir.starts_with(config_dir) || node_dir.join(MARKER).exists() {
+        return;
+    }
+
+    // A node with a full disk must still start, so that it can collect garbage.
+    if let Err(cause) = require(node_dir) {
+        warn!(target: "node", "cannot mark the repository as private: {cause}");
+    }
 }
 
 /// Like [`read`], and logs the key's fingerprint.
@@ -183,6 +196,15 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn private_repository_needs_a_key_with_a_new_configuration() {
+        let [node, old, new] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+
+        mark_separate_disk(node.path(), old.path());
+
+        assert!(read(&[node.path(), new.path()], false).is_err());
+    }
 
     #[test]
     fn key_is_parsed_in_each_encoding_and_errors_name_the_cause() {
