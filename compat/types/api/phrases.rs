@@ -26,3 +26,6 @@ pub const INCOMPLETE_LIST: &str = "the list is incomplete";
 
 /// The error in the activity of a Go peer. No other response tells the implementations apart.
 pub const UNSUPPORTED_BY_GO_PEER: &str = "it is a Go peer, which does not report its activity";
+
+/// The metadata key of an MFS root that lacks unavailable entries. Its value names them.
+pub const MFS_GAPS_KEY: &str = "mfs-lacks";

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_api::Result;
+use cluster_types::api::phrases::MFS_GAPS_KEY;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Claim, PartyKind, PeerId, Pin, PinQuery, parse_cid};
 use futures::TryStreamExt as _;
@@ -20,9 +21,6 @@ use super::{exchange, failed};
 
 /// The command of `IPFSConnector.Query` that asks for the root of a replicated MFS.
 pub(crate) const MFS_ROOT_QUERY: &str = "mfs/root";
-
-/// The metadata key of a root that lacks unavailable entries. Its value names them.
-pub(crate) const MFS_GAPS_KEY: &str = "mfs-lacks";
 
 /// Timeout for a member to report its root.
 const ROOT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -229,7 +227,7 @@ async fn last_pinned(
 /// Returns whether a pin is an MFS root that nobody can complete, and a later root without its
 /// unavailable entries is pinned in its place.
 pub(super) async fn has_stand_in(context: &Context, pin: &Pin) -> bool {
-    if !pin.is_only_mfs_root() || has_gaps(pin) {
+    if !pin.is_only_mfs_root() || has_mfs_gaps(pin) {
         return false;
     }
 
@@ -245,7 +243,7 @@ pub(super) async fn has_stand_in(context: &Context, pin: &Pin) -> bool {
             .try_concat()
             .await;
 
-        let is_stand_in = |root: &Pin| has_gaps(root) && root.timestamp > pin.timestamp;
+        let is_stand_in = |root: &Pin| has_mfs_gaps(root) && root.timestamp > pin.timestamp;
         if !roots.is_ok_and(|roots| roots.iter().any(is_stand_in)) {
             return false;
         }
@@ -253,7 +251,7 @@ pub(super) async fn has_stand_in(context: &Context, pin: &Pin) -> bool {
     true
 }
 
-fn has_gaps(pin: &Pin) -> bool {
+pub(crate) fn has_mfs_gaps(pin: &Pin) -> bool {
     let metadata = pin.options.metadata.as_ref();
     metadata.is_some_and(|metadata| metadata.contains_key(MFS_GAPS_KEY))
 }

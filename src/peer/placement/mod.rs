@@ -67,7 +67,7 @@ pub(crate) use self::context::FREE_SPACE;
 pub(crate) use self::depth::DepthChange;
 pub use self::holders::Holders;
 pub use self::membership::{EventSink, Membership};
-pub(crate) use self::mfs_root::{MFS_GAPS_KEY, MFS_ROOT_QUERY, read_mfs_root};
+pub(crate) use self::mfs_root::{MFS_ROOT_QUERY, has_mfs_gaps, read_mfs_root};
 pub use self::move_commands::MoveCommands;
 pub use self::peer_commands::PeerCommands;
 pub(crate) use self::privacy::{MemberPrivacy, PRIVACY_QUERY};

@@ -1,5 +1,8 @@
 //! The command `ipfs restore-mfs`.
 
+use cluster_types::api::phrases::MFS_GAPS_KEY;
+use cluster_types::text::one_line;
+
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
@@ -31,5 +34,18 @@ pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
         ));
     }
 
-    output.show(&request.client.restore_mfs(&request.arg(0)).await?)
+    let root = request.client.restore_mfs(&request.arg(0)).await?;
+    output.show(&root)?;
+
+    let metadata = root.options.metadata.as_ref();
+    match metadata.and_then(|metadata| metadata.get(MFS_GAPS_KEY)) {
+        Some(gaps) => Err(Failure::new(
+            "restoring the MFS",
+            format!(
+                "the other files are restored, but no daemon had all of {}",
+                one_line(gaps)
+            ),
+        )),
+        None => Ok(()),
+    }
 }

@@ -133,9 +133,9 @@ pub(super) async fn read(
     // No response shows such a gap, or whether a Go peer has sent it.
     if !pager.is_other_service {
         pager.progress.note(
-            "Warning: if the source is a Go cluster, its pinning service omits the pins whose \
-             peers or daemons are offline. Before you shut it down, also import the output of \
-             its \"ipfs-cluster-ctl --enc json pin ls\"",
+            "Warning: the pinning service of a cluster omits MFS roots, and with Go also the pins \
+             whose peers or daemons are offline. Before you shut a cluster down, also import the \
+             output of its \"ipfs-cluster-ctl --enc json pin ls\"",
         );
     }
     Ok(())

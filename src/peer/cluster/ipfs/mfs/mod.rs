@@ -18,6 +18,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_api::{Error, ErrorKind, MfsWrite, Result};
 use cluster_config as config;
+use cluster_types::api::phrases::MFS_GAPS_KEY;
 use cluster_types::backoff::Policy;
 use cluster_types::{CLAIM_PREFIX, Cid, Party, Pin, PinOptions};
 use custody::Intent;
@@ -34,7 +35,7 @@ use super::daemons::Daemons;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::writes::{Change, Options, PinWriter, Request, Source};
-use crate::placement::{MFS_GAPS_KEY, Placement, read_mfs_root};
+use crate::placement::{Placement, read_mfs_root};
 
 /// The root is pinned once there has been no write for this long, but at the latest after
 /// [`MAX_DEBOUNCE`].

@@ -6,6 +6,7 @@ use cluster_api::{Error, MfsWrite, Result};
 use cluster_types::{Claim, PartyKind, Pin, PinQuery};
 
 use super::{MfsReplicator, RIVAL_KEY, directories};
+use crate::placement::has_mfs_gaps;
 
 impl MfsReplicator {
     /// Copies the entries of a replicated root into the local MFS, and returns the pin of that
@@ -33,6 +34,11 @@ impl MfsReplicator {
         }
 
         pins.sort_by_key(|pin| Reverse(pin.timestamp));
+        // A root without unavailable entries is pinned after the whole one, which may have
+        // become complete since.
+        if let Some(whole) = pins.iter().position(|pin| !has_mfs_gaps(pin)) {
+            pins[..=whole].rotate_right(1);
+        }
         if let Some(newest) = pins.first() {
             refuse_ambiguous(newest, &pins, peer)?;
         }
