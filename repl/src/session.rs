@@ -388,9 +388,9 @@ impl Session {
             let client = &self.host().client;
             Box::pin(removal::check_selection(client, run, &stages, &collected)).await?;
         }
-        if let (Some(each), Some(stages)) = (stages.last(), stages_after_each) {
+        if let (Some(each), Some(later)) = (stages.last(), stages_after_each) {
             let rest = Statement {
-                stages,
+                stages: later,
                 ..statement.clone()
             };
             self.has_named_selection = run.is_some_and(|run| removal::is_by_name(run, &stages));

@@ -312,7 +312,8 @@ impl Totals {
     fn failure(&self) -> Option<exit::Failure> {
         let failed = format!("{} could not be restored", pins(self.n_failed));
         let missing = format!(
-            "the content of {} is missing; add it again with add --no-pin",
+            "the content of {} is missing; add it again with add --no-pin, or with add --shard if \
+             it was sharded",
             pins(self.n_missing)
         );
 

@@ -290,6 +290,8 @@ async fn publish_files(
         .map_err(|error| Failure::new("", error))?;
     files
         .follow_links()
+        // A link has become a directory, which other patterns match.
+        .and_then(|()| files.exclude(request.flags.list("exclude")))
         .map_err(|error| Failure::new("", error))?;
 
     refuse_unless_forced(
