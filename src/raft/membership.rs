@@ -155,9 +155,9 @@ impl RaftNode {
 
         // The peer to remove is already absent from this leader's membership. The peer may delete
         // its state when it gets the reply, so confirm first that the earlier removal is committed.
-        match self.engine().ensure_linearizable().await {
-            Ok(_) => Ok(()),
-            Err(_) => Err(Reply::NotLeader(None)),
+        match self.read_index().await {
+            Ok(index) if self.is_applied(index, self.network_timeout).await => Ok(()),
+            _ => Err(Reply::NotLeader(None)),
         }
     }
 

@@ -26,6 +26,7 @@ use tracing::warn;
 
 use super::disk::Disk;
 use super::error::LinkError;
+use super::heartbeats::Heartbeats;
 use super::schema;
 use super::snapshot::TempFile;
 use super::types::{Metrics, Types};
@@ -99,6 +100,7 @@ impl RaftNetworkFactory<Types> for ClientFactory {
             metrics: Arc::clone(&self.metrics),
             committed: None,
             pending: None,
+            heartbeats: Heartbeats::default(),
             _panic_guard: self.panic_guard.clone(),
         }
     }
@@ -116,6 +118,7 @@ pub(super) struct MemberClient {
     /// The latest commit index that was found to be durable on this node's own disk.
     committed: Option<LogId>,
     pending: Option<InFlight>,
+    heartbeats: Heartbeats,
     _panic_guard: PanicGuard,
 }
 
@@ -242,7 +245,7 @@ impl MemberClient {
 
     /// Sends an AppendEntries request that has no entries.
     async fn send_heartbeat(
-        &self,
+        &mut self,
         rpc: AppendEntriesRequest<Types>,
     ) -> Result<AppendEntriesResponse<Member>, RpcError> {
         let request = Request::Append {
@@ -252,7 +255,10 @@ impl MemberClient {
             entries: Vec::new(),
         };
 
-        match self.request(request).await? {
+        let sent = self.transport.send(self.target.0, request);
+        let reply = self.heartbeats.reply((rpc.vote, rpc.prev_log_id), sent);
+
+        match reply.await.map_err(unreachable)? {
             Reply::Appended => Ok(AppendEntriesResponse::Success),
             Reply::Conflict => Ok(self.on_conflict(rpc.vote, rpc.prev_log_id)),
             Reply::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote)),
@@ -312,6 +318,7 @@ impl RaftNetwork<Types> for MemberClient {
         if is_heartbeat {
             return self.send_heartbeat(rpc).await;
         }
+        self.heartbeats.clear();
 
         let vote = rpc.vote;
         let previous = rpc.prev_log_id;
@@ -373,6 +380,7 @@ impl RaftNetwork<Types> for MemberClient {
         _: RPCOption,
     ) -> Result<SnapshotResponse<Member>, StreamingError<Types, openraft::error::Fatal<Member>>>
     {
+        self.heartbeats.clear();
         let failed =
             |cause: String| StreamingError::from(Unreachable::from(AnyError::error(cause)));
 

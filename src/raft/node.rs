@@ -275,10 +275,9 @@ impl RaftNode {
             }
             Request::Lags => Reply::Lags(self.lags()),
             Request::Replace { read, pins } => self.on_replace(read, &pins).await,
-            Request::ReadIndex => match self.engine().get_read_log_id().await {
-                Ok((at, _)) => Reply::Index(at.map_or(0, |at| at.index)),
-                Err(RaftError::APIError(_)) => Reply::NotLeader(None),
-                Err(cause) => Reply::Failed(cause.to_string()),
+            Request::ReadIndex => match self.read_index().await {
+                Ok(index) => Reply::Index(index),
+                Err(refusal) => refusal,
             },
         }
     }

@@ -285,6 +285,10 @@ async fn run(bug: Option<Bug>) -> Result<(), String> {
         clock: AtomicU64::new(1),
         calls: Mutex::new(vec![Vec::new(); N_PINS as usize]),
     });
+    if random_below(4) == 0 {
+        *world.net.latency.lock().unwrap() = random_duration(Duration::from_millis(150));
+    }
+
     let until = Instant::now() + FAULT_DURATION;
     let clients = base::task::Tasks::new();
     for _ in 0..N_CLIENTS {

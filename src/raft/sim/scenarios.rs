@@ -199,3 +199,24 @@ async fn next_leader_promotes_the_learner_of_a_crashed_leader() {
         .unwrap();
     world.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn round_trips_may_take_longer_than_the_heartbeat_interval() {
+    for one_way_millis in [60, 120, 200] {
+        let (mut world, [leader, other, third]) = running_cluster(1).await;
+        *world.net.latency.lock().unwrap() = Duration::from_millis(one_way_millis);
+        let writer = member(&world, other);
+        let reader = member(&world, third);
+
+        for key in 1..5 {
+            sleep(Duration::from_secs(5)).await;
+            writer.log_pin(pin(key, "1")).await.unwrap();
+            reader.read_barrier().await.unwrap();
+            assert!(reader.pinset().contains(&cid(key)).unwrap());
+        }
+
+        world.crash(leader).await;
+        wait_until(async || writer.log_pin(pin(5, "1")).await.is_ok()).await;
+        world.stop().await;
+    }
+}

@@ -68,6 +68,8 @@ pub(super) struct Net {
     /// Whether a request to an unreachable node fails only after [`NETWORK_TIMEOUT_MILLIS`], as if
     /// the host hung.
     pub(super) is_silent: AtomicBool,
+    /// The least time that each message takes.
+    pub(super) latency: Mutex<Duration>,
 }
 
 impl Net {
@@ -130,7 +132,8 @@ impl Net {
         } else {
             Duration::from_millis(4)
         };
-        tokio::time::sleep(Duration::from_micros(100) + random_duration(late)).await;
+        let latency = *self.latency.lock().unwrap();
+        tokio::time::sleep(latency + random_duration(late)).await;
         !(is_lossy && with_probability(0.02))
     }
 
@@ -397,6 +400,7 @@ impl World {
             lost_entry: OnceLock::new(),
             is_lossy: AtomicBool::new(false),
             is_silent: AtomicBool::new(false),
+            latency: Mutex::new(Duration::from_micros(100)),
         };
         let nodes = peers.iter().map(|peer| Node {
             peer: *peer,
