@@ -592,7 +592,7 @@ async fn invalid_utf8_is_rejected_rather_than_replaced() {
         "string field contains invalid UTF-8".to_owned(),
     );
     assert_eq!((response.status, response.trailers), (200, vec![trailer]));
-    assert!(text(&response.body).contains("\"name\":\"a\""));
+    assert!(text(&response.body).contains("\"error\":\"string field"));
     let response = server
         .exchange(&upload("/add?name=%ff&stream-channels=false"))
         .await;

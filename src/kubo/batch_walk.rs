@@ -31,6 +31,8 @@ impl From<Error> for WalkError {
 pub struct BatchWalk {
     frontier: Frontier,
     is_recursive: bool,
+    /// A block whose links are unknown. The walk fails only after it has covered all others.
+    undecoded: Option<String>,
 }
 
 impl BatchWalk {
@@ -39,6 +41,7 @@ impl BatchWalk {
         Self {
             frontier: Frontier::starting_at(pin.cid.to_bytes().into()),
             is_recursive: pin.max_depth != 0,
+            undecoded: None,
         }
     }
 
@@ -56,7 +59,13 @@ impl BatchWalk {
                 batch.push(cid);
             }
         }
-        Ok(batch)
+
+        match &self.undecoded {
+            Some(cid) if batch.is_empty() => Err(WalkError::Unsupported(format!(
+                "this peer cannot decode block {cid}"
+            ))),
+            _ => Ok(batch),
+        }
     }
 
     /// Hashes the blocks that were read for a batch, and returns each with its CID.
@@ -86,8 +95,10 @@ impl BatchWalk {
             return Ok(());
         }
 
-        let undecodable = || WalkError::Unsupported(format!("this peer cannot decode block {cid}"));
-        let links = links_in(cid, data).ok_or_else(undecodable)?;
+        let Some(links) = links_in(cid, data) else {
+            self.undecoded = Some(cid.to_string());
+            return Ok(());
+        };
         Ok(self.frontier.expand(&cid.to_bytes(), links)?)
     }
 }

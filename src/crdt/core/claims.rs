@@ -183,6 +183,9 @@ impl Merged {
 
             let version = if is_unchanged {
                 current.map_or(0, |entry| entry.version)
+            } else if claim.is_given_up() {
+                // This begins a release, which must not beat a concurrent renewal.
+                self.by_key.get(key).map_or(height, |entry| entry.version)
             } else {
                 height
             };
