@@ -200,7 +200,12 @@ async fn writes_through_an_untrusted_member_warn_until_it_is_trusted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pin_that_only_an_untrusted_member_has_is_not_reported_as_safe() {
     let mut members = cluster(|config| config["api"]["ipfsproxy"]["mode"] = "kubo".into()).await;
-    members.start_and_wait_for_metrics(&[0, 2]).await;
+    let socket = format!("/unix{}", members.peers[2].path("pinsvc").display());
+    members.peers[2].reconfigure(|config| {
+        config["api"]["pinsvcapi"] = json!({ "http_listen_multiaddress": socket });
+    });
+    members.start_and_wait_for_metrics(&[0, 1, 2]).await;
+
     let [trusted, _, newcomer] = &members.peers[..] else {
         unreachable!()
     };

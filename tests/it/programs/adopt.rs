@@ -263,9 +263,11 @@ fn unannounced_mfs_is_not_published_without_consent() {
     };
     lab.ipfs(&["config", "Provide.Strategy", "pinned"]);
 
-    let (code, printed) = lab.adopt(&[]);
+    let mut command = service(lab.peer.path(), &["adopt"]);
+    let refused = command.arg(lab.repo()).output().unwrap();
 
-    assert_ne!(code, Some(0));
+    let printed = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success());
     assert!(printed.contains("does not announce its MFS"), "{printed}");
     assert!(!lab.peer.path().join("service.json").exists());
 }
