@@ -305,15 +305,16 @@ impl GoPeer {
         rows
     }
 
-    /// Serves `IPFSConnector.BlockStream`, for the blocks that a simulated daemon has exported.
+    /// Serves `IPFSConnector.BlockStream`. Only the root of a simulated DAG has bytes to send.
     async fn store(self, mut arguments: Arguments) -> Option<Outcome> {
         while let Some(Ok(argument)) = arguments.next().await {
             let block = wire::add::decode(&argument).unwrap();
-            if !block.data.starts_with(b"arg=") {
+            let dag = block.cid.to_string();
+            if super::Content::root_block_of(&dag).is_none() {
                 continue;
             }
 
-            let command = format!("block/put?{}", String::from_utf8_lossy(&block.data));
+            let command = format!("block/put?arg={dag}&arg=0");
             if let Err(cause) = self.args.ipfs.run(&command).await {
                 return Some(Err(Failure::Method(cause.to_string())));
             }

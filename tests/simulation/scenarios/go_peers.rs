@@ -4,7 +4,7 @@ use cluster_compat::api::ClusterApi as _;
 use cluster_compat::types::{Party, PinEdit};
 use tokio::time::sleep;
 
-use crate::harness::{Content, Lower, NO_SPACE, Sim, mins, on, secs, simulate};
+use crate::harness::{Content, Lower, NO_SPACE, Shape, Sim, mins, on, secs, simulate};
 
 /// Starts the Rust peer n0 and the Go peer n1.
 async fn mixed_cluster() -> Sim {
@@ -31,6 +31,11 @@ async fn stack_on_go() -> Sim {
 fn copy_goes_only_after_a_go_peer_has_taken_its_blocks() {
     simulate(0, async {
         let sim = mixed_cluster().await;
+        let one_block = Shape {
+            n_blocks: 1,
+            ..Shape::default()
+        };
+        sim.ipfs.define(&Content::new(0), one_block);
         let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
         sim.ipfs.set_lying(1);
         sim.ipfs.set_refusal(1, NO_SPACE);

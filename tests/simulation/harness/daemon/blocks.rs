@@ -35,7 +35,7 @@ impl Content {
     }
 
     /// Like [`Content::root_block`], for the text of a CID.
-    pub(super) fn root_block_of(dag: &str) -> Option<Vec<u8>> {
+    pub(in crate::harness) fn root_block_of(dag: &str) -> Option<Vec<u8>> {
         NUMBERS.lock().get(dag).copied().map(Self::root_block)
     }
 

@@ -275,7 +275,7 @@ pub(super) fn car_of(dag: &str, blocks: Blocks, corrupt: Blocks) -> Response {
     ipld::car::put_section(&mut car, &ipld::car::header(&[]), &[]);
 
     for n in 0..blocks.len() {
-        // A block consists of the arguments with which `block/put` stores it.
+        // Any bytes will do, as long as each block has its own.
         let arguments = format!("arg={dag}&arg={n}");
         let data = arguments.as_bytes();
         let cid = wire::crdt_pb::node_cid(data).to_bytes();
