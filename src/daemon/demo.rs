@@ -3,7 +3,7 @@
 //! All listeners use free loopback ports. All data is stored in one directory, which is deleted
 //! when the demo stops.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 
 use cluster_compat::api::ClusterApi as _;
@@ -265,15 +265,25 @@ fn config(
     config
 }
 
-/// Returns six distinct loopback addresses whose ports were free at the time of the call.
+/// Returns six distinct loopback addresses whose ports are reserved.
 fn free_ports() -> std::io::Result<[Multiaddr; 6]> {
-    let mut reserved = Vec::new();
     let mut addrs: [Multiaddr; 6] = std::array::from_fn(|_| Multiaddr::empty());
     for addr in &mut addrs {
-        let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let port = socket.local_addr()?.port();
-        *addr = Multiaddr::from(Ipv4Addr::LOCALHOST).with(Protocol::Tcp(port));
-        reserved.push(socket);
+        *addr = Multiaddr::from(Ipv4Addr::LOCALHOST).with(Protocol::Tcp(reserve_port()?));
     }
     Ok(addrs)
+}
+
+/// Returns a free port that the system does not assign to another socket while the peer starts.
+///
+/// The side of a connection that closes first stays in `TIME_WAIT` for about a minute. Only a
+/// listener that asks for that very port can have it meanwhile.
+fn reserve_port() -> std::io::Result<u16> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let addr = listener.local_addr()?;
+
+    let _client = TcpStream::connect(addr)?;
+    let (server, _) = listener.accept()?;
+    server.shutdown(std::net::Shutdown::Both)?;
+    Ok(addr.port())
 }
