@@ -10,11 +10,13 @@
 //!   up only if the daemon may have lost pins.
 //!
 //! An incomplete DAG cannot be pinned. It is given up, because a collection is the remedy for a
-//! full disk, unless it is what may remain of a replica and no other peer has the content.
+//! full disk, unless it is what may remain of a replica and no other peer has the content. The
+//! caller checks whether other daemons have the rest of it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use cluster_types::go::time::Time;
 use cluster_types::{Cid, PeerId, Pin, PinType, Replica, TrackerStatus};
 use futures::{StreamExt as _, stream};
 use kubo::LocalContent;
@@ -24,6 +26,9 @@ use super::{Shared, Tracker};
 
 /// Maximum number of pins that the daemon is asked to restore concurrently.
 const MAX_CONCURRENT_PINS: usize = 8;
+
+/// Maximum number of pins without a reported replica that are returned. The newest are chosen.
+const MAX_UNREPORTED: usize = 10_000;
 
 /// Why the daemon must not collect garbage yet.
 #[derive(Debug, thiserror::Error)]
@@ -97,34 +102,67 @@ impl ReportedReplicas {
     }
 }
 
+/// The newest recursive pins that the daemon has not listed, and that have no reported replica.
+struct Unreported<'a> {
+    reported: &'a ReportedReplicas,
+    newest: BTreeSet<(Time, Cid)>,
+}
+
+impl Unreported<'_> {
+    fn consider(&mut self, pin: &Pin) {
+        if pin.pin_type != PinType::Data || pin.max_depth == 0 || self.reported.includes(pin) {
+            return;
+        }
+
+        self.newest.insert((pin.timestamp, pin.cid));
+        if self.newest.len() > MAX_UNREPORTED {
+            self.newest.pop_first();
+        }
+    }
+}
+
 impl Tracker {
-    /// Pins whatever the cluster needs of the daemon's unpinned blocks. A garbage collection may
-    /// follow if this succeeds.
-    pub async fn prepare_collection(&self, reported: &ReportedReplicas) -> Result<(), Unprotected> {
+    /// Pins whatever the cluster needs of the daemon's unpinned blocks, as a garbage collection
+    /// requires. Returns the pins that may have no replica, the newest first and at most 10,000.
+    pub async fn protect_all(&self, reported: &ReportedReplicas) -> Result<Vec<Pin>, Unprotected> {
         let shared = &self.shared;
         // A lower cluster keeps its own pinset, and prepares its own daemons.
         if shared.ipfs.is_cluster() {
-            return Ok(());
+            return Ok(Vec::new());
         }
 
         shared.require_storage()?;
         shared.ipfs.restore_temp_pins().await?;
 
+        let mut unreported = Unreported {
+            reported,
+            newest: BTreeSet::new(),
+        };
         let signs = &shared.loss_signs;
         if signs.unhandled().is_none() {
-            self.restore_pins(reported).await?;
+            self.restore_pins(reported, &mut unreported).await?;
         }
         // The first search may have found a lost pin.
         if let Some(n_seen) = signs.unhandled() {
-            self.restore_pins(&ReportedReplicas::default()).await?;
+            self.restore_pins(&ReportedReplicas::default(), &mut unreported)
+                .await?;
             signs.n_handled.fetch_max(n_seen, Ordering::Relaxed);
         }
-        Ok(())
+
+        let mut pins = Vec::new();
+        for (_, cid) in unreported.newest.iter().rev() {
+            pins.extend(shared.pinset.get(cid)?);
+        }
+        Ok(pins)
     }
 
     /// Restores the pins that the daemon does not list. A pin that cannot be restored does not keep
     /// the others from it.
-    async fn restore_pins(&self, reported: &ReportedReplicas) -> Result<(), Unprotected> {
+    async fn restore_pins(
+        &self,
+        reported: &ReportedReplicas,
+        unreported: &mut Unreported<'_>,
+    ) -> Result<(), Unprotected> {
         let shared = &self.shared;
         if shared.pinset.is_empty()? {
             return Ok(());
@@ -150,6 +188,9 @@ impl Tracker {
                 let is_listed = join.take(&pin.cid).is_some();
                 shared.may_be_unprotected(pin, is_listed, reported) && !join.defer(&pin.cid)
             });
+            for pin in &pins {
+                unreported.consider(pin);
+            }
 
             let mut results = stream::iter(pins)
                 .map(|pin| self.restore_pin(pin))

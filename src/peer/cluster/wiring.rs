@@ -221,7 +221,7 @@ impl Components {
             &orphans,
         );
 
-        let repos = Repos::new(&handles, &members);
+        let repos = Repos::new(&handles, &members, &daemons);
         let directory = PeerDirectory::new(&handles, &members);
         let removal = PeerRemoval::new(&handles, &members);
         let expiry = Expiry::new(&handles, &reader, &writer);

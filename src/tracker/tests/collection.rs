@@ -26,7 +26,7 @@ impl Lab {
     async fn prepare(&self) -> Result<(), Unprotected> {
         let mut reported = ReportedReplicas::default();
         reported.insert(peer(9), HashSet::new());
-        self.tracker.prepare_collection(&reported).await
+        self.tracker.protect_all(&reported).await.map(drop)
     }
 
     fn fail_to_pin(&self, n: u16) {

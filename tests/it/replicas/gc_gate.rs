@@ -7,7 +7,9 @@ use std::process::Command;
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::json;
 use test_support::kubo::{self, Kubo};
-use test_support::{Members, Peer, SECRET, cid, eventually, free_port, program, set_member};
+use test_support::{
+    Members, Peer, SECRET, cid, eventually, free_port, program, set_member, with_file,
+};
 
 use crate::apis::content::ctl;
 use crate::go::cluster::go_service;
@@ -103,6 +105,48 @@ async fn collection_keeps_the_pins_that_kubo_has_forgotten() {
         assert!(is_stored(cid).await, "{cid} was deleted");
     }
     assert!(!is_stored(garbage[0]["Hash"].as_str().unwrap()).await);
+}
+
+/// Stores a block on a member's node without pinning it, and returns its CID.
+async fn put_block(peer: &Peer, codec: &str, block: &str) -> String {
+    let url = format!("http://node/api/v0/block/put?cid-codec={codec}");
+    let request = with_file(peer.client("node-socket").post(url), block.as_bytes());
+    let reply = request.send().await.unwrap().bytes().await.unwrap();
+
+    let reply: serde_json::Value = serde_json::from_slice(&reply).unwrap();
+    reply["Key"].as_str().unwrap().to_owned()
+}
+
+/// The nodes of the pair have no addresses, so no download ends.
+#[tokio::test(flavor = "multi_thread")]
+async fn collection_waits_only_for_a_download_whose_blocks_are_all_in_the_cluster() {
+    let members = start_pair("4s").await;
+    let (first, second) = (&members.peers[0], &members.peers[1]);
+    let pin_list = async |links: [&str; 2]| {
+        let list = json!(links.map(|link| json!({ "/": link })));
+        let root = put_block(first, "dag-json", &list.to_string()).await;
+        let reply = first.rest("POST", &format!("/pins/{root}")).await;
+        assert_eq!(reply.status, 200);
+        root
+    };
+    let is_stored = async |at: usize, block: &str| {
+        let stat = format!("block/stat?arg={block}&offline=true");
+        call_node(&members, at, &stat).await.0 == 200
+    };
+
+    let here = put_block(first, "raw", "here").await;
+    let there = put_block(second, "raw", "there").await;
+    let scattered = pin_list([&here, &there]).await;
+    for result in futures::future::join_all([first, second].map(collect)).await {
+        assert!(result.unwrap_err().contains(&scattered));
+    }
+    assert!(is_stored(0, &here).await && is_stored(1, &there).await);
+
+    let outside = cid(1).to_string();
+    pin_list([&outside, &there]).await;
+    first.rest("DELETE", &format!("/pins/{scattered}")).await;
+    wait_for_collection(second).await;
+    assert!(!is_stored(1, &there).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

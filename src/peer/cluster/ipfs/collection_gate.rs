@@ -2,8 +2,9 @@
 //!
 //! A collector keeps only what the daemon has pinned. So the peer must first know the current
 //! pinset ([`PinsetSync::require_current`]), and the daemon must then pin what that pinset needs
-//! ([`Tracker::prepare_collection`]). Finally, no corrupt block may hide the links to blocks that
-//! no other replica has ([`Tracker::corrupt_replicas`]).
+//! ([`Tracker::protect_all`]). No pin may depend on blocks that cannot be pinned yet
+//! ([`ScatteredPins`]). Finally, no corrupt block may hide the links to blocks that no other replica
+//! has ([`Tracker::corrupt_replicas`]).
 //!
 //! ```text
 //!   REST API, proxy, other peers ─► Repos::gc_local ─┬─► CollectionGate
@@ -27,6 +28,8 @@ use tokio::time::{Instant, sleep};
 use tracker::{ReportedReplicas, Tracker, Unprotected};
 use wire::replicas::{Position, encode_position};
 
+use super::daemons::Daemons;
+use super::scattered::ScatteredPins;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::membership::members::MAX_CONCURRENT_REQUESTS;
@@ -47,6 +50,7 @@ pub(crate) struct CollectionGate {
     sync: Arc<PinsetSync>,
     placement: Placement,
     tracker: Tracker,
+    scattered: ScatteredPins,
     n_permits: AtomicUsize,
 }
 
@@ -73,7 +77,7 @@ impl From<Unprotected> for Obstacle {
 }
 
 impl CollectionGate {
-    pub(crate) fn new(handles: &Handles) -> Arc<Self> {
+    pub(crate) fn new(handles: &Handles, daemons: &Arc<Daemons>) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             consensus: Arc::clone(&handles.consensus),
@@ -81,6 +85,7 @@ impl CollectionGate {
             sync: Arc::clone(&handles.sync),
             placement: handles.placement.clone(),
             tracker: handles.tracker.clone(),
+            scattered: ScatteredPins::new(daemons, handles.placement.clone()),
             n_permits: AtomicUsize::new(0),
         })
     }
@@ -126,7 +131,16 @@ impl CollectionGate {
         current.map_err(|cause| Obstacle::Unsafe(cause.message))?;
 
         let reported = self.reported_replicas(members).await;
-        Ok(self.tracker.prepare_collection(&reported).await?)
+        let unconfirmed = self.tracker.protect_all(&reported).await?;
+
+        match Box::pin(self.scattered.find(unconfirmed)).await {
+            None => Ok(()),
+            Some(cid) => Err(Obstacle::Unsafe(format!(
+                "the pin {cid} has no replica yet, and may need unpinned blocks of several IPFS \
+                 daemons. Wait for its download, which `ipfs-cluster-ctl status {cid}` shows, or \
+                 give the content up with `ipfs-cluster-ctl pin rm {cid}`"
+            ))),
+        }
     }
 
     /// Fails unless some daemon has read a whole replica of a pin whose local one is corrupt.

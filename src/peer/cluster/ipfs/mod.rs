@@ -13,4 +13,5 @@ pub(super) mod mfs;
 pub(super) mod orphans;
 mod reader;
 pub(super) mod repos;
+mod scattered;
 pub(super) mod temp_pins;

@@ -14,6 +14,7 @@ use state::consensus::Consensus;
 use tracing::{debug, error};
 
 use super::collection_gate::CollectionGate;
+use super::daemons::Daemons;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
@@ -33,14 +34,18 @@ pub(crate) struct Repos {
 }
 
 impl Repos {
-    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        daemons: &Arc<Daemons>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
             ipfs: handles.ipfs.clone(),
             members: Arc::clone(members),
-            gate: CollectionGate::new(handles),
+            gate: CollectionGate::new(handles, daemons),
         })
     }
 
