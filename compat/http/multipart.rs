@@ -9,7 +9,6 @@
 //! internal errors with Go's message.
 
 mod quoted_printable;
-mod skipped;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -76,7 +75,6 @@ pub struct Multipart<B> {
     started: Option<oneshot::Sender<()>>,
     /// The form name of the current part, which may carry its mode and modification time.
     form_name: Vec<u8>,
-    folder_marker: skipped::FolderMarker,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -117,7 +115,6 @@ where
             decoder: None,
             started: Some(started),
             form_name: Vec::new(),
-            folder_marker: skipped::FolderMarker::default(),
         };
         Ok((multipart, when_started))
     }
@@ -485,23 +482,6 @@ impl PartHeaders {
             .is_some_and(|name| name.eq_ignore_ascii_case(b"quoted-printable"))
     }
 
-    /// Returns whether the part has the type of the whole form, which some clients give to files.
-    fn may_be_mislabelled_file(&self) -> bool {
-        let parsed = media_type::parse(self.content_type.as_deref().unwrap_or_default());
-        parsed.is_ok_and(|kind| {
-            kind.essence == "multipart/form-data" && kind.param("boundary").is_none()
-        })
-    }
-
-    /// Returns whether the file name ends with a slash.
-    fn names_folder(&self) -> bool {
-        let parsed = media_type::parse(self.disposition.as_deref().unwrap_or_default());
-        parsed.is_ok_and(|disposition| {
-            let name = disposition.param("filename").unwrap_or_default();
-            name.ends_with(b"/") || name.ends_with(b"%2F") || name.ends_with(b"%2f")
-        })
-    }
-
     /// Builds the upload entry from the part's headers. The caller fills in the target of a
     /// symlink. The part's form name is written to `form_name`.
     fn entry(&self, form_name: &mut Vec<u8>) -> Result<Entry> {
@@ -586,13 +566,6 @@ where
                 }
             }
         }
-
-        if entry.kind == EntryKind::Directory && head.may_be_mislabelled_file() {
-            while let Some(piece) = self.read_decoded().await? {
-                skipped::refuse_content(&entry, &piece)?;
-            }
-        }
-        self.folder_marker.check(&entry, head.names_folder())?;
 
         if let Some(started) = self.started.take() {
             // Sending fails only if the `Started` receiver was dropped, which is harmless.

@@ -290,31 +290,3 @@ async fn line_length_limit_is_independent_of_split() {
         assert_eq!(text.matches("buffer full").count(), expected, "{n}: {text}");
     }
 }
-
-#[tokio::test]
-async fn mislabelled_parts_that_would_hide_content_are_refused() {
-    let part = |name: &str, kind: &str, content: &str| {
-        format!(
-            "--b\r\nContent-Disposition: form-data; filename=\"{name}\"\r\n\
-             Content-Type: {kind}\r\n\r\n{content}\r\n"
-        )
-    };
-    let form_type = "multipart/form-data; boundary=b".parse().unwrap();
-    let headers = HeaderMap::from_iter([(CONTENT_TYPE, form_type)]);
-
-    for (first, is_refused) in [
-        (part("a", "multipart/form-data", "photo"), true),
-        (part("a", "multipart/form-data", ""), false),
-        (part("a/", "text/plain", ""), true),
-        (part("a%2F", "text/plain", ""), true),
-        (part("a/", "application/x-directory", ""), false),
-        (part("other/", "text/plain", ""), false),
-    ] {
-        let body = format!("{first}{}--b--\r\n", part("a/b", "text/plain", "b"));
-        let body = http_body_util::Full::new(Bytes::from(body));
-        let (mut multipart, _started) = Multipart::new(&headers, body).unwrap();
-
-        let is_read = multipart.next_entry().await.is_ok() && multipart.next_entry().await.is_ok();
-        assert_eq!(is_read, !is_refused, "{first}");
-    }
-}

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::completeness::Completeness;
+use super::omission::{self, Reason};
 use super::sink::Sink;
 use super::{Error, decode, paths};
 use crate::car;
@@ -37,8 +38,8 @@ const INCOMPLETE: &str = "the CAR file lacks some blocks, so the pin is stored o
 const UNCHECKED: &str = "the CAR file was not checked for missing blocks, because it has too many \
                          blocks or unreadable links; check the pin's status";
 
-/// Imports the first part of an upload as a CAR file and returns its roots. Further parts are
-/// ignored. With `reports_gaps`, the events of the roots say if blocks may be missing.
+/// Imports the first part of an upload as a CAR file and returns its roots. Further parts must have
+/// no content. With `reports_gaps`, the events of the roots say if blocks may be missing.
 pub(super) async fn read(
     upload: &mut dyn Upload,
     sink: &mut Sink,
@@ -95,6 +96,11 @@ pub(super) async fn read(
     } = blocks;
     if n_blocks == 0 {
         return Err(Error::NoBlocks);
+    }
+
+    drop(sections);
+    while let Some(further) = upload.next_entry().await? {
+        omission::check(upload, &further, Reason::FollowsCar).await?;
     }
 
     let warning = match completeness {

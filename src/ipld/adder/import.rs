@@ -21,6 +21,7 @@ use super::directory::{DirectoryNodes, Step as DirectoryStep};
 use super::event_stream::Import;
 use super::extras::{self, Extras};
 use super::layout::{Balanced, Layout, MAX_LINKS, Trickle};
+use super::omission::{self, Reason};
 use super::paths::{self, Step, Walk};
 use super::placement::PinRollback;
 use super::sink::Sink;
@@ -325,7 +326,9 @@ impl Importer {
                 Step::Leave => self.leave().await?,
                 Step::Enter => self.enter_implied(&path).await?,
                 Step::Entry(name) => return self.import_entry(name, &path, entry, upload).await,
-                Step::Skip => return Ok(()),
+                Step::BelowFile => {
+                    return omission::check(upload, &entry, Reason::IsBelowFile).await;
+                }
             }
         }
     }
@@ -416,6 +419,8 @@ impl Importer {
         self.childless = (entry.kind == EntryKind::Directory && is_new).then_some(dir);
         let root = match &entry.kind {
             EntryKind::Directory => {
+                omission::check(upload, &entry, Reason::IsDirectory).await?;
+
                 if is_new || (is_root && name.is_empty()) {
                     self.tree.set_metadata(dir, metadata);
                 }

@@ -15,6 +15,7 @@
 //!   chunks being hashed, 174 links per level of a file's DAG, and a channel of
 //!   `MAX_QUEUED_BATCHES` batches: about 10 MiB at the default chunk size. Each entry adds about 90
 //!   bytes plus its name, and up to 20 more while its directory is written.
+//! - An import fails before it pins a root if it would leave out content (see `omission`).
 //! - A pin is submitted only after its blocks are stored. A sharded import that fails or is
 //!   cancelled rolls back the pins that it created.
 //! - The importer spawns no tasks except for hashing. It runs while its stream is polled and stops
@@ -36,6 +37,7 @@ mod fake_host;
 mod host;
 mod import;
 mod layout;
+mod omission;
 mod paths;
 mod placement;
 mod rolling;

@@ -40,8 +40,8 @@ pub(super) enum Step {
     Enter,
     /// The part is an entry with this name in the innermost open directory.
     Entry(Vec<u8>),
-    /// The uploaded part is ignored, because one of the parent directories in its path is a file.
-    Skip,
+    /// The part has no place, because one of the parent directories in its path is a file.
+    BelowFile,
 }
 
 impl Walk {
@@ -61,7 +61,7 @@ impl Walk {
     }
 
     /// Decides what to do next for the uploaded part at `path`: open or close a directory, add the
-    /// entry, or ignore it. `path` must have been normalized by [`clean`].
+    /// entry, or refuse it. `path` must have been normalized by [`clean`].
     pub(super) fn step(&mut self, path: &[Vec<u8>]) -> Step {
         let (depth, last) = match self.open.last_mut() {
             Some(frame) => {
@@ -85,7 +85,7 @@ impl Walk {
             .as_ref()
             .is_some_and(|last| !last.is_empty() && last == name);
         if !below.is_empty() && repeats_last {
-            return Step::Skip;
+            return Step::BelowFile;
         }
 
         *last = Some(name.clone());
@@ -189,7 +189,7 @@ mod tests {
                         seen.push("^".to_string());
                     }
                     Step::Enter => seen.push(format!("+{}", text(&join(walk.names())))),
-                    Step::Skip => {
+                    Step::BelowFile => {
                         seen.push(format!("-{part}"));
                         break;
                     }
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_below_a_file_are_skipped_while_it_is_the_last_entry() {
+    fn parts_below_a_file_have_no_place_while_it_is_the_last_entry() {
         check(&["p", "p/q", "r"], "p -p/q r");
         check(&["d/p", "d/p/q"], "+d d/p -d/p/q");
     }

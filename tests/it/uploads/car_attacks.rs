@@ -730,6 +730,12 @@ fn others() -> Vec<Attack> {
             Refused("EOF"),
         ),
         form_of(
+            "two files",
+            "&format=car",
+            &[part(&named("a.car"), &inner), part(&named("b.car"), &inner)],
+            Refused("format=car takes one file"),
+        ),
+        form_of(
             "wrapped",
             "&format=car&wrap-with-directory=true",
             &[part(&named("x"), &inner)],

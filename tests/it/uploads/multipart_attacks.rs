@@ -380,7 +380,7 @@ fn names() -> Vec<Attack> {
         tree(
             "a file below a file",
             &[file("p", "x"), file("p%2Fq", "y")],
-            Accepted("\"p\""),
+            Refused("its path is below a file"),
         ),
         attack(
             "a link of 64 KiB and a byte",
@@ -419,12 +419,17 @@ fn names() -> Vec<Attack> {
         attack(
             "a directory with content",
             complete(&[typed("a", "application/x-directory", "x")]),
-            Accepted("\"a\""),
+            Refused("its type means a directory"),
+        ),
+        attack(
+            "a file with the type of a form",
+            complete(&[typed("a", "multipart/form-data", "x")]),
+            Refused("its type means a directory"),
         ),
         attack(
             "a form in a form",
             complete(&[typed("a", "multipart/form-data; boundary=c", "--c\r\n")]),
-            Accepted("\"a\""),
+            Refused("its type means a directory"),
         ),
         attack(
             "empty parts without number",

@@ -187,14 +187,6 @@ async fn unusual_entries_are_imported_as_in_go() {
     )
     .await;
     check(
-        &[file("p", "a file"), file("p/q", "below it")],
-        true,
-        r#""p" Qmc6gKrNV4Bta84WZGiU7BpCpFuz9S35CGFCFNR2hkNpbv 14
-"" QmchMH1jM2P4VK3gGnBT3Lr32FwN38R13dFUqkPWpUyD5y 61
-"#,
-    )
-    .await;
-    check(
         &[file("/abs/path", "named %2Fabs%2Fpath")],
         false,
         r#""abs/path" QmW6onQaLGQKF13o71SAAGXogfoF68TpqdF3wjaKtHQ7A5 27

@@ -173,6 +173,36 @@ async fn tree_reimported_as_car_keeps_its_root_and_blocks() {
     assert_eq!(again.recorded().blocks, files.recorded().blocks);
 }
 
+#[tokio::test]
+async fn only_empty_parts_and_form_fields_may_follow_a_car() {
+    let cid = Cid::new_v1(crate::RAW, crate::hash::digest(0x12, 32, b"x").unwrap());
+    let file = car(cid, &[(cid, Bytes::from("x"))]);
+
+    for (name, content, is_refused) in [
+        ("b.car", file.clone(), true),
+        ("", file.clone(), true),
+        ("notes.txt", Bytes::from("text"), true),
+        ("", Bytes::from("Submit"), false),
+        ("empty", Bytes::new(), false),
+    ] {
+        let host = Arc::new(FakeHost::new());
+        let parts = [
+            Item::File("a.car", file.clone()),
+            Item::File("", Bytes::new()),
+            Item::File(name, content),
+        ];
+        let (events, error) = add(car_params(), MemoryUpload::of(&parts), &host).await;
+
+        if is_refused {
+            let message = error.unwrap().to_string();
+            assert!(message.contains(&format!("part {name:?}")), "{message}");
+            assert!(events.is_empty() && pinned(&host).is_empty(), "{name}");
+        } else {
+            assert_eq!((error, pinned(&host)), (None, vec![cid]), "{name}");
+        }
+    }
+}
+
 /// Imports a CAR file with one block. Returns its CID, the pinned CIDs and the error.
 async fn import_block(codec: u64, data: &[u8]) -> (Cid, Vec<Cid>, Option<Error>) {
     let cid = Cid::new_v1(codec, crate::hash::digest(0x12, 32, data).unwrap());

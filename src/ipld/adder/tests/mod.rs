@@ -5,6 +5,7 @@ mod blocks;
 mod car_versions;
 mod cars;
 mod kubo;
+mod omissions;
 mod options;
 mod rabin;
 mod random_uploads;
