@@ -440,7 +440,7 @@ impl Shared {
             probe_interval: Duration(args.max_retry_pause.0.min(NOT_TRIED_BACKOFF.0)),
             reports: OnceLock::new(),
             replica_check: OnceLock::new(),
-            checks: vouch::Checks::new(),
+            checks: vouch::new_checks(),
             interruptions: interrupted::Interruptions::default(),
             finished: completion_log::FinishedPins::default(),
             reconfirmations: reconfirm::Reconfirmations::default(),

@@ -5,14 +5,12 @@
 //! background, and its result is kept until somebody has collected it. A result that nobody comes
 //! back for soon is too old to rely on, so a later question starts one more check.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Cid, Pin, PinInfo, Replica};
+use base::checks::{self, Collected, Ended};
+use cluster_types::{Cid, PinInfo, Replica};
 use futures::future::join_all;
-use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 use wire::custody::Verification;
 
@@ -31,96 +29,20 @@ const COLLECT_REPEAT_WITHIN: Duration = Duration::from_hours(1);
 /// How long a success is reused after it was last collected, in addition to the time that the check
 /// took. The peer that releases its replica asks soon after the one that changed the allocations.
 const REUSE_FOR: Duration = Duration::from_secs(30);
-/// Maximum number of replicas that are read at a time.
-const MAX_RUNNING: usize = 4;
-/// Maximum number of results that are kept.
-const MAX_KEPT: usize = 32_768;
 
-/// The running and the recent checks.
-pub(super) struct Checks {
-    slots: Arc<Semaphore>,
-    /// The lock is never held across an await.
-    by_cid: Mutex<HashMap<Cid, Check>>,
+/// The running and the recent checks of this peer's replicas.
+pub(super) type Checks = checks::Checks<Cid, Verification>;
+
+pub(super) fn new_checks() -> Checks {
+    Checks::new("tracker replica check", is_valid)
 }
 
-/// The result of a check, once it has ended.
-type Outcome = watch::Receiver<Option<Ended>>;
-
-struct Ended {
-    verification: Verification,
-    at: Instant,
-    took: Duration,
-}
-
-struct Check {
-    outcome: Outcome,
-    collected_at: Option<Instant>,
-    /// Whether the result of the previous check had expired before anybody collected it.
-    is_repeat: bool,
-}
-
-impl Check {
-    /// Returns whether the check is running, or its result may still be given out.
-    fn is_current(&self) -> bool {
-        let outcome = self.outcome.borrow();
-        let Some(ended) = outcome.as_ref() else {
-            return true;
-        };
-
-        match self.collected_at {
-            None if self.is_repeat => ended.at.elapsed() < COLLECT_REPEAT_WITHIN,
-            None => ended.at.elapsed() < COLLECT_WITHIN + ended.took,
-            Some(at) => {
-                ended.verification == Verification::Whole && at.elapsed() < REUSE_FOR + ended.took
-            }
-        }
-    }
-}
-
-impl Checks {
-    pub(super) fn new() -> Self {
-        Self {
-            slots: Arc::new(Semaphore::new(MAX_RUNNING)),
-            by_cid: Mutex::default(),
-        }
-    }
-
-    fn current(&self, cid: &Cid) -> Option<Outcome> {
-        let by_cid = self.by_cid.lock();
-        let check = by_cid.get(cid).filter(|check| check.is_current())?;
-        Some(check.outcome.clone())
-    }
-
-    fn insert(&self, cid: Cid, outcome: Outcome) {
-        let mut by_cid = self.by_cid.lock();
-        if by_cid.len() >= MAX_KEPT {
-            by_cid.retain(|_, check| check.collected_at.is_none() && check.is_current());
-        }
-        if by_cid.len() >= MAX_KEPT {
-            by_cid.retain(|_, check| check.outcome.borrow().is_none());
-        }
-
-        let previous = by_cid.get(&cid);
-        let check = Check {
-            outcome,
-            collected_at: None,
-            is_repeat: previous.is_some_and(|previous| previous.collected_at.is_none()),
-        };
-        by_cid.insert(cid, check);
-    }
-
-    fn on_collected(&self, cid: &Cid) {
-        if let Some(check) = self.by_cid.lock().get_mut(cid) {
-            check.collected_at = Some(Instant::now());
-        }
-    }
-
-    /// Forgets the result for a replica that is no longer confirmed.
-    fn forget_result(&self, cid: &Cid) {
-        let mut by_cid = self.by_cid.lock();
-        let has_ended = |check: &Check| check.outcome.borrow().is_some();
-        if by_cid.get(cid).is_some_and(has_ended) {
-            by_cid.remove(cid);
+fn is_valid(ended: &Ended<Verification>, collected: Collected) -> bool {
+    match collected {
+        Collected::NotYet => ended.at.elapsed() < COLLECT_WITHIN + ended.took,
+        Collected::NorPrevious => ended.at.elapsed() < COLLECT_REPEAT_WITHIN,
+        Collected::At(at) => {
+            ended.result == Verification::Whole && at.elapsed() < REUSE_FOR + ended.took
         }
     }
 }
@@ -194,62 +116,26 @@ impl Tracker {
             }
         }
 
-        let Some(mut outcome) = self.join_or_start(cid).await else {
-            return Verification::NotStored;
-        };
-        let ended = outcome.wait_for(Option::is_some).await;
-        let verification = ended
-            .ok()
-            .and_then(|ended| Some(ended.as_ref()?.verification.clone()));
-
-        self.shared.checks.on_collected(cid);
-        verification.unwrap_or_else(|| Verification::failed("the peer is stopping"))
-    }
-
-    /// Returns the current check of a replica, or starts one as soon as a slot is free. Returns
-    /// `None` if its pin cannot be read from the pinset.
-    async fn join_or_start(&self, cid: &Cid) -> Option<Outcome> {
-        let checks = &self.shared.checks;
-        if let Some(outcome) = checks.current(cid) {
-            return Some(outcome);
-        }
-
-        let slot = Arc::clone(&checks.slots).acquire_owned().await.ok()?;
-        // Another question may have started the check while this one waited.
-        if let Some(outcome) = checks.current(cid) {
-            return Some(outcome);
-        }
-
-        let pin = self.shared.pinset.get(cid).ok()??;
-        let (done, outcome) = watch::channel(None);
-        checks.insert(*cid, outcome.clone());
-
+        let cid = *cid;
         let shared = Arc::clone(&self.shared);
-        let check = async move {
-            let began = Instant::now();
-            let verification = shared.read_replica(&pin).await;
-            done.send_replace(Some(Ended {
-                verification,
-                at: Instant::now(),
-                took: began.elapsed(),
-            }));
-            drop(slot);
-        };
-        self.shared
-            .tasks
-            .spawn_until_stopped("tracker replica check", check);
+        let read = Box::pin(async move { shared.read_replica(&cid).await });
 
-        Some(outcome)
+        let checks = &self.shared.checks;
+        let verification = checks.collect(&self.shared.tasks, cid, read).await;
+        verification.unwrap_or_else(|| Verification::failed("the peer is stopping"))
     }
 }
 
 impl Shared {
-    async fn read_replica(&self, pin: &Pin) -> Verification {
+    async fn read_replica(&self, cid: &Cid) -> Verification {
+        let Ok(Some(pin)) = self.pinset.get(cid) else {
+            return Verification::NotStored;
+        };
         if self.ipfs.has_whole_leaf(pin.cid).await {
             return Verification::Whole;
         }
 
-        match self.verify(pin).await {
+        match self.verify(&pin).await {
             Ok(true) => Verification::Whole,
             Ok(false) => Verification::NotStored,
             Err(cause) if self.ipfs.merges_pins() => Verification::waiting(cause),
@@ -260,34 +146,39 @@ impl Shared {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::advance;
+    use base::task::Tasks;
 
     use super::*;
 
-    /// Records a successful check that has just ended.
-    fn finish_check(checks: &Checks, cid: Cid, took: Duration) {
-        let (_, outcome) = watch::channel(Some(Ended {
-            verification: Verification::Whole,
-            at: Instant::now(),
-            took,
-        }));
-        checks.insert(cid, outcome);
+    /// Asks about a replica that takes 3 s to read, and again after each of `pauses`. Returns
+    /// whether the last question has got a result in time.
+    async fn has_result_after(pauses: &[Duration]) -> bool {
+        let tasks = Tasks::new();
+        let checks = new_checks();
+        let ask = || {
+            let read = Box::pin(async {
+                sleep(Duration::from_secs(3)).await;
+                Verification::Whole
+            });
+            timeout(
+                RESPONSE_TIMEOUT,
+                checks.collect(&tasks, Cid::default(), read),
+            )
+        };
+
+        for pause in pauses {
+            assert!(ask().await.is_err());
+            sleep(*pause).await;
+        }
+        ask().await.is_ok()
     }
 
     #[tokio::test(start_paused = true)]
     async fn abandoned_result_expires_but_that_of_the_repeated_check_waits() {
-        let checks = Checks::new();
-        let cid = Cid::default();
-        let took = Duration::from_secs(3);
+        let too_late = Duration::from_secs(50);
 
-        finish_check(&checks, cid, took);
-        advance(Duration::from_secs(40)).await;
-        assert!(checks.current(&cid).is_some());
-        advance(Duration::from_secs(10)).await;
-        assert!(checks.current(&cid).is_none());
-
-        finish_check(&checks, cid, took);
-        advance(Duration::from_mins(50)).await;
-        assert!(checks.current(&cid).is_some());
+        assert!(has_result_after(&[Duration::from_secs(40)]).await);
+        assert!(!has_result_after(&[too_late]).await);
+        assert!(has_result_after(&[too_late, Duration::from_mins(50)]).await);
     }
 }

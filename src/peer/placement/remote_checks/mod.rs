@@ -10,18 +10,16 @@ mod go_daemons;
 mod resend;
 mod sources;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::checks::{Checks, Ended};
 use base::task::Tasks;
 use cluster_types::{Cid, PeerId, Pin, Replica, TrackerStatus};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kubo::WalkError;
 use net::{SharedNetwork, rpc};
-use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 use wire::custody::Verification;
@@ -40,10 +38,6 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(30);
 /// Longest time without progress in a transfer.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
-/// Maximum number of transfers at a time.
-const MAX_RUNNING: usize = 4;
-/// Maximum number of results that are kept.
-const MAX_KEPT: usize = 32_768;
 
 /// Why a transfer has not covered all blocks.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -88,23 +82,13 @@ type Key = (PeerId, Cid, Direction);
 
 type Transfer = BoxFuture<'static, Result<(), Fault>>;
 
-/// The result of a transfer, once it has ended.
-type Outcome = watch::Receiver<Option<Ended>>;
-
-struct Ended {
-    result: Result<(), Fault>,
-    expires_at: Instant,
-}
-
 /// The running and the recent transfers.
 pub(super) struct RemoteChecks {
     ipfs: kubo::Client,
     rpc: rpc::Client,
     go_daemons: Arc<GoDaemons>,
     tasks: Tasks,
-    slots: Arc<Semaphore>,
-    /// The lock is never held across an await.
-    outcomes: Mutex<HashMap<Key, Outcome>>,
+    transfers: Checks<Key, Result<(), Fault>>,
 }
 
 impl RemoteChecks {
@@ -119,8 +103,7 @@ impl RemoteChecks {
             rpc,
             go_daemons: GoDaemons::new(network, tasks.clone()),
             tasks,
-            slots: Arc::new(Semaphore::new(MAX_RUNNING)),
-            outcomes: Mutex::default(),
+            transfers: Checks::new("remote replica check", |ended, _| is_valid(ended)),
         }
     }
 
@@ -157,15 +140,11 @@ impl RemoteChecks {
     /// Returns whether the last read of a peer's replica has missed a block. That outlasts the
     /// result, so that it also holds until the next read.
     pub(super) fn has_missed_block(&self, peer: PeerId, cid: Cid) -> bool {
-        let outcomes = self.outcomes.lock();
-        let Some(outcome) = outcomes.get(&(peer, cid, Direction::Read)) else {
+        let Some(ended) = self.transfers.latest(&(peer, cid, Direction::Read)) else {
             return false;
         };
 
-        outcome.borrow().as_ref().is_some_and(|ended| {
-            matches!(ended.result, Err(Fault::NotServed(_)))
-                && ended.expires_at.elapsed() < KEEP_FOR
-        })
+        matches!(ended.result, Err(Fault::NotServed(_))) && expires_at(&ended).elapsed() < KEEP_FOR
     }
 
     /// Withdraws a peer's confirmation of a replica that was found damaged without its knowledge.
@@ -180,81 +159,42 @@ impl RemoteChecks {
     }
 
     fn result_of_read(&self, peer: PeerId, cid: Cid) -> Option<Result<(), Fault>> {
-        let outcome = self.current((peer, cid, Direction::Read))?;
-        let ended = outcome.borrow();
-        Some(ended.as_ref()?.result.clone())
+        let ended = self.transfers.latest(&(peer, cid, Direction::Read))?;
+        is_valid(&ended).then_some(ended.result)
     }
 
     async fn ask(&self, key: Key, transfer: Transfer) -> Verification {
-        let ended = timeout(RESPONSE_TIMEOUT, self.run(key, transfer)).await;
-        ended.unwrap_or(Verification::StillReading)
-    }
+        let transfer = log_failure(key, transfer).boxed();
+        let result = self.transfers.collect(&self.tasks, key, transfer);
 
-    async fn run(&self, key: Key, transfer: Transfer) -> Verification {
-        let mut outcome = self.join_or_start(key, transfer).await;
-        let ended = outcome.wait_for(Option::is_some).await;
-        let Ok(Some(ended)) = ended.as_deref() else {
-            return Verification::failed("the peer is stopping");
-        };
-
-        match &ended.result {
-            Ok(()) | Err(Fault::Unreadable(_)) => Verification::Whole,
-            Err(fault) => Verification::failed(fault),
+        match timeout(RESPONSE_TIMEOUT, result).await {
+            Ok(Some(Ok(()) | Err(Fault::Unreadable(_)))) => Verification::Whole,
+            Ok(Some(Err(fault))) => Verification::failed(fault),
+            Ok(None) => Verification::failed("the peer is stopping"),
+            Err(_elapsed) => Verification::StillReading,
         }
-    }
-
-    fn current(&self, key: Key) -> Option<Outcome> {
-        let outcome = self.outcomes.lock().get(&key)?.clone();
-        let expires_at = outcome.borrow().as_ref().map(|ended| ended.expires_at);
-        if expires_at.is_some_and(|at| at <= Instant::now()) {
-            return None;
-        }
-        Some(outcome)
-    }
-
-    async fn join_or_start(&self, key: Key, transfer: Transfer) -> Outcome {
-        if let Some(outcome) = self.current(key) {
-            return outcome;
-        }
-
-        let slot = Arc::clone(&self.slots).acquire_owned().await;
-        // Another question may have started the transfer while this one waited.
-        if let Some(outcome) = self.current(key) {
-            return outcome;
-        }
-
-        let (done, outcome) = watch::channel(None);
-        self.tasks
-            .spawn_until_stopped("remote replica check", async move {
-                done.send_replace(Some(finish(key, transfer).await));
-                drop(slot);
-            });
-
-        let mut outcomes = self.outcomes.lock();
-        if outcomes.len() >= MAX_KEPT {
-            outcomes.retain(|_, outcome| outcome.borrow().is_none());
-        }
-        outcomes.insert(key, outcome.clone());
-        outcome
     }
 }
 
-async fn finish((peer, cid, _): Key, transfer: Transfer) -> Ended {
-    let began = Instant::now();
+async fn log_failure((peer, cid, _): Key, transfer: Transfer) -> Result<(), Fault> {
     let result = transfer.await;
     if let Err(fault) = &result {
         warn!(target: "cluster", %cid, %peer, "checking a replica: {fault}");
     }
+    result
+}
 
-    let lifetime = match result {
+fn is_valid(ended: &Ended<Result<(), Fault>>) -> bool {
+    Instant::now() < expires_at(ended)
+}
+
+fn expires_at(ended: &Ended<Result<(), Fault>>) -> Instant {
+    let lifetime = match ended.result {
         Err(Fault::Interrupted(_)) => RETRY_AFTER,
         Err(Fault::NotServed(_)) => ASK_AGAIN_AFTER,
         _ => KEEP_FOR,
     };
-    Ended {
-        result,
-        expires_at: Instant::now() + began.elapsed() + lifetime,
-    }
+    ended.at + ended.took + lifetime
 }
 
 async fn unless_idle<T>(step: impl Future<Output = T>) -> Result<T, Fault> {
