@@ -1,12 +1,13 @@
-//! Replaces three Go peers with Rust peers one by one, in their existing directories, while clients
-//! pin and unpin. Skipped unless `IPFS_CLUSTER_GO` is set.
+//! Replaces three peers one by one, in their existing directories, while clients pin and unpin.
+//! The old peers run `IPFS_CLUSTER_GO` or `IPFS_CLUSTER_RELEASED`. A test is skipped without its
+//! variable.
 //!
 //! ```text
 //! IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo test --test it rolling_migration -- --nocapture
 //! ```
 //!
 //! The test follows the operator's procedure for each peer: stop sending requests to it, wait until
-//! the others have its writes, stop it, start the Rust peer in its place, and wait until that has
+//! the others have its writes, stop it, start the new peer in its place, and wait until that has
 //! caught up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,9 +16,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
+use cluster_compat::testing::program_of;
+use futures::future::join_all;
 use serde_json::Value;
 use test_support::{
     Members, Peer, SECRET, cid, eventually_within, keep_requesting, send, set_member,
+    tolerate_stalls,
 };
 use tokio::sync::{Mutex, RwLock};
 use tokio::time::Instant;
@@ -155,19 +159,35 @@ impl Load {
     }
 }
 
-/// Starts Go peers that know each other's addresses.
-async fn start_go_peers(go: &OsString) -> Members {
+/// Starts CRDT peers that know each other's addresses.
+async fn start_crdt_peers(program: &OsString) -> Members {
     let make = |_, daemon: &_| {
-        Peer::init_program(go.clone(), daemon, |config| {
+        Peer::init_program(program.clone(), daemon, |config| {
             set_member(config, SECRET);
             config["consensus"]["crdt"]["rebroadcast_interval"] =
                 format!("{}s", REBROADCAST_EVERY.as_secs()).into();
         })
     };
-    let mut go_peers = Members::init(N_PEERS, make).await;
-    go_peers.exchange_addresses();
-    go_peers.start().await;
-    go_peers
+    let mut members = Members::init(N_PEERS, make).await;
+    members.exchange_addresses();
+    members.start().await;
+    members
+}
+
+/// Starts the founders of a Raft cluster.
+async fn start_raft_peers(program: &OsString) -> Members {
+    let make =
+        |_, daemon: &_| Peer::init_raft_program(program.clone(), daemon, SECRET, tolerate_stalls);
+    let mut members = Members::init(N_PEERS, make).await;
+    members.exchange_addresses();
+    for peer in &members.peers {
+        peer.reconfigure(|config| {
+            config["consensus"]["raft"]["init_peerset"] = members.ids.clone().into();
+        });
+    }
+
+    join_all(members.peers.iter_mut().map(Peer::start)).await;
+    members
 }
 
 /// Waits until `holds` succeeds and returns the time taken. On timeout, panics with the last error
@@ -242,7 +262,7 @@ async fn wait_for_metrics(peer: &Peer, ids: &[String]) {
     }
 }
 
-/// Stops sending requests to a Go peer and replaces it with a Rust peer.
+/// Stops sending requests to an old peer and replaces it with the tested program.
 async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
     // Taking the write lock waits for the requests in flight to this peer.
     *load.in_rotation[at].write().await = false;
@@ -262,7 +282,7 @@ async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
     let peer = &mut peers[at];
     let status = peer.stop().await;
     eprintln!(
-        "Go peer {at} stopped after {:.2?}: {status}",
+        "the old peer {at} stopped after {:.2?}: {status}",
         started.elapsed()
     );
 
@@ -273,16 +293,13 @@ async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
     let started = Instant::now();
     peer.use_tested_program();
     peer.start().await;
-    eprintln!(
-        "the Rust peer {at} responds after {:.2?}",
-        started.elapsed()
-    );
-    wait("the Rust peer has caught up", peer, async || {
+    eprintln!("the new peer {at} responds after {:.2?}", started.elapsed());
+    wait("the new peer has caught up", peer, async || {
         has_all(peer, &permanent, &unpinned).await
     })
     .await;
     eprintln!(
-        "the Rust peer {at} has {} pins after {:.2?}",
+        "the new peer {at} has {} pins after {:.2?}",
         permanent.len(),
         started.elapsed()
     );
@@ -429,11 +446,31 @@ async fn check_all(ledger: &Ledger, daemons: &[FakeKubo], peers: &[Peer], ids: &
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_migration_under_load_loses_no_acknowledged_write() {
     let Some(go) = go_service() else { return };
+    replace_all(start_crdt_peers(&go).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rolling_crdt_upgrade_under_load_loses_no_acknowledged_write() {
+    let Some(released) = program_of("IPFS_CLUSTER_RELEASED") else {
+        return;
+    };
+    replace_all(start_crdt_peers(&released).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rolling_raft_upgrade_under_load_loses_no_acknowledged_write() {
+    let Some(released) = program_of("IPFS_CLUSTER_RELEASED") else {
+        return;
+    };
+    replace_all(start_raft_peers(&released).await).await;
+}
+
+async fn replace_all(members: Members) {
     let Members {
         daemons,
         mut peers,
         ids,
-    } = start_go_peers(&go).await;
+    } = members;
     for peer in &peers {
         wait_for_metrics(peer, &ids).await;
     }
