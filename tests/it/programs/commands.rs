@@ -254,6 +254,17 @@ async fn pin_that_is_named_after_its_file_hides_no_other_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn guest_can_wait_for_a_sharded_upload() {
+    let desk = Desk::new().await;
+    let token = stdout(desk.ctl(&["token", "create", "eva", "--scope", "own"]));
+    let add = ["--force-http", "--token", token.trim(), "add", "--wait"];
+    fs::write(desk.path().join("thesis.pdf"), "thesis").unwrap();
+
+    let added = desk.ctl(&[&add[..], &["--shard", "thesis.pdf"]].concat());
+    assert!(added.status.success(), "{added:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn guest_is_told_what_a_copy_does_to_her_original() {
     let desk = Desk::new().await;
     let token = stdout(desk.ctl(&["token", "create", "eva", "--scope", "own"]));

@@ -361,8 +361,17 @@ async fn warn_about_pin(
 async fn stored_form(request: &Request<'_>, root: Cid, parts: Vec<Cid>) -> Vec<Cid> {
     match request.client.allocation(root).await {
         Ok(pin) if pin.reference.is_none_or(|index| !parts.contains(&index)) => vec![root],
+        // A token with the scope `own` sees only the root, whose replicas are those of its shards.
+        Ok(pin) => match request
+            .client
+            .allocation(pin.reference.unwrap_or(root))
+            .await
+        {
+            Err(error) if error.code == 404 => vec![root],
+            _ => parts,
+        },
         // A new root may still wait in a batch.
-        _ => parts,
+        Err(_) => parts,
     }
 }
 
