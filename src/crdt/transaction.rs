@@ -116,6 +116,13 @@ pub(super) fn apply_effects(
     effects: &Effects,
     transaction: &mut dyn KvWrite,
 ) -> Result<(), store::Error> {
+    // If the event removes a pin and writes it again, that write must find the unpin pending.
+    for change in &effects.changes {
+        if matches!(change, Change::Deleted { .. }) {
+            outbox::enqueue(transaction, change.key().as_bytes())?;
+        }
+    }
+
     for write in &effects.writes {
         match write {
             Write::Put(Table::Values, key, row) => {
@@ -139,7 +146,9 @@ pub(super) fn apply_effects(
     }
 
     for change in &effects.changes {
-        outbox::enqueue(transaction, change.key().as_bytes())?;
+        if !matches!(change, Change::Deleted { .. }) {
+            outbox::enqueue(transaction, change.key().as_bytes())?;
+        }
     }
     Ok(())
 }

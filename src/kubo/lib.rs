@@ -152,7 +152,7 @@ pub enum Error {
     /// An argument or configuration value is invalid.
     #[error("{0}")]
     Argument(String),
-    /// A temporary pin could not be recorded in the database.
+    /// A temporary pin, or the owner of a pin, could not be recorded in the database.
     #[error("noting a pin of the daemon: {0}")]
     Journal(String),
 }

@@ -20,6 +20,7 @@ use cluster_types::{Cid, PeerId, Pin, parse_cid};
 use ipld::names::IDENTITY;
 use multihash::Multihash;
 use parking_lot::Mutex;
+use store::pin_ownership::{self, Ownership};
 use store::{Kv, KvWrite, Table, kv, meta};
 use tokio::time::Instant;
 use tracing::warn;
@@ -151,6 +152,10 @@ fn marker_of(peer: &PeerId) -> Result<Cid, Error> {
     Ok(Cid::new_v1(ipld::RAW, hash))
 }
 
+fn journal_error(cause: impl std::fmt::Display) -> Error {
+    Error::Journal(cause.to_string())
+}
+
 fn ledger_error(cause: impl std::fmt::Display) -> Error {
     Error::Reply(format!(
         "the list of this peer's pins in the lower cluster: {cause}"
@@ -273,12 +278,38 @@ impl Client {
 
     /// Must precede each request that pins a CID, as it does in this client's own methods. In a
     /// lower Go cluster it records the pin as this peer's, unless somebody else has made it.
+    /// With any daemon, it does the same for a CID that has a record in [`pin_ownership`].
     pub async fn before_pin(&self, cid: &Cid) -> Result<(), Error> {
         if self.is_go_cluster() && self.pin_ls_cid(cid, -1).await? == IpfsPinStatus::Unpinned {
             self.inner.go_cluster.set_observed(cid, false).await?;
             self.adopt_pins(vec![*cid]).await?;
         }
+
+        let Some(db) = self.inner.go_cluster.ledger.get() else {
+            return Ok(());
+        };
+        let recorded = kv::read(&**db, |view| pin_ownership::get(view, cid));
+        if recorded
+            .map_err(journal_error)?
+            .is_some_and(Ownership::is_foreign)
+        {
+            Box::pin(self.take_ownership(Arc::clone(db), *cid)).await?;
+        }
         Ok(())
+    }
+
+    /// Records a pin as this peer's, unless the daemon has it already. A lower cluster keeps the
+    /// pins of its other users by other means.
+    async fn take_ownership(&self, db: Arc<dyn Kv>, cid: Cid) -> Result<(), Error> {
+        if self.pin_ls_cid(&cid, -1).await?.is_pinned(-1) && !self.is_cluster() {
+            return Ok(());
+        }
+        let was_direct = !self.is_cluster() && self.pin_ls_cid(&cid, 0).await?.is_pinned(0);
+
+        let written = base::task::spawn_blocking(move || {
+            kv::write(&*db, |t| pin_ownership::take_over(t, &cid, was_direct))
+        });
+        written.await.map_err(journal_error)?.map_err(journal_error)
     }
 
     /// Follows an import that has pinned `roots`. A Go proxy only forwards that command, so its

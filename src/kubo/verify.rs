@@ -361,6 +361,7 @@ impl Client {
         // is still unreadable.
         let status = self.pin_ls_cid(&pin.cid, pin.max_depth).await?;
         if !status.is_pinned(pin.max_depth) {
+            self.before_pin(&pin.cid).await?;
             self.pin_add(pin, progress).await?;
         }
         self.verify_hashes(pin).await

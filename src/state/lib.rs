@@ -21,6 +21,7 @@ pub mod files;
 mod import;
 pub mod index;
 pub mod lowered;
+mod ownership;
 mod pinset;
 pub mod removed;
 mod sort;
@@ -32,8 +33,8 @@ pub use self::import::{Import, import};
 pub use self::pinset::{Cursor, Pinset, Stored};
 pub use self::sort::{Entry, Sorted, Sorter};
 
-/// Updates the index and the records of removed and lowered pins. Call this in the transaction that
-/// writes a pin, with the encoded pin before and after the change.
+/// Updates the index and the records of ownership and of removed and lowered pins. Call this in the
+/// transaction that writes a pin, before its outbox row, with the encoded pin before and after.
 pub fn changed(
     t: &mut dyn store::KvWrite,
     key: &[u8],
@@ -41,6 +42,7 @@ pub fn changed(
     now: Option<&[u8]>,
 ) -> Result<(), store::Error> {
     index::changed(t, key, before, now)?;
+    ownership::on_change(t, key, before, now)?;
     let Some(before) = before else {
         return Ok(());
     };

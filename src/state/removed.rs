@@ -108,6 +108,8 @@ pub fn has_given_up_claim(value: &[u8]) -> bool {
 ///
 /// A CRDT replica merges newer writes first. So it can learn of a removal before it learns why.
 pub fn on_superseded_write(t: &mut dyn KvWrite, key: &[u8], value: &[u8]) -> Result<(), Error> {
+    crate::ownership::on_given_up(t, key)?;
+
     let mut given_up = claims_of(Cid::default(), value);
     given_up.retain(Claim::is_given_up);
     forget_claims(t, key, &given_up)

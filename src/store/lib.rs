@@ -28,6 +28,7 @@ pub mod move_requests;
 pub mod orphan_candidates;
 pub mod outbox;
 pub mod pages;
+pub mod pin_ownership;
 pub mod probe;
 pub mod released;
 mod rows;

@@ -206,6 +206,10 @@ pub const REMOVED_TIME_PREFIX: &[u8] = b"removed/at/";
 /// CRDT passes such a row to the log of removed pins, and does not store it.
 pub const GIVEN_UP_PREFIX: &[u8] = b"removed/given-up";
 
+/// [`crate::pin_ownership`]: key prefix, followed by a CID. Value: one byte that says who has made
+/// the IPFS daemon's pin.
+pub const PIN_OWNERSHIP_PREFIX: &[u8] = b"ownership/";
+
 /// `state::lowered`: key prefix, followed by the pinset key of a pin that has become direct, and
 /// that the IPFS daemon may still pin recursively. Value: empty.
 pub const LOWERED_PIN_PREFIX: &[u8] = b"lowered/";

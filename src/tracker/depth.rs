@@ -45,7 +45,7 @@ impl Shared {
             return Ok(());
         }
 
-        if self.ipfs.pin_ls_cid(cid, -1).await?.is_pinned(-1) {
+        if !self.is_operators_pin(cid)? && self.ipfs.pin_ls_cid(cid, -1).await?.is_pinned(-1) {
             self.lower(cid).await?;
         }
 

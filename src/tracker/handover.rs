@@ -256,7 +256,7 @@ impl Shared {
         }
 
         let _releasing = Releasing { shared: self, cid };
-        self.ipfs.unpin(cid).await?;
+        self.unpin(cid).await?;
         Ok(Released::Unpinned)
     }
 

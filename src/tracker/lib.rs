@@ -25,6 +25,7 @@
 //! - `spill` and `remotes`: backpressure. Work that does not fit into the table waits in the
 //!   outbox.
 //! - `handover`: keeps the replica of a pin that is allocated to other peers until it may go.
+//! - `ownership`: keeps tokens from removing the pins that the operator has made on the daemon.
 //! - `completion_log` and `reconfirm`: keep a pin that moves from waiting for polls and queues.
 //! - `status` and `status_pages`: the status of one pin, of all, and of a page.
 //! - `ledger` and `vouch`: what this peer possesses, and whether a replica can be read.
@@ -61,6 +62,7 @@ mod operation;
 mod ops;
 mod orphans;
 mod outbox;
+mod ownership;
 mod protect;
 mod queue;
 mod reconcile;

@@ -107,7 +107,9 @@ impl Shared {
 
         Ok(Some(Orphan {
             cid: Some(*cid),
-            from_cluster: (is_pending || candidate.is_some()) && !self.ipfs.is_foreign_pin(cid)?,
+            from_cluster: (is_pending || candidate.is_some())
+                && !self.ipfs.is_foreign_pin(cid)?
+                && !self.is_operators_pin(cid)?,
             name: candidate.map(|pin| pin.options.name).unwrap_or_default(),
             peer: self.peer,
             peername: self.peername.clone(),

@@ -24,6 +24,7 @@ use tracing::error;
 use wire::key;
 
 use super::history::{self, Progress};
+use super::ownership;
 
 /// How long the results of operations are collected before they are written to the database in one
 /// transaction.
@@ -111,6 +112,7 @@ impl Unwritten {
                 Outcome::Unpinned(noted_by) => {
                     orphan_candidates::remove(t, key)?;
                     ack(t, key, *noted_by)?;
+                    ownership::forget_if_finished(t, key)?;
                 }
             }
         }

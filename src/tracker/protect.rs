@@ -206,6 +206,13 @@ impl Tracker {
     /// `was_direct`, the daemon had a direct pin before, and gets it back.
     pub async fn unprotect(&self, cid: &Cid, was_direct: bool) {
         let shared = &self.shared;
+        // A token may have claimed the CID since the request pinned it.
+        if shared.is_operators_pin(cid) == Ok(true)
+            && let Err(cause) = self.record_daemon_pin(*cid, was_direct).await
+        {
+            warn!(target: "pintracker", %cid, "the IPFS daemon may keep a surplus pin: {cause}");
+        }
+
         let is_unneeded = |pin: &Option<Pin>| {
             pin.as_ref()
                 .is_none_or(|pin| pin.pin_type == PinType::Meta || was_direct && pin.max_depth == 0)

@@ -312,7 +312,7 @@ impl Worker {
                     self.shared.pinned_in_go_cluster.notify_one();
                 }
             }
-            Kind::Unpin => ipfs.unpin(cid).await?,
+            Kind::Unpin => self.shared.unpin(cid).await?,
             Kind::Remote => return Box::pin(self.check_handover(&job.pin)).await,
         }
         Ok(WorkResult::Done)

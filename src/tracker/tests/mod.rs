@@ -6,6 +6,7 @@ mod daemon;
 mod damage;
 mod durability;
 mod handover;
+mod ownership;
 mod spill;
 
 use std::time::Duration as Span;

@@ -14,7 +14,7 @@ use tracker::Tracker;
 
 use super::locks::CidLocks;
 use super::pending::PendingWrites;
-use super::request::Source;
+use super::request::{Request, Source};
 use crate::cluster::handles::Handles;
 use crate::cluster::ipfs::gc_windows::GcWindows;
 
@@ -72,8 +72,26 @@ impl Protector {
     }
 
     /// Protects what the daemon has of a pin's content. Fails if it has lost what it should have
-    /// according to `source`.
+    /// according to the request's source.
     pub(super) async fn protect(
+        &self,
+        pin: &Pin,
+        request: &Request,
+        guard: &mut Protection,
+    ) -> Result<()> {
+        self.protect_content(pin, request.source, guard).await?;
+
+        // The daemon may itself have pinned what a client has stored through the proxy.
+        let has_pinned = guard.was_direct.is_some() || request.source == Source::LocalBlock;
+        if has_pinned && request.party.is_restricted() {
+            let was_direct = guard.was_direct == Some(true) && !self.ipfs.is_cluster();
+            let recorded = self.tracker.record_daemon_pin(pin.cid, was_direct).await;
+            recorded.map_err(|cause| Error::internal(cause.to_string()))?;
+        }
+        Ok(())
+    }
+
+    async fn protect_content(
         &self,
         pin: &Pin,
         source: Source,

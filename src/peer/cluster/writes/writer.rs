@@ -138,7 +138,7 @@ impl PinWriter {
         }
 
         if let Some((pin, guard)) = request.wanted().zip(guard) {
-            self.protector.protect(pin, request.source, guard).await?;
+            self.protector.protect(pin, request, guard).await?;
         }
         Box::pin(self.coordinators.forward(request, coordinators)).await
     }
@@ -169,7 +169,7 @@ impl PinWriter {
             }
 
             if let Some(guard) = &mut guard {
-                self.protector.protect(&pin, request.source, guard).await?;
+                self.protector.protect(&pin, request, guard).await?;
             }
             let is_removal = action == Action::Delete;
             let sharded_root = existing
