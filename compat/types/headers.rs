@@ -24,3 +24,9 @@ pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";
 /// The preference (RFC 7240) that an older Rust peer needs to list the roots of sharded pins in
 /// `GET /pins`.
 pub const PREFERS_SHARDED: &str = "sharded-pins";
+
+/// The parameter of the pinning service's `GET /pins` that asks for [`MFS_ROOTS`].
+pub const COUNT_MFS_ROOTS: &str = "count-mfs-roots";
+
+/// The response header with the number of replicated MFS roots that the pinning service omits.
+pub const MFS_ROOTS: HeaderName = HeaderName::from_static("x-cluster-mfs-roots");

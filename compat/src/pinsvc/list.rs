@@ -13,10 +13,12 @@ use std::cmp::Reverse;
 use std::time::Instant;
 
 use bytes::Bytes;
+use cluster_api::Items;
 use cluster_http::respond::{self, Body, BodyError, Coalesce, Response};
 use cluster_types::go::json;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, MAX_COUNTED_PINS, MAX_PAGE_EXCESS_BYTES, Multiaddr};
+use cluster_types::headers::{COUNT_MFS_ROOTS, MFS_ROOTS};
+use cluster_types::{Cid, MAX_COUNTED_PINS, MAX_PAGE_EXCESS_BYTES, Multiaddr, Pin, PinTypes};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use http_body::Frame;
@@ -42,8 +44,30 @@ const MIN_CACHED_PAGES: u64 = 8;
 /// That holds only for a list that had at most this many keys.
 const MAX_RECOUNTED_KEYS: usize = 256;
 
-/// Handles `GET /pins`: lists the pins that match the request's filters.
+/// Handles `GET /pins`. An import also asks how many MFS roots no list shows.
 pub(super) async fn list(call: Call) -> Answer {
+    if call.query.get(COUNT_MFS_ROOTS) != "true" {
+        return list_matching(call).await;
+    }
+
+    let n_roots = count_mfs_roots(call.api.allocations(PinTypes::ALL)).await?;
+    let mut response = list_matching(call).await?;
+    response.headers_mut().insert(MFS_ROOTS, n_roots.into());
+    Ok(response)
+}
+
+async fn count_mfs_roots(mut pins: Items<Pin>) -> cluster_api::Result<u64> {
+    let mut n_roots = 0;
+    while let Some(pin) = pins.try_next().await? {
+        if pin.is_internal() && pin.options.mfs_owners().count() > 0 {
+            n_roots += 1;
+        }
+    }
+    Ok(n_roots)
+}
+
+/// Lists the pins that match the request's filters.
+async fn list_matching(call: Call) -> Answer {
     check_escapes(call.request.uri().query().unwrap_or_default()).map_err(Failure::bad_request)?;
     let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
     let shared = &call.shared;

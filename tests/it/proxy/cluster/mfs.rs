@@ -311,3 +311,18 @@ async fn backup_through_another_peer_has_the_latest_write() {
 
     assert!(backup.contains(&root), "{backup}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_learns_of_the_mfs_root_of_another_peer() {
+    let members = start("kubo", false).await;
+    let root = write(&members.peers[0], "/a", b"first").await;
+    wait_for_pins(&members, 1, &[(&root, "mfs/peer0")]).await;
+    let peer = &members.peers[1];
+
+    let listed = succeed(peer, "pin/ls?name=mfs/&cluster-status=true", None).await;
+    assert_eq!(listed["Keys"][&root]["Name"], "mfs/peer0");
+
+    let url = "http://peer/pins?count-mfs-roots=true";
+    let response = peer.client("pinsvc").get(url).send().await.unwrap();
+    assert_eq!(response.headers()["x-cluster-mfs-roots"], "1");
+}

@@ -14,6 +14,9 @@ use crate::render::view::excerpt;
 
 const API: &str = "/api/v0";
 
+/// The beginning of the names of a cluster's replicated MFS roots.
+const REPLICATED_MFS: &str = "mfs/";
+
 /// The block of an empty UnixFS directory.
 const EMPTY_DIRECTORY: &[u8] = &[0x0a, 2, 8, 1];
 
@@ -120,7 +123,45 @@ pub(super) async fn read(
     }
 
     if wants_mfs {
-        read_mfs(remote, origins, listing, progress).await?;
+        read_mfs(remote, origins.clone(), listing, progress).await?;
+        read_replicated_mfs(remote, &origins, listing, progress).await?;
+    }
+    Ok(())
+}
+
+/// Adds the MFS roots of all peers, if the daemon is the proxy of a cluster. In `kubo` mode, a proxy
+/// lists them only with `cluster-status`. Kubo ignores that option.
+async fn read_replicated_mfs(
+    remote: &Remote,
+    origins: &[Multiaddr],
+    listing: &mut Listing,
+    progress: &mut Progress<'_, '_>,
+) -> Result<(), String> {
+    let mut url = remote.url(API, "/pin/ls");
+    url.set_query(Some(&format!(
+        "type=recursive&name={REPLICATED_MFS}&cluster-status=true"
+    )));
+    let pins = match remote.json::<Pins>(Method::POST, url, progress).await {
+        // No cluster refuses these options.
+        Err(error) if error.is_refusal() => return Ok(()),
+        pins => pins?,
+    };
+
+    for (text, key) in pins.keys.unwrap_or_default() {
+        let Some(name) = key.name.filter(|name| name.starts_with(REPLICATED_MFS)) else {
+            continue;
+        };
+
+        match parse_cid(&text) {
+            Ok(cid) if listing.is_listed(&cid) => {}
+            Ok(cid) => listing.add(Entry {
+                cid,
+                name,
+                origins: origins.to_vec(),
+                ..Entry::default()
+            })?,
+            Err(cause) => listing.reject(&text, cause),
+        }
     }
     Ok(())
 }

@@ -30,6 +30,7 @@ mod state;
 mod submit;
 #[cfg(test)]
 mod tests;
+mod unlisted;
 
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{PinOptions, parse_multiaddr};

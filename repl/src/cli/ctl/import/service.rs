@@ -22,7 +22,7 @@ use serde_json::Value;
 use super::listing::{Entry, FAILED, Listing, origins};
 use super::progress::Progress;
 use super::remote::{Remote, RequestError};
-use super::scan;
+use super::{scan, unlisted};
 use crate::cli::ctl::upload::add::DAG_CBOR;
 
 /// The page sizes to try: the largest of the specification first, and its default last.
@@ -100,8 +100,8 @@ struct Pager<'a, 'b, 'c> {
     limit: usize,
     /// The length of a full page, if the service's count may be only that of the page.
     uncounted_page_len: Option<usize>,
-    /// Whether a pin has shown that the service is no cluster.
-    is_other_service: bool,
+    /// Whether a pin has shown that the service is a cluster.
+    is_cluster: bool,
 }
 
 /// Adds the service's pins to `listing`. Requests that have failed there are skipped.
@@ -120,7 +120,7 @@ pub(super) async fn read(
         hasher: RandomState::new(),
         limit: LIMITS[0],
         uncounted_page_len: None,
-        is_other_service: false,
+        is_cluster: false,
     };
 
     pager.list(ALL_STATUSES).await?;
@@ -130,13 +130,8 @@ pub(super) async fn read(
         }
     }
 
-    // No response shows such a gap, or whether a Go peer has sent it.
-    if !pager.is_other_service {
-        pager.progress.note(
-            "Warning: the pinning service of a cluster omits MFS roots, and with Go also the pins \
-             whose peers or daemons are offline. Before you shut a cluster down, also import the \
-             output of its \"ipfs-cluster-ctl --enc json pin ls\"",
-        );
+    if pager.is_cluster || pager.seen.is_empty() && unlisted::is_cluster(remote).await {
+        unlisted::report(remote, pager.listing).await?;
     }
     Ok(())
 }
@@ -402,7 +397,7 @@ impl Pager<'_, '_, '_> {
 
     /// Lists, skips or rejects the pin of a request, unless an earlier page had that request.
     fn add(&mut self, request: PinStatus) -> Result<(), String> {
-        self.is_other_service |= !request.is_of_cluster();
+        self.is_cluster |= request.is_of_cluster();
         let was_never_stored = request.was_never_stored();
         let PinStatus {
             requestid,

@@ -78,7 +78,11 @@ async fn list(
         Time::from_unix_nanos(1_700_000_000_000_000_000 - (n / n_tied) as i64 * tick_nanos)
     };
     let status = |n: usize| ["pinned", "pinned", "queued", "failed"][n % 4];
-    let url = source(move |query, _| {
+    let url = source(move |query, head| {
+        if head.starts_with("GET /health") {
+            return ("404 Not Found", String::new());
+        }
+
         let time = |name| Time::parse_rfc3339(query.get(name)).ok();
         let limit: usize = query.get("limit").parse().unwrap();
         let (limit, is_inclusive) = match paging {
@@ -360,19 +364,56 @@ async fn failed_requests_are_skipped_after_a_retry_of_status_522() {
 }
 
 #[tokio::test]
-async fn failed_pin_of_a_cluster_is_imported() {
+async fn cluster_must_confirm_its_list_and_its_failed_pins_are_imported() {
     let request = json!({
         "status": "failed",
         "pin": {"cid": cid(0).to_string()},
         "info": {"source": "IPFS cluster API"},
     });
-    let page = json!({"count": 1, "results": [request]});
-    let url = source(move |_, _| ("200 OK", page.to_string())).await;
+
+    for (status, expected) in [
+        ("200 OK", 4),
+        ("200 OK\r\nX-Cluster-Mfs-Roots: 2", 4),
+        ("200 OK\r\nX-Cluster-Mfs-Roots: 0", 0),
+    ] {
+        for n_pins in [0_usize, 1] {
+            let results = vec![request.clone(); n_pins];
+            let page = json!({"count": n_pins, "results": results});
+            let url = source(move |_, head| {
+                if head.starts_with("GET /health") {
+                    return ("204 No Content", String::new());
+                }
+                (status, page.to_string())
+            })
+            .await;
+            let cluster = FakeCluster::new();
+            let (host, _guard) = serve(&cluster).await;
+
+            let (code, printed) = ctl(&host, &["pin", "import", &url]).await;
+            assert_eq!(code, expected, "{status}: {printed}");
+            assert_eq!(cluster.pins().len(), n_pins);
+        }
+    }
+}
+
+#[tokio::test]
+async fn replicated_mfs_of_other_peers_is_imported_from_a_proxy() {
+    let url = source(|query, head| {
+        let body = if query.contains("cluster-status") {
+            json!({"Keys": {cid(2).to_string(): {"Type": "recursive", "Name": "mfs/beta"}}})
+        } else if head.contains("/pin/ls") {
+            json!({})
+        } else {
+            json!({"ID": PEER, "Hash": cid(1).to_string()})
+        };
+        ("200 OK", body.to_string())
+    })
+    .await;
     let cluster = FakeCluster::new();
     let (host, _guard) = serve(&cluster).await;
 
-    assert_eq!(ctl(&host, &["pin", "import", &url]).await.0, 0);
-    assert_eq!(cluster.pins().len(), 1);
+    assert_eq!(ctl(&host, &["pin", "import", "--kubo", &url]).await.0, 0);
+    assert_eq!(cluster.pins().len(), 2);
 }
 
 #[test]
