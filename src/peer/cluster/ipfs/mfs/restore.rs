@@ -33,27 +33,19 @@ impl MfsReplicator {
             query.cursor = cursor;
         }
 
-        pins.sort_by_key(|pin| Reverse(pin.timestamp));
-        // A root without unavailable entries is pinned after the whole one, which may have
-        // become complete since.
-        if let Some(whole) = pins.iter().position(|pin| !has_mfs_gaps(pin)) {
-            pins[..=whole].rotate_right(1);
-        }
-        if let Some(newest) = pins.first() {
-            refuse_ambiguous(newest, &pins, peer)?;
-        }
+        let n_current = sort_by_preference(&mut pins);
+        let Some(newest) = pins.first() else {
+            return Err(Error::bad_request(format!(
+                "the pinset has no MFS root of another daemon for the peer {peer:?}; MFS roots \
+                 are the pins whose names start with mfs/"
+            )));
+        };
+        refuse_ambiguous(newest, &pins, peer)?;
 
-        let Some(pin) = self.newest_with_replica(&pins).await else {
-            return Err(match pins.first() {
-                Some(pin) => Error::internal(format!(
-                    "no online peer has all of {}, the MFS root of {peer:?}",
-                    pin.cid
-                )),
-                None => Error::bad_request(format!(
-                    "the pinset has no MFS root of another daemon for the peer {peer:?}; MFS \
-                     roots are the pins whose names start with mfs/"
-                )),
-            });
+        let (latest, older) = pins.split_at(n_current);
+        let Some(pin) = self.newest_with_replica(latest).await else {
+            let available = self.newest_with_replica(older).await;
+            return Err(unavailable(newest, available, peer));
         };
 
         self.connect_daemons.notify_one();
@@ -62,6 +54,45 @@ impl MfsReplicator {
         self.on_write(MfsWrite::Finished).await;
         copied.map(|()| pin.clone())
     }
+}
+
+/// Sorts the roots of a peer, and returns how many at the front have its latest writes. Those are
+/// the newest whole root, and then the roots without its unavailable entries.
+fn sort_by_preference(roots: &mut [Pin]) -> usize {
+    // Timestamps have whole seconds. Within one, a root with gaps is pinned after the whole one,
+    // and an update after its source.
+    let updated: Vec<_> = roots
+        .iter()
+        .filter_map(|root| root.options.pin_update)
+        .collect();
+    roots.sort_by_key(|root| {
+        let is_updated = updated.contains(&root.cid);
+        (Reverse(root.timestamp), is_updated, !has_mfs_gaps(root))
+    });
+
+    let whole = roots.iter().position(|root| !has_mfs_gaps(root));
+    let Some(whole) = whole else {
+        return roots.len().min(1);
+    };
+    roots[..=whole].rotate_right(1);
+    whole + 1
+}
+
+/// An `older` root is only offered, because its files would be in the way of the newest ones.
+fn unavailable(newest: &Pin, older: Option<&Pin>, peer: &str) -> Error {
+    let cause = format!(
+        "no online peer has all of {}, the MFS root of {peer:?}",
+        newest.cid
+    );
+    let Some(older) = older else {
+        return Error::internal(cause);
+    };
+
+    Error::internal(format!(
+        "{cause}; start the peers that have it, or give the CID {} to restore the version of {}, \
+         which lacks the later changes",
+        older.cid, older.timestamp
+    ))
 }
 
 /// Fails if the `newest` root of a peer may be a rollback from another of its `roots`.
@@ -80,4 +111,32 @@ fn refuse_ambiguous(newest: &Pin, roots: &[Pin], peer: &str) -> Result<()> {
          compare them with `ls`, and give one of these CIDs",
         newest.cid, rival.cid
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::api::phrases::MFS_GAPS_KEY;
+    use cluster_types::go::time::Time;
+
+    use super::*;
+
+    #[test]
+    fn only_roots_with_the_latest_writes_are_restored_by_name() {
+        for older_at in [1, 2] {
+            let root = |n: u8, seconds| Pin {
+                timestamp: Time::from_unix(seconds, 0),
+                ..Pin::new(wire::crdt_pb::node_cid(&[n]))
+            };
+            let older = root(0, older_at);
+            let mut whole = root(1, 2);
+            whole.options.pin_update = Some(older.cid);
+            let mut pruned = root(2, 2);
+            pruned.options.metadata = Some([(MFS_GAPS_KEY.to_owned(), "/a".to_owned())].into());
+            let expected = [whole.cid, pruned.cid, older.cid];
+
+            let mut roots = [older, whole, pruned];
+            assert_eq!(sort_by_preference(&mut roots), 2);
+            assert_eq!(roots.map(|root| root.cid), expected);
+        }
+    }
 }
