@@ -104,7 +104,7 @@ fn n_removed(ages: &[i64], options: &PruneOptions) -> usize {
     n_old.min(n_removable)
 }
 
-/// Lowers [`n_removed`] to the runs that are old even if the clock has jumped between two runs.
+/// Lowers [`n_removed`] to the runs that are old even if the clock has jumped after a run.
 fn n_removed_despite_jumps(
     context: &Context<'_>,
     ids: &[&String],
@@ -114,7 +114,7 @@ fn n_removed_despite_jumps(
     let n_old = n_removed(&clock::without_jumps(&ages), options);
     if n_old < n_removed(&ages, options) {
         context.progress.warn(&format!(
-            "run {} and later ones are kept, because an unusually long pause between two runs \
+            "run {} and later ones are kept, because an unusually long pause after a run \
              may be a jump of the clock; check the clock, or prune with --keep-last alone",
             ids[n_old]
         ));

@@ -78,6 +78,32 @@ async fn jump_of_the_only_clock_makes_no_run_old() {
 }
 
 #[tokio::test]
+async fn jump_after_the_last_run_makes_no_run_old_on_full_storage() {
+    for (ages_in_days, n_removed) in [([43, 42, 41, 40], 0), ([32, 25, 18, 11], 1)] {
+        let world = World::new();
+        let archive = world.archive();
+        let model = world.create().await.unwrap();
+
+        for days in ages_in_days {
+            let time = Time::from_unix(Time::now().unix() - days * DAY, 0).to_string();
+            let id = format!("{}{}", time[..10].replace('-', ""), &model.id[8..]);
+            copy_run(&archive, &model, &id, days).await;
+        }
+        for kind in COPIES {
+            archive.delete(kind, &model.id).await.unwrap();
+        }
+
+        let options = PruneOptions {
+            keep_within: Some(Duration::from_hours(30 * 24)),
+            peer_now: Some(jiff::Timestamp::now()),
+            ..PruneOptions::default()
+        };
+        let pruned = world.prune_with(options).await.unwrap();
+        assert_eq!(pruned.removed_runs.len(), n_removed, "{ages_in_days:?}");
+    }
+}
+
+#[tokio::test]
 async fn restore_leaves_out_only_pins_that_have_expired_by_both_clocks() {
     let world = World::new();
     let cids = [world.file(0), world.file(1)];
