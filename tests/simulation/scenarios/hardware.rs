@@ -329,6 +329,18 @@ fn dead_peer_gets_no_pins_although_its_clock_was_ahead() {
 }
 
 #[test]
+fn collection_includes_a_peer_whose_clock_is_behind() {
+    simulate(0, async {
+        let sim = Sim::started(3).await;
+        clocks::set_skew(2, -3 * 3600);
+        sleep(mins(2)).await;
+
+        let collected = sim.peer(0).repo_gc(false).await.unwrap();
+        assert_eq!(collected.peer_map.len(), 3);
+    });
+}
+
+#[test]
 fn scrub_continues_after_a_restart() {
     simulate(0, async {
         let mut sim = Sim::started_with(1, scrub_often).await;
