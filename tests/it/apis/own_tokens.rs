@@ -382,3 +382,25 @@ async fn token_is_limited_in_its_metadata_keys_and_in_its_rewrites() {
     }
     assert!(n_accepted >= 16, "{n_accepted}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_marks_the_unmarked_claims_of_guests() {
+    const MARK: &str = r#"\"guest\":true"#;
+    let members = start().await;
+    let peer = &members.peers[0];
+
+    // The claim of an `add` token has no mark, like the claim of a guest in an earlier release.
+    let [of_guest, of_app] = [("guest", "shared"), ("app", "private")].map(|(name, file)| {
+        let token = run(peer, &format!("token create --name {name} --scope add"));
+        run(peer, &format!("--token {token} add -Q {file}"))
+    });
+    run(peer, "token revoke guest");
+    guest_flag(peer);
+    assert!(!peer.rest("GET", "/allocations").await.text().contains(MARK));
+
+    let backup = peer.rest("GET", "/backup").await.text();
+    for (root, is_marked) in [(of_guest, true), (of_app, false)] {
+        let line = backup.lines().find(|line| line.contains(&root)).unwrap();
+        assert_eq!(line.contains(MARK), is_marked, "{line}");
+    }
+}
