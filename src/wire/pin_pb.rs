@@ -60,14 +60,23 @@ pub struct ClaimVersion {
     pub key: String,
     /// The height of the DAG node that last changed the claim.
     pub version: u64,
+    /// The time of the party's latest request that the writer knew of, in Unix seconds. It is 0 if
+    /// unknown, as in the writes of earlier releases.
+    pub requested_at: u64,
 }
 
 /// Appends the versions of claims to an encoded pin. Decoders of pins skip this field, also in Go.
 pub fn put_claim_versions(value: &mut Vec<u8>, versions: &[ClaimVersion]) {
-    for ClaimVersion { key, version } in versions {
+    for ClaimVersion {
+        key,
+        version,
+        requested_at,
+    } in versions
+    {
         let mut entry = Vec::new();
         put_bytes(&mut entry, 1, key.as_bytes());
         put_number_if_any(&mut entry, 2, *version);
+        put_number_if_any(&mut entry, 3, *requested_at);
         put_bytes(value, 15, &entry);
     }
 }
@@ -85,11 +94,13 @@ pub fn claim_versions(value: &[u8]) -> Result<Vec<ClaimVersion>, Error> {
         let mut found = ClaimVersion {
             key: String::new(),
             version: 0,
+            requested_at: 0,
         };
         while let Some(field) = entry.next()? {
             match field {
                 (1, Value::Bytes(bytes)) => found.key = text(bytes, "claim")?.to_owned(),
                 (2, Value::Varint(number)) => found.version = number,
+                (3, Value::Varint(number)) => found.requested_at = number,
                 _ => {}
             }
         }

@@ -33,7 +33,8 @@ pub(super) async fn add(call: Call) -> Answer {
 
 /// Handles `POST /pins/{requestID}`. The new pin has the metadata and origins of the request, and
 /// inherits the old pin's replication factors and expiry time, unless the client already has a
-/// stronger claim on the new CID. If the CID is unchanged, the pin is overwritten in place.
+/// stronger claim on the new CID. It outlasts every claim that the request ends. If the CID is
+/// unchanged, the pin is overwritten in place.
 pub(super) async fn replace(call: Call) -> Answer {
     let id = call.params.get("requestID").to_owned();
     let (cid, wanted) = match body(call.request).await? {
@@ -45,12 +46,12 @@ pub(super) async fn replace(call: Call) -> Answer {
 
     let api = &*call.api;
     let mut wanted = convert::to_cluster(wanted, cid);
-    let replaced = api.allocation_for_write(old).await?;
-    if replaced.pin_type == PinType::Data && replaced.is_internal() {
+    let old_pin = api.allocation_for_write(old).await?;
+    if old_pin.pin_type == PinType::Data && old_pin.is_internal() {
         return Err(api::Error::not_found().into());
     }
 
-    let replaced = call.lookup.shown(replaced);
+    let replaced = call.lookup.shown(old_pin.clone());
     wanted.options.replication_factor_min = replaced.options.replication_factor_min;
     wanted.options.replication_factor_max = replaced.options.replication_factor_max;
     wanted.options.expire_at = replaced.options.expire_at;
@@ -63,6 +64,7 @@ pub(super) async fn replace(call: Call) -> Answer {
         return Err(api::Error::internal("this pin type cannot be updated").into());
     }
 
+    wanted.outlast_claims(&old_pin, &call.lookup.party);
     if let Some(existing) = visible(api.allocation_for_write(cid).await)? {
         keep_stronger_claim(&call.lookup, &mut wanted, existing);
     }

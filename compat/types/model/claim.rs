@@ -106,6 +106,13 @@ impl Claim {
         self.options.expire_at.unix() == GIVEN_UP.unix()
     }
 
+    /// Returns whether a release by `party` ends this claim. The users also end those of the tokens
+    /// and secrets that cannot remove their own.
+    pub fn is_released_by(&self, party: &Party) -> bool {
+        let is_users = party.kind() == PartyKind::Users;
+        self.party == *party || is_users && self.party.is_client() && !self.is_guest
+    }
+
     /// Returns whether two claims ask for the same. What the cluster records about a claim, such
     /// as its peers, is not compared, because the requests of other parties may update it.
     pub fn is_same(&self, other: &Self) -> bool {
@@ -285,6 +292,20 @@ impl Pin {
             party: Party::users(),
             ..claim
         }])
+    }
+
+    /// Makes this pin last as long, and reach as deep, as each claim on `old` that ends if `party`
+    /// replaces that pin.
+    pub fn outlast_claims(&mut self, old: &Self, party: &Party) {
+        let claims = old.claims();
+        for ended in claims.iter().filter(|claim| claim.is_released_by(party)) {
+            self.options.expire_at = later_expiry(self.options.expire_at, ended.options.expire_at);
+
+            if self.pin_type == PinType::Data && self.max_depth == 0 && !ended.is_direct() {
+                self.options.mode = PinMode::Recursive;
+                self.max_depth = PinMode::Recursive.to_depth();
+            }
+        }
     }
 
     /// Returns the highest minimum of replicas that any claim names. A pin for every peer has one

@@ -6,10 +6,15 @@
 //! released. A plain add without versions has its own height as the version of each claim. For each
 //! party, the highest version among the live adds wins, and a release wins over the version that it
 //! names. `docs/design/writes.md` has examples.
+//!
+//! A version also has the time of the party's latest request that its writer knew of. A lower
+//! version with a later time must be concurrent, and wins if it keeps more.
 
 use std::collections::BTreeMap;
 
-use cluster_types::{CLAIM_PREFIX, Cid, Claim, Pin, PinMode, PinType, handover_claim, peers_of};
+use cluster_types::{
+    CLAIM_PREFIX, Cid, Claim, Pin, PinMode, PinType, handover_claim, later_expiry, peers_of,
+};
 use wire::pin_pb::{self, ClaimVersion};
 
 use super::adds::AddRef;
@@ -31,6 +36,80 @@ struct Entry {
     is_stored: bool,
     /// Whether the claim is recursive in some live add.
     is_recursive: bool,
+    /// The [`ClaimVersion::requested_at`] of the highest version.
+    requested_at: u64,
+    /// The version that has the latest time.
+    latest: Candidate,
+}
+
+/// What one add says about a party.
+#[derive(Default)]
+struct Candidate {
+    requested_at: u64,
+    version: u64,
+    /// `None` if the claim was released.
+    claim: Option<Claim>,
+}
+
+impl Candidate {
+    const fn recency(&self) -> (u64, u64, bool) {
+        (self.requested_at, self.version, self.claim.is_none())
+    }
+}
+
+impl Entry {
+    /// Lets the party's latest request win, if the highest version was written without knowledge of
+    /// it and keeps less.
+    fn prefer_later_request(&mut self) {
+        let is_missed = (1..self.latest.requested_at).contains(&self.requested_at);
+        let later = self.latest.claim.as_ref();
+        let Some(later) = later.filter(|later| is_missed && !later.is_given_up()) else {
+            return;
+        };
+
+        let keeps_less = |winner: &Claim| {
+            let expire_at = winner.options.expire_at;
+            let ends_earlier = !expire_at.is_zero()
+                && later_expiry(expire_at, later.options.expire_at) != expire_at;
+            ends_earlier || winner.is_direct() && !later.is_direct()
+        };
+        if self.claim.as_ref().is_none_or(keeps_less) {
+            self.claim = Some(later.clone());
+            // Earlier releases compare only the versions, and must agree with the correction.
+            self.version = self.version.saturating_add(1);
+        }
+    }
+}
+
+/// Returns when a client last asked for its claim on `pin`, in Unix seconds, or else 0.
+fn request_time(claim: &Claim, pin: &Pin) -> u64 {
+    if !claim.party.is_client() || claim.is_given_up() {
+        return 0;
+    }
+
+    let made_at = claim.since.unwrap_or(pin.timestamp);
+    let at = match claim.renewed_at {
+        Some(renewed_at) if claim.party.is_restricted() => renewed_at,
+        Some(renewed_at) => renewed_at.max(made_at),
+        None => made_at,
+    };
+    u64::try_from(at.unix()).unwrap_or(0)
+}
+
+/// Returns the times of the requests that an add states, or implies by having only one claim.
+fn request_times(add: &AddRef<'_>, pin: &Pin, claims: &Claims) -> BTreeMap<String, u64> {
+    let stated = pin_pb::claim_versions(add.value).unwrap_or_default();
+    if stated.is_empty() && claims.len() == 1 {
+        return claims
+            .iter()
+            .map(|(key, claim)| (key.clone(), request_time(claim, pin)))
+            .collect();
+    }
+
+    stated
+        .into_iter()
+        .map(|stated| (stated.key, stated.requested_at))
+        .collect()
 }
 
 fn decode(value: &[u8]) -> Option<Pin> {
@@ -122,50 +201,74 @@ impl Merged {
             let mut claims = claims_of(&pin);
             let versions =
                 versions_of(add, &claims).or_else(|| inferred_versions(add, &claims, adds));
+            let times = request_times(add, &pin, &claims);
 
             for (key, version) in versions.unwrap_or_default() {
-                let claim = claims.remove(&key);
-                merged.merge_claim(key, version, claim);
+                // The version 0 marks a copy that must not compete.
+                let requested_at = times.get(&key).copied().filter(|_| version > 0);
+                let candidate = Candidate {
+                    requested_at: requested_at.unwrap_or(0),
+                    version,
+                    claim: claims.remove(&key),
+                };
+                merged.merge_claim(key, candidate);
             }
         }
 
+        for entry in merged.by_key.values_mut() {
+            entry.prefer_later_request();
+        }
         merged
     }
 
-    /// Merges one version of a party's claim, which is `None` for a release. The higher version
-    /// wins, and a release wins over a claim of the same version.
-    fn merge_claim(&mut self, key: String, version: u64, claim: Option<Claim>) {
+    /// Merges one version of a party's claim. The higher version wins, and a release wins over a
+    /// claim of the same version.
+    fn merge_claim(&mut self, key: String, candidate: Candidate) {
+        let version = candidate.version;
+        let claim = candidate.claim.as_ref();
         let entry = self.by_key.entry(key).or_insert_with(|| Entry {
             version,
-            claim: claim.clone(),
+            claim: claim.cloned(),
             is_stored: false,
             is_recursive: false,
+            requested_at: 0,
+            latest: Candidate::default(),
         });
-        entry.is_recursive |= claim.as_ref().is_some_and(|claim| !claim.is_direct());
+        entry.is_recursive |= claim.is_some_and(|claim| !claim.is_direct());
         entry.is_stored |= claim.is_some();
 
         if (version, claim.is_none()) >= (entry.version, entry.claim.is_none()) {
             entry.version = version;
-            entry.claim = claim;
+            entry.claim = claim.cloned();
+            entry.requested_at = candidate.requested_at;
         }
+        if candidate.recency() >= entry.latest.recency() {
+            entry.latest = candidate;
+        }
+    }
+
+    /// Returns the time of a party's latest request among the live adds, or else 0.
+    fn requested_at(&self, key: &str) -> u64 {
+        let entry = self.by_key.get(key);
+        entry.map_or(0, |entry| entry.latest.requested_at)
     }
 
     /// Appends the versions of its claims to `value`, which replaces `read` in a DAG node of the
     /// given height.
     pub(super) fn stamp(&self, read: &[u8], value: &[u8], height: u64) -> Vec<u8> {
         let before = decode(read);
-        let now = decode(value);
+        let written = decode(value);
 
         // A party that pins again with the same options changes only the timestamp. That must beat
         // a concurrent release.
-        let renewed = match (&before, &now) {
+        let renewed = match (&before, &written) {
             (Some(before), Some(now)) if before.timestamp != now.timestamp => {
                 now.claims().into_iter().next().map(|lead| lead.party)
             }
             _ => None,
         };
         let before = before.as_ref().map(claims_of).unwrap_or_default();
-        let now = now.as_ref().map(claims_of).unwrap_or_default();
+        let now = written.as_ref().map(claims_of).unwrap_or_default();
 
         let mut versions = Vec::new();
         for (key, claim) in &now {
@@ -189,9 +292,13 @@ impl Merged {
             } else {
                 height
             };
+
+            let changed = written.as_ref().filter(|_| !is_unchanged);
+            let requested_at = changed.map_or(0, |pin| request_time(claim, pin));
             versions.push(ClaimVersion {
                 key: key.clone(),
                 version,
+                requested_at: requested_at.max(self.requested_at(key)),
             });
         }
 
@@ -209,6 +316,7 @@ impl Merged {
                 versions.push(ClaimVersion {
                     key: key.clone(),
                     version: entry.version,
+                    requested_at: entry.latest.requested_at,
                 });
             }
         }
@@ -256,6 +364,7 @@ impl Merged {
         let versions = self.by_key.iter().map(|(key, entry)| ClaimVersion {
             key: key.clone(),
             version: entry.version,
+            requested_at: entry.latest.requested_at,
         });
         pin_pb::put_claim_versions(&mut corrected, &versions.collect::<Vec<_>>());
         Some(corrected)

@@ -71,22 +71,25 @@ pub struct Replacement {
 
 impl Replacement {
     /// Whether this edit must win over a concurrent removal of the pin. That is the case if it
-    /// makes or renews a claim, or changes an expiry time at which another member may unpin.
+    /// makes or renews a claim, or changes an expiry time at which another member may unpin. An
+    /// edit that changes nothing is a renewal.
     pub fn survives_deletes(&self) -> bool {
         let before = &self.read.pin;
         let now = &self.pin;
 
         let expire_at = before.options.expire_at;
         let changes_expiry = !expire_at.is_zero() && expire_at != now.options.expire_at;
-        if changes_expiry || before.timestamp != now.timestamp {
+        let is_unchanged = wire::pin_pb::encode(before) == wire::pin_pb::encode(now);
+        if changes_expiry || is_unchanged || before.timestamp != now.timestamp {
             return true;
         }
 
         let old_claims = before.claims();
         let is_new = |claim: &Claim| {
-            old_claims
-                .iter()
-                .all(|old| old.party != claim.party || old.renewed_at < claim.renewed_at)
+            old_claims.iter().all(|old| {
+                old.party != claim.party
+                    || claim.renewed_at.is_some() && old.renewed_at != claim.renewed_at
+            })
         };
         now.claims()
             .iter()

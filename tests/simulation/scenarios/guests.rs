@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::{ClusterApi, Requester};
-use cluster_compat::types::{Party, Pin, PinMode, PinOptions, Purpose};
+use cluster_compat::go::time::{self, Time};
+use cluster_compat::types::{Party, Pin, PinEdit, PinMode, PinOptions, Purpose};
 use futures::TryStreamExt as _;
 use tokio::time::sleep;
 
@@ -385,7 +386,7 @@ fn replica_of_a_direct_pin_never_counts_for_its_recursive_version() {
 
 #[test]
 fn repeated_request_wins_over_a_removal_that_its_peer_has_missed() {
-    for is_shared in [false, true] {
+    for (is_shared, n_secs) in [(false, 1), (false, 60), (true, 1), (true, 60)] {
         simulate(0, async {
             let sim = Sim::started(3).await;
             let content = Content::new(1);
@@ -397,7 +398,7 @@ fn repeated_request_wins_over_a_removal_that_its_peer_has_missed() {
             sleep(secs(30)).await;
 
             sim.partition(&[0]);
-            sleep(mins(1)).await;
+            sleep(secs(n_secs)).await;
             guest(&sim, 1).unpin(content.cid).await.unwrap();
             pin_as_guest(&sim, 0, &content, on(&[0])).await;
             sim.partition(&[]);
@@ -407,6 +408,61 @@ fn repeated_request_wins_over_a_removal_that_its_peer_has_missed() {
                 let own = guest(&sim, via).allocation(content.cid).await;
                 assert!(own.is_ok(), "shared: {is_shared}, {own:?}");
             }
+        });
+    }
+}
+
+#[test]
+fn empty_edit_wins_over_a_missed_removal_and_keeps_the_date() {
+    for is_shared in [false, true] {
+        simulate(0, async {
+            let sim = Sim::started(3).await;
+            let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
+            let cid = content.cid;
+            if is_shared {
+                pin_as_guest(&sim, 0, &content, on(&[0])).await;
+            }
+            sleep(secs(30)).await;
+            let before = sim.peer(1).allocation(cid).await.unwrap();
+
+            sim.partition(&[0]);
+            sim.peer(1).release_pin(cid, Requester::User).await.unwrap();
+            sim.peer(0).edit(cid, PinEdit::default()).await.unwrap();
+            sim.partition(&[]);
+            sleep(mins(5)).await;
+
+            let after = sim.peer(1).allocation(cid).await.unwrap();
+            assert_eq!(after.claims()[0].party, Party::users());
+            assert_eq!(after.timestamp, before.timestamp);
+        });
+    }
+}
+
+#[test]
+fn update_outlasts_the_claim_of_an_adder_but_not_that_of_a_guest() {
+    for is_guest in [false, true] {
+        simulate(0, async {
+            let sim = Sim::started(3).await;
+            let expiring = PinOptions {
+                expire_at: Time::now().add(time::Duration::from_hours(1)),
+                ..on(&[0])
+            };
+            let old = sim.store(0, 0..1, expiring).await.remove(0);
+            let other = if is_guest {
+                guest(&sim, 0)
+            } else {
+                sim.peer(0).acting_for(Party::secret("ci")).unwrap()
+            };
+            other
+                .pin(Pin::with_options(old.cid, on(&[0])))
+                .await
+                .unwrap();
+
+            let mut new = Pin::new(Content::new(1).cid);
+            new.options.pin_update = Some(old.cid);
+            let new = sim.peer(0).pin(new).await.unwrap();
+
+            assert_eq!(new.options.expire_at.is_zero(), !is_guest);
         });
     }
 }

@@ -52,6 +52,7 @@ fn recent_pins_are_restored_with_their_options_and_missing_content_is_reported()
                 (contents[1].cid, ContentState::Missing)
             ]
         );
+        assert_eq!(restored[0].pin.timestamp, before.timestamp);
         sim.until_on(&contents[2..], &[1], mins(1)).await;
         assert!(
             sim.peer(1)

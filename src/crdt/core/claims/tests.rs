@@ -201,3 +201,54 @@ fn later_pin_is_not_hidden_by_an_expiring_or_direct_one() {
         }
     }
 }
+
+/// Sets the claim of a party on an existing pin, as requested at a time in seconds.
+fn request(replica: &mut Replica, n: usize, seconds: i64, expire_at: Time) {
+    let read = value_of(replica).unwrap();
+    let mut pin = decode(&read).unwrap();
+    let mut all = pin.claims();
+    let own = all.iter_mut().find(|own| own.party == party(n)).unwrap();
+    own.options.expire_at = expire_at;
+    own.renewed_at = Some(Time::from_unix(seconds, 0));
+    pin.set_claims(all);
+
+    replica.feed(Event::Edit {
+        item: Replacement {
+            key: KEY,
+            read: &read,
+            value: &pin_pb::encode(&pin),
+        },
+        survives_deletes: true,
+    });
+}
+
+#[test]
+fn later_request_on_a_shared_pin_beats_only_the_writes_that_have_missed_it() {
+    let soon = Time::from_unix(1000, 0);
+    for (n, is_released) in [(0, false), (0, true), (1, false), (1, true)] {
+        let is_permanent = |replica: &Replica| {
+            let own = claims(replica)
+                .into_iter()
+                .find(|own| own.party == party(n));
+            own.unwrap().options.expire_at.is_zero()
+        };
+        let mut replicas = [Replica::new(), Replica::new()];
+        (0..3).for_each(|n| write(&mut replicas[0], n, Some("a")));
+        heal(&mut replicas);
+
+        for seconds in 10..13 {
+            request(&mut replicas[0], n, seconds, soon);
+        }
+        if is_released {
+            write(&mut replicas[0], n, None);
+        }
+        request(&mut replicas[1], n, 20, Time::ZERO);
+        heal(&mut replicas);
+        assert!(is_permanent(&replicas[0]), "{n} {is_released}");
+
+        // This writer has seen the request, and only its clock is behind.
+        request(&mut replicas[0], n, 15, soon);
+        heal(&mut replicas);
+        assert!(!is_permanent(&replicas[0]), "{n} {is_released}");
+    }
+}

@@ -73,6 +73,8 @@ pub(super) enum Action {
     /// Nothing, because the pinset has it already.
     None,
     Delete,
+    /// Write it although it is unchanged, so that it wins over a concurrent removal.
+    Renew,
     /// Write it with its allocations.
     Write,
     /// Write it with the allocations that it has copied from another pin, and keep its holders
@@ -107,6 +109,7 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             "{} is a part of a sharded pin",
             existing.cid
         ))),
+        (Change::Edit(edit), Some(existing)) if edit.is_empty() => Ok(keep(existing, facts)),
         (Change::Edit(edit), Some(existing)) => edit::edit(existing, edit, facts),
         (
             Change::EditPart {
@@ -121,6 +124,43 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             let claims = claims_after(change, party, existing, facts)?;
             Ok(with_claims(existing.clone(), claims, facts))
         }
+    }
+}
+
+/// Renews the users' claim if it is permanent. The renewal of an expiry could undo a concurrent
+/// edit that has put it off.
+fn keep(existing: &Pin, facts: Facts<'_>) -> (Pin, Action) {
+    let claims = facts.claims();
+    let is_permanent = |claim: &Claim| is_users(&claim.party) && claim.options.expire_at.is_zero();
+    if !facts.may_be_removed || !claims.iter().any(is_permanent) {
+        return (existing.clone(), Action::None);
+    }
+
+    renew(existing, claims, &[Party::users()], facts)
+}
+
+/// Gives a pin these `claims`, so that those of `parties` win over a concurrent removal. The pin
+/// keeps its time, by which clients tell the versions of their content apart.
+fn renew(
+    existing: &Pin,
+    mut claims: Vec<Claim>,
+    parties: &[Party],
+    facts: Facts<'_>,
+) -> (Pin, Action) {
+    let mut pin = existing.clone();
+    if is_part(existing) {
+        pin.timestamp = facts.now;
+    } else if existing.options.has_marks() {
+        for claim in &mut claims {
+            if parties.contains(&claim.party) && !claim.party.is_internal() {
+                claim.renewed_at = Some(facts.now.truncate_to_secs());
+            }
+        }
+    }
+
+    match with_claims(pin, claims, facts) {
+        (pin, Action::None) => (pin, Action::Renew),
+        changed => changed,
     }
 }
 
@@ -157,16 +197,17 @@ fn is_shared(existing: &Pin, claims: &[Claim]) -> bool {
 fn restore_pin(earlier: &Pin, source: Source, now: Time) -> (Pin, Action) {
     let mut pin = earlier.clone();
 
-    // A pin from an archive keeps its time, and its peers have been chosen for its content. A part
-    // gets the present time, or it would look abandoned until its root is restored.
+    // A pin keeps its time. Only a part gets the present one, or it would look abandoned until its
+    // root is restored.
+    if is_part(&pin) {
+        pin.timestamp = now;
+    }
+
+    // The peers of a pin from an archive have been chosen for its content.
     if source == Source::Upload {
-        if is_part(&pin) {
-            pin.timestamp = now;
-        }
         return (pin, Action::Write);
     }
 
-    pin.timestamp = now;
     pin.options.user_allocations.clone_from(&pin.allocations);
     let action = if has_replicas(&pin) {
         Action::Allocate { is_required: false }
@@ -208,11 +249,13 @@ fn restore_claims(
         !claim.party.is_handover() && !claims.iter().any(is_present)
     });
 
-    let mut pin = existing.clone();
+    claims.extend(missing);
     if facts.may_be_removed && source == Source::Upload {
-        pin.timestamp = facts.now;
+        let archived = earlier.claims().into_iter();
+        let parties: Vec<Party> = archived.map(|claim| claim.party).collect();
+        return renew(existing, claims, &parties, facts);
     }
-    with_claims(pin, [claims, missing].concat(), facts)
+    with_claims(existing.clone(), claims, facts)
 }
 
 /// Returns the claims that an existing pin has after a change that affects nothing but its claims.

@@ -2,6 +2,7 @@
 //!
 //! Each write stores the whole pin again on every peer. A token bucket for each party counts those
 //! bytes. A new pin of the usual size is free, because it grows the pinset rather than its past.
+//! So is a repeated request for such a pin, which is written at most once a second.
 
 use std::collections::HashMap;
 
@@ -16,13 +17,15 @@ const BURST_BYTES: u64 = 16 << 20;
 /// The bytes that a party may write each second after a burst.
 const BYTES_PER_SEC: u64 = 16 << 10;
 
-/// A new pin up to this size is not counted.
+/// A new or repeated pin up to this size is not counted.
 const FREE_PIN_BYTES: u64 = 4 << 10;
 
 /// What a write does to the party's claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Write {
     NewPin,
+    /// The party asks for what it has already.
+    Repetition,
     Rewrite,
     /// A release is counted, but never refused.
     Release,
@@ -71,7 +74,7 @@ impl WriteQuota {
             )));
         }
 
-        if write != Write::NewPin || n_bytes > FREE_PIN_BYTES {
+        if !matches!(write, Write::NewPin | Write::Repetition) || n_bytes > FREE_PIN_BYTES {
             let n_bytes = (n_used + n_bytes).min(BURST_BYTES);
             usages.insert(party.clone(), Usage { n_bytes, at: now });
         }

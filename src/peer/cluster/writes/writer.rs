@@ -291,10 +291,12 @@ impl PinWriter {
         let updated = match from {
             Some(from) => {
                 let found = Box::pin(self.reader.get_fresh(&from)).await?;
-                Some(as_asked_by(
-                    &request.party,
-                    found.ok_or_else(Error::not_found)?,
-                ))
+                let mut old = found.ok_or_else(Error::not_found)?;
+                self.mark_guests(&mut old);
+
+                let mut template = as_asked_by(&request.party, old.clone());
+                template.outlast_claims(&old, &request.party);
+                Some(template)
             }
             None => None,
         };
@@ -344,13 +346,10 @@ impl PinWriter {
         slow_clock::check_expiry(expire_at, now, self.placement.clock_lag())
     }
 
-    /// Returns whether a CRDT member may have written a pin without this peer's knowledge.
+    /// Returns whether a CRDT member may have written a pin without this peer's knowledge. One that
+    /// seems to be online may have too, because a partition is noticed only after a while.
     fn may_miss_writes(&self, cid: &Cid) -> bool {
-        let membership = self.placement.membership();
-        let is_away =
-            |peer: &PeerId| self.consensus.is_trusted(peer) && !membership.is_online(peer);
-
-        membership.members().iter().any(is_away) && self.consensus.version_of(cid).is_some()
+        self.consensus.version_of(cid).is_some() && self.placement.membership().members().len() > 1
     }
 
     /// Returns the tokens with the scope `own` that have a claim on a pin, because the claims that
@@ -400,6 +399,9 @@ impl PinWriter {
         let write = match (request.wanted(), existing) {
             (None, _) => Write::Release,
             (Some(_), None) => Write::NewPin,
+            (Some(_), Some(existing)) if is_repetition(&request.party, pin, existing) => {
+                Write::Repetition
+            }
             (Some(_), Some(_)) => Write::Rewrite,
         };
         let mut n_bytes = pin_pb::encode(pin).len() as u64;
@@ -544,9 +546,9 @@ impl PinWriter {
         let is_claim = request.wanted().is_some();
         let is_removal = action == Action::Delete;
 
-        let is_unchanged = |read: &Stored| {
-            !is_claim && !is_removal && pin_pb::encode(&read.pin) == pin_pb::encode(pin)
-        };
+        let must_write = is_claim || is_removal || action == Action::Renew;
+        let is_unchanged =
+            |read: &Stored| !must_write && pin_pb::encode(&read.pin) == pin_pb::encode(pin);
         if action == Action::None || read.as_ref().is_some_and(is_unchanged) {
             if is_claim {
                 // The daemon may have just received the content, but there will be no event.
@@ -576,6 +578,10 @@ impl PinWriter {
         }
 
         let is_written = written.map_err(internal_error)?;
+        if is_written && is_claim && action == Action::Renew {
+            // The daemon may have just received the content, although the pin is as before.
+            Box::pin(self.tracker.resync(cid)).await;
+        }
         if is_written && !is_removal {
             self.placement.finish_handover(pin);
             // An upload has chosen the peers of its pin as the destinations of its blocks.
@@ -627,6 +633,18 @@ fn as_asked_by(party: &Party, pin: Pin) -> Pin {
         Some(own) if is_shared => pin.as_asked_by(own),
         _ => pin,
     }
+}
+
+/// Returns whether `party` asks for the same on `pin` as on the `existing` one.
+fn is_repetition(party: &Party, pin: &Pin, existing: &Pin) -> bool {
+    let own_claim = |pin: &Pin| {
+        let mut own = pin.claims().into_iter().find(|own| own.party == *party)?;
+        own.renewed_at = None;
+        Some(own)
+    };
+    own_claim(pin)
+        .zip(own_claim(existing))
+        .is_some_and(|(now, before)| now.is_same(&before))
 }
 
 /// Returns whether a request has marked its party's claim on `pin` as given up.

@@ -2,7 +2,7 @@
 //! pin, and its allocation. Go: `cluster.go`, `pin`.
 
 use cluster_api::{Error, Result};
-use cluster_types::go::time::{Duration, Time};
+use cluster_types::go::time::Time;
 use cluster_types::{
     Claim, MAX_FILE_NAMES, Party, PartyKind, Pin, PinMode, PinOptions, PinType, larger_factors,
     later_expiry,
@@ -13,9 +13,6 @@ use super::{
     Action, Decision, Facts, ShardState, budget, check_growth, check_repin, complete_factors,
     has_replicas, is_shared, is_users, new_claim, with_claims,
 };
-
-/// Limits how fast repeated requests grow the history while a member is offline.
-const MIN_RENEWAL_PAUSE: Duration = Duration::from_secs(10);
 
 /// A request for a claim, as the three steps see it.
 #[derive(Clone, Copy)]
@@ -200,25 +197,27 @@ fn with_claim(claiming: Claiming<'_>, mut new: Claim) -> Vec<Claim> {
     match claims.iter_mut().find(|claim| claim.party == *party) {
         Some(own) => {
             new.since = own.since;
-            new.renewed_at = renewal_time(own, facts);
+            new.renewed_at = renewal_time(claiming).or(own.renewed_at);
             new.has_uploaded |= own.has_uploaded;
             new.peers = std::mem::take(&mut own.peers);
             *own = new;
         }
-        None => claims.push(new),
+        None => {
+            // A secret has no other record of when it has joined the pin.
+            new.renewed_at = renewal_time(claiming).filter(|_| party.kind() == PartyKind::Secret);
+            claims.push(new);
+        }
     }
     claims
 }
 
-/// Returns [`Claim::renewed_at`] after a repeated request. The users renew the pin's time instead.
-fn renewal_time(own: &Claim, facts: Facts<'_>) -> Option<Time> {
-    let is_recent = own
-        .renewed_at
-        .is_some_and(|at| facts.now < at.add(MIN_RENEWAL_PAUSE));
-    if !facts.may_be_removed || is_recent || is_users(&own.party) || own.party.is_internal() {
-        return own.renewed_at;
-    }
-    Some(facts.now.truncate_to_secs())
+/// Returns the new [`Claim::renewed_at`], if the request needs one. The users renew the pin's time
+/// instead, and so does an upper cluster that has the pin to itself.
+fn renewal_time(claiming: Claiming<'_>) -> Option<Time> {
+    let Claiming { party, facts, .. } = claiming;
+    let is_needed =
+        party.is_restricted() || party.kind() == PartyKind::UpperCluster && !claiming.is_alone();
+    (facts.may_be_removed && is_needed).then(|| facts.now.truncate_to_secs())
 }
 
 /// Gives the requested pin the options of the party's new claim.

@@ -16,12 +16,6 @@ const MAX_SUCCESSORS: usize = 16;
 /// How much of the name of a token's or a secret's claim the claim of its successor keeps.
 const MAX_SUCCESSOR_NAME_BYTES: usize = 255;
 
-/// Returns whether a release by `party` ends a claim. The users also end those of the tokens and
-/// secrets that cannot remove their own.
-fn is_released_by(party: &Party, claim: &Claim) -> bool {
-    claim.party == *party || is_users(party) && claim.party.is_client() && !claim.is_guest
-}
-
 /// Ends the claims that `party` may release.
 ///
 /// The claim of a guest ends in two writes, of which the first only marks it as given up. The
@@ -30,12 +24,12 @@ fn end_claims(claims: &mut Vec<Claim>, party: &Party) {
     let own = claims.iter_mut().find(|claim| claim.party == *party);
     match own {
         Some(own) if own.is_guest && !own.is_given_up() => own.give_up(),
-        _ => claims.retain(|claim| !is_released_by(party, claim)),
+        _ => claims.retain(|claim| !claim.is_released_by(party)),
     }
 }
 
 pub(super) fn release(claims: &mut Vec<Claim>, party: &Party, existing: &Pin) -> Result<()> {
-    if is_users(party) && !claims.iter().any(|claim| is_released_by(party, claim)) {
+    if is_users(party) && !claims.iter().any(|claim| claim.is_released_by(party)) {
         return refuse_version(existing);
     }
 
@@ -64,7 +58,7 @@ pub(super) fn supersede(
         )));
     }
 
-    let is_replaced = |claim: &&Claim| is_released_by(party, claim) && !claim.is_given_up();
+    let is_replaced = |claim: &&Claim| claim.is_released_by(party) && !claim.is_given_up();
     let replaced: Vec<Claim> = claims.iter().filter(is_replaced).cloned().collect();
     if !keeps_claims {
         end_claims(claims, party);
