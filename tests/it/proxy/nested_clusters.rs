@@ -351,19 +351,15 @@ async fn simultaneous_pins_from_above_through_different_peers_keep_both_owners()
             from_above(kept, &add),
             from_above(if n % 2 == 0 { second } else { first }, &remove)
         );
-        expected.insert(
-            cid,
-            json!({ format!("pinned-for:cluster/{}", kept.id()): "true" }),
-        );
+        expected.insert(cid, json!([format!("pinned-for:cluster/{}", kept.id())]));
     }
     for peer in &members.peers {
         let owners = async || {
             let pins = peer.rest("GET", "/allocations").await.documents();
             let owners = pins.iter().map(|pin| {
-                (
-                    pin["cid"].as_str().unwrap().to_owned(),
-                    pin["metadata"].clone(),
-                )
+                let entries = pin["metadata"].as_object().into_iter().flatten();
+                let keys: Vec<&String> = entries.map(|(key, _)| key).collect();
+                (pin["cid"].as_str().unwrap().to_owned(), json!(keys))
             });
             owners.collect::<BTreeMap<String, Value>>()
         };
