@@ -1860,7 +1860,6 @@ components:
         created_at: { $ref: "#/components/schemas/Time" }
         expires_at: { type: string, format: date-time, nullable: true }
         revoked_at: { type: string, format: date-time, nullable: true }
-        peer: { type: string, description: "Only in the list of tokens, if known: the ID of the peer that created the token" }
         created_by: { type: string, description: "Only in the list of tokens, if known: user:NAME, token:NAME or anonymous" }
         own: { type: boolean, description: "If present, the token has the scope `own`, and its `scope` is `add`" }
         publish: { type: array, items: { type: string }, description: "If present, the token can only publish these names, and its scope does not apply" }

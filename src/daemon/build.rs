@@ -234,12 +234,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         streams: token_streams,
         tasks: &jobs,
     });
-    let tokens = tokens.map_err(Error::step("setting up API tokens"))?;
-    cluster.set_tokens(tokens.clone());
-    if consensus.kind() == "crdt" {
-        let revoked = tokens.revoke_expelled(config).await;
-        revoked.map_err(Error::step("revoking the tokens of expelled peers"))?;
-    }
+    cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
 
     if consensus.kind() == "crdt" && !config.cluster.follower_mode {
         let trust = TrustMonitor::start(network.clone(), Arc::clone(&consensus), &jobs);

@@ -63,9 +63,6 @@ pub const MEMBER_DATABASES: &[u8] = b"member databases";
 /// the JSON that peers exchange.
 pub const TOKEN_PREFIX: &[u8] = b"token/";
 
-/// API tokens: a hash of the cluster secret and the trusted peers at the last start, as JSON.
-pub const LAST_TRUST: &[u8] = b"last trust";
-
 /// [`crate::archive_runs`]: the latest runs of archives that the cluster has made or restored, in
 /// the JSON that peers exchange.
 pub const ARCHIVE_RUNS: &[u8] = b"archive/runs";

@@ -26,9 +26,6 @@ pub struct Record {
     /// pass it on.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub created_by: String,
-    /// The ID of the peer that created the token. Like `created_by`, it may be unknown.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub peer: String,
     /// The names that the token is limited to publishing, for lists only. The limit itself is a
     /// part of the secret, because earlier releases do not pass this key on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

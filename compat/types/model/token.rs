@@ -110,9 +110,6 @@ pub struct ListedToken {
     /// because an earlier release created the token or passed it on.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub created_by: String,
-    /// The ID of the peer that created the token. Like `created_by`, it may be unknown.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub peer: String,
     /// The names that the token is limited to publishing. If there are any, its scope does not
     /// apply.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -129,7 +126,6 @@ impl ListedToken {
         Self {
             details,
             created_by,
-            peer: String::new(),
             publish: Vec::new(),
             own: false,
         }

@@ -8,7 +8,6 @@
 //! - A peer accepts records only from the peers whose writes to the pinset it accepts.
 //! - A change is durable on this peer before it is acknowledged.
 
-mod expulsion;
 mod registry;
 mod set;
 mod sync;
@@ -135,14 +134,13 @@ impl Tokens {
         publish: &[String],
         creator: &str,
     ) -> Result<CreatedToken> {
-        let (mut record, secret) = set::issue(
+        let (record, secret) = set::issue(
             &request,
             publish,
             creator,
             std::array::from_fn(|_| rand::random()),
             Time::now(),
         );
-        record.peer = self.syncer.network.local_peer().to_string();
         let details = record.token.clone();
 
         let (_, warning) = self
@@ -164,7 +162,6 @@ impl Tokens {
     pub fn list(&self) -> Vec<ListedToken> {
         let listed = |record: &Record| {
             let mut listed = ListedToken::new(record.token.clone(), record.created_by.clone());
-            listed.peer.clone_from(&record.peer);
             listed.own = record.publish == [set::OWN];
             if !listed.own {
                 listed.publish.clone_from(&record.publish);

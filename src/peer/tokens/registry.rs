@@ -20,7 +20,7 @@ pub(super) struct Snapshot {
 /// A handle to the token set. A change is durable before any reader sees it.
 #[derive(Clone)]
 pub(super) struct Registry {
-    pub(super) kv: Arc<dyn Kv>,
+    kv: Arc<dyn Kv>,
     current: watch::Sender<Arc<Snapshot>>,
     /// Serialises changes. The lock is taken on blocking threads only.
     writer: Arc<Mutex<()>>,

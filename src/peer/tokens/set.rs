@@ -9,8 +9,7 @@ use std::collections::BTreeMap;
 
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{
-    TOKEN_PREFIX, Token, TokenRequest, check_publishable_names, check_token_name, parse_peer_id,
-    token_id_of,
+    TOKEN_PREFIX, Token, TokenRequest, check_publishable_names, check_token_name, token_id_of,
 };
 use sha2::{Digest as _, Sha256};
 use wire::tokens::Record;
@@ -71,7 +70,6 @@ pub(super) fn issue(
         token,
         sha256: hash(&secret),
         created_by: creator.to_owned(),
-        peer: String::new(),
         publish: publish.to_vec(),
     };
     (record, secret)
@@ -150,11 +148,6 @@ fn merge_record(existing: &mut Record, other: Record) -> bool {
         existing.created_by = other.created_by;
     }
 
-    let learns_peer = existing.peer.is_empty() && !other.peer.is_empty();
-    if learns_peer {
-        existing.peer = other.peer;
-    }
-
     let learns_names = existing.publish.is_empty() && !other.publish.is_empty();
     if learns_names {
         existing.publish = other.publish;
@@ -164,7 +157,7 @@ fn merge_record(existing: &mut Record, other: Record) -> bool {
     let revoked_at = before.into_iter().chain(other.token.revoked_at).min();
     existing.token.revoked_at = revoked_at;
 
-    learns_creator || learns_peer || learns_names || revoked_at != before
+    learns_creator || learns_names || revoked_at != before
 }
 
 impl TokenSet {
@@ -194,8 +187,6 @@ impl TokenSet {
             }
 
             record.created_by = plain_creator(&record.created_by);
-            let peer = parse_peer_id(&record.peer);
-            record.peer = peer.map(|peer| peer.to_string()).unwrap_or_default();
             if record.publish != [OWN] && check_publishable_names(&record.publish).is_err() {
                 record.publish.clear();
             }

@@ -56,7 +56,7 @@ const UNTRUSTED_QUOTA: Quota = Quota {
 };
 
 const MAX_HELLO_BYTES: u64 = 4096;
-/// Maximum size of a message that carries the whole token set. A record takes at most about 480
+/// Maximum size of a message that carries the whole token set. A record takes at most about 400
 /// bytes.
 const MAX_RECORDS_BYTES: u64 = 512 * MAX_MERGED as u64;
 

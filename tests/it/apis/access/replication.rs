@@ -133,33 +133,3 @@ async fn untrusted_member_cannot_issue_tokens_and_follower_grants_only_reads() {
         401
     );
 }
-
-#[tokio::test]
-async fn tokens_of_an_expelled_peer_end_and_those_of_a_replaced_one_stay() {
-    let mut members = Members::init(3, |_, daemon| protected_peer(daemon, |_| ())).await;
-    members.join(&[0, 1, 2]).await;
-    let own = bearer(&members.peers[0], "name=own&scope=read").await;
-    let expelled = bearer(&members.peers[1], "name=expelled&scope=read").await;
-    let replaced = bearer(&members.peers[2], "name=replaced&scope=read").await;
-    for token in [&expelled, &replaced] {
-        wait_for_status(&members.peers[0], token, 200).await;
-    }
-    members.peers[2].kill();
-
-    let new_secret = "5e".repeat(32);
-    for (n_trusted, secret, status) in [(2, SECRET, 200), (1, new_secret.as_str(), 401)] {
-        let trusted = json!(members.ids[..n_trusted]);
-        let peer = &mut members.peers[0];
-        assert!(peer.stop().await.success());
-        peer.reconfigure(|config| {
-            config["consensus"]["crdt"]["trusted_peers"] = trusted;
-            config["cluster"]["secret"] = secret.into();
-        });
-        peer.start().await;
-
-        for (token, expected) in [(&own, 200), (&replaced, 200), (&expelled, status)] {
-            let reply = call(peer, "rest", "GET /version", token).await;
-            assert_eq!(reply.status, expected, "{}", peer.log());
-        }
-    }
-}

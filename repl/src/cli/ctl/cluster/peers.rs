@@ -7,9 +7,7 @@ use cluster_client as client;
 use cluster_types::go::time::Time;
 use cluster_types::text::one_line;
 use cluster_types::values::PeerError;
-use cluster_types::{
-    Cid, ListedToken, MAX_COUNTED_PINS, PeerId, Purpose, Threshold, parse_peer_id,
-};
+use cluster_types::{Cid, MAX_COUNTED_PINS, PeerId, Purpose, Threshold, parse_peer_id};
 use futures::TryStreamExt as _;
 
 use crate::cli::ctl::lookup::peer_names::{PeerResolver, Unresolved};
@@ -72,7 +70,7 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
     };
 
     // A peer that removes itself cannot be asked afterwards. Go peers have no tokens to list.
-    let tokens = request.client.listed_tokens().await.unwrap_or_default();
+    let tokens = request.client.tokens().await.unwrap_or_default();
 
     // The removal of a running peer may move its pins first, or be refused.
     let name = one_line(&text);
@@ -94,27 +92,13 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
         ));
     }
 
-    note_tokens(&tokens, peer, &name, output);
-    Ok(())
-}
-
-/// Names the active tokens that a removed peer has created, or may have.
-fn note_tokens(tokens: &[ListedToken], peer: PeerId, name: &str, output: &mut Output<'_>) {
-    for (creator, verb) in [(peer.to_string(), "were"), (String::new(), "may have been")] {
-        let names: Vec<&str> = tokens
-            .iter()
-            .filter(|token| token.peer == creator && token.details.is_active(Time::now()))
-            .map(|token| token.details.name.as_str())
-            .collect();
-
-        if !names.is_empty() {
-            output.note(&format!(
-                "These API tokens {verb} created through {name}, and stay valid: {}. If you no \
-                 longer trust its operator, run \"token revoke\" for each.",
-                one_line(&names.join(", "))
-            ));
-        }
+    if tokens.iter().any(|token| token.is_active(Time::now())) {
+        output.note(&format!(
+            "API tokens that were created through {name} stay valid. If you no longer trust its \
+             operator, run \"token ls\", and revoke every token that you did not create."
+        ));
     }
+    Ok(())
 }
 
 /// Resolves the argument of `peers rm`. An unknown name gets a note, and then the error that the Go
