@@ -131,7 +131,7 @@ pub(super) async fn read(
     }
 
     if pager.is_cluster || pager.seen.is_empty() && unlisted::is_cluster(remote).await {
-        unlisted::report(remote, pager.listing).await?;
+        unlisted::report(remote, pager.listing, pager.progress).await?;
     }
     Ok(())
 }

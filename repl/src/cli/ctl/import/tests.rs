@@ -364,7 +364,7 @@ async fn failed_requests_are_skipped_after_a_retry_of_status_522() {
 }
 
 #[tokio::test]
-async fn cluster_must_confirm_its_list_and_its_failed_pins_are_imported() {
+async fn omissions_of_a_cluster_are_reported_and_its_failed_pins_are_imported() {
     let request = json!({
         "status": "failed",
         "pin": {"cid": cid(0).to_string()},
@@ -372,7 +372,7 @@ async fn cluster_must_confirm_its_list_and_its_failed_pins_are_imported() {
     });
 
     for (status, expected) in [
-        ("200 OK", 4),
+        ("200 OK", 0),
         ("200 OK\r\nX-Cluster-Mfs-Roots: 2", 4),
         ("200 OK\r\nX-Cluster-Mfs-Roots: 0", 0),
     ] {

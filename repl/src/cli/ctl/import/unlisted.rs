@@ -7,6 +7,7 @@ use cluster_types::headers::{COUNT_MFS_ROOTS, MFS_ROOTS};
 use reqwest::StatusCode;
 
 use super::listing::Listing;
+use super::progress::Progress;
 use super::remote::Remote;
 
 const JSON: &str = "application/json";
@@ -23,20 +24,27 @@ pub(super) async fn is_cluster(remote: &Remote) -> bool {
     response.is_ok_and(|response| response.status() == StatusCode::NO_CONTENT)
 }
 
-/// Records in `listing` that pins are missing, unless the cluster confirms that none are.
-pub(super) async fn report(remote: &Remote, listing: &mut Listing) -> Result<(), String> {
+/// Records in `listing` that pins are missing, or warns if the cluster cannot tell.
+pub(super) async fn report(
+    remote: &Remote,
+    listing: &mut Listing,
+    progress: &mut Progress<'_, '_>,
+) -> Result<(), String> {
     let mut url = remote.url("/pins", "");
     url.set_query(Some(&format!("limit=1&{COUNT_MFS_ROOTS}=true")));
     let response = remote.get(&url, JSON).await?;
     let count = response.headers().get(MFS_ROOTS);
 
-    let cause = match count.and_then(|count| count.to_str().ok()?.parse::<u64>().ok()) {
-        Some(0) => return Ok(()),
-        Some(n) => format!("the service omits replicated MFS roots, of which the cluster has {n}"),
-        None => "the list may be incomplete, because a Go cluster omits the pins of offline \
-                 peers, and an older Rust cluster its MFS roots"
-            .to_owned(),
-    };
-    listing.reject("the unlisted pins", format!("{cause}; {ADVICE}"));
+    match count.and_then(|count| count.to_str().ok()?.parse::<u64>().ok()) {
+        Some(0) => {}
+        Some(n) => listing.reject(
+            "the unlisted pins",
+            format!("the service omits the cluster's {n} replicated MFS roots; {ADVICE}"),
+        ),
+        None => progress.note(&format!(
+            "Warning: the pinning service of a Go cluster omits the pins of offline peers, and that \
+             of an older Rust cluster its MFS roots. Before you shut it down, also {ADVICE}"
+        )),
+    }
     Ok(())
 }
