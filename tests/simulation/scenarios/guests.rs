@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_compat::api::{ClusterApi, Requester};
 use cluster_compat::go::time::{self, Time};
-use cluster_compat::types::{Party, Pin, PinEdit, PinMode, PinOptions, Purpose};
+use cluster_compat::types::{Party, Pin, PinMode, PinOptions, Purpose};
 use futures::TryStreamExt as _;
 use tokio::time::sleep;
 
@@ -408,32 +408,6 @@ fn repeated_request_wins_over_a_removal_that_its_peer_has_missed() {
                 let own = guest(&sim, via).allocation(content.cid).await;
                 assert!(own.is_ok(), "shared: {is_shared}, {own:?}");
             }
-        });
-    }
-}
-
-#[test]
-fn empty_edit_wins_over_a_missed_removal_and_keeps_the_date() {
-    for is_shared in [false, true] {
-        simulate(0, async {
-            let sim = Sim::started(3).await;
-            let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
-            let cid = content.cid;
-            if is_shared {
-                pin_as_guest(&sim, 0, &content, on(&[0])).await;
-            }
-            sleep(secs(30)).await;
-            let before = sim.peer(1).allocation(cid).await.unwrap();
-
-            sim.partition(&[0]);
-            sim.peer(1).release_pin(cid, Requester::User).await.unwrap();
-            sim.peer(0).edit(cid, PinEdit::default()).await.unwrap();
-            sim.partition(&[]);
-            sleep(mins(5)).await;
-
-            let after = sim.peer(1).allocation(cid).await.unwrap();
-            assert_eq!(after.claims()[0].party, Party::users());
-            assert_eq!(after.timestamp, before.timestamp);
         });
     }
 }

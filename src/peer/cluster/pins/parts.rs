@@ -116,9 +116,7 @@ pub(crate) async fn prepare(
     };
 
     // These writes win over a concurrent unpin of the root, so its parts must win too.
-    let is_renewal = matches!(change, Change::Edit(edit) if edit.is_empty());
-    if is_renewal || matches!(change, Change::Claim(..) | Change::Join) || edit.expire_at.is_some()
-    {
+    if matches!(change, Change::Claim(..) | Change::Join) || edit.expire_at.is_some() {
         keep(writer, now, writer.shards.parts_of(now).await?).await?;
     }
     if edit.is_empty() {

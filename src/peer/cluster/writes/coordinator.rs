@@ -57,9 +57,8 @@ impl Coordinators {
     /// Returns the peers to which a request should go instead of this one, the closest first.
     pub(super) async fn of(&self, request: &Request) -> Vec<PeerId> {
         let cid = &request.cid;
-        let needs_coordinator = match &request.change {
-            // An empty edit is a renewal, which a peer of an earlier release would not write.
-            Change::Edit(edit) => !edit.is_empty() && self.consensus.version_of(cid).is_some(),
+        let needs_coordinator = match request.change {
+            Change::Edit(_) => self.consensus.version_of(cid).is_some(),
             Change::Claim(..) | Change::Release => request.party.upper_peer().is_some(),
             _ => false,
         };

@@ -109,7 +109,6 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             "{} is a part of a sharded pin",
             existing.cid
         ))),
-        (Change::Edit(edit), Some(existing)) if edit.is_empty() => Ok(keep(existing, facts)),
         (Change::Edit(edit), Some(existing)) => edit::edit(existing, edit, facts),
         (
             Change::EditPart {
@@ -125,18 +124,6 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             Ok(with_claims(existing.clone(), claims, facts))
         }
     }
-}
-
-/// Renews the users' claim if it is permanent. The renewal of an expiry could undo a concurrent
-/// edit that has put it off.
-fn keep(existing: &Pin, facts: Facts<'_>) -> (Pin, Action) {
-    let claims = facts.claims();
-    let is_permanent = |claim: &Claim| is_users(&claim.party) && claim.options.expire_at.is_zero();
-    if !facts.may_be_removed || !claims.iter().any(is_permanent) {
-        return (existing.clone(), Action::None);
-    }
-
-    renew(existing, claims, &[Party::users()], facts)
 }
 
 /// Gives a pin these `claims`, so that those of `parties` win over a concurrent removal. The pin

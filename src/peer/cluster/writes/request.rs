@@ -36,8 +36,7 @@ pub(crate) enum Change {
     Join,
     /// Adds those claims of an earlier version of the pin that the pinset lacks.
     Restore(Box<Pin>),
-    /// Changes some options of the users' claim, or else of the claims that take its place. An
-    /// empty edit renews the users' claim.
+    /// Changes some options of the users' claim, or else of the claims that take its place.
     Edit(PinEdit),
     /// Changes some options of a shard or a cluster DAG.
     EditPart {

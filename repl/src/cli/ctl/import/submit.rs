@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_client::{self as client, RestClient};
 use cluster_types::backoff::Policy;
 use cluster_types::go::time::Time;
-use cluster_types::{PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType};
+use cluster_types::{PartyKind, Pin, PinEdit, PinMode, PinOptions};
 use futures::{StreamExt as _, stream};
 
 use super::Report;
@@ -127,10 +127,7 @@ async fn one(
 
     let (pin, is_changed) = match repin(entry, defaults, &existing) {
         Some(options) => (client.pin(entry.cid, &options).await?, true),
-        None => {
-            renew(client, &existing).await?;
-            (existing, false)
-        }
+        None => (existing, false),
     };
 
     if let Some(content) = content
@@ -145,33 +142,6 @@ async fn one(
         content.upload(client, entry, options, false).await?;
     }
     Ok((pin, true))
-}
-
-/// Makes a permanent pin win over a removal that the peer has not received yet. Its options and its
-/// date stay.
-async fn renew(client: &RestClient, pin: &Pin) -> client::Result<()> {
-    let is_content = matches!(pin.pin_type, PinType::Data | PinType::Meta);
-    let lead = pin.claims().into_iter().next();
-    let Some(own) = lead.filter(|own| is_content && own.options.expire_at.is_zero()) else {
-        return Ok(());
-    };
-
-    let renewed = match client.edit(pin.cid, &PinEdit::default()).await {
-        // A token that may not edit makes or repeats a claim of its own.
-        Err(error) if error.code == 403 => {
-            let mut options = PinOptions {
-                mode: own.options.mode,
-                ..PinOptions::default()
-            };
-            options.set_factors(own.factors());
-            options.user_allocations = Some(own.peers);
-            client.pin(pin.cid, &options).await
-        }
-        // Either the pin has just been removed, or this is a Go peer, which has no edits.
-        Err(error) if matches!(error.code, 404 | 405) => client.allocation(pin.cid).await,
-        edited => edited,
-    };
-    renewed.map(drop)
 }
 
 /// Adds a new pin, after its content if ctl supplies that.
