@@ -25,13 +25,19 @@ pub(super) struct Token<'a> {
     pub(super) cid: Option<Cid>,
 }
 
-/// Returns the tokens of a text in order. The peer ID in a multiaddress is not a token.
+/// Returns the tokens of a text in order. The peer ID and the certificate hashes in a multiaddress
+/// are not tokens.
 pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
     let mut at = 0;
     std::iter::from_fn(move || {
         loop {
             let start = at + text[at..].find(|c: char| c.is_ascii_alphanumeric())?;
             let rest = &text[start..];
+            if let Some(hash) = certificate_hash(&text[..start], rest) {
+                at = start + hash.len();
+                continue;
+            }
+
             let run_len = rest
                 .find(|c: char| !c.is_ascii_alphanumeric())
                 .unwrap_or(rest.len());
@@ -132,6 +138,17 @@ fn precedes_peer_id(before: &str) -> bool {
         .strip_suffix("/ipfs/")
         .and_then(|address| address.rsplit('/').nth(1));
     before.ends_with("/p2p/") || matches!(protocol, Some("tcp" | "udp" | "dnsaddr"))
+}
+
+/// Returns the start of `rest` if that is the hash of a certificate in a multiaddress.
+fn certificate_hash<'a>(before: &str, rest: &'a str) -> Option<&'a str> {
+    let is_hash = before.ends_with("/certhash/") || before.ends_with("/certhash\\/");
+    if !is_hash || !rest.starts_with('u') {
+        return None;
+    }
+
+    rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_')
+        .next()
 }
 
 /// Returns whether a run stands where a link has its CID. Ordinary URLs have short words after

@@ -417,6 +417,21 @@ async fn replicated_mfs_of_other_peers_is_imported_from_a_proxy() {
 }
 
 #[test]
+fn certificate_hash_of_an_origin_is_not_a_cid() {
+    let hashes = [
+        "uEiBLBgxezbh3pIdqhdl9C0kTpuIrR2O7tQZYgD1yS7oNoQ",
+        "uEiBfWCidwhTiYYsmcmqtbw-QmwsQPW3urbQtXqRu5cMkZw",
+    ];
+    for (n, hash) in hashes.into_iter().enumerate() {
+        let origin = format!("/ip4/192.0.2.1/udp/1/webrtc-direct/certhash/{hash}/p2p/{PEER}");
+        let text = format!("{origin},{}", cid(n));
+
+        let found: Vec<_> = super::scan::tokens(&text).map(|token| token.cid).collect();
+        assert_eq!(found, [Some(cid(n))], "{text}");
+    }
+}
+
+#[test]
 fn typed_host_is_the_first_origin() {
     let address = |host: &str| format!("/ip4/{host}/tcp/4001/p2p/{PEER}");
     let bridges: Vec<String> = (17..40).map(|n| address(&format!("172.{n}.0.1"))).collect();
