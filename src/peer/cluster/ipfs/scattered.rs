@@ -96,7 +96,7 @@ impl ScatteredPins {
         // The daemon of a Go peer cannot be asked, but its replica counts.
         let has_replica = self
             .placement
-            .replicas_suffice(&[pin], Intent::Stop, Some(1), &mut HashSet::new())
+            .replicas_suffice(&[pin], Intent::Observe, Some(1), &mut HashSet::new())
             .await;
         if has_replica {
             return false;
