@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use base::task::wake_order;
 use bytes::{BufMut as _, Bytes};
 use cluster_types::PeerId;
-use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -245,6 +245,7 @@ where
         writer,
         pending: Vec::new(),
         served: None,
+        looks_complete: false,
     };
 
     let max_bytes = if handler.is_trusted(&peer) {
@@ -284,6 +285,7 @@ where
         }
     };
 
+    outgoing.looks_complete = matches!(method.kind, Kind::Streaming);
     let _permit = tokio::select! {
         biased;
         permit = admit(method.call) => permit,
@@ -354,6 +356,9 @@ fn may_call(method: &Method, peer: &PeerId, handler: &dyn Handler) -> bool {
 
 /// The msgpack `nil`, sent as the body of an error response.
 const NIL: &[u8] = b"\xc0";
+
+/// The first byte of a response header, which is a map of three entries.
+const UNFINISHED_HEADER: &[u8] = b"\x83";
 
 async fn with_request_timeout<T>(future: impl Future<Output = T>) -> Result<T, codec::Error> {
     let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the request does not arrive");
@@ -459,11 +464,23 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
     }
 }
 
-struct Outgoing<S> {
+struct Outgoing<S: AsyncWrite> {
     writer: WriteHalf<S>,
     pending: Vec<u8>,
     /// The statistics and span of the call, if tracing is enabled.
     served: Option<Arc<Served>>,
+    /// Whether the caller would wrongly take the end of the stream for a success.
+    looks_complete: bool,
+}
+
+impl<S: AsyncWrite> Drop for Outgoing<S> {
+    /// A streaming call has no final reply, and a dropped stream ends like a closed one. So a call
+    /// that is aborted, for example by a shutdown, ends in the middle of a value.
+    fn drop(&mut self) {
+        if self.looks_complete {
+            let _ = self.writer.write(UNFINISHED_HEADER).now_or_never();
+        }
+    }
 }
 
 impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
@@ -516,6 +533,9 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
             served.sent(self.pending.len());
         }
 
+        // A further byte could complete a reply that is partly written.
+        let looks_complete = std::mem::take(&mut self.looks_complete);
+
         // The timeout applies to each chunk, so that a large response can be read slowly.
         for piece in self.pending.chunks(WRITE_BYTES) {
             tokio::time::timeout(WRITE_TIMEOUT, self.writer.write_all(piece))
@@ -523,6 +543,7 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
                 .map_err(late)??;
         }
         self.pending.clear();
+        self.looks_complete = looks_complete;
 
         tokio::time::timeout(WRITE_TIMEOUT, self.writer.flush())
             .await
@@ -547,6 +568,8 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
     /// Flushes the buffered response and closes the write side of the stream.
     async fn finish(mut self) -> Result<(), codec::Error> {
         self.flush().await?;
+        self.looks_complete = false;
+
         let late =
             |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the stream does not close");
         tokio::time::timeout(WRITE_TIMEOUT, self.writer.shutdown())

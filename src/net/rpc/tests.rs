@@ -155,6 +155,22 @@ fn serve(handler: Arc<Fake>) -> DuplexStream {
 }
 
 #[tokio::test]
+async fn stream_that_the_server_aborts_is_no_success() {
+    let handler = Fake::default();
+    let (ours, theirs) = tokio::io::duplex(1 << 16);
+    let aborted = async {
+        tokio::select! {
+            _ = serve_call(theirs, PeerId::random(), &handler, |_| async { None }) => {}
+            () = handler.started.notified() => {}
+        }
+    };
+
+    let mut replies = client::streaming(ours, Call::Peers.method(), stream::empty().boxed(), false);
+    let (reply, ()) = tokio::join!(replies.next(), aborted);
+    assert!(matches!(reply, Some(Err(_))), "{reply:?}");
+}
+
+#[tokio::test]
 async fn unusual_requests_get_recorded_responses() {
     let items = raw();
     for item in &items {

@@ -27,7 +27,7 @@ use super::membership::peers::PeerDirectory;
 use super::membership::removal::PeerRemoval;
 use super::reports::diagnostics::Diagnostics;
 use super::reports::status::StatusQueries;
-use super::uploads::received::store_blocks;
+use super::uploads::received::{RECEIPT, store_blocks};
 use super::writes::fetch::{Origin, PinFetcher};
 use super::writes::{Change, Options, PinWriter, Request};
 use super::{VERSION, refuse_follower};
@@ -253,15 +253,12 @@ impl Handler for RpcHandler {
                 .boxed(),
             Call::BlockStream => {
                 let stored = async move {
-                    if let Err(refusal) = this.placement.privacy().check_own_daemon().await {
-                        return Some(Err(method(refusal)));
-                    }
-                    store_blocks(&this.ipfs, &this.tasks, arguments)
-                        .await
-                        .err()
-                        .map(Err)
+                    let privacy = this.placement.privacy();
+                    privacy.check_own_daemon().await.map_err(method)?;
+                    store_blocks(&this.ipfs, &this.tasks, arguments).await?;
+                    Ok(RECEIPT.to_vec())
                 };
-                stored.into_stream().filter_map(std::future::ready).boxed()
+                stored.into_stream().boxed()
             }
             other => {
                 let text = format!("{} is no stream", other.method().name);

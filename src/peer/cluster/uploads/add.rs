@@ -146,7 +146,7 @@ impl Uploads {
         })
     }
 
-    /// Returns whether another peer is known to protect received blocks from garbage collection.
+    /// Returns whether another peer is expected to protect received blocks from garbage collection.
     /// Rust peers do, and a Raft cluster has no others.
     fn protects_blocks(&self, peer: &PeerId) -> bool {
         self.consensus.kind() != "crdt" || self.network.speaks(peer, SNAPSHOT_PROTOCOL)
@@ -577,12 +577,13 @@ impl Host for UploadHost {
 
         let uploads = &self.uploads;
         let sender = &uploads.block_sender;
-        let stored_by = sender.stream_blocks(destinations, hold, blocks).await?;
+        let delivery = sender.stream_blocks(destinations, hold, blocks).await?;
 
-        let (here, others): (Vec<PeerId>, Vec<PeerId>) =
-            stored_by.iter().partition(|peer| **peer == uploads.peer);
-        let is_protected_elsewhere = others.iter().any(|peer| uploads.protects_blocks(peer));
-        if !others.is_empty() && !is_protected_elsewhere {
+        let (here, others): (Vec<PeerId>, Vec<PeerId>) = delivery
+            .stored_by
+            .iter()
+            .partition(|peer| **peer == uploads.peer);
+        if !others.is_empty() && !delivery.has_receipt {
             self.gaps.on_remote_gap();
             if here.is_empty() {
                 self.gaps.on_local_gap();

@@ -60,6 +60,22 @@ enum DestinationError {
     Peer(#[from] rpc::Error),
 }
 
+/// What a destination has said at the end of a transfer that has not failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// Another peer has confirmed that it stores and protects the blocks.
+    Receipt,
+    Silence,
+}
+
+/// The result of a transfer that has not failed everywhere.
+pub(crate) struct Delivery {
+    /// The destinations that have reported no failure.
+    pub(crate) stored_by: Vec<PeerId>,
+    /// Whether another peer has confirmed that it protects the blocks from garbage collection.
+    pub(crate) has_receipt: bool,
+}
+
 /// The queue of block batches for one peer that receives an upload.
 enum Queue {
     Own(mpsc::Sender<Batch>),
@@ -82,19 +98,23 @@ struct Tally {
     fully_fed: Vec<PeerId>,
     n_trusted_running: usize,
     stored_by: Vec<PeerId>,
+    has_receipt: bool,
     failures: Vec<(PeerId, DestinationError)>,
     untrusted_deadline: Option<Instant>,
 }
 
 impl Tally {
-    fn record(&mut self, peer: PeerId, is_trusted: bool, ended: Result<(), DestinationError>) {
+    fn record(&mut self, peer: PeerId, is_trusted: bool, ended: Result<Ending, DestinationError>) {
         if is_trusted {
             self.n_trusted_running = self.n_trusted_running.saturating_sub(1);
         }
 
         match ended {
-            Ok(()) if self.fully_fed.contains(&peer) => self.stored_by.push(peer),
-            Ok(()) => self.failures.push((peer, DestinationError::TooSlow)),
+            Ok(ending) if self.fully_fed.contains(&peer) => {
+                self.stored_by.push(peer);
+                self.has_receipt |= ending == Ending::Receipt;
+            }
+            Ok(_) => self.failures.push((peer, DestinationError::TooSlow)),
             Err(cause) => self.failures.push((peer, cause)),
         }
     }
@@ -158,7 +178,7 @@ impl BlockSender {
         destinations: Vec<PeerId>,
         hold: Option<Arc<dyn Hold>>,
         blocks: mpsc::Receiver<Batch>,
-    ) -> Result<Vec<PeerId>, Error> {
+    ) -> Result<Delivery, Error> {
         let others: BTreeSet<PeerId> = destinations
             .iter()
             .copied()
@@ -192,14 +212,17 @@ impl BlockSender {
         destinations: &[PeerId],
         hold: Option<Arc<dyn Hold>>,
         mut blocks: mpsc::Receiver<Batch>,
-    ) -> Result<Vec<PeerId>, Error> {
+    ) -> Result<Delivery, Error> {
         if destinations == [self.peer] {
             if let Some(hold) = &hold {
                 hold.on_only_replica();
             }
             let ended = self.send_to_own(hold, blocks).await;
             ended.map_err(|cause| self.all_failed_error(&[(self.peer, cause)]))?;
-            return Ok(vec![self.peer]);
+            return Ok(Delivery {
+                stored_by: vec![self.peer],
+                has_receipt: false,
+            });
         }
 
         let mut open = Vec::new();
@@ -275,7 +298,10 @@ impl BlockSender {
             hold.on_only_replica();
         }
         metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - tally.stored_by.len()) as u64);
-        Ok(tally.stored_by)
+        Ok(Delivery {
+            stored_by: tally.stored_by,
+            has_receipt: tally.has_receipt,
+        })
     }
 
     /// Pushes each batch to the `open` destinations, and returns those that accepted every batch.
@@ -379,19 +405,20 @@ impl BlockSender {
         &self,
         hold: Option<Arc<dyn Hold>>,
         blocks: mpsc::Receiver<Batch>,
-    ) -> Result<(), DestinationError> {
+    ) -> Result<Ending, DestinationError> {
         let stored = match hold {
             Some(hold) => hold.store(blocks).await.map_err(DestinationError::Hold),
             None => self.ipfs.block_stream(blocks).await.map_err(Into::into),
         };
-        stored.inspect_err(|cause| log_failure(&self.peer, cause))
+        stored.inspect_err(|cause| log_failure(&self.peer, cause))?;
+        Ok(Ending::Silence)
     }
 
     async fn send_to(
         &self,
         peer: PeerId,
         blocks: mpsc::Receiver<Vec<Bytes>>,
-    ) -> Result<(), DestinationError> {
+    ) -> Result<Ending, DestinationError> {
         let checked = self.placement.privacy().check_destination(peer).await;
         checked
             .map_err(DestinationError::Peer)
@@ -406,10 +433,12 @@ impl BlockSender {
         // The block stream needs no timeout: an offline peer is detected by its expired pings, and
         // a slow peer by its full send queue.
         let ended = async {
+            let mut ending = Ending::Silence;
             while let Some(reply) = replies.next().await {
                 reply?;
+                ending = Ending::Receipt;
             }
-            Ok(())
+            Ok(ending)
         };
 
         let ended = tokio::select! {

@@ -1,8 +1,8 @@
 //! Whether anything protects the blocks of an upload from garbage collection until they are pinned.
 //!
-//! A Rust peer protects the blocks that it has stored, and a Go peer does not. Destinations can
-//! fail, so only the outcome of a transfer decides. An upload that nobody protects is acknowledged
-//! once it has a replica.
+//! Only a receipt shows that another peer protects them. A Go peer sends none, and does not protect
+//! them. An earlier release sends none either, and is just as silent if it stops before it has
+//! stored them. An upload that nobody is known to protect is acknowledged once it has a replica.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -62,8 +62,8 @@ impl ProtectionGaps {
             });
             if have_all_failed || Instant::now() > deadline {
                 return Err(Error::internal(format!(
-                    "{} is in the pinset, but no peer has confirmed a replica, and the Go peers \
-                     that received its blocks do not protect them from garbage collection; add \
+                    "{} is in the pinset, but no peer has confirmed a replica, and the Go or older \
+                     peers that received its blocks may not have kept them; add \
                      the content again",
                     pin.cid
                 )));

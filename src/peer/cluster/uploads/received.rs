@@ -15,6 +15,10 @@ use super::ingest::Ingest;
 /// Number of received blocks that can be queued for the IPFS daemon. Each is at most 4 MiB.
 const QUEUE_BLOCKS: usize = 8;
 
+/// The reply that says that the blocks are stored and protected. It is an empty struct, which Go
+/// peers and earlier releases discard, and do not send.
+pub(crate) const RECEIPT: &[u8] = b"\x80";
+
 /// Writes a stream of blocks to the IPFS daemon, which verifies that each block matches its CID.
 pub(crate) async fn store_blocks(
     ipfs: &kubo::Client,
