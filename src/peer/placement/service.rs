@@ -490,6 +490,17 @@ impl Placement {
         self.context.slowest_clock()
     }
 
+    /// Returns whether a pin is allocated to a member that is not known to be a Rust peer.
+    pub(crate) fn may_be_on_go_peer(&self, pin: &Pin) -> bool {
+        let context = &self.context;
+        let mut holders = context.membership.members();
+        holders.retain(|peer| *peer != context.peer && !pin.is_remote(peer));
+
+        holders
+            .iter()
+            .any(|peer| !context.network.speaks(peer, wire::tokens::PROTOCOL))
+    }
+
     /// Returns how far this peer's clock is behind those of more than half of the members.
     pub(crate) fn clock_lag(&self) -> cluster_types::go::time::Duration {
         let context = &self.context;

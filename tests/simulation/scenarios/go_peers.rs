@@ -137,3 +137,25 @@ fn update_above_a_go_cluster_is_a_plain_pin() {
         assert_eq!(below.options.name, "");
     });
 }
+
+#[test]
+fn mfs_root_is_an_update_only_if_no_go_peer_fetches_it() {
+    for has_go_peer in [false, true] {
+        simulate(0, async {
+            let mut sim = Sim::new(2);
+            sim.config(0).ipfsproxy.value.mode = "kubo".into();
+            if has_go_peer {
+                sim.make_go(1);
+            }
+            sim.start_all(&[0, 1]).await;
+
+            for n in 0..2 {
+                sim.write_mfs(0, &Content::new(n)).await;
+                sleep(mins(1)).await;
+            }
+
+            let root = sim.peer(0).allocation(Content::new(1).cid).await.unwrap();
+            assert_eq!(root.options.pin_update.is_none(), has_go_peer);
+        });
+    }
+}

@@ -168,6 +168,13 @@ impl PinWriter {
                 self.keep_former_holders(&mut pin, removed);
             }
 
+            // A Go peer that lags would wait without a timeout for an update to a root that is gone.
+            // With a garbage collection queued behind that, it stops merging the pinset.
+            let is_new_root = existing.is_none() && request.party.kind() == PartyKind::Mfs;
+            if is_new_root && self.placement.may_be_on_go_peer(&pin) {
+                pin.options.pin_update = None;
+            }
+
             if let Some(guard) = &mut guard {
                 self.protector.protect(&pin, request, guard).await?;
             }
