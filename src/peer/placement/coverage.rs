@@ -134,10 +134,9 @@ pub(super) fn survey(
     let ask = move |pins: Vec<Pin>| {
         let context = Arc::clone(&context);
         async move {
-            let mut inquiries = begin(&context, peer, goal, Intent::Stop, pins).await;
-            inquiries.retain(|inquiry| !inquiry.verdict().is_allowed());
+            let mut inquiries = lacking_replicas(&context, peer, goal, pins).await?;
             Inquiry::ask_leaving(&context, &mut inquiries).await;
-            Ok(stream::iter(inquiries).map(Ok))
+            Ok::<_, state::Error>(stream::iter(inquiries).map(Ok))
         }
     };
 
@@ -146,6 +145,36 @@ pub(super) fn survey(
         .try_buffered(MAX_CONCURRENT_PAGES)
         .try_flatten()
         .boxed()
+}
+
+/// Returns those of a few dozen pins that have too few replicas without `peer`.
+///
+/// A pin that is removed or reallocated during a survey seems to have lost its replicas. On a busy
+/// cluster some always do, so these are judged by their new versions.
+async fn lacking_replicas(
+    context: &Context,
+    peer: PeerId,
+    goal: Goal,
+    pins: Vec<Pin>,
+) -> Result<Vec<Inquiry>, state::Error> {
+    let is_refused = |inquiry: &Inquiry| !inquiry.verdict().is_allowed();
+    let inquiries = begin(context, peer, goal, Intent::Stop, pins).await;
+
+    let mut refused = Vec::new();
+    let mut changed = Vec::new();
+    for inquiry in inquiries.into_iter().filter(is_refused) {
+        match context.consensus.pinset().get(&inquiry.pin.cid)? {
+            Some(pin) if pin.allocations != inquiry.pin.allocations => changed.push(pin),
+            Some(_) => refused.push(inquiry),
+            None => {}
+        }
+    }
+
+    if !changed.is_empty() {
+        let inquiries = begin(context, peer, goal, Intent::Stop, changed).await;
+        refused.extend(inquiries.into_iter().filter(is_refused));
+    }
+    Ok(refused)
 }
 
 /// Cuts `pages` to the size of one request, and leaves out the pins that no daemon holds.

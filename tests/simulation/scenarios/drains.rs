@@ -207,3 +207,26 @@ fn lost_shard_of_an_unpinned_file_is_released_although_its_index_is_lost_too() {
         assert!(sim.peer(0).allocation(stored.cid).await.is_ok());
     });
 }
+
+#[test]
+fn pins_that_are_removed_during_a_survey_are_not_at_risk() {
+    simulate(0, async {
+        let mut sim = Sim::started(2).await;
+        let mut contents = sim.store(0, 0..330, on(&[0])).await;
+        contents.sort_by_key(|content| wire::key::of_cid(&content.cid).as_bytes().to_vec());
+
+        // The first pin is at risk. The survey pauses once it has returned that row.
+        sim.ipfs.corrupt(0, &contents[0]);
+        sim.ipfs.unpin(0, &contents[0]);
+        sim.crash(1).await;
+        sim.until_missing(&[0], 1).await;
+        let mut rows = sim.peer(0).safe_to_stop(sim.ids[1].to_string());
+        assert_eq!(rows.next().await.unwrap().unwrap().cid, contents[0].cid);
+
+        for content in &contents[325..] {
+            sim.peer(0).unpin(content.cid).await.unwrap();
+        }
+        sleep(secs(1)).await;
+        assert_eq!(rows.count().await, 0);
+    });
+}
