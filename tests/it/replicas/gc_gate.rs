@@ -120,13 +120,16 @@ async fn put_block(peer: &Peer, codec: &str, block: &str) -> String {
 /// The nodes of the pair have no addresses, so no download ends.
 #[tokio::test(flavor = "multi_thread")]
 async fn collection_waits_only_for_a_download_whose_blocks_are_all_in_the_cluster() {
-    let members = start_pair("4s").await;
+    let members = start_pair("15s").await;
     let (first, second) = (&members.peers[0], &members.peers[1]);
     let pin_list = async |links: [&str; 2]| {
         let list = json!(links.map(|link| json!({ "/": link })));
         let root = put_block(first, "dag-json", &list.to_string()).await;
         let reply = first.rest("POST", &format!("/pins/{root}")).await;
         assert_eq!(reply.status, 200);
+
+        let has_arrived = async || second.pins().await.contains_key(&root);
+        eventually("the pin arrives", has_arrived).await.unwrap();
         root
     };
     let is_stored = async |at: usize, block: &str| {
