@@ -56,7 +56,7 @@ Adds removed pins to the pinset again, with the options that they had. An expiry
 that has passed is removed. Give CIDs, names of pins or files, or --since. With --since,
 pins that only an upper cluster or the cluster itself needed are not restored.
 
-A restored pin gets the present date, so \"ls\" lists it after newer versions.
+A restored pin keeps its original date.
 
   pin removed --long --since 1h
   pin restore --since 1h
