@@ -14,7 +14,7 @@ use tracker::Tracker;
 
 use super::locks::CidLocks;
 use super::pending::PendingWrites;
-use super::request::{Request, Source};
+use super::request::{Change, Request, Source};
 use crate::cluster::handles::Handles;
 use crate::cluster::ipfs::gc_windows::GcWindows;
 
@@ -83,7 +83,12 @@ impl Protector {
 
         // The daemon may itself have pinned what a client has stored through the proxy.
         let has_pinned = guard.was_direct.is_some() || request.source == Source::LocalBlock;
-        if has_pinned && request.party.is_restricted() {
+
+        // The operator's restore can bring back the claim of a token.
+        let is_restore = matches!(request.change, Change::Restore(_));
+        let is_for_token = request.party.is_restricted()
+            || is_restore && pin.claims().iter().any(|claim| claim.party.is_restricted());
+        if has_pinned && is_for_token {
             let was_direct = guard.was_direct == Some(true) && !self.ipfs.is_cluster();
             let recorded = self.tracker.record_daemon_pin(pin.cid, was_direct).await;
             recorded.map_err(|cause| Error::internal(cause.to_string()))?;
