@@ -19,7 +19,7 @@ const CHUNKER: &str = "chunker=size-1024";
 const FILE_BYTES: usize = 2000;
 
 const PAUSE: Duration = Duration::from_millis(150);
-const GC_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const GC_LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The manual promises no protection if the peer crashes this soon after it has accepted a pin.
 const UNPROTECTED_TIME: Duration = Duration::from_secs(1);

@@ -23,6 +23,8 @@ mod requests;
 mod resources;
 mod survey;
 
+use std::sync::{Mutex, PoisonError};
+
 use futures::future::join_all;
 use test_support::hosts::Lab;
 
@@ -32,6 +34,9 @@ use self::disk::Disk;
 use self::incidents::Incidents;
 use self::judge::Judge;
 use self::plan::{Consensus, Plan};
+
+/// Held during a run. Two runs at once overload a small machine, so that peers seem to be offline.
+static TURN: Mutex<()> = Mutex::new(());
 
 #[test]
 fn crdt_cluster_keeps_its_promises() {
@@ -44,6 +49,7 @@ fn raft_cluster_keeps_its_promises() {
 }
 
 fn run_in_lab(consensus: Consensus) {
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let Some(lab) = Lab::new() else { return };
     let Some(plan) = Plan::from_environment(consensus) else {
         return;
