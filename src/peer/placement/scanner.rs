@@ -40,8 +40,8 @@ const PAGES_AT_ONCE: u32 = 40;
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAGE_PAUSE: Duration = Duration::from_millis(200);
 
-/// Maximum number of pins that wait for a follow-up check because they were allocated to too many
-/// peers or to offline peers. A later scan of the pinset finds any others.
+/// Maximum number of pins that wait for a follow-up check because their allocations are not
+/// final. A later scan of the pinset finds any others.
 const MAX_WATCHED: usize = 10_000;
 
 /// A failed replica is left to this many members in turn, and then to its own peer. More would all
@@ -85,7 +85,7 @@ struct Crew {
 pub(super) struct Scanner {
     context: Arc<Context>,
     controller: Arc<Controller>,
-    /// Pins that were recently allocated to too many peers or to offline peers, each with the time
+    /// Pins that were recently written with allocations that are not final, each with the time
     /// of that write. The lock is never held across an await.
     watched: Mutex<BTreeMap<Cid, Uptime>>,
     pub(super) failed_replicas: FailedReplicas,
@@ -117,28 +117,36 @@ impl Scanner {
         self.is_scan_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Schedules a follow-up check if a pin was just allocated to too many peers, to offline peers
-    /// or to peers that share a daemon. The peer that wrote the pin normally corrects the
-    /// allocations; otherwise this peer does.
+    /// Schedules a follow-up check if the allocations that were just written are not final. The
+    /// peer that wrote the pin normally corrects them; otherwise this peer does.
     pub(super) fn on_pinned(&self, pin: &Pin) {
-        let Some(Replication { max, peers, .. }) = Replication::of(pin) else {
-            return;
-        };
-        let membership = &self.context.membership;
-        let are_all_online = peers.iter().all(|peer| membership.is_online(peer));
-        let has_twins = || peers.len() > 1 && !self.context.view().later_twins(peers).is_empty();
-        if peers.len() <= max && are_all_online && !has_twins() {
+        if Replication::of(pin).is_none_or(|replication| self.is_final(&replication)) {
             return;
         }
 
         let mut watched = self.watched.lock();
         if watched.len() < MAX_WATCHED {
-            watched.insert(pin.cid, membership.uptime());
+            watched.insert(pin.cid, self.context.membership.uptime());
         } else {
             self.controller
                 .has_blocked_pins
                 .store(true, Ordering::Relaxed);
         }
+    }
+
+    /// Returns whether a pin's allocations need no change as long as no member comes or goes.
+    fn is_final(&self, replication: &Replication<'_>) -> bool {
+        let Replication { max, peers, .. } = *replication;
+        let context = &self.context;
+        if peers.len() > max || !peers.iter().all(|peer| context.membership.is_online(peer)) {
+            return false;
+        }
+
+        let has_twins = peers.len() > 1 && !context.view().later_twins(peers).is_empty();
+        let can_be_refilled = peers.len() < max
+            && context.is_repair_enabled()
+            && may_change(replication, &context.view());
+        !has_twins && !can_be_refilled
     }
 
     /// Scans the pinset whenever a repair deadline passes or a scan is requested. Never returns.
@@ -386,8 +394,7 @@ impl Scanner {
         drop(self.controller.submit(cid, Lane::Repair).await);
     }
 
-    /// Once per ping interval, checks the pins that were recently allocated to too many peers or to
-    /// offline peers. Never returns.
+    /// Once per ping interval, checks the watched pins. Never returns.
     pub(super) async fn run_checks(&self) {
         loop {
             sleep(self.context.config.monitor_ping_interval.to_std()).await;

@@ -18,7 +18,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use base::task::wake_order::{Ordered, SeededWakeOrder, set_machine};
 use cluster_compat::config::{self, Config};
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_compat::types::{Multiaddr, PeerId, Pin};
 use futures::FutureExt as _;
 use peer::cluster::Cluster;
 use tokio::time::{Instant, sleep};
@@ -210,6 +210,13 @@ impl Sim {
         })
     }
 
+    /// Writes one pin behind the back of a machine's write path, with any allocations.
+    pub(crate) async fn write_to_pinset(&self, at: usize, pin: Pin) {
+        let process = self.machines[at].process.as_ref();
+        let consensus = &process.expect("the peer must be running").consensus;
+        consensus.log_pin(pin).await.unwrap();
+    }
+
     /// Removes one pin behind the back of a machine's write path, as a Go peer or a killed request
     /// does.
     pub(crate) async fn remove_from_pinset(&self, at: usize, content: &Content) {
@@ -218,10 +225,7 @@ impl Sim {
             .as_ref()
             .expect("the peer must be running")
             .consensus;
-        consensus
-            .log_unpin(cluster_compat::types::Pin::new(content.cid))
-            .await
-            .unwrap();
+        consensus.log_unpin(Pin::new(content.cid)).await.unwrap();
     }
 
     /// Starts a machine's daemon and peer, unless they are running.

@@ -1,7 +1,7 @@
 //! Lost replicas are replaced, and repair neither loses content nor resurrects an unpinned CID.
 
 use cluster_compat::api::ClusterApi as _;
-use cluster_compat::types::{HealthState, ProblemKind};
+use cluster_compat::types::{HealthState, Pin, ProblemKind};
 use tokio::time::sleep;
 
 use crate::harness::{Content, NO_SPACE, Sim, mins, on, replicas, secs, simulate};
@@ -35,6 +35,36 @@ fn crdt_cluster_is_healthy_and_refills_pins_after_a_removal() {
             4
         );
     });
+}
+
+#[test]
+fn any_allocations_are_corrected_although_no_member_comes_or_goes() {
+    let factors = [(1, 1), (1, 2), (2, 2), (1, 3), (2, 3), (3, 3)];
+    let check = async |sim: &Sim, content: Content, n_peers: usize, (min, max): (i64, i64)| {
+        let mut pin = Pin::with_options(content.cid, replicas(min, max));
+        pin.allocations = Some(sim.ids[..n_peers].to_vec());
+        sim.ipfs.put(0, &content);
+        sim.write_to_pinset(0, pin).await;
+
+        let what = format!("a pin of {n_peers} peers and factors {min} to {max} is corrected");
+        let is_corrected = async || {
+            let peers = sim.allocations(0, &content);
+            peers.len() as i64 == max && sim.ipfs.holders(&content) == peers
+        };
+        sim.until(&what, mins(3), is_corrected).await;
+    };
+
+    for n_peers in 1..=3 {
+        simulate(0, async {
+            // The scans that follow the start are over.
+            let sim = Sim::started(3).await;
+            sleep(mins(10)).await;
+
+            for (n, factors) in factors.into_iter().enumerate() {
+                check(&sim, Content::new(n), n_peers, factors).await;
+            }
+        });
+    }
 }
 
 #[test]
