@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 use wire::call::{Response, ServiceId};
 
-use super::codec::Incoming;
+use super::codec::{self, Incoming};
 use super::methods::{Call, Method};
 use super::{Error, MAX_HEAD_BYTES, TYPE_AUTHORIZATION, traced};
 use crate::{Network, SharedNetwork};
@@ -161,7 +161,7 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
     let mut incoming = Incoming::new(reader);
     let reply = match read_reply(&mut incoming, &mut None, &[], method).await {
         Ok(Some(reply)) => Ok(reply),
-        Ok(None) => Err(Error::NoAnswer),
+        Ok(None) | Err(Error::Broken(codec::Error::Cut)) => Err(Error::NoAnswer),
         Err(error) => Err(error),
     };
     if let (Err(Error::NoAnswer | Error::Broken(_)), Err(cause)) = (&reply, sent) {

@@ -39,6 +39,10 @@ pub const PROTOCOL: &str = "/ipfscluster/1.0/rpc";
 /// An empty msgpack map, which is the argument of methods without parameters.
 pub const NOTHING: &[u8] = b"\x80";
 
+/// The first byte of a response header. It ends a call that is refused or aborted, which would
+/// otherwise look like a complete list.
+pub(crate) const UNFINISHED_HEADER: &[u8] = b"\x83";
+
 /// Capacity of the queue of inbound RPC streams. The server dequeues them quickly.
 pub const MAX_WAITING: usize = 256;
 

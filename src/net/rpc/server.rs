@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use base::task::wake_order;
-use bytes::{BufMut as _, Bytes};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use cluster_types::PeerId;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -21,7 +22,7 @@ use wire::call::{Response, ServiceId};
 use super::codec::{self, Incoming};
 use super::methods::{self, Call, Kind, Lookup, Method, Policy};
 use super::traced::Served;
-use super::{MAX_HEAD_BYTES, RpcStream, TYPE_AUTHORIZATION, TYPE_SERVER};
+use super::{MAX_HEAD_BYTES, RpcStream, TYPE_AUTHORIZATION, TYPE_SERVER, UNFINISHED_HEADER};
 use crate::{Admission, Permit, Quota};
 
 /// Quotas of concurrent calls. Further calls wait, bounded by the network's stream limits. Control
@@ -242,8 +243,8 @@ where
     let (reader, writer) = tokio::io::split(stream);
     let mut incoming = Incoming::new(reader);
     let mut outgoing = Outgoing {
-        writer,
-        pending: Vec::new(),
+        writer: Box::pin(writer),
+        pending: BytesMut::new(),
         served: None,
         looks_complete: false,
     };
@@ -357,9 +358,6 @@ fn may_call(method: &Method, peer: &PeerId, handler: &dyn Handler) -> bool {
 /// The msgpack `nil`, sent as the body of an error response.
 const NIL: &[u8] = b"\xc0";
 
-/// The first byte of a response header, which is a map of three entries.
-const UNFINISHED_HEADER: &[u8] = b"\x83";
-
 async fn with_request_timeout<T>(future: impl Future<Output = T>) -> Result<T, codec::Error> {
     let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the request does not arrive");
     Ok(tokio::time::timeout(REQUEST_TIMEOUT, future)
@@ -369,7 +367,7 @@ async fn with_request_timeout<T>(future: impl Future<Output = T>) -> Result<T, c
 
 async fn unary<S: AsyncRead + AsyncWrite>(
     mut incoming: Incoming<ReadHalf<S>>,
-    mut outgoing: Outgoing<S>,
+    mut outgoing: Outgoing,
     service: ServiceId,
     method: &Method,
     zero: &[u8],
@@ -403,7 +401,7 @@ async fn unary<S: AsyncRead + AsyncWrite>(
 
 async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
     incoming: Incoming<ReadHalf<S>>,
-    mut outgoing: Outgoing<S>,
+    mut outgoing: Outgoing,
     service: ServiceId,
     method: &Method,
     caller: PeerId,
@@ -464,26 +462,44 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
     }
 }
 
-struct Outgoing<S: AsyncWrite> {
-    writer: WriteHalf<S>,
-    pending: Vec<u8>,
+struct Outgoing {
+    writer: Pin<Box<dyn AsyncWrite + Send>>,
+    /// The bytes that `writer` has not accepted yet.
+    pending: BytesMut,
     /// The statistics and span of the call, if tracing is enabled.
     served: Option<Arc<Served>>,
     /// Whether the caller would wrongly take the end of the stream for a success.
     looks_complete: bool,
 }
 
-impl<S: AsyncWrite> Drop for Outgoing<S> {
+impl Drop for Outgoing {
     /// A streaming call has no final reply, and a dropped stream ends like a closed one. So a call
     /// that is aborted, for example by a shutdown, ends in the middle of a value.
     fn drop(&mut self) {
-        if self.looks_complete {
-            let _ = self.writer.write(UNFINISHED_HEADER).now_or_never();
+        if !self.looks_complete {
+            return;
+        }
+
+        let mut writer = std::mem::replace(&mut self.writer, Box::pin(tokio::io::sink()));
+        let mut rest = std::mem::take(&mut self.pending);
+        rest.put_slice(UNFINISHED_HEADER);
+        let mut write = Box::pin(async move {
+            // If the write fails, the caller is gone.
+            let _ = writer.write_all(&rest).await;
+        });
+
+        // The stream of a slow caller stays open, within that caller's quota of streams.
+        if write.as_mut().now_or_never().is_none() && Handle::try_current().is_ok() {
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "the write must outlive the server, and ends with its connection"
+            )]
+            tokio::spawn(wake_order::apply(write));
         }
     }
 }
 
-impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
+impl Outgoing {
     fn reply(&mut self, service: ServiceId, body: &[u8]) {
         let head = Response {
             service,
@@ -533,17 +549,13 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
             served.sent(self.pending.len());
         }
 
-        // A further byte could complete a reply that is partly written.
-        let looks_complete = std::mem::take(&mut self.looks_complete);
-
         // The timeout applies to each chunk, so that a large response can be read slowly.
-        for piece in self.pending.chunks(WRITE_BYTES) {
-            tokio::time::timeout(WRITE_TIMEOUT, self.writer.write_all(piece))
+        while !self.pending.is_empty() {
+            let mut piece = (&mut self.pending).take(WRITE_BYTES);
+            tokio::time::timeout(WRITE_TIMEOUT, self.writer.write_all_buf(&mut piece))
                 .await
                 .map_err(late)??;
         }
-        self.pending.clear();
-        self.looks_complete = looks_complete;
 
         tokio::time::timeout(WRITE_TIMEOUT, self.writer.flush())
             .await

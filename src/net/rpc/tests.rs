@@ -171,6 +171,41 @@ async fn stream_that_the_server_aborts_is_no_success() {
 }
 
 #[tokio::test]
+async fn stream_that_is_aborted_at_any_byte_of_a_blocked_write_is_no_success() {
+    let handler = Fake {
+        id: NOTHING.to_vec(),
+        ..Fake::default()
+    };
+    let service = ServiceId {
+        service: "Cluster".into(),
+        method: "IDStream".into(),
+    };
+
+    // The caller has not read `n_unread` bytes, so only the rest of the window is free.
+    let window = 40;
+    for n_unread in 0..=window {
+        let (mut ours, mut theirs) = tokio::io::duplex(window);
+        let mut unread = vec![0; n_unread];
+        theirs.write_all(&unread).await.unwrap();
+        ours.write_all(&service.encode()).await.unwrap();
+
+        let call = serve_call(theirs, PeerId::random(), &handler, |_| async { None });
+        assert!(tokio::task::unconstrained(call).now_or_never().is_none());
+
+        ours.read_exact(&mut unread).await.unwrap();
+        let mut incoming = codec::Incoming::new(ours);
+        let mut next = incoming.value(1024).await;
+        while matches!(next, Ok(Some(_))) {
+            next = incoming.value(1024).await;
+        }
+        assert!(
+            matches!(next, Err(codec::Error::Cut)),
+            "{n_unread}: {next:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn unusual_requests_get_recorded_responses() {
     let items = raw();
     for item in &items {

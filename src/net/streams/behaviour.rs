@@ -31,6 +31,7 @@ use super::{
     Activity, GUARANTEED_INBOUND, Link, NEGOTIATION_TIMEOUT, NegotiationError, Peer, PeerEvent,
     PendingOpen, Request, Route, Stream, Streams,
 };
+use crate::rpc;
 
 /// Registers and unregisters connections in [`Streams`].
 pub(crate) struct Behaviour {
@@ -234,12 +235,13 @@ impl Handler {
             }
         }
 
-        let stream = Stream::new(
+        let mut stream = Stream::new(
             (inner, protocol),
             (share, untrusted),
             self.requests.clone(),
             &self.activity,
         );
+        stream.refusal = (protocol == rpc::PROTOCOL).then_some(rpc::UNFINISHED_HEADER);
         self.deliver(stream, protocol);
     }
 

@@ -31,7 +31,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use cluster_types::PeerId;
-use futures::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use futures::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, FutureExt as _};
 use libp2p::swarm::{ConnectionId, StreamProtocol};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, mpsc, oneshot, watch};
@@ -96,6 +96,8 @@ pub struct Stream {
     requests: mpsc::Sender<Request>,
     is_closed: bool,
     is_read: bool,
+    /// What the peer gets if the stream is dropped before it is written to or closed.
+    refusal: Option<&'static [u8]>,
     /// Keeps the connection manager from closing the stream's connection.
     _transfer: Option<Transfer>,
 }
@@ -464,6 +466,7 @@ impl Stream {
             requests,
             is_closed: false,
             is_read: false,
+            refusal: None,
             _transfer: transfer,
         }
     }
@@ -491,6 +494,11 @@ async fn is_closed(requests: &mpsc::Sender<Request>) -> bool {
 
 impl Drop for Stream {
     fn drop(&mut self) {
+        // An unused stream has room for the refusal, so the write fails only if the peer is gone.
+        if let Some(refusal) = self.refusal {
+            let _ = self.write(refusal).now_or_never();
+        }
+
         // A half-closed stream cannot be reset. Discard its remaining data, or the peer's writes
         // block once the flow control window is full.
         if let Some(open) = self.inner.take()
@@ -526,6 +534,7 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.refusal = None;
         self.inner()?.poll_write(cx, buf)
     }
 
@@ -534,6 +543,7 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.refusal = None;
         self.inner()?.poll_write_vectored(cx, bufs)
     }
 
@@ -542,6 +552,7 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.refusal = None;
         let closed = ready!(self.inner()?.poll_close(cx));
         self.is_closed |= closed.is_ok();
         Poll::Ready(closed)

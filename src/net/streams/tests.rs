@@ -6,6 +6,7 @@ use libp2p::multiaddr::Protocol;
 
 use super::super::testing::{LIMIT, RawPeer, TestPeer, within};
 use super::*;
+use crate::rpc;
 
 const ECHO: &str = "/test/echo/1";
 const SLOW: &str = "/test/slow/1";
@@ -53,6 +54,28 @@ async fn five_hundred_streams_opened_at_once_dial_once_and_all_arrive() {
     let echoes = within("500 echoes", echoes).await;
     assert!(echoes.iter().all(|received| *received));
     assert_eq!(a.network.connected_peers(), [b.id()]);
+}
+
+#[tokio::test]
+async fn call_that_no_server_takes_is_not_an_empty_list() {
+    let a = TestPeer::start().await;
+    let b = TestPeer::start().await;
+    a.knows(&b);
+    let acceptor = b.network.accept(&[rpc::PROTOCOL], 1).unwrap();
+    let open = async || a.network.open(b.id(), &[rpc::PROTOCOL]).await.unwrap().0;
+
+    let mut queued = open().await;
+    queued.close().await.unwrap();
+    let waiting = open().await;
+    drop(acceptor);
+    let late = open().await;
+
+    for mut stream in [queued, waiting, late] {
+        let mut response = Vec::new();
+        let read = within("the refusal", stream.read_to_end(&mut response));
+        read.await.unwrap();
+        assert_eq!(response, rpc::UNFINISHED_HEADER);
+    }
 }
 
 #[tokio::test]
