@@ -7,6 +7,10 @@ use crate::chaos::ledger::Fate;
 use crate::chaos::plan::Build;
 use crate::chaos::survey::Inventory;
 
+/// The share of removed pins that may remain in a Go peer's pinset. Go keeps a pin if two of its
+/// workers merge the addition and the removal at once, as they can during its first sync.
+const GO_LEFTOVERS_PERCENT: usize = 1;
+
 impl Judge<'_> {
     pub(in crate::chaos) async fn wait_for_convergence(&self) -> Result<(), String> {
         let cluster = self.cluster;
@@ -72,7 +76,17 @@ impl Judge<'_> {
         // The temporary pin of an interrupted upload can protect other blocks for ten minutes.
         let has_other_pins = daemon.pins.iter().any(|cid| !pinset.contains_key(cid));
 
-        for cid in ledger.select(|entry| entry.fate == Fate::Unpinned) {
+        let mut removed = ledger.select(|entry| entry.fate == Fate::Unpinned);
+        let n_left = removed
+            .iter()
+            .filter(|cid| pinset.contains_key(*cid))
+            .count();
+        let are_few_left = n_left <= removed.len() * GO_LEFTOVERS_PERCENT / 100;
+        if daemon.machine.build() == Build::Go && are_few_left {
+            removed.retain(|cid| !pinset.contains_key(cid));
+        }
+
+        for cid in removed {
             let blocks = self.reader.known_blocks(&cid);
             let place = if pinset.contains_key(&cid) {
                 "pinset"
