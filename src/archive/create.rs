@@ -165,7 +165,7 @@ async fn run(
         .await?;
     let earlier_settings = earlier.and_then(|header| header.settings);
 
-    let never_stored: HashSet<Cid> = state
+    let mut never_stored: HashSet<Cid> = state
         .iter()
         .flat_map(|state| &state.never_stored)
         .copied()
@@ -189,7 +189,10 @@ async fn run(
             &failures,
             options.parallel,
         )
-        .await
+        .await?;
+
+        let arrived = take_arrived(source, &mut never_stored).await?;
+        fetch_arrived(&fetcher, &backup, &arrived, options.parallel).await
     })
     .await?;
 
@@ -283,6 +286,50 @@ async fn fetch_pins(
         .await?;
 
     stream::iter(sharded)
+        .try_for_each_concurrent(parallel, &fetch)
+        .await
+}
+
+/// Removes and returns the pins that the cluster no longer reports as never stored. A run can take
+/// hours, so the list from its beginning excuses nothing.
+async fn take_arrived(
+    source: &impl Source,
+    never_stored: &mut HashSet<Cid>,
+) -> Result<HashSet<Cid>> {
+    if never_stored.is_empty() {
+        return Ok(HashSet::new());
+    }
+
+    let state = source.state().await?;
+    let still_reported: HashSet<Cid> = state
+        .into_iter()
+        .flat_map(|state| state.never_stored)
+        .collect();
+    Ok(never_stored
+        .extract_if(|cid| !still_reported.contains(cid))
+        .collect())
+}
+
+/// Makes a second attempt for the pins whose content may have arrived after the first.
+async fn fetch_arrived(
+    fetcher: &Fetcher<'_, impl Source>,
+    backup: &Manifest,
+    arrived: &HashSet<Cid>,
+    parallel: usize,
+) -> Result<()> {
+    if arrived.is_empty() {
+        return Ok(());
+    }
+
+    let fetch = async |(pin, _): (Pin, Notes)| {
+        if arrived.contains(&pin.cid) && find_gap(fetcher.catalog, &pin).await?.is_some() {
+            // The first attempt has recorded why the pin cannot be read.
+            let _ = fetcher.fetch(&pin, true).await?;
+        }
+        tokio::task::coop::consume_budget().await;
+        Ok(())
+    };
+    stream::iter(backup.pins())
         .try_for_each_concurrent(parallel, &fetch)
         .await
 }

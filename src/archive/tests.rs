@@ -79,6 +79,9 @@ struct World {
     /// The cluster responds to one request for blocks per permit, and notifies when it has none.
     permits: Semaphore,
     stalled: Notify,
+    /// The blocks that the cluster gets once it has refused one. It then calls no pin never stored.
+    late_blocks: RefCell<Option<HashMap<Cid, Bytes>>>,
+    has_refused: Cell<bool>,
     reports: RefCell<String>,
 }
 
@@ -131,6 +134,8 @@ impl World {
             has_only_go_holders: Cell::default(),
             permits: Semaphore::new(1 << 20),
             stalled: Notify::new(),
+            late_blocks: RefCell::default(),
+            has_refused: Cell::default(),
             reports: RefCell::default(),
         }
     }

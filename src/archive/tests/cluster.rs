@@ -53,9 +53,12 @@ impl Source for World {
     }
 
     async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>> {
-        let absent = || client::Error {
-            code: 404,
-            message: "no daemon has it".into(),
+        let absent = || {
+            self.has_refused.set(true);
+            client::Error {
+                code: 404,
+                message: "no daemon has it".into(),
+            }
         };
         let cids = match format {
             ContentFormat::Blocks(cids) if cids == [root] || !self.has_only_go_holders.get() => {
@@ -84,6 +87,17 @@ impl Source for World {
     }
 
     async fn state(&self) -> Result<Option<ArchiveState>> {
+        if self.has_refused.get()
+            && let Some(blocks) = self.late_blocks.take()
+        {
+            self.blocks.borrow_mut().extend(blocks);
+            self.state
+                .borrow_mut()
+                .as_mut()
+                .unwrap()
+                .never_stored
+                .clear();
+        }
         Ok(self.state.borrow().clone())
     }
 

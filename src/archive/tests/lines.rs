@@ -312,6 +312,21 @@ async fn pin_that_never_arrived_is_counted_and_fails_neither_run_nor_restore() {
 }
 
 #[tokio::test]
+async fn pin_that_arrives_during_a_run_is_saved_or_fails_it() {
+    for is_readable in [true, false] {
+        let world = World::new();
+        world.set_pins(&[world.file(0)]);
+        world.state.borrow_mut().as_mut().unwrap().never_stored = world.cids();
+        let mut blocks = world.blocks.take();
+        blocks.retain(|_, _| is_readable);
+        world.late_blocks.replace(Some(blocks));
+
+        let run = world.create().await.unwrap();
+        assert_eq!((run.never_stored_pins, run.is_good()), (0, is_readable));
+    }
+}
+
+#[tokio::test]
 async fn withdrawn_version_never_goes_live() {
     let world = World::new();
     let version = |number: u64, stamp| {
