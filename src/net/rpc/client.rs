@@ -159,9 +159,11 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
     let sent = sent.await;
 
     let mut incoming = Incoming::new(reader);
-    let reply = match read_reply(&mut incoming, &mut None, &[], method).await {
+    let mut head = None;
+    let reply = match read_reply(&mut incoming, &mut head, &[], method).await {
         Ok(Some(reply)) => Ok(reply),
-        Ok(None) | Err(Error::Broken(codec::Error::Cut)) => Err(Error::NoAnswer),
+        Ok(None) => Err(Error::NoAnswer),
+        Err(Error::Broken(codec::Error::Cut)) if head.is_none() => Err(Error::NoAnswer),
         Err(error) => Err(error),
     };
     if let (Err(Error::NoAnswer | Error::Broken(_)), Err(cause)) = (&reply, sent) {

@@ -181,8 +181,8 @@ async fn stream_that_is_aborted_at_any_byte_of_a_blocked_write_is_no_success() {
         method: "IDStream".into(),
     };
 
-    // The caller has not read `n_unread` bytes, so only the rest of the window is free.
-    let window = 40;
+    // The response is longer than the window, of which unread bytes fill a part.
+    let window = service.encode().len();
     for n_unread in 0..=window {
         let (mut ours, mut theirs) = tokio::io::duplex(window);
         let mut unread = vec![0; n_unread];
