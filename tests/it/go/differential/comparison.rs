@@ -20,6 +20,9 @@ static INCIDENTAL: LazyLock<Regex> = LazyLock::new(|| {
     .unwrap()
 });
 
+/// The allocations in the shell's tables. As in JSON, their order is not compared.
+static PEER_NAMES: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"peer\d+( peer\d+)+").unwrap());
+
 /// The CIDs and peer IDs among the keys of an object.
 static IDENTIFIER: LazyLock<Regex> = LazyLock::new(|| Regex::new("^(Qm|baf|12D3)").unwrap());
 
@@ -32,6 +35,11 @@ pub(super) fn mask(text: &str) -> String {
         let days = (seconds + SECONDS_PER_DAY / 2).div_euclid(SECONDS_PER_DAY);
         let fraction = found.get(4).map_or("", |_| " with fraction");
         format!("<day {days}{fraction}>")
+    });
+    let text = PEER_NAMES.replace_all(&text, |found: &Captures<'_>| {
+        let mut names: Vec<&str> = found[0].split(' ').collect();
+        names.sort_unstable();
+        names.join(" ")
     });
     INCIDENTAL.replace_all(&text, "<varies>").into_owned()
 }
@@ -123,4 +131,5 @@ fn only_order_ports_and_times_are_masked() {
         differences("body", &first, &second),
         [r#"body.*.name: "a" => "b""#]
     );
+    assert_eq!(mask("peer2  peer1 peer0"), "peer2  peer0 peer1");
 }
