@@ -425,6 +425,18 @@ pub trait ClusterApi: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
+    /// Returns the names or IDs of the members that [`Self::peers`], [`Self::status_all`],
+    /// [`Self::recover_all`] and [`Self::repo_gc`] leave out at present, as the Go implementation
+    /// does. They are offline, or not connected since this peer started.
+    async fn omitted_members(&self) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    /// Returns whether this peer has not received the pinset, so that any list may lack pins.
+    fn lacks_pinset(&self) -> bool {
+        false
+    }
+
     /// Returns key figures about this peer and its cluster.
     async fn summary(&self) -> Result<Summary> {
         Err(Error::internal("a summary is not offered by this peer"))

@@ -45,8 +45,9 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use cluster_api::{self as api, ErrorKind};
 use cluster_http::tls;
-use cluster_types::Multiaddr;
+use cluster_types::{Multiaddr, Omissions};
 use http::HeaderValue;
+use parking_lot::Mutex;
 
 pub use self::dry_run::Rehearsal;
 pub use self::failure::TransportFailure;
@@ -132,6 +133,8 @@ pub struct RestClient {
     is_console: bool,
     /// See [`RestClient::has_untrusted_writes`].
     has_untrusted_writes: Arc<AtomicBool>,
+    /// See [`RestClient::omissions`]. The lock is never held across an await.
+    omissions: Arc<Mutex<Omissions>>,
 }
 
 impl RestClient {
@@ -173,6 +176,7 @@ impl RestClient {
             rehearsal: None,
             is_console: false,
             has_untrusted_writes: Arc::default(),
+            omissions: Arc::default(),
         })
     }
 
@@ -203,6 +207,19 @@ impl RestClient {
     #[must_use]
     pub fn without_earlier_writes(mut self) -> Self {
         self.has_untrusted_writes = Arc::default();
+        self
+    }
+
+    /// Returns what the responses to this client and its clones have left out. Go peers and older
+    /// Rust peers do not tell.
+    pub fn omissions(&self) -> Omissions {
+        self.omissions.lock().clone()
+    }
+
+    /// Limits [`RestClient::omissions`] to the returned client and its clones.
+    #[must_use]
+    pub fn without_earlier_omissions(mut self) -> Self {
+        self.omissions = Arc::default();
         self
     }
 

@@ -10,7 +10,8 @@ use cluster_http::client::{Link, Reply};
 use cluster_http::log::CONSOLE_HEADER;
 use cluster_http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
 use cluster_http::respond::{X_FILTERED, X_NEXT_CURSOR};
-use cluster_types::Page;
+use cluster_types::headers::{OMISSIONS, PREFERS_OMISSIONS};
+use cluster_types::{Omissions, Page};
 use futures::stream::{self, Stream, StreamExt};
 use http::header::{
     AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER, SERVER, TRAILER, TRANSFER_ENCODING, USER_AGENT,
@@ -296,9 +297,14 @@ impl RestClient {
         self.send(&method, target, payload, deadline).await
     }
 
-    fn note_trust(&self, headers: &http::HeaderMap) {
+    /// Records the headers that qualify a successful response.
+    fn note_warnings(&self, headers: &http::HeaderMap) {
         if headers.contains_key(cluster_api::UNTRUSTED_HEADER) {
             self.has_untrusted_writes.store(true, Ordering::Relaxed);
+        }
+        if let Some(value) = headers.get(OMISSIONS) {
+            let omitted = Omissions::from_header(&String::from_utf8_lossy(value.as_bytes()));
+            self.omissions.lock().merge(omitted);
         }
     }
 
@@ -355,7 +361,7 @@ impl RestClient {
 
             let exchange = async {
                 let sent = Link::over(stream).await?.send(request).await;
-                sent.inspect(|response| self.note_trust(response.headers()))
+                sent.inspect(|response| self.note_warnings(response.headers()))
             };
             match with_deadline(deadline, exchange).await {
                 Ok(Ok(response)) => {
@@ -383,7 +389,8 @@ impl RestClient {
             .uri(endpoint.request_target(target))
             .header(HOST, endpoint.authority())
             .header(USER_AGENT, AGENT)
-            .header("Prefer", STREAM_END);
+            .header("Prefer", STREAM_END)
+            .header("Prefer", PREFERS_OMISSIONS);
         if self.is_console {
             request = request.header(CONSOLE_HEADER, "1");
         }

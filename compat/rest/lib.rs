@@ -22,6 +22,7 @@ mod file_info;
 mod health;
 mod moves;
 mod names;
+mod omissions;
 pub mod openapi;
 mod peers;
 mod pins;
@@ -44,13 +45,14 @@ use cluster_http::conn::{Layer, Request};
 use cluster_http::log::Facility;
 use cluster_http::mux::Params;
 use cluster_http::respond::{self, Response};
-use cluster_types::Scope;
 use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
+use cluster_types::{Omissions, Scope};
 use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;
 
 use self::error::Failure;
+use self::omissions::OmissionQuery;
 
 /// The result of a request handler.
 type Answer = Result<Response, Failure>;
@@ -443,17 +445,27 @@ fn handle(
     let is_write = request.method() == http::Method::POST;
     let is_ignored = !request.method().is_safe() && api.is_untrusted();
 
-    let answer = endpoint.answer(Call {
+    let call = Call {
         api: Caller::api_for(&request, api),
         params: call.params,
         query: call.query,
         request,
         others,
-    });
+    };
+    let omission_query = OmissionQuery::of(endpoint, &call);
+    let answer = endpoint.answer(call);
 
     let cluster = Arc::clone(api);
     async move {
-        match answer.await {
+        let mut omitted = Omissions::default();
+        if let Some(query) = omission_query {
+            match query.run().await {
+                Ok(found) => omitted = found,
+                Err(cause) => return Failure::from(cause).into_response(),
+            }
+        }
+
+        let mut response = match answer.await {
             Ok(mut response) if is_ignored => {
                 let value = http::HeaderValue::from_static("true");
                 response
@@ -464,7 +476,9 @@ fn handle(
             Ok(response) => response,
             Err(failure) if is_write => failure.explained(&*cluster).await.into_response(),
             Err(failure) => failure.into_response(),
-        }
+        };
+        omissions::mark(&mut response, &omitted);
+        response
     }
     .boxed()
 }

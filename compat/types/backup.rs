@@ -59,6 +59,8 @@ struct Header {
     created_at: String,
     #[serde(default)]
     warning: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    note: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -101,11 +103,22 @@ impl Encoder {
         created_at: Time,
         warning: String,
     ) -> serde_json::Result<(Self, Line)> {
+        Self::begin_with_note(peer, created_at, warning, String::new())
+    }
+
+    /// Like [`Self::begin`], with a [`Summary::note`].
+    pub fn begin_with_note(
+        peer: PeerId,
+        created_at: Time,
+        warning: String,
+        note: String,
+    ) -> serde_json::Result<(Self, Line)> {
         let header = Header {
             ipfs_cluster_backup: VERSION,
             peer: peer.to_string(),
             created_at: created_at.truncate_to_secs().to_string(),
             warning,
+            note,
         };
         let header = Line(serde_json::value::to_raw_value(&header)?);
 
@@ -167,6 +180,9 @@ pub struct Summary {
     pub n_pins: u64,
     /// Explains why the backup may lack pins. Empty if there is no such warning.
     pub warning: String,
+    /// Names the members whose latest changes may be missing, although a majority has confirmed
+    /// the backup. Empty if there are none.
+    pub note: String,
 }
 
 /// Verifies a backup line by line.
@@ -229,6 +245,7 @@ impl Verifier {
         Ok(Summary {
             n_pins,
             warning: header.warning.clone(),
+            note: header.note.clone(),
         })
     }
 }

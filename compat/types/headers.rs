@@ -25,6 +25,12 @@ pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";
 /// `GET /pins`.
 pub const PREFERS_SHARDED: &str = "sharded-pins";
 
+/// The preference (RFC 7240) that asks the REST API for [`OMISSIONS`].
+pub const PREFERS_OMISSIONS: &str = "omissions";
+
+/// The response header with the [`Omissions`](crate::Omissions) of a response, if it has any.
+pub const OMISSIONS: HeaderName = HeaderName::from_static("x-cluster-omissions");
+
 /// The parameter of the pinning service's `GET /pins` that asks for [`MFS_ROOTS`].
 pub const COUNT_MFS_ROOTS: &str = "count-mfs-roots";
 

@@ -53,6 +53,15 @@ pub fn multiline(text: &str) -> Cow<'_, str> {
     escaped(text, |c| is_control(c) && !matches!(c, '\n' | '\t'))
 }
 
+/// Joins `named` with commas, and says how many of `n_items` are left out.
+pub fn enumerate_first(named: &[String], n_items: usize) -> String {
+    let text = named.join(", ");
+    match n_items.saturating_sub(named.len()) {
+        0 => text,
+        n_more => format!("{text} and {n_more} more"),
+    }
+}
+
 /// Escapes the characters selected by `is_harmful` in Rust syntax, such as `\u{1b}` or `\n`.
 pub fn escaped(text: &str, is_harmful: fn(char) -> bool) -> Cow<'_, str> {
     if !text.contains(is_harmful) {

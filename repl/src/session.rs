@@ -472,8 +472,16 @@ impl Session {
 
         match run.path[..] {
             ["why"] => why::run(host, &args, pipe).await,
-            ["pins"] => pins::pins(host, (self.clock)(), &words[1..], pipe).await,
-            ["find"] => pins::find(host, &args, pipe).await,
+            ["pins"] => {
+                host.forget_omissions();
+                pins::pins(host, (self.clock)(), &words[1..], pipe).await?;
+                host.require_pinset()
+            }
+            ["find"] => {
+                host.forget_omissions();
+                pins::find(host, &args, pipe).await?;
+                host.require_pinset()
+            }
             ["errors"] => errors::run(host, &mut self.groups, confirmer, run, &args, pipe).await,
             ["diff"] => diff::run(host, &args, pipe).await,
             ["repin"] => pins::repin(host, &self.screen, run, &args, pipe).await,

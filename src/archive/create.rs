@@ -144,8 +144,10 @@ async fn run(
         backup.header.warning =
             "the peer reaches no majority of the members, so it may lack pins".into();
     }
-    if !backup.header.warning.is_empty() {
-        progress.warn(&backup.header.warning);
+    for warning in [&backup.header.warning, &backup.header.note] {
+        if !warning.is_empty() {
+            progress.warn(warning);
+        }
     }
 
     let place = lines.place(context, state.as_ref(), &backup).await?;
@@ -182,17 +184,13 @@ async fn run(
             progress,
             requests: Semaphore::new(options.parallel),
         };
-        fetch_pins(
-            &fetcher,
-            &backup,
-            &never_stored,
-            &failures,
-            options.parallel,
-        )
-        .await?;
-
-        let arrived = take_arrived(source, &mut never_stored).await?;
-        fetch_arrived(&fetcher, &backup, &arrived, options.parallel).await
+        let copier = PinCopier {
+            fetcher: &fetcher,
+            backup: &backup,
+            failures: &failures,
+            parallel: options.parallel,
+        };
+        copier.copy_all(&mut never_stored).await
     })
     .await?;
 
@@ -247,47 +245,77 @@ async fn read_file_names(source: &impl Source) -> Result<Texts> {
     Ok(file_names)
 }
 
-/// Fetches what the archive lacks of each pin. `failures` receives why a pin cannot be read.
-async fn fetch_pins(
-    fetcher: &Fetcher<'_, impl Source>,
-    backup: &Manifest,
-    never_stored: &HashSet<Cid>,
-    failures: &RefCell<Texts>,
+/// Fetches what the archive lacks of the pins of a backup.
+struct PinCopier<'a, S> {
+    fetcher: &'a Fetcher<'a, S>,
+    backup: &'a Manifest,
+    /// Receives why a pin cannot be read.
+    failures: &'a RefCell<Texts>,
     parallel: usize,
-) -> Result<()> {
-    let fetch = async |pin: Pin| {
-        if find_gap(fetcher.catalog, &pin).await?.is_some() {
-            let has_arrived = !never_stored.contains(&pin.cid);
-            if let Err(cause) = fetcher.fetch(&pin, has_arrived).await? {
-                failures.borrow_mut().insert(&pin.cid, &cause)?;
-            }
-        }
-        fetcher.progress.advance(1, 0);
-        Ok::<_, Error>(())
-    };
+}
 
-    // The shards of a sharded pin have its content, so its other pins need little once they are
-    // archived.
-    let mut sharded = Vec::new();
-    let pins = backup.lines().filter_map(|line| {
-        let pin = line
-            .map_err(Error::from)
-            .and_then(|line| manifest::parse::<Pin>(&line));
-        match pin {
-            Ok(pin) if matches!(pin.pin_type, PinType::Meta | PinType::ClusterDag) => {
-                sharded.push(Ok(pin));
-                None
-            }
-            pin => Some(pin),
+impl<S: Source> PinCopier<'_, S> {
+    /// Tries every pin. Leaves in `never_stored` the pins that the cluster still reports as such.
+    async fn copy_all(&self, never_stored: &mut HashSet<Cid>) -> Result<()> {
+        let source = self.fetcher.source;
+        self.copy(|cid| !never_stored.contains(cid), true).await?;
+        if never_stored.is_empty() {
+            return Ok(());
         }
-    });
-    stream::iter(pins)
-        .try_for_each_concurrent(parallel * 2, &fetch)
-        .await?;
 
-    stream::iter(sharded)
-        .try_for_each_concurrent(parallel, &fetch)
-        .await
+        // The only member with such content may be offline for a part of the run. So the search
+        // comes right between two reports, each of which needs a response from all members.
+        let mut arrived = take_arrived(source, never_stored).await?;
+        self.copy(|cid| never_stored.contains(cid), false).await?;
+        arrived.extend(take_arrived(source, never_stored).await?);
+        self.fetcher.progress.advance(never_stored.len() as u64, 0);
+
+        self.copy(|cid| arrived.contains(cid), true).await
+    }
+
+    /// Tries the pins that `is_wanted` selects. See [`Fetcher::fetch`] for `has_arrived`.
+    async fn copy(&self, is_wanted: impl Fn(&Cid) -> bool, has_arrived: bool) -> Result<()> {
+        let fetcher = self.fetcher;
+        let fetch = async |pin: Pin| {
+            if !is_wanted(&pin.cid) {
+                tokio::task::coop::consume_budget().await;
+                return Ok(());
+            }
+
+            if find_gap(fetcher.catalog, &pin).await?.is_some()
+                && let Err(cause) = fetcher.fetch(&pin, has_arrived).await?
+            {
+                self.failures.borrow_mut().insert(&pin.cid, &cause)?;
+            }
+            if has_arrived {
+                fetcher.progress.advance(1, 0);
+            }
+            Ok::<_, Error>(())
+        };
+
+        // The shards of a sharded pin have its content, so its other pins need little once they are
+        // archived.
+        let mut sharded = Vec::new();
+        let pins = self.backup.lines().filter_map(|line| {
+            let pin = line
+                .map_err(Error::from)
+                .and_then(|line| manifest::parse::<Pin>(&line));
+            match pin {
+                Ok(pin) if matches!(pin.pin_type, PinType::Meta | PinType::ClusterDag) => {
+                    sharded.push(Ok(pin));
+                    None
+                }
+                pin => Some(pin),
+            }
+        });
+        stream::iter(pins)
+            .try_for_each_concurrent(self.parallel * 2, &fetch)
+            .await?;
+
+        stream::iter(sharded)
+            .try_for_each_concurrent(self.parallel, &fetch)
+            .await
+    }
 }
 
 /// Removes and returns the pins that the cluster no longer reports as never stored. A run can take
@@ -308,30 +336,6 @@ async fn take_arrived(
     Ok(never_stored
         .extract_if(|cid| !still_reported.contains(cid))
         .collect())
-}
-
-/// Makes a second attempt for the pins whose content may have arrived after the first.
-async fn fetch_arrived(
-    fetcher: &Fetcher<'_, impl Source>,
-    backup: &Manifest,
-    arrived: &HashSet<Cid>,
-    parallel: usize,
-) -> Result<()> {
-    if arrived.is_empty() {
-        return Ok(());
-    }
-
-    let fetch = async |(pin, _): (Pin, Notes)| {
-        if arrived.contains(&pin.cid) && find_gap(fetcher.catalog, &pin).await?.is_some() {
-            // The first attempt has recorded why the pin cannot be read.
-            let _ = fetcher.fetch(&pin, true).await?;
-        }
-        tokio::task::coop::consume_budget().await;
-        Ok(())
-    };
-    stream::iter(backup.pins())
-        .try_for_each_concurrent(parallel, &fetch)
-        .await
 }
 
 /// What a run has learned about its pins, from which their [`Notes`] are made.

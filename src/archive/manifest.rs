@@ -68,6 +68,9 @@ pub(crate) struct Header {
     pub(crate) peer: String,
     pub(crate) created_at: String,
     pub(crate) warning: String,
+    /// See [`cluster_types::backup::Summary::note`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) note: String,
     #[serde(default)]
     archive_format: u64,
     #[serde(default)]

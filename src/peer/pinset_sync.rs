@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use cluster_api::{Error, Result};
 use cluster_config as config;
+use cluster_types::text::enumerate_first;
 use cluster_types::{
     Cid, Multiaddr, PeerId, Pin, Replica, TrackerStatus, multiaddr_peer, parse_multiaddr,
 };
@@ -27,7 +28,7 @@ use parking_lot::Mutex;
 use state::consensus::Consensus;
 use store::{Kv, KvRead, Table, kv, orphan_candidates, sync_state};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 use wire::replicas::{Position, decode_position};
 
@@ -37,6 +38,8 @@ use self::freshness::Freshness;
 const HEADS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a peer waits for another's changes before it gives up or asks again.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a backup waits for the members that its majority does not need.
+const MINORITY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a peer without `Cluster.Heads` to list its pins.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(120);
 /// Number of pins of such a peer that must be in the local pinset.
@@ -272,30 +275,37 @@ impl PinsetSync {
         timeout(MERGE_TIMEOUT, merged).await.is_ok()
     }
 
-    /// Fails unless a majority of `members` confirms that this peer has all of their changes. A
-    /// Raft member needs a read barrier instead.
-    pub(crate) async fn confirm_with_majority(&self, members: Vec<PeerId>) -> Result<()> {
+    /// Fails unless a majority of `members` confirms that this peer has all of their changes.
+    /// Returns those that have not confirmed it. A Raft member needs a read barrier instead.
+    pub(crate) async fn confirm_with_majority(&self, members: Vec<PeerId>) -> Result<Vec<PeerId>> {
         if self.consensus.dag_heads().is_none() {
-            return Ok(());
+            return Ok(Vec::new());
         }
 
         let n_members = members.len();
-        let n_needed = members.len() / 2 + 1;
-        let n_confirmed = stream::iter(members)
-            .map(|peer| self.confirms(peer))
+        let n_needed = n_members / 2 + 1;
+        let minority_deadline = Instant::now() + MINORITY_TIMEOUT;
+        let mut silent = members.clone();
+        let mut confirmations = stream::iter(members)
+            .map(|peer| async move { self.confirms(peer).await.then_some(peer) })
             .buffer_unordered(MAX_CONCURRENT)
-            .filter(|confirms| future::ready(*confirms))
-            .take(n_needed)
-            .count()
-            .await;
+            .filter_map(future::ready);
 
-        if n_confirmed < n_needed {
-            return Err(Error::internal(format!(
-                "it has compared its pinset with only {n_confirmed} of {n_members} members, itself \
-                 included"
-            )));
+        for n_confirmed in 0..n_needed {
+            let Some(peer) = confirmations.next().await else {
+                return Err(Error::internal(format!(
+                    "it has compared its pinset with only {n_confirmed} of {n_members} members, \
+                     itself included"
+                )));
+            };
+            silent.retain(|other| *other != peer);
         }
-        Ok(())
+
+        // A write needs no majority, so any member may have changes that the others lack.
+        while let Ok(Some(peer)) = timeout_at(minority_deadline, confirmations.next()).await {
+            silent.retain(|other| *other != peer);
+        }
+        Ok(silent)
     }
 
     async fn confirms(&self, peer: PeerId) -> bool {
@@ -535,11 +545,10 @@ fn name_peers(peers: &BTreeSet<PeerId>) -> String {
         .take(MAX_NAMED)
         .map(PeerId::to_string)
         .collect();
-    match peers.len().saturating_sub(MAX_NAMED) {
-        _ if named.is_empty() => "another member".to_owned(),
-        0 => named.join(", "),
-        n_more => format!("{} and {n_more} more", named.join(", ")),
+    if named.is_empty() {
+        return "another member".to_owned();
     }
+    enumerate_first(&named, peers.len())
 }
 
 /// Returns whether a pin is known to be older than this peer's state. After a cleanup, only the

@@ -35,6 +35,7 @@ mod metric;
 mod misc;
 mod moves;
 mod names;
+mod omissions;
 mod options;
 mod orphan;
 mod overruled;
@@ -96,6 +97,7 @@ pub use self::misc::{
 };
 pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
 pub use self::names::{DEFAULT_KEEP, MAX_KEEP, NameVersion, PublishedName, VersionState};
+pub use self::omissions::Omissions;
 pub use self::options::{NOT_UTF8, PinMode, PinOptions};
 pub use self::orphan::Orphan;
 pub use self::overruled::Overruled;

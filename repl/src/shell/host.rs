@@ -6,7 +6,8 @@ use cluster_client::{self as client, RestClient};
 use futures::future::BoxFuture;
 
 use super::cache::Cache;
-use super::error::CommandError;
+use super::error::{CommandError, CommandResult};
+use crate::cli::ctl::omissions;
 
 /// A function that creates an API client for an address.
 pub type Connector =
@@ -45,6 +46,16 @@ impl Host {
             cache: Cache::new(),
             is_reachable: true,
         }
+    }
+
+    /// Limits [`Self::require_pinset`] to the responses that follow.
+    pub(crate) fn forget_omissions(&mut self) {
+        self.client = self.client.clone().without_earlier_omissions();
+    }
+
+    /// Fails if the peer has responded without knowing the pinset.
+    pub(crate) fn require_pinset(&self) -> CommandResult {
+        Ok(omissions::require_pinset(&self.client.omissions())?)
     }
 
     /// Updates whether the peer is reachable, based on a request's result. Converts an API error to

@@ -516,6 +516,14 @@ impl ClusterApi for Cluster {
         Ok(self.inner.placement.membership().missing_peers())
     }
 
+    async fn omitted_members(&self) -> Result<Vec<String>> {
+        self.inner.members.absent_names().await
+    }
+
+    fn lacks_pinset(&self) -> bool {
+        !self.inner.sync.is_synced()
+    }
+
     async fn summary(&self) -> Result<Summary> {
         self.inner.diagnostics.summary().await
     }

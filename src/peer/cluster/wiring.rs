@@ -206,7 +206,14 @@ impl Components {
         let (records, file_exchange, learner) =
             files::start(&handles, args.db.clone(), &members, &daemons);
         let block_sender = BlockSender::new(&handles, &members);
-        let uploads = Uploads::new(&handles, &allocator, &writer, &block_sender, &records);
+        let uploads = Uploads::new(
+            &handles,
+            &members,
+            &allocator,
+            &writer,
+            &block_sender,
+            &records,
+        );
         let shard_keeper = ShardKeeper::start(&handles, args.db.clone(), &writer, &uploads.running);
         GoRecovery::start(&handles, &members);
 

@@ -426,6 +426,21 @@ impl Membership {
         self.registry.forget(*peer).await;
     }
 
+    /// Describes a silent member that is not marked as offline yet.
+    pub(crate) fn as_missing(&self, peer: PeerId) -> MissingPeer {
+        let seen_at = self
+            .as_last_seen(&peer)
+            .map(|member| member.seen_at)
+            .or_else(|| Some(self.registry.get(&peer)?.seen_at))
+            .filter(|at| *at > 0);
+
+        MissingPeer {
+            id: peer,
+            peername: self.name_of(&peer),
+            missing_since: seen_at.map_or_else(Time::now, Time::from_unix_nanos),
+        }
+    }
+
     /// Returns the members that have stopped sending pings, with their names and the time they were
     /// last seen.
     pub fn missing_peers(&self) -> Vec<MissingPeer> {

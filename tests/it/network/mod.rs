@@ -6,5 +6,6 @@ mod member_faults;
 mod members;
 mod multi_host;
 mod rpc_fairness;
+mod silent_members;
 pub(crate) mod swarm;
 mod untrusted;

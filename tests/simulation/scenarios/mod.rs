@@ -21,4 +21,5 @@ mod received_blocks;
 mod repair;
 mod scale;
 mod shards;
+mod silence;
 mod undo;

@@ -22,6 +22,7 @@
 //! | `app` | the table of commands and flags |
 //! | `request`, `lookup` | the inputs of a command; the names of pins and peers |
 //! | [`output`] | text, JSON and table rows; failures and exit codes |
+//! | `omissions` | the warnings about offline members and an unknown pinset |
 //! | `cluster` | commands for members, health and tokens |
 //! | `pinset` | commands for pins and their status |
 //! | `placement` | commands that check and move replicas |
@@ -35,6 +36,7 @@ pub(crate) mod cluster;
 mod content;
 mod import;
 pub(crate) mod lookup;
+pub(crate) mod omissions;
 pub mod output;
 pub(crate) mod pinset;
 mod placement;
@@ -78,7 +80,7 @@ pub async fn run_command(
     run: &Run,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
-    let client = client.without_earlier_writes();
+    let client = client.without_earlier_writes().without_earlier_omissions();
     let result = Box::pin(dispatch(client.clone(), run, output)).await;
 
     if client.has_untrusted_writes() {
@@ -88,7 +90,10 @@ pub async fn run_command(
              They will then apply its earlier changes too.",
         );
     }
-    result
+
+    let has_arguments = !run.args.is_empty();
+    let completeness = omissions::report(&run.path, has_arguments, &client.omissions(), output);
+    result.and(completeness)
 }
 
 async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {

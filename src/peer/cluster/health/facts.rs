@@ -96,6 +96,12 @@ impl Member {
         self.is_trusted && !self.works() && !self.is_drained()
     }
 
+    /// Returns whether the member has not reported, and may have content that is allocated to
+    /// others. It may count as online, because a failure takes two ping intervals to show.
+    pub(super) fn is_unaccounted_for(&self) -> bool {
+        self.is_trusted && self.report().is_none() && !self.is_drained()
+    }
+
     /// Returns the first other member that uses the same daemon or lower cluster.
     pub(super) fn twin<'a>(&self, members: &'a [Self]) -> Option<&'a Self> {
         let is_twin = |other: &&Self| other.id != self.id && other.daemon == self.daemon;

@@ -187,15 +187,19 @@ impl Health {
         summary.await.map_err(internal_error)?
     }
 
-    /// Returns the pins whose content has not arrived on any peer yet. It waits longer for reports
-    /// than the summary.
+    /// Returns the pins whose content has not arrived on any peer yet. An archive run leaves them
+    /// out, so every member that may have content must respond now. Otherwise the list is empty.
     pub(super) async fn never_stored(self: &Arc<Self>) -> Result<Vec<Cid>> {
         let asked = self.peers_to_ask();
         let this = Arc::clone(self);
-        self.reports.wait_for(&asked).await;
+        self.reports.renew(&asked).await;
 
-        let list =
-            |facts: &Facts, spread: CouldSpread<'_>| Replicas::of(facts, spread).first_downloads;
+        let list = |facts: &Facts, spread: CouldSpread<'_>| {
+            if facts.members.iter().any(Member::is_unaccounted_for) {
+                return Vec::new();
+            }
+            Replicas::of(facts, spread).first_downloads
+        };
         base::task::spawn_blocking(move || this.evaluate(&asked, false, list))
             .await
             .map_err(internal_error)?

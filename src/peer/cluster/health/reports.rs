@@ -11,6 +11,7 @@ use base::task::Tasks;
 use cluster_types::go::time::{self, Time};
 use cluster_types::{Cid, PeerId, Replica, TrackerStatus};
 use futures::StreamExt as _;
+use futures::future::join_all;
 use net::rpc::{self, Call, NOTHING};
 use parking_lot::Mutex;
 use state::Pinset;
@@ -283,6 +284,12 @@ impl Reports {
             arrived.wait_for(is_done).await.is_ok()
         })
         .await;
+    }
+
+    /// Asks all of `peers` now, however recent their reports are, and waits for the outcomes.
+    pub(super) async fn renew(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {
+        let requests = peers.iter().map(|peer| Arc::clone(self).update_slot(*peer));
+        join_all(requests).await;
     }
 
     fn start_requests(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {

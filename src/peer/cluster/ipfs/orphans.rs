@@ -15,6 +15,7 @@ use wire::orphan::Wanted;
 
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
+use crate::cluster::membership::roster::{ABSENT, Roster};
 use crate::cluster::pins::reader::PinReader;
 use crate::cluster::refuse_follower;
 use crate::pinset_sync::PinsetSync;
@@ -68,14 +69,20 @@ impl Orphans {
 
         let this = Arc::clone(self);
         let rows = async move {
-            let members = if local {
-                vec![this.peer]
+            let Roster { present, absent } = if local {
+                Roster::of(vec![this.peer])
             } else {
-                this.members.visible_members().await?
+                this.members.roster().await?
             };
-            let rows = stream::iter(members)
+
+            let absent_rows: Vec<Orphan> = absent
+                .into_iter()
+                .map(|peer| this.error_row(peer, ABSENT.to_owned()))
+                .collect();
+            let rows = stream::iter(present)
                 .map(move |peer| this.orphans_of(peer, wanted))
-                .flatten_unordered(MAX_CONCURRENT_REQUESTS);
+                .flatten_unordered(MAX_CONCURRENT_REQUESTS)
+                .chain(stream::iter(absent_rows));
             Ok::<_, Error>(rows.map(Ok).boxed())
         };
 
@@ -110,22 +117,26 @@ impl Orphans {
     /// Lists or removes the daemon pins of one member that are not allocated to it. A failure is
     /// returned as a row with an error.
     fn orphans_of(self: &Arc<Self>, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
-        let peername = self.placement.membership().name_of(&peer);
         let rows = if peer == self.peer {
             self.own_orphans(wanted)
         } else {
-            self.request_orphans(peer, peername.clone(), wanted)
+            self.request_orphans(peer, self.placement.membership().name_of(&peer), wanted)
         };
 
-        let error_row = move |error: String| Orphan {
+        let this = Arc::clone(self);
+        rows.map(move |row| row.unwrap_or_else(|error| this.error_row(peer, error)))
+            .boxed()
+    }
+
+    fn error_row(&self, peer: PeerId, error: String) -> Orphan {
+        Orphan {
             cid: None,
             name: String::new(),
             peer,
-            peername: peername.clone(),
+            peername: self.placement.membership().name_of(&peer),
             from_cluster: false,
             error,
-        };
-        rows.map(move |row| row.unwrap_or_else(&error_row)).boxed()
+        }
     }
 
     /// Calls another member. One that refuses the call, as followers do, contributes no rows.

@@ -8,8 +8,7 @@ use cluster_api::Result;
 use cluster_config as config;
 use cluster_types::{GlobalRepoGc, IpfsRepoStat, PeerId, RepoGc, TrackerStatus};
 use futures::{StreamExt as _, future, stream};
-use net::rpc::{Call, NOTHING};
-use net::{SharedNetwork, rpc};
+use net::rpc::{self, Call, NOTHING};
 use state::consensus::Consensus;
 use tracing::{debug, error};
 
@@ -18,7 +17,6 @@ use super::daemons::Daemons;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
-use crate::placement::Placement;
 
 /// How long a garbage collection waits to become safe before it is refused.
 const GATE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,8 +26,6 @@ pub(crate) struct Repos {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
-    network: SharedNetwork,
-    placement: Placement,
     ipfs: kubo::Client,
     members: Arc<MemberClient>,
     /// Shared with the embedded node, which also starts collections by itself.
@@ -46,8 +42,6 @@ impl Repos {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
-            network: Arc::clone(&handles.network),
-            placement: handles.placement.clone(),
             ipfs: handles.ipfs.clone(),
             members: Arc::clone(members),
             gate: CollectionGate::new(handles, daemons),
@@ -64,7 +58,7 @@ impl Repos {
             });
         }
 
-        let members = self.members_to_ask().await?;
+        let members = self.members.whole_roster().await?.present;
         let (trusted, untrusted): (Vec<_>, Vec<_>) = members
             .into_iter()
             .partition(|peer| self.consensus.is_trusted(peer));
@@ -88,23 +82,6 @@ impl Repos {
             all.peer_map.insert(peer.to_string(), row);
         }
         Ok(all)
-    }
-
-    /// Returns the members, including the running ones that CRDT consensus leaves out. It does that
-    /// if a member's clock is so far behind that its pings have expired when they arrive.
-    async fn members_to_ask(&self) -> Result<Vec<PeerId>> {
-        let mut members = self.consensus.peers().await.map_err(internal_error)?;
-        if self.consensus.can_remove() {
-            return Ok(members);
-        }
-
-        let connected = self.network.connected_peers();
-        for peer in self.placement.membership().live_members() {
-            if connected.contains(&peer) && !members.contains(&peer) {
-                members.push(peer);
-            }
-        }
-        Ok(members)
     }
 
     /// Logs that a member's garbage collection has failed, and returns its row of the response.
@@ -169,7 +146,7 @@ impl Repos {
     /// Sums the repository sizes of all members. Members that fail are skipped, and the call fails
     /// only if all of them do.
     pub(crate) async fn repo_stat(&self) -> Result<IpfsRepoStat> {
-        let members = self.members_to_ask().await?;
+        let members = self.members.whole_roster().await?.present;
         let requests = members
             .into_iter()
             .map(|peer| async move { (peer, self.stat_of(peer).await) });

@@ -11,7 +11,7 @@ use cluster_types::go::time::Time;
 use cluster_types::{
     Cid, Multiaddr, PeerId, PinInfoShort, TrackerStatus, parse_multiaddr, parse_peer_id,
 };
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, future, stream};
 use net::monitor::Monitor;
 use net::rpc;
 use net::rpc::{Call, Replies};
@@ -20,8 +20,10 @@ use state::consensus::Consensus;
 use tokio::time::Instant;
 
 use super::PING;
+use super::roster::Roster;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
+use crate::placement::Placement;
 
 /// Timeout for a request to a member that returns a single value. Go: `cluster.go` uses 15 s in
 /// three places.
@@ -119,6 +121,7 @@ pub(crate) struct MemberClient {
     consensus: Arc<dyn Consensus>,
     rpc: rpc::Client,
     monitor: Monitor,
+    placement: Placement,
 }
 
 impl MemberClient {
@@ -139,16 +142,53 @@ impl MemberClient {
             consensus: Arc::clone(&handles.consensus),
             rpc: handles.rpc.clone(),
             monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
         })
     }
 
-    /// Returns the members that requests fan out to, including this peer. A follower returns only
-    /// itself.
-    pub(crate) async fn visible_members(&self) -> Result<Vec<PeerId>> {
+    /// Returns the members that requests fan out to, and those that they leave out. A follower has
+    /// only itself.
+    pub(crate) async fn roster(&self) -> Result<Roster> {
         if self.config.follower_mode {
-            return Ok(vec![self.peer]);
+            return Ok(Roster::of(vec![self.peer]));
         }
-        self.consensus.peers().await.map_err(internal_error)
+        self.whole_roster().await
+    }
+
+    /// Like [`Self::roster`], for the requests that even a follower sends to the others.
+    pub(crate) async fn whole_roster(&self) -> Result<Roster> {
+        let listed = self.consensus.peers().await.map_err(internal_error)?;
+        // Raft lists its offline members too.
+        if self.consensus.can_remove() {
+            return Ok(Roster::of(listed));
+        }
+
+        let membership = self.placement.membership();
+        let is_running = |peer: &PeerId| {
+            *peer == self.peer || self.rpc.is_connected(peer) && !membership.is_missing(peer)
+        };
+        Ok(Roster::complete(listed, membership.members(), is_running))
+    }
+
+    /// Returns the names or IDs of the absent members.
+    pub(crate) async fn absent_names(&self) -> Result<Vec<String>> {
+        let membership = self.placement.membership();
+        let absent = self.roster().await?.absent;
+        Ok(absent
+            .iter()
+            .map(|peer| membership.label_of(peer))
+            .collect())
+    }
+
+    /// Returns whether one of `peers` is this peer, is connected, or responds to a call.
+    pub(crate) async fn reaches_any(&self, peers: &[PeerId]) -> bool {
+        let is_at_hand = |peer: &PeerId| *peer == self.peer || self.rpc.is_connected(peer);
+        if peers.iter().any(is_at_hand) {
+            return true;
+        }
+
+        let responses = future::join_all(peers.iter().map(|peer| self.id_of(*peer))).await;
+        responses.iter().any(Option::is_some)
     }
 
     /// Makes one call to a member. If `limit` is `None`, a trusted member has no timeout as long as

@@ -10,5 +10,6 @@ pub(super) mod members;
 pub(super) mod peers;
 pub(super) mod publisher;
 pub(super) mod removal;
+pub(super) mod roster;
 
 pub(super) use net::monitor::PING;

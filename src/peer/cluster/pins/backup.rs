@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::{Items, Result};
-use cluster_types::PeerId;
 use cluster_types::backup::{Encoder, Line};
 use cluster_types::go::time::Time;
+use cluster_types::{Omissions, PeerId};
 use futures::stream;
 use futures::stream::StreamExt as _;
 use state::consensus::Consensus;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 use crate::cluster::handles::Handles;
 use crate::cluster::writes::PinWriter;
@@ -35,6 +36,10 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Number of bytes of backup lines that are passed to the connection in one batch.
 const BATCH_BYTES: usize = 256 << 10;
+
+/// The members that have not confirmed a backup although a majority has, or else a sentence that
+/// says why it is unconfirmed.
+type Confirmation = Result<Vec<PeerId>, String>;
 
 /// Streams backups of the pinset.
 pub(crate) struct Backups {
@@ -80,10 +85,10 @@ impl Backups {
         }
 
         let mfs = self.placement.wait_for_mfs_pins().await;
-        let unconfirmed = match tokio::time::timeout(CONFIRM_TIMEOUT, self.confirm_current()).await
-        {
-            Ok(confirmed) => confirmed.and(mfs.map_err(|cause| cause.message)).err(),
-            Err(_elapsed) => Some(format!(
+        let confirmation = match timeout(CONFIRM_TIMEOUT, self.confirm_current()).await {
+            Ok(Ok(silent)) => mfs.map(|()| silent).map_err(|cause| cause.message),
+            Ok(Err(cause)) => Err(cause),
+            Err(_elapsed) => Err(format!(
                 "no confirmation from the cluster within {} s",
                 CONFIRM_TIMEOUT.as_secs()
             )),
@@ -93,7 +98,7 @@ impl Backups {
         // The backup thread ends when the receiver is dropped. If the thread panics, the client
         // sees a backup that lacks its final trailer line.
         drop(tokio::task::spawn_blocking(move || {
-            if let Err(cause) = self.send_backup(unconfirmed, &batches) {
+            if let Err(cause) = self.send_backup(confirmation, &batches) {
                 let _ = batches.blocking_send(vec![Err(cause)]);
             }
         }));
@@ -102,9 +107,8 @@ impl Backups {
             .boxed()
     }
 
-    /// Makes sure that this peer has every acknowledged write. All steps run even if one fails. The
-    /// error is a sentence for the header of the backup.
-    async fn confirm_current(&self) -> Result<(), String> {
+    /// Makes sure that this peer has every acknowledged write. All steps run even if one fails.
+    async fn confirm_current(&self) -> Confirmation {
         // A member in maintenance was stopped on purpose, after it had passed its changes on.
         let view = self.placement.view();
         let mut members = self.placement.membership().members();
@@ -118,11 +122,28 @@ impl Backups {
         caught_up.and(confirmed).map_err(|cause| cause.message)
     }
 
-    /// Copies the pinset and sends it as batches of lines. `unconfirmed` is the reason why the copy
-    /// may be outdated, if any. Performs blocking I/O.
+    /// Returns the note of a backup that some members have not confirmed.
+    fn note_about(&self, silent: &[PeerId]) -> String {
+        if silent.is_empty() {
+            return String::new();
+        }
+
+        let membership = self.placement.membership();
+        let names: Vec<String> = silent
+            .iter()
+            .map(|peer| membership.label_of(peer))
+            .collect();
+        format!(
+            "the pinset could not be compared with that of {}, so it lacks any change that was \
+             made there and has reached no other member",
+            Omissions::new(&names, false).offline_names()
+        )
+    }
+
+    /// Copies the pinset and sends it as batches of lines. Performs blocking I/O.
     fn send_backup(
         &self,
-        unconfirmed: Option<String>,
+        confirmation: Confirmation,
         batches: &mpsc::Sender<Vec<Result<Line>>>,
     ) -> Result<()> {
         let pinset = self.consensus.pinset();
@@ -132,11 +153,12 @@ impl Backups {
             .map_err(internal_error)?;
 
         let mut warnings = Vec::new();
-        if let Some(unconfirmed) = unconfirmed {
-            warnings.push(format!(
-                "the peer could not confirm that the backup has every acknowledged change: \
-                 {unconfirmed}"
-            ));
+        let mut note = String::new();
+        match confirmation {
+            Ok(silent) => note = self.note_about(&silent),
+            Err(cause) => warnings.push(format!(
+                "the peer could not confirm that the backup has every acknowledged change: {cause}"
+            )),
         }
         if snapshot.n_unreadable() > 0 {
             let named: Vec<String> = snapshot
@@ -152,7 +174,8 @@ impl Backups {
         }
 
         let (mut encoder, header) =
-            Encoder::begin(self.peer, created_at, warnings.join("; ")).map_err(internal_error)?;
+            Encoder::begin_with_note(self.peer, created_at, warnings.join("; "), note)
+                .map_err(internal_error)?;
 
         let mut batch = vec![Ok(header)];
         let mut n_bytes = 0;

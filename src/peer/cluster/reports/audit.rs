@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use cluster_api::{Error, Items};
+use cluster_api::{Error, Items, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -51,13 +51,7 @@ struct Audit {
 }
 
 impl Audit {
-    async fn begin(auditor: Arc<Auditor>) -> Self {
-        let missing = if auditor.config.follower_mode {
-            Vec::new()
-        } else {
-            auditor.placement.membership().missing_peers()
-        };
-
+    async fn begin(auditor: Arc<Auditor>) -> Result<Self> {
         let mut strays = HashMap::<PeerId, Vec<u64>>::new();
         let mut n_strays = 0;
         // Errors are ignored here, because a member that cannot list its pins also appears as
@@ -81,14 +75,18 @@ impl Audit {
             cids.sort_unstable();
         }
 
-        Self {
+        let doubts = auditor.doubts().await;
+        // This comes last, so that the list of statuses leaves out the same members.
+        let missing = auditor.silent_members().await?;
+
+        Ok(Self {
             now: auditor.placement.slowest_clock(),
-            doubts: auditor.doubts().await,
+            doubts,
             auditor,
             missing,
             strays,
             sharded: Mutex::default(),
-        }
+        })
     }
 
     /// Lists every pin with its statuses, of which `pinned` stands for stored content.
@@ -258,7 +256,7 @@ impl Auditor {
             return stream::iter([Err(cause)]).boxed();
         }
 
-        let rows = stream::once(Audit::begin(Arc::clone(self))).flat_map(|audit| {
+        let rows = stream::once(Audit::begin(Arc::clone(self))).map_ok(|audit| {
             let audit = Arc::new(audit);
             let pins = audit.pins();
             let last = Arc::clone(&audit);
@@ -272,8 +270,26 @@ impl Auditor {
             pins.try_filter_map(move |(pin, info)| future::ok(audit.row(pin, info)))
                 .chain(sharded.flatten())
         });
-        rows.try_filter(move |row| future::ready(includes_healthy || !row.is_sound()))
+        rows.try_flatten()
+            .try_filter(move |row| future::ready(includes_healthy || !row.is_sound()))
             .boxed()
+    }
+
+    /// Returns the members that are marked as offline, and those that are not asked for another
+    /// reason.
+    async fn silent_members(&self) -> Result<Vec<MissingPeer>> {
+        if self.config.follower_mode {
+            return Ok(Vec::new());
+        }
+
+        let membership = self.placement.membership();
+        let mut silent = membership.missing_peers();
+        for peer in self.members.roster().await?.absent {
+            if silent.iter().all(|known| known.id != peer) {
+                silent.push(membership.as_missing(peer));
+            }
+        }
+        Ok(silent)
     }
 
     /// Finds the members whose statuses are not enough for an audit.

@@ -23,6 +23,7 @@ use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::membership::PING;
 use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
+use crate::cluster::membership::roster::{ABSENT, Roster};
 use crate::cluster::pins::allocate::PinAllocator;
 use crate::cluster::pins::pinset_watch::PinsetWatch;
 use crate::cluster::pins::reader::PinReader;
@@ -171,7 +172,7 @@ impl Diagnostics {
         &self,
         cid: Cid,
     ) -> Result<Vec<(Fetching, Option<u64>)>> {
-        let responses: Vec<_> = stream::iter(self.members.visible_members().await?)
+        let responses: Vec<_> = stream::iter(self.members.roster().await?.present)
             .map(|peer| self.progress_of(peer, cid))
             .buffered(MAX_CONCURRENT_REQUESTS)
             .collect()
@@ -202,10 +203,15 @@ impl Diagnostics {
     /// longer a member.
     pub(crate) async fn why(&self, cid: Cid) -> Result<Why> {
         let pin = self.reader.get_local(&cid)?;
-        let members = self.members.visible_members().await?;
+        let roster = self.members.roster().await?;
+        let members = roster.present;
         let mut queried = members.clone();
         if let Some(pin) = &pin {
-            let allocated = self.allocated_besides_members(pin);
+            let allocated = if pin.is_pin_everywhere() && pin.pin_type != PinType::Meta {
+                roster.absent
+            } else {
+                pin.allocations.clone().unwrap_or_default()
+            };
             queried.extend(allocated.into_iter().filter(|peer| !members.contains(peer)));
         }
         let mut responses = self.collect_reports(queried, &cid).await;
@@ -247,17 +253,6 @@ impl Diagnostics {
             Some(wait) if row.error.is_empty() => row.error = wait,
             Some(wait) => row.error = format!("{}; {wait}", row.error),
             None => {}
-        }
-    }
-
-    /// Returns the peers that a pin is allocated to and that may be missing from the list of
-    /// members: its allocations, or the offline members if it is pinned everywhere.
-    fn allocated_besides_members(&self, pin: &Pin) -> Vec<PeerId> {
-        if pin.is_pin_everywhere() && pin.pin_type != PinType::Meta && !self.is_follower {
-            let offline = self.placement.membership().missing_peers();
-            offline.iter().map(|member| member.id).collect()
-        } else {
-            pin.allocations.clone().unwrap_or_default()
         }
     }
 
@@ -304,7 +299,7 @@ impl Diagnostics {
         let counts = self.tracker.counts();
         Ok(Summary {
             consensus: self.consensus.kind().to_owned(),
-            members: self.members.visible_members().await?.len() as u64,
+            members: self.members.roster().await?.present.len() as u64,
             pins: self.consensus.pinset().len().map_err(internal_error)?,
             queued: counts.queued,
             pinning: counts.pinning,
@@ -317,30 +312,44 @@ impl Diagnostics {
     pub(crate) fn activity(self: &Arc<Self>, of: String) -> Items<Activity> {
         let this = Arc::clone(self);
         let responses = async move {
-            let members = match this.select_members(&of).await {
-                Ok(members) => members,
+            let Roster { present, absent } = match this.select_members(&of).await {
+                Ok(roster) => roster,
                 Err(cause) => return stream::iter([Err(cause)]).boxed(),
             };
+
+            let membership = this.placement.membership();
+            let absent_rows: Vec<_> = absent
+                .into_iter()
+                .map(|peer| {
+                    Ok(Activity::silent(
+                        peer,
+                        membership.name_of(&peer),
+                        ABSENT.to_owned(),
+                    ))
+                })
+                .collect();
 
             let request = move |peer| {
                 let this = Arc::clone(&this);
                 async move { Ok(this.activity_of(peer).await) }
             };
-            stream::iter(members)
+            stream::iter(present)
                 .map(request)
                 .buffered(MAX_CONCURRENT_REQUESTS)
+                .chain(stream::iter(absent_rows))
                 .boxed()
         };
 
         stream::once(responses).flatten().boxed()
     }
 
-    async fn select_members(&self, name: &str) -> Result<Vec<PeerId>> {
+    async fn select_members(&self, name: &str) -> Result<Roster> {
         if name.is_empty() {
-            self.members.visible_members().await
-        } else {
-            Ok(vec![self.placement.membership().member_named(name).await?])
+            return self.members.roster().await;
         }
+
+        let named = self.placement.membership().member_named(name).await?;
+        Ok(Roster::of(vec![named]))
     }
 
     async fn activity_of(&self, peer: PeerId) -> Activity {

@@ -36,6 +36,7 @@ use super::protection_gaps::ProtectionGaps;
 use super::running::RunningUploads;
 use crate::cluster::files::Records;
 use crate::cluster::handles::Handles;
+use crate::cluster::membership::members::MemberClient;
 use crate::cluster::names::draft::Draft;
 use crate::cluster::pins::allocate::{PinAllocator, SentBytes};
 use crate::cluster::pins::parts;
@@ -61,6 +62,7 @@ pub(crate) struct Uploads {
     placement: Placement,
     memory: Memory,
     tasks: Tasks,
+    members: Arc<MemberClient>,
     allocator: Arc<PinAllocator>,
     writer: Arc<PinWriter>,
     connect_daemons: Arc<Notify>,
@@ -72,6 +74,7 @@ pub(crate) struct Uploads {
 impl Uploads {
     pub(crate) fn new(
         handles: &Handles,
+        members: &Arc<MemberClient>,
         allocator: &Arc<PinAllocator>,
         writer: &Arc<PinWriter>,
         block_sender: &Arc<BlockSender>,
@@ -86,6 +89,7 @@ impl Uploads {
             placement: handles.placement.clone(),
             memory: handles.memory.clone(),
             tasks: handles.tasks.clone(),
+            members: Arc::clone(members),
             allocator: Arc::clone(allocator),
             writer: Arc::clone(writer),
             connect_daemons: Arc::clone(&handles.connect_daemons),
@@ -128,6 +132,7 @@ impl Uploads {
             parts: Mutex::default(),
             files: Mutex::default(),
             restored: None,
+            stored_by: Mutex::default(),
             has_all_content: false,
         }
     }
@@ -356,6 +361,8 @@ struct UploadHost {
     files: Mutex<HashMap<Cid, FileInfo>>,
     /// The archived pin that is written for the root, if the upload restores one.
     restored: Option<Pin>,
+    /// The peers that have stored the latest blocks. The lock is never held across an await.
+    stored_by: Mutex<Vec<PeerId>>,
     /// Whether every block is made from bytes that the client has sent.
     has_all_content: bool,
 }
@@ -402,24 +409,6 @@ impl UploadHost {
             Some(draft) => Box::pin(draft.write(request)).await?,
             None => self.uploads.writer.apply(request).await?,
         })
-    }
-
-    /// Writes an archived pin, with the allocations of the `uploaded` root.
-    async fn write_restored(&self, restored: &Pin, uploaded: Pin) -> Result<Pin, Error> {
-        let cid = uploaded.cid;
-        if cid != restored.cid {
-            let text = format!(
-                "the CAR file has the root {cid} instead of {}",
-                restored.cid
-            );
-            return Err(api::Error::bad_request(text).into());
-        }
-
-        let change = Change::Restore(Box::new(Pin {
-            allocations: uploaded.allocations,
-            ..restored.clone()
-        }));
-        Ok(self.uploads.writer.apply(self.request(cid, change)).await?)
     }
 
     /// Has the replicas checked if the content is pinned already, because Kubo has then ignored the
@@ -578,6 +567,7 @@ impl Host for UploadHost {
         let uploads = &self.uploads;
         let sender = &uploads.block_sender;
         let delivery = sender.stream_blocks(destinations, hold, blocks).await?;
+        self.stored_by.lock().clone_from(&delivery.stored_by);
 
         let (here, others): (Vec<PeerId>, Vec<PeerId>) = delivery
             .stored_by

@@ -102,7 +102,11 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
         (Change::KeepPart(pin), existing) => Ok(part::keep(pin, existing)),
         (Change::Restore(pin), None) => Ok(restore_pin(pin, request.source, facts.now)),
         (Change::Restore(pin), Some(existing)) => {
-            Ok(restore_claims(existing, pin, request.source, facts))
+            let (restored, action) = restore_claims(existing, pin, request.source, facts);
+            if request.needs_new_peers && has_replicas(&restored) {
+                return Ok(relocate(restored, existing, pin));
+            }
+            Ok((restored, action))
         }
         (_, None) => Err(Error::not_found()),
         (Change::Edit(_), Some(existing)) if is_part(existing) => Err(Error::internal(format!(
@@ -243,6 +247,17 @@ fn restore_claims(
         return renew(existing, claims, &parties, facts);
     }
     with_claims(existing.clone(), claims, facts)
+}
+
+/// Allocates a restored pin to the peers of the `uploaded` one. Its present peers stay until the
+/// release rule lets them go.
+fn relocate(mut pin: Pin, existing: &Pin, uploaded: &Pin) -> (Pin, Action) {
+    if is_shared(existing, &pin.claims()) {
+        return (pin, Action::AllocateClaims { is_required: false });
+    }
+
+    pin.allocations.clone_from(&uploaded.allocations);
+    (pin, Action::Write)
 }
 
 /// Returns the claims that an existing pin has after a change that affects nothing but its claims.

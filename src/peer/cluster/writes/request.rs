@@ -20,6 +20,8 @@ pub(crate) struct Request {
     pub(crate) may_remove: bool,
     /// Whether the client has sent every block of the content itself.
     pub(crate) has_all_content: bool,
+    /// Whether a restore moves the existing pin to the peers that have received its content.
+    pub(crate) needs_new_peers: bool,
     /// The file names of a guest's upload, which her claim keeps.
     pub(crate) file_names: Vec<String>,
     /// The guard of content that the caller has already protected.
@@ -114,6 +116,7 @@ impl Request {
             is_forwarded: false,
             may_remove: false,
             has_all_content: false,
+            needs_new_peers: false,
             file_names: Vec::new(),
             protection: None,
         }

@@ -482,6 +482,16 @@ impl PinWriter {
                 (wanted, Party::sharded_root(wanted.options.factors()))
             }
             Change::ClaimPart(wanted, _) => (wanted, Party::users()),
+            Change::Restore(uploaded) if request.needs_new_peers => {
+                let peers = uploaded.allocations.clone().unwrap_or_default();
+                let mut claims = pin.claims();
+                claims.retain(|claim| claim.max_replicas() > 0 && !claim.party.is_handover());
+                return Ok(claims.into_iter().next().map(|lead| Wish {
+                    named: peers.clone(),
+                    uploaded_to: Some(peers),
+                    ..Wish::new(lead.party, is_required)
+                }));
+            }
             Change::EditPart { required, .. } if is_required => {
                 return Ok(required.clone().map(|party| Wish::new(party, is_required)));
             }

@@ -11,6 +11,7 @@ use cluster_types::{Cid, MAX_COUNTED_PINS, PeerId, Purpose, Threshold, parse_pee
 use futures::TryStreamExt as _;
 
 use crate::cli::ctl::lookup::peer_names::{PeerResolver, Unresolved};
+use crate::cli::ctl::omissions;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::placement::{maintenance, moves};
 use crate::cli::ctl::request::Request;
@@ -37,13 +38,21 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 
     // Ignore errors when fetching the lists of missing and drained peers, because a Go peer does
     // not have those endpoints.
-    for missing in request.client.missing_peers().await.unwrap_or_default() {
+    let offline = request.client.missing_peers().await.unwrap_or_default();
+    for missing in &offline {
         let since = missing.missing_since.to_string();
         output.note(&format!(
             "{} | {} | missing since {since}",
             missing.id, missing.peername
         ));
     }
+
+    // A peer that has just started has not marked anybody as offline yet.
+    let omitted = request.client.omissions();
+    if omitted.n_offline > offline.len() {
+        omissions::warn_of_offline_members(&omitted, output);
+    }
+
     for drain in request.client.drains().await.unwrap_or_default() {
         output.note(&moves::line(&drain));
     }

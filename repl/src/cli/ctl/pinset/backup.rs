@@ -6,6 +6,7 @@ use std::path::Path;
 use cluster_types::backup::{Verifier, may_hold_pins};
 use cluster_types::file::AtomicFile;
 use cluster_types::go::system::error_text;
+use cluster_types::text::one_line;
 use futures::StreamExt as _;
 
 use crate::cli::ctl::output::{Failure, Output};
@@ -103,11 +104,10 @@ pub(crate) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
     }
     file.commit().map_err(unwritable)?;
 
-    if !summary.warning.is_empty() {
-        output.note(&format!(
-            "Warning: {}",
-            cluster_types::text::one_line(&summary.warning)
-        ));
+    for warning in [&summary.warning, &summary.note] {
+        if !warning.is_empty() {
+            output.note(&format!("Warning: {}", one_line(warning)));
+        }
     }
     output.note(NO_CONTENT);
     let pins = if summary.n_pins == 1 { "pin" } else { "pins" };

@@ -107,7 +107,8 @@ pub(crate) async fn list_stored(
     };
 
     output.stream(labels::pins(&request.client, &query)).await?;
-    if !output.has_items() && !output.is_shell() {
+    let is_empty = !output.has_items() && !request.client.omissions().lacks_pinset;
+    if is_empty && !output.is_shell() {
         output.note("Nothing is stored yet. \"add -r PATH\" stores a file or a directory.");
     }
     Ok(())

@@ -1,8 +1,9 @@
 //! The problems of pins that lack replicas.
 
+use cluster_types::text::enumerate_first;
 use cluster_types::{HealthProblem, PeerId, ProblemKind, Replica, Severity};
 
-use super::words::{MAX_NAMED, counted, enumerate_first, problem, why_command};
+use super::words::{MAX_NAMED, counted, problem, why_command};
 use crate::cluster::health::facts::Facts;
 use crate::cluster::health::replicas::{Affected, Holder, Replicas};
 

@@ -1,5 +1,6 @@
 //! Builds problems and the parts of their sentences.
 
+use cluster_types::text::enumerate_first;
 use cluster_types::{Cid, HealthProblem, ProblemKind, Severity};
 
 /// Maximum number of peers that one sentence names.
@@ -54,13 +55,4 @@ pub(super) fn counted(n: u64, singular: &str, plural: &str) -> String {
 /// Joins the first few of `items` with commas, and says how many are left out.
 pub(super) fn enumerate(items: &[String]) -> String {
     enumerate_first(&items[..items.len().min(MAX_NAMED)], items.len())
-}
-
-/// Joins `named` with commas, and says how many of `n_items` are left out.
-pub(super) fn enumerate_first(named: &[String], n_items: usize) -> String {
-    let text = named.join(", ");
-    match n_items - named.len() {
-        0 => text,
-        n_more => format!("{text} and {n_more} more"),
-    }
 }

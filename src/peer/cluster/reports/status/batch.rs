@@ -60,7 +60,9 @@ impl StatusQueries {
             return Prefetched::new();
         }
 
-        let members = self.members.visible_members().await.unwrap_or_default();
+        let Ok(roster) = self.members.roster().await else {
+            return Prefetched::new();
+        };
         let mut asked = BTreeMap::<PeerId, Vec<Cid>>::new();
         for cid in cids.iter().take(MAX_ASKED) {
             let Ok(Some(pin)) = self.reader.get_local(cid) else {
@@ -72,7 +74,7 @@ impl StatusQueries {
 
             let allocated = pin.allocations.as_deref().unwrap_or_default();
             let holders = if pin.is_pin_everywhere() {
-                &members
+                &roster.present
             } else {
                 allocated
             };

@@ -158,8 +158,8 @@ impl Listing {
         let own = queries.peer;
         let mut members = vec![own];
         if !local {
-            let visible = queries.members.visible_members().await?;
-            members.extend(visible.into_iter().filter(|peer| *peer != own));
+            let present = queries.members.roster().await?.present;
+            members.extend(present.into_iter().filter(|peer| *peer != own));
         }
 
         let range = queries.first_range(subject, members.len());

@@ -150,7 +150,7 @@ impl StatusQueries {
         own: impl Future<Output = Result<PinInfo>>,
         prefetched: &Prefetched,
     ) -> Result<GlobalPinInfo> {
-        let members = self.members.visible_members().await?;
+        let members = self.members.roster().await?.present;
         let is_everywhere = pin.is_pin_everywhere() || self.config.follower_mode;
         let queried = if is_everywhere {
             members.clone()
@@ -320,7 +320,7 @@ impl StatusQueries {
         };
 
         let mut global = GlobalPinInfo::default();
-        for peer in self.members.visible_members().await? {
+        for peer in self.members.roster().await?.present {
             let row = self.placeholder_row(&pin, &peer, TrackerStatus::UNPINNED, String::new());
             global.add(PinInfo {
                 origins: None,
@@ -407,7 +407,7 @@ impl StatusQueries {
     pub(crate) fn differing(self: &Arc<Self>, other: PeerId) -> Items<GlobalPinInfo> {
         let this = Arc::clone(self);
         let infos = async move {
-            if !this.members.visible_members().await?.contains(&other) {
+            if !this.members.roster().await?.present.contains(&other) {
                 return Err(Error::bad_request(format!(
                     "{other} is not a member of the cluster"
                 )));

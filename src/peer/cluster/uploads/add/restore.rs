@@ -6,11 +6,14 @@ use std::sync::Arc;
 use cluster_api::{Error, Result, Upload};
 use cluster_types::go::time::Time;
 use cluster_types::{
-    AddParams, Claim, Format, ImportOptions, Party, PartyKind, Pin, PinOptions, PinType,
+    AddParams, Cid, Claim, Format, ImportOptions, Party, PartyKind, PeerId, Pin, PinOptions,
+    PinType,
 };
 use futures::{TryStreamExt as _, future};
+use ipld::adder;
 
-use super::{Client, Uploads};
+use super::{Client, UploadHost, Uploads};
+use crate::cluster::writes::{Change, Request};
 
 impl Uploads {
     /// Restores an archived pin, with a CAR file of its content if there is one. Returns the pin of
@@ -26,7 +29,7 @@ impl Uploads {
 
         let existing = self.writer.reader.get_fresh(&pin.cid).await?;
         let cid = pin.cid;
-        let options = placement_of(existing.as_ref().unwrap_or(&pin));
+        let mut options = placement_of(existing.as_ref().unwrap_or(&pin));
         let mut host = self.host(client);
         host.restored = Some(pin.clone());
 
@@ -37,6 +40,9 @@ impl Uploads {
             return Ok(host.write_pin(pin, Vec::new()).await?);
         };
 
+        if options.replication_factor_min > 0 {
+            options.user_allocations = Some(self.reachable_peers(&options).await?);
+        }
         let params = AddParams {
             options,
             format: Format::Car,
@@ -48,6 +54,64 @@ impl Uploads {
 
         let written = self.writer.reader.get_submitted(&cid).await?;
         written.ok_or_else(|| Error::internal(format!("{cid} was removed while it was restored")))
+    }
+
+    /// Chooses peers of which at least one can be reached. The allocator alone would insist on a
+    /// dead peer until its metrics have expired.
+    async fn reachable_peers(&self, options: &PinOptions) -> Result<Vec<PeerId>> {
+        let mut unreachable = Vec::new();
+        loop {
+            let peers = self
+                .allocator
+                .allocate_blocks(options, &unreachable)
+                .await?;
+            if peers.is_empty() || self.members.reaches_any(&peers).await {
+                return Ok(peers);
+            }
+            unreachable.extend(peers);
+        }
+    }
+}
+
+impl UploadHost {
+    /// Writes an archived pin, with the allocations of the `uploaded` root.
+    pub(super) async fn write_restored(
+        &self,
+        restored: &Pin,
+        uploaded: Pin,
+    ) -> Result<Pin, adder::Error> {
+        let cid = uploaded.cid;
+        if cid != restored.cid {
+            let text = format!(
+                "the CAR file has the root {cid} instead of {}",
+                restored.cid
+            );
+            return Err(Error::bad_request(text).into());
+        }
+
+        let change = Change::Restore(Box::new(Pin {
+            allocations: uploaded.allocations,
+            ..restored.clone()
+        }));
+        let request = Request {
+            needs_new_peers: self.needs_new_peers(&cid).await?,
+            ..self.request(cid, change)
+        };
+        Ok(self.uploads.writer.apply(request).await?)
+    }
+
+    /// Returns whether the pinset has a pin that is without a replica, and none of whose peers has
+    /// received the content. If it kept those peers, the content would be garbage.
+    async fn needs_new_peers(&self, cid: &Cid) -> Result<bool> {
+        let writer = &self.uploads.writer;
+        let Some(existing) = writer.reader.get_local(cid)? else {
+            return Ok(false);
+        };
+
+        let stored_by = self.stored_by.lock().clone();
+        let is_misplaced =
+            !stored_by.is_empty() && stored_by.iter().all(|peer| existing.is_remote(peer));
+        Ok(is_misplaced && !writer.replicas.is_stored(&existing).await)
     }
 }
 
@@ -115,8 +179,6 @@ fn revive(pin: &mut Pin, now: Time) {
 
 #[cfg(test)]
 mod tests {
-    use cluster_types::Cid;
-
     use super::*;
 
     #[test]

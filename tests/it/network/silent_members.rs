@@ -1,0 +1,161 @@
+//! Tests what ctl says and does while a member is silent. The simulated cluster checks the reports
+//! at every stage of the failure detection, in `scenarios/silence.rs`.
+
+use serde_json::Value;
+use test_support::{Members, Peer, eventually};
+
+use crate::node::cluster::{add, call_node};
+use crate::programs::ctl::ctl;
+use crate::storage::archive::{Target, start_cluster, wait_until_pinned};
+
+/// Runs ctl, and returns its exit code and all of its output.
+fn run(peer: &Peer, line: &str) -> (i32, String) {
+    let words: Vec<&str> = line.split(' ').collect();
+    let (code, stdout, stderr) = ctl(peer, &words);
+    (code.unwrap(), stdout + &stderr)
+}
+
+async fn wait_until_marked_offline(peer: &Peer) {
+    let is_marked = async || {
+        let listed = peer.rest("GET", "/peers").await.documents();
+        let offline = peer.rest("GET", "/peers/missing").await.text();
+        listed.len() == 2 && offline.contains("peer2")
+    };
+    eventually("peer2 is offline", is_marked).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_name_the_offline_member_that_they_leave_out() {
+    let mut members = start_cluster().await;
+    let target = Target::directory();
+    add(&members.peers[0], "name=kept", b"kept").await;
+    wait_until_pinned(&members).await;
+    members.peers[2].kill();
+    let peer = &members.peers[0];
+    wait_until_marked_offline(peer).await;
+
+    let backup = format!("backup {}", peer.path("backup.json").display());
+    for (line, expected_code) in [
+        ("status", 0),
+        ("status --filter error", 0),
+        ("recover", 0),
+        ("ipfs gc", 0),
+        ("activity", 0),
+        (&backup, 0),
+        ("orphans ls", 2),
+        ("orphans rm", 2),
+        ("audit", 4),
+    ] {
+        let (code, text) = run(peer, line);
+        assert_eq!(code, expected_code, "{line}: {text}");
+        assert!(text.contains("peer2"), "{line}: {text}");
+    }
+
+    let created = target.run(peer, "create");
+    let warnings = String::from_utf8_lossy(&created.stderr);
+    assert!(
+        created.status.success() && warnings.contains("peer2"),
+        "{created:?}"
+    );
+
+    for line in ["status --local", "recover --local", "pin ls", "ls"] {
+        let (code, text) = run(peer, line);
+        assert!(code == 0 && !text.contains("Warning"), "{line}: {text}");
+    }
+
+    // Only a client that asks gets a header that the Go implementation lacks.
+    for (preference, expected) in [("other", None), ("omissions", Some("offline=1&peer=peer2"))] {
+        let request = peer.client("rest").get("http://peer/pins");
+        let response = request.header("Prefer", preference).send().await.unwrap();
+        let header = response.headers().get("x-cluster-omissions");
+        assert_eq!(header.map(|value| value.to_str().unwrap()), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_of_a_cleaned_peer_do_not_pass_for_an_empty_pinset() {
+    let mut members = start_cluster().await;
+    add(&members.peers[0], "name=kept", b"kept").await;
+    for peer in &mut members.peers {
+        peer.stop().await;
+    }
+    let peer = &mut members.peers[0];
+    let cleaned = peer.service(&["state", "cleanup", "--force"]);
+    assert!(cleaned.status.success(), "{cleaned:?}");
+    peer.start().await;
+
+    for (line, expected_code) in [
+        ("pin ls", 0),
+        ("status", 0),
+        ("ls", 2),
+        ("names ls", 2),
+        ("health capacity", 2),
+        ("shell -c pins", 1),
+    ] {
+        let (code, text) = run(peer, line);
+        assert_eq!(code, expected_code, "{line}: {text}");
+        assert!(
+            text.contains("has not received the pinset"),
+            "{line}: {text}"
+        );
+        assert!(!text.contains("Nothing is stored"), "{line}: {text}");
+    }
+
+    assert_eq!(run(peer, "health assume-synced").0, 0);
+    let (code, text) = run(peer, "ls");
+    assert!(code == 0 && text.contains("Nothing is stored"), "{text}");
+}
+
+/// Returns whether the node of a surviving member has a block.
+async fn survives(members: &Members, cid: &str) -> bool {
+    let command = format!("block/get?offline=true&arg={cid}");
+    call_node(members, 0, &command).await.0 == 200 || call_node(members, 1, &command).await.0 == 200
+}
+
+/// Adds a claim of a new token to a pin.
+async fn share(peer: &Peer, cid: &str) {
+    let (code, created, errors) = ctl(
+        peer,
+        &["--enc=json", "token", "create", "--scope=add", "ci"],
+    );
+    assert_eq!(code, Some(0), "{errors}");
+    let created: Value = serde_json::from_str(&created).unwrap();
+
+    let request = peer
+        .client("rest")
+        .post(format!("http://peer/pins/{cid}?replication=1"));
+    let request = request.bearer_auth(created["token"].as_str().unwrap());
+    assert_eq!(request.send().await.unwrap().status(), 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_stores_the_pins_of_a_peer_that_has_just_died() {
+    let mut members = start_cluster().await;
+    let target = Target::directory();
+    let on_last = format!("replication=1&user-allocations={}", members.ids[2]);
+    let listed = add(&members.peers[0], &on_last, b"listed").await;
+    let removed = add(&members.peers[0], &on_last, b"removed").await;
+    let shared = add(&members.peers[0], &on_last, b"shared").await;
+    share(&members.peers[0], &shared).await;
+    wait_until_pinned(&members).await;
+    target.summary(&members.peers[0], "create");
+    assert_eq!(run(&members.peers[0], &format!("pin rm {removed}")).0, 0);
+
+    members.peers[2].kill();
+    let restored = target.summary(&members.peers[0], "restore");
+
+    assert_eq!(restored["restored_pins"], 3);
+    for cid in [&listed, &removed, &shared] {
+        let is_pinned = async || {
+            let status = members.peers[0].rest("GET", &format!("/pins/{cid}")).await;
+            status.text().contains(r#""status":"pinned""#)
+        };
+        eventually("a survivor pins it", is_pinned).await.unwrap();
+    }
+    for peer in &members.peers[..2] {
+        assert_eq!(run(peer, "ipfs gc --local").0, 0);
+    }
+    for cid in [&listed, &removed, &shared] {
+        assert!(survives(&members, cid).await, "{cid}");
+    }
+}

@@ -1,0 +1,181 @@
+//! No report takes the silence of a member for "nothing".
+//!
+//! One member falls silent in each possible way. Every report is then requested at each stage of
+//! the failure detection, and must name that member or fail.
+
+use std::time::Duration;
+
+use cluster_compat::api::{ClusterApi as _, Items};
+use cluster_compat::types::{GlobalPinInfo, HealthState, PinOptions, TrackerStatus};
+use futures::{StreamExt as _, TryStreamExt as _};
+use tokio::time::sleep;
+
+use crate::harness::{Content, Sim, mins, on, secs, simulate};
+
+/// The machine that is asked, and the one that is silent.
+const ASKED: usize = 0;
+const SILENT: usize = 2;
+
+/// How long the member has been silent when a report is requested. Its ping expires, and then it is
+/// marked as offline, between the second and the last of these.
+const SILENT_SECONDS: [u64; 6] = [0, 12, 20, 27, 33, 70];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Silence {
+    Crash,
+    Partition,
+    /// The member has crashed, and the asked peer has restarted since.
+    NeverHeard,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Report {
+    Audit,
+    Orphans,
+    OrphanRemoval,
+    Activity,
+    Why,
+    Peers,
+    FailedPins,
+    Recover,
+    Collection,
+    Backup,
+    NeverStored,
+}
+
+const REPORTS: [Report; 11] = [
+    Report::Audit,
+    Report::Orphans,
+    Report::OrphanRemoval,
+    Report::Activity,
+    Report::Why,
+    Report::Peers,
+    Report::FailedPins,
+    Report::Recover,
+    Report::Collection,
+    Report::Backup,
+    Report::NeverStored,
+];
+
+/// Returns whether a list fails, or has a row that matches.
+async fn fails_or_has<T>(list: Items<T>, matches: impl Fn(&T) -> bool) -> bool {
+    let rows: Result<Vec<T>, _> = list.try_collect().await;
+    rows.map_or(true, |rows| rows.iter().any(matches))
+}
+
+/// Returns whether a report shows that the silent member has not contributed to it.
+async fn shows_a_gap(sim: &Sim, report: Report, everywhere: &Content) -> bool {
+    let peer = sim.peer(ASKED);
+    let silent = sim.ids[SILENT];
+    let name = format!("n{SILENT}");
+    let has_row = |info: &GlobalPinInfo| info.peer_map.contains_key(&silent.to_string());
+
+    // The responses that have Go's format come with the names of the members that they omit.
+    let is_omitted = peer.omitted_members().await.unwrap().contains(&name);
+
+    match report {
+        Report::Audit => {
+            fails_or_has(peer.audit(false), |row| {
+                row.cid == everywhere.cid && row.missing > 0
+            })
+            .await
+        }
+        Report::Orphans => fails_or_has(peer.orphans(false), |row| row.peer == silent).await,
+        Report::OrphanRemoval => {
+            fails_or_has(peer.remove_orphans(None, false), |row| row.peer == silent).await
+        }
+        Report::Activity => {
+            fails_or_has(peer.activity(String::new()), |row| row.peer == silent).await
+        }
+        Report::Why => {
+            let why = peer.why(everywhere.cid).await.unwrap();
+            why.peers.iter().any(|row| row.peer == silent)
+        }
+        Report::Peers => is_omitted || fails_or_has(peer.peers(), |id| id.id == Some(silent)).await,
+        Report::FailedPins => {
+            is_omitted || fails_or_has(peer.status_all(TrackerStatus::ERROR, false), has_row).await
+        }
+        Report::Recover => is_omitted || fails_or_has(peer.recover_all(false), has_row).await,
+        Report::Collection => {
+            let collected = peer.repo_gc(false).await.unwrap();
+            is_omitted || collected.peer_map.contains_key(&silent.to_string())
+        }
+        Report::Backup => {
+            let header = peer.backup().next().await.unwrap().unwrap();
+            let header: serde_json::Value = serde_json::from_slice(header.as_bytes()).unwrap();
+            let note = header["note"].as_str().unwrap_or_default();
+            header["warning"] != "" || note.contains(&name)
+        }
+        Report::NeverStored => never_stored(sim).await == 0,
+    }
+}
+
+async fn never_stored(sim: &Sim) -> usize {
+    let archives = sim.peer(ASKED).archive().unwrap();
+    archives.state().await.unwrap().never_stored.len()
+}
+
+/// Starts a cluster with one pin for every peer, and one whose content no allocated peer has.
+async fn start() -> (Sim, Content) {
+    let sim = Sim::started_without_repair(3).await;
+    let mut everywhere = sim.store(ASKED, 0..1, PinOptions::default()).await;
+    sim.pin(ASKED, &Content::new(1), on(&[1])).await.unwrap();
+    sleep(secs(10)).await;
+
+    // This also fills the cache of the members' reports.
+    assert_eq!(never_stored(&sim).await, 1);
+    (sim, everywhere.remove(0))
+}
+
+async fn silence_for(sim: &mut Sim, silence: Silence, duration: Duration) {
+    match silence {
+        Silence::Crash => sim.crash(SILENT).await,
+        Silence::Partition => sim.partition(&[SILENT]),
+        Silence::NeverHeard => {
+            sim.crash(SILENT).await;
+            sim.kill_peer(ASKED).await;
+            sim.start(ASKED);
+        }
+    }
+    sleep(duration).await;
+}
+
+#[test]
+fn every_report_names_a_silent_member_or_fails() {
+    let mut untruthful = Vec::new();
+    for silence in [Silence::Crash, Silence::Partition, Silence::NeverHeard] {
+        for seconds in SILENT_SECONDS {
+            untruthful.extend(simulate(seconds, async {
+                let (mut sim, everywhere) = start().await;
+                silence_for(&mut sim, silence, secs(seconds)).await;
+
+                // The reports run at once, because each may wait for the silent member.
+                let checks = REPORTS.map(async |report| {
+                    let shows_a_gap = shows_a_gap(&sim, report, &everywhere).await;
+                    (!shows_a_gap).then(|| format!("{report:?}, {seconds} s after {silence:?}"))
+                });
+                let findings = futures::future::join_all(checks).await;
+                findings.into_iter().flatten()
+            }));
+        }
+    }
+
+    assert!(untruthful.is_empty(), "{untruthful:#?}");
+}
+
+#[test]
+fn reports_are_complete_again_once_the_member_has_returned() {
+    simulate(0, async {
+        let (mut sim, everywhere) = start().await;
+        silence_for(&mut sim, Silence::Crash, mins(2)).await;
+        sim.start_all(&[SILENT]).await;
+        sim.ipfs.put(SILENT, &Content::new(1));
+        sim.until_health(ASKED, HealthState::Healthy, mins(20))
+            .await;
+
+        assert_eq!(sim.peer(ASKED).omitted_members().await.unwrap(), [""; 0]);
+        for report in [Report::Audit, Report::Orphans, Report::Backup] {
+            assert!(!shows_a_gap(&sim, report, &everywhere).await, "{report:?}");
+        }
+    });
+}
