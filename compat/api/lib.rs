@@ -22,6 +22,8 @@ pub mod held_lines;
 #[doc(hidden)]
 pub mod listing;
 mod names;
+#[doc(hidden)]
+pub mod omissions;
 pub mod rpc;
 pub mod server;
 mod session;
@@ -45,9 +47,9 @@ use cluster_types::{
     ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, Fetching,
     GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat,
     ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, Party,
-    PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, Purpose, RaftHealth,
-    RemovedPin, ReplicaCount, RestoredPin, Revocation, Shortlist, Summary, Token, TokenRequest,
-    TrackerStatus, Version, Why,
+    PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, PinsetState, Purpose,
+    RaftHealth, RemovedPin, ReplicaCount, RestoredPin, Revocation, Shortlist, Summary, Token,
+    TokenRequest, TrackerStatus, Version, Why,
 };
 use futures::future::{self, BoxFuture};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
@@ -428,13 +430,13 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Returns the names or IDs of the members that [`Self::peers`], [`Self::status_all`],
     /// [`Self::recover_all`] and [`Self::repo_gc`] leave out at present, as the Go implementation
     /// does. They are offline, or not connected since this peer started.
-    async fn omitted_members(&self) -> Result<Vec<String>> {
-        Ok(Vec::new())
+    async fn omitted_members(&self) -> Vec<String> {
+        Vec::new()
     }
 
-    /// Returns whether this peer has not received the pinset, so that any list may lack pins.
-    fn lacks_pinset(&self) -> bool {
-        false
+    /// Returns how far this peer's copy of the pinset can be relied on.
+    async fn pinset_state(&self) -> PinsetState {
+        PinsetState::Known
     }
 
     /// Returns key figures about this peer and its cluster.

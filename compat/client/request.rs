@@ -10,7 +10,7 @@ use cluster_http::client::{Link, Reply};
 use cluster_http::log::CONSOLE_HEADER;
 use cluster_http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
 use cluster_http::respond::{X_FILTERED, X_NEXT_CURSOR};
-use cluster_types::headers::{OMISSIONS, PREFERS_OMISSIONS};
+use cluster_types::headers::PREFERS_OMISSIONS;
 use cluster_types::{Omissions, Page};
 use futures::stream::{self, Stream, StreamExt};
 use http::header::{
@@ -302,10 +302,9 @@ impl RestClient {
         if headers.contains_key(cluster_api::UNTRUSTED_HEADER) {
             self.has_untrusted_writes.store(true, Ordering::Relaxed);
         }
-        if let Some(value) = headers.get(OMISSIONS) {
-            let omitted = Omissions::from_header(&String::from_utf8_lossy(value.as_bytes()));
-            self.omissions.lock().merge(omitted);
-        }
+        self.omissions
+            .lock()
+            .merge(Omissions::from_headers(headers));
     }
 
     /// Sends a request to each endpoint in turn until one responds.

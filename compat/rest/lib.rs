@@ -22,7 +22,6 @@ mod file_info;
 mod health;
 mod moves;
 mod names;
-mod omissions;
 pub mod openapi;
 mod peers;
 mod pins;
@@ -38,6 +37,7 @@ use std::sync::Arc;
 use cluster_api::ClusterApi;
 use cluster_api::access::{Caller, Permission};
 use cluster_api::auth;
+use cluster_api::omissions::OmissionMarker;
 pub use cluster_api::server::Error;
 use cluster_api::server::{self, Server, Site};
 use cluster_config::HttpApi;
@@ -45,14 +45,13 @@ use cluster_http::conn::{Layer, Request};
 use cluster_http::log::Facility;
 use cluster_http::mux::Params;
 use cluster_http::respond::{self, Response};
+use cluster_types::Scope;
 use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
-use cluster_types::{Omissions, Scope};
 use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;
 
 use self::error::Failure;
-use self::omissions::OmissionQuery;
 
 /// The result of a request handler.
 type Answer = Result<Response, Failure>;
@@ -314,6 +313,16 @@ impl Endpoint {
         })
     }
 
+    /// Returns whether a response lacks the offline members, as in Go. All other routes that ask
+    /// the members have a row for such a member, or fail.
+    fn omits_offline_members(self, call: &Call) -> bool {
+        match self {
+            Self::Peers => true,
+            Self::StatusAll | Self::RecoverAll | Self::RepoGc => !call.is_local(),
+            _ => false,
+        }
+    }
+
     fn answer(self, call: Call) -> BoxFuture<'static, Answer> {
         match self {
             Self::Id => peers::id(call).boxed(),
@@ -452,20 +461,13 @@ fn handle(
         request,
         others,
     };
-    let omission_query = OmissionQuery::of(endpoint, &call);
+    let marker = OmissionMarker::new(api, call.request.headers())
+        .omitting_offline_members(endpoint.omits_offline_members(&call));
     let answer = endpoint.answer(call);
 
     let cluster = Arc::clone(api);
-    async move {
-        let mut omitted = Omissions::default();
-        if let Some(query) = omission_query {
-            match query.run().await {
-                Ok(found) => omitted = found,
-                Err(cause) => return Failure::from(cause).into_response(),
-            }
-        }
-
-        let mut response = match answer.await {
+    let handler = async move {
+        match answer.await {
             Ok(mut response) if is_ignored => {
                 let value = http::HeaderValue::from_static("true");
                 response
@@ -476,9 +478,7 @@ fn handle(
             Ok(response) => response,
             Err(failure) if is_write => failure.explained(&*cluster).await.into_response(),
             Err(failure) => failure.into_response(),
-        };
-        omissions::mark(&mut response, &omitted);
-        response
-    }
-    .boxed()
+        }
+    };
+    marker.around(handler.boxed())
 }

@@ -25,7 +25,7 @@ pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";
 /// `GET /pins`.
 pub const PREFERS_SHARDED: &str = "sharded-pins";
 
-/// The preference (RFC 7240) that asks the REST API for [`OMISSIONS`].
+/// The preference (RFC 7240) that asks for [`OMISSIONS`].
 pub const PREFERS_OMISSIONS: &str = "omissions";
 
 /// The response header with the [`Omissions`](crate::Omissions) of a response, if it has any.

@@ -475,12 +475,12 @@ impl Session {
             ["pins"] => {
                 host.forget_omissions();
                 pins::pins(host, (self.clock)(), &words[1..], pipe).await?;
-                host.require_pinset()
+                host.report_omissions(pipe)
             }
             ["find"] => {
                 host.forget_omissions();
                 pins::find(host, &args, pipe).await?;
-                host.require_pinset()
+                host.report_omissions(pipe)
             }
             ["errors"] => errors::run(host, &mut self.groups, confirmer, run, &args, pipe).await,
             ["diff"] => diff::run(host, &args, pipe).await,

@@ -99,6 +99,19 @@ impl Offline {
         store::kv::read(&*self.db, store::sync_state::is_synced)
     }
 
+    /// Returns whether the peer knows of other members, and has no pinset from them. Performs
+    /// blocking I/O.
+    pub(crate) fn awaits_pinset(&self) -> Result<bool, store::Error> {
+        let config = &self.config;
+        let has_no_history = store::kv::read(&*self.db, |view| match config.consensus() {
+            Some(Consensus::Raft) => raft::offline::is_unused(view),
+            _ => store::sync_state::is_unused_or_waiting(view),
+        })?;
+
+        let members = raft::recorded_members(&config.folder).unwrap_or_default();
+        Ok(has_no_history && (knows_peers(config) || members.len() > 1))
+    }
+
     /// Returns the heads, the height and the dirty flag of the CRDT DAG.
     pub fn info(&self) -> Result<Info, consensus::Error> {
         offline::info(&*self.db)

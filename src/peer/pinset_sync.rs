@@ -26,7 +26,7 @@ use net::SharedNetwork;
 use net::rpc::{self, Call, NOTHING};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
-use store::{Kv, KvRead, Table, kv, orphan_candidates, sync_state};
+use store::{Kv, KvRead, Storage, Table, kv, orphan_candidates, sync_state};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
@@ -97,7 +97,7 @@ pub struct PinsetSync {
     consensus: Arc<dyn Consensus>,
     network: SharedNetwork,
     rpc: rpc::Client,
-    db: Arc<dyn Kv>,
+    db: Arc<dyn Storage>,
     /// The peers that this one was told of when it started.
     told_of: BTreeSet<PeerId>,
     /// Whether it was also given an address without a peer id, such as a `/dnsaddr`.
@@ -120,7 +120,7 @@ impl PinsetSync {
         contacts: Contacts,
         consensus: Arc<dyn Consensus>,
         network: SharedNetwork,
-        db: Arc<dyn Kv>,
+        db: Arc<dyn Storage>,
     ) -> Arc<Self> {
         let peer = network.local_peer();
         let cached = network

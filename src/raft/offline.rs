@@ -200,6 +200,11 @@ fn check_rows(view: &dyn KvRead, directory: &Path) -> Result<(), store::Error> {
     })
 }
 
+/// Returns whether no entry has been applied to a state, as after a cleanup.
+pub fn is_unused(view: &dyn KvRead) -> Result<bool, store::Error> {
+    Ok(schema::applied(view)?.is_none())
+}
+
 /// Returns the other members in the stored state of `peer`. There are none if the state cannot be
 /// read or does not list `peer`. Performs blocking I/O.
 pub fn other_members(directory: &RaftDirectory, peer: PeerId) -> Vec<PeerId> {

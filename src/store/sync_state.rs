@@ -7,14 +7,20 @@ use super::{Error, Kv, KvRead, KvWrite, Table, kv, meta};
 /// Marks an empty replica as never synchronised, unless it has a mark. Call this before the replica
 /// can merge anything. Performs blocking I/O.
 pub fn init(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
-    let is_new = kv::read(kv, |view| {
-        Ok::<_, Error>(!view.has(Table::Meta, meta::CRDT_SYNCED)? && view.len(Table::Heads)? == 0)
-    })?;
-    if is_new {
+    if kv::read(kv, is_unused)? {
         kv::write(kv, |t| set(t, false))
     } else {
         Ok(())
     }
+}
+
+fn is_unused(view: &dyn KvRead) -> Result<bool, Error> {
+    Ok(!view.has(Table::Meta, meta::CRDT_SYNCED)? && view.len(Table::Heads)? == 0)
+}
+
+/// Returns whether a replica does not know the pinset, even if [`init`] has not been called.
+pub fn is_unused_or_waiting(view: &dyn KvRead) -> Result<bool, Error> {
+    Ok(is_unused(view)? || !is_synced(view)?)
 }
 
 /// Returns whether the replica knows the pinset. One that an earlier release has filled has no

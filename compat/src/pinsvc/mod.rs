@@ -29,6 +29,7 @@ use std::sync::Arc;
 use cluster_api::ClusterApi;
 use cluster_api::access::{Caller, Permission};
 use cluster_api::auth;
+use cluster_api::omissions::OmissionMarker;
 pub use cluster_api::server::Error;
 use cluster_api::server::{self, Server, Site};
 use cluster_config::HttpApi;
@@ -178,6 +179,7 @@ fn handle(
         is_untrusted: shared.api.is_untrusted(),
     };
     let is_ignored = lookup.is_untrusted && !request.method().is_safe();
+    let marker = OmissionMarker::new(&shared.api, request.headers());
 
     let answer = endpoint.answer(Call {
         shared: Arc::clone(shared),
@@ -187,7 +189,7 @@ fn handle(
         query: call.query,
         request,
     });
-    async move {
+    let handler = async move {
         let mut response = answer.await.unwrap_or_else(Failure::into_response);
         if is_ignored {
             let value = http::HeaderValue::from_static("true");
@@ -196,8 +198,8 @@ fn handle(
                 .insert(cluster_api::UNTRUSTED_HEADER, value);
         }
         response
-    }
-    .boxed()
+    };
+    marker.around(handler.boxed())
 }
 
 server_methods!(PinSvc, permissions);

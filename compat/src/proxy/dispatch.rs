@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use cluster_api::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
+use cluster_api::omissions::OmissionMarker;
 use cluster_api::rpc::commands;
 use cluster_api::rpc::signature::Signature;
 use cluster_api::{ClusterApi, MfsWrite, Requester, UNTRUSTED_HEADER};
@@ -190,6 +191,7 @@ impl Dispatcher {
 
         let shared = Arc::clone(&self.shared);
         let is_upload = is_upload_to_daemon(&request);
+        let marker = OmissionMarker::new(&shared.api, request.headers());
         let handled = match self.route(&request) {
             Handling::Intercept(matched) if shared.api.is_untrusted() => {
                 self.intercept_untrusted(matched, request, peer)
@@ -203,6 +205,7 @@ impl Dispatcher {
             Handling::WriteMfs => boxed(write_mfs(shared, request, peer)),
             Handling::Forward => forward(shared, request, peer),
         };
+        let handled = marker.around(handled);
         if !is_upload {
             return handled;
         }

@@ -97,7 +97,7 @@ pub use self::misc::{
 };
 pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
 pub use self::names::{DEFAULT_KEEP, MAX_KEEP, NameVersion, PublishedName, VersionState};
-pub use self::omissions::Omissions;
+pub use self::omissions::{Omissions, PinsetState};
 pub use self::options::{NOT_UTF8, PinMode, PinOptions};
 pub use self::orphan::Orphan;
 pub use self::overruled::Overruled;

@@ -1,6 +1,9 @@
 //! What a successful response leaves out, because the peer has no means to know it.
 
+use http::HeaderMap;
+
 use crate::go::query::Query;
+use crate::headers::OMISSIONS;
 use crate::text::enumerate_first;
 
 /// Maximum number of offline members that are named, and of the characters in each name. Reverse
@@ -9,7 +12,7 @@ const MAX_NAMED: usize = 3;
 const MAX_NAME_CHARS: usize = 64;
 
 /// The gaps in a response. The formats of the Go implementation have no place for them, so they are
-/// sent in the header [`OMISSIONS`](crate::headers::OMISSIONS).
+/// sent in the header `X-Cluster-Omissions`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Omissions {
@@ -17,29 +20,53 @@ pub struct Omissions {
     pub n_offline: usize,
     /// The names or IDs of the first of them.
     pub offline: Vec<String>,
-    /// Whether the peer has not received the pinset, and so may lack any pin.
-    pub lacks_pinset: bool,
+    /// The state of the pinset from which the response was made.
+    pub pinset: PinsetState,
+}
+
+/// How far a peer's copy of the pinset can be relied on. The best state comes first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum PinsetState {
+    /// The peer has no reason to doubt it.
+    #[default]
+    Known,
+    /// The peer knows no Raft leader, so it may have missed changes.
+    Outdated,
+    /// The peer has not received the pinset, so it may lack any pin.
+    Unknown,
+}
+
+impl PinsetState {
+    /// Returns what is wrong with the peer, as the predicate of a sentence.
+    pub const fn doubt(self) -> Option<&'static str> {
+        match self {
+            Self::Known => None,
+            Self::Outdated => Some("knows no Raft leader"),
+            Self::Unknown => Some("has not received the pinset yet"),
+        }
+    }
 }
 
 impl Omissions {
     /// Creates the value from the names or IDs of all members that were not asked.
-    pub fn new(offline: &[String], lacks_pinset: bool) -> Self {
+    pub fn new(offline: &[String], pinset: PinsetState) -> Self {
         let shorten = |name: &String| name.chars().take(MAX_NAME_CHARS).collect();
         Self {
             n_offline: offline.len(),
             offline: offline.iter().take(MAX_NAMED).map(shorten).collect(),
-            lacks_pinset,
+            pinset,
         }
     }
 
     /// Returns whether nothing is left out.
-    pub const fn is_empty(&self) -> bool {
-        self.n_offline == 0 && !self.lacks_pinset
+    pub fn is_empty(&self) -> bool {
+        self.n_offline == 0 && self.pinset == PinsetState::Known
     }
 
     /// Adds the gaps of another response of the same command.
     pub fn merge(&mut self, other: Self) {
-        self.lacks_pinset |= other.lacks_pinset;
+        self.pinset = self.pinset.max(other.pinset);
         if other.n_offline > self.n_offline {
             self.n_offline = other.n_offline;
             self.offline = other.offline;
@@ -60,19 +87,34 @@ impl Omissions {
         for name in &self.offline {
             query.add("peer", name);
         }
-        if self.lacks_pinset {
-            query.set("pinset", "unknown");
+        match self.pinset {
+            PinsetState::Known => {}
+            PinsetState::Outdated => query.set("pinset", "outdated"),
+            PinsetState::Unknown => query.set("pinset", "unknown"),
         }
         query.encode()
     }
 
+    /// Reads the header of a response. The result is empty if there is none.
+    pub fn from_headers(headers: &HeaderMap) -> Self {
+        match headers.get(OMISSIONS) {
+            Some(value) => Self::from_header(&String::from_utf8_lossy(value.as_bytes())),
+            None => Self::default(),
+        }
+    }
+
     /// Reads the value of the header. Unknown keys are ignored.
-    pub fn from_header(value: &str) -> Self {
+    fn from_header(value: &str) -> Self {
         let query = Query::parse(value);
         let offline: Vec<String> = query.get_all("peer").map(str::to_owned).collect();
         let n_offline = query.get("offline").parse().unwrap_or(0);
+        let pinset = match query.get("pinset") {
+            "" => PinsetState::Known,
+            "outdated" => PinsetState::Outdated,
+            _ => PinsetState::Unknown,
+        };
 
-        let mut omissions = Self::new(&offline, query.contains("pinset"));
+        let mut omissions = Self::new(&offline, pinset);
         omissions.n_offline = omissions.n_offline.max(n_offline);
         omissions
     }
@@ -85,7 +127,7 @@ mod tests {
     #[test]
     fn header_keeps_any_names_and_counts_the_rest() {
         let names = ["a&peer=b", "zwei ü", "line\nbreak", "d", "e"].map(String::from);
-        let omissions = Omissions::new(&names, true);
+        let omissions = Omissions::new(&names, PinsetState::Outdated);
 
         let header = omissions.to_header();
 

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 
 use super::cache::Cache;
 use super::error::{CommandError, CommandResult};
+use super::pipe::Pipe;
 use crate::cli::ctl::omissions;
 
 /// A function that creates an API client for an address.
@@ -48,14 +49,20 @@ impl Host {
         }
     }
 
-    /// Limits [`Self::require_pinset`] to the responses that follow.
+    /// Limits [`Self::report_omissions`] to the responses that follow.
     pub(crate) fn forget_omissions(&mut self) {
         self.client = self.client.clone().without_earlier_omissions();
     }
 
-    /// Fails if the peer has responded without knowing the pinset.
-    pub(crate) fn require_pinset(&self) -> CommandResult {
-        Ok(omissions::require_pinset(&self.client.omissions())?)
+    /// Fails if the peer has responded without knowing the pinset, and warns if that was outdated.
+    pub(crate) fn report_omissions(&self, pipe: &mut Pipe) -> CommandResult {
+        let omitted = self.client.omissions();
+        omissions::require_pinset(&omitted)?;
+
+        if let Some(warning) = omissions::pinset_warning(&omitted) {
+            pipe.warn(&warning);
+        }
+        Ok(())
     }
 
     /// Updates whether the peer is reachable, based on a request's result. Converts an API error to

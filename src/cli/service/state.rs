@@ -24,6 +24,9 @@ const OUTPUT_BUFFER_BYTES: usize = 256 << 10;
 
 const EXPORTING: &str = "exporting state";
 
+const NEVER_SYNCED: &str =
+    "this peer has not received the pinset since its state was created or cleaned";
+
 pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> {
     let lock = context.lock()?;
     let result = write_export(context, run).await;
@@ -73,6 +76,12 @@ fn protect_earlier_export(
             );
             return Err(Failure::new(EXPORTING, cause));
         }
+
+        if let Exported::Own(peer) = source
+            && peer.awaits_pinset().map_err(failed(EXPORTING))?
+        {
+            tracing::warn!(target: "service", "{NEVER_SYNCED}, so the empty export may be incomplete");
+        }
         return Ok(());
     }
 
@@ -84,12 +93,11 @@ fn protect_earlier_export(
         return Ok(());
     }
 
-    let cause = "this peer has not received the pinset since its state was created or cleaned";
     if holds_pins()? {
-        let cause = format!("{cause}, so {file} was not replaced; choose another file");
+        let cause = format!("{NEVER_SYNCED}, so {file} was not replaced; choose another file");
         return Err(Failure::new(EXPORTING, cause));
     }
-    tracing::warn!(target: "service", "{cause}, so the export may be incomplete");
+    tracing::warn!(target: "service", "{NEVER_SYNCED}, so the export may be incomplete");
     Ok(())
 }
 

@@ -516,12 +516,12 @@ impl ClusterApi for Cluster {
         Ok(self.inner.placement.membership().missing_peers())
     }
 
-    async fn omitted_members(&self) -> Result<Vec<String>> {
+    async fn omitted_members(&self) -> Vec<String> {
         self.inner.members.absent_names().await
     }
 
-    fn lacks_pinset(&self) -> bool {
-        !self.inner.sync.is_synced()
+    async fn pinset_state(&self) -> cluster_types::PinsetState {
+        self.inner.sync.state().await
     }
 
     async fn summary(&self) -> Result<Summary> {

@@ -2,13 +2,16 @@
 //!
 //! A peer cannot tell whether its database comes from a backup. So after each start it must compare
 //! its pinset with that of one other trusted member, or pass a Raft read barrier. From then on it
-//! only has to keep up with the peers that it can reach, so an offline member delays nothing.
+//! only has to keep up with the peers that it can reach, so an offline CRDT member delays nothing.
+//! A Raft member needs a barrier each time, because a quorum may be writing without it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use base::task::spawn_blocking;
 use cluster_api::{Error, Result};
-use cluster_types::{PeerId, multiaddr_peer, parse_multiaddr};
+use cluster_types::{PeerId, PinsetState, multiaddr_peer, parse_multiaddr};
 use futures::{StreamExt as _, stream};
 use net::rpc;
 use store::{kv, members};
@@ -55,8 +58,7 @@ impl PinsetSync {
         let caught_up = if self.consensus.dag_heads().is_some() {
             self.require_compared(members)?;
             self.catch_up().await.map_err(|cause| cause.message)
-        } else if self.freshness() != Freshness::Unknown && self.lacks_leader().await {
-            // Full disks may be the reason why there is no leader.
+        } else if self.freshness() != Freshness::Unknown && self.needs_no_barrier().await {
             return Ok(());
         } else {
             let barrier = self.consensus.read_barrier().await;
@@ -107,9 +109,40 @@ impl PinsetSync {
         *self.freshness.lock()
     }
 
-    async fn lacks_leader(&self) -> bool {
+    /// Returns how far this peer's pinset can be relied on, without asking anybody.
+    pub(crate) async fn state(&self) -> PinsetState {
+        if !self.is_synced() {
+            return PinsetState::Unknown;
+        }
+
+        match self.consensus.health(false).await {
+            Some(raft) if raft.leader.is_none() => PinsetState::Outdated,
+            _ => PinsetState::Known,
+        }
+    }
+
+    /// Returns whether this is a Raft member without a leader that may collect garbage anyway.
+    async fn needs_no_barrier(&self) -> bool {
         let health = self.consensus.health(false).await;
-        health.is_some_and(|raft| raft.leader.is_none())
+        let Some(raft) = health.filter(|raft| raft.leader.is_none()) else {
+            return false;
+        };
+
+        let is_in_every_quorum = {
+            let voters = raft.members.iter().filter(|member| member.voter);
+            let n_others = voters
+                .clone()
+                .filter(|member| member.peer != self.peer)
+                .count();
+            n_others <= voters.count() / 2
+        };
+        if is_in_every_quorum && raft.applied_index == raft.last_index {
+            return true;
+        }
+
+        // A member with a full disk cannot catch up until it has freed some space.
+        let db = Arc::clone(&self.db);
+        matches!(spawn_blocking(move || db.is_full()).await, Ok(Ok(true)))
     }
 
     /// Fails if this peer knows other trusted peers, and has compared its pinset with none of them.

@@ -1,11 +1,13 @@
 //! Tests what ctl says and does while a member is silent. The simulated cluster checks the reports
 //! at every stage of the failure detection, in `scenarios/silence.rs`.
 
-use serde_json::Value;
+use reqwest::Method;
+use serde_json::{Value, json};
 use test_support::{Members, Peer, eventually};
 
 use crate::node::cluster::{add, call_node};
 use crate::programs::ctl::ctl;
+use crate::raft::quorum::leader_alone;
 use crate::storage::archive::{Target, start_cluster, wait_until_pinned};
 
 /// Runs ctl, and returns its exit code and all of its output.
@@ -29,6 +31,7 @@ async fn commands_name_the_offline_member_that_they_leave_out() {
     let mut members = start_cluster().await;
     let target = Target::directory();
     add(&members.peers[0], "name=kept", b"kept").await;
+    add(&members.peers[0], "name=removed", b"removed").await;
     wait_until_pinned(&members).await;
     members.peers[2].kill();
     let peer = &members.peers[0];
@@ -42,6 +45,7 @@ async fn commands_name_the_offline_member_that_they_leave_out() {
         ("ipfs gc", 0),
         ("activity", 0),
         (&backup, 0),
+        ("pin rm --wait removed", 0),
         ("orphans ls", 2),
         ("orphans rm", 2),
         ("audit", 4),
@@ -72,6 +76,41 @@ async fn commands_name_the_offline_member_that_they_leave_out() {
     }
 }
 
+#[track_caller]
+fn assert_export_warns(peer: &Peer) {
+    let exported = peer.service(&["state", "export"]);
+    let log = String::from_utf8_lossy(&exported.stderr);
+    assert!(exported.status.success(), "{log}");
+    assert!(log.contains("export may be incomplete"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raft_member_without_a_quorum_doubts_its_pinset() {
+    let (mut three, leader) = leader_alone().await;
+    let peer = &mut three.peers[leader];
+    let has_stepped_down = async || run(peer, "pin ls").1.contains("knows no Raft leader");
+    eventually("the list has a warning", has_stepped_down)
+        .await
+        .unwrap();
+
+    for line in ["ls", "token ls", "shell -c pins"] {
+        let (code, text) = run(peer, line);
+        assert!(
+            code == 0 && text.contains("knows no Raft leader"),
+            "{line}: {text}"
+        );
+    }
+
+    // The other two may be running, and may have pinned what this daemon takes for garbage.
+    let (code, text) = run(peer, "ipfs gc --local");
+    assert!(code != 0 && text.contains("not safe yet"), "{text}");
+    assert!(three.daemons[leader].saw("/repo/gc").is_empty());
+
+    peer.kill();
+    std::fs::remove_dir_all(peer.path("raft")).unwrap();
+    assert_export_warns(peer);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_of_a_cleaned_peer_do_not_pass_for_an_empty_pinset() {
     let mut members = start_cluster().await;
@@ -82,11 +121,18 @@ async fn lists_of_a_cleaned_peer_do_not_pass_for_an_empty_pinset() {
     let peer = &mut members.peers[0];
     let cleaned = peer.service(&["state", "cleanup", "--force"]);
     assert!(cleaned.status.success(), "{cleaned:?}");
+    assert_export_warns(peer);
+
+    let socket = format!("/unix{}", peer.path("pinsvc").display());
+    peer.reconfigure(|config| {
+        config["api"]["pinsvcapi"] = json!({ "http_listen_multiaddress": socket });
+    });
     peer.start().await;
 
     for (line, expected_code) in [
         ("pin ls", 0),
         ("status", 0),
+        ("token ls", 0),
         ("ls", 2),
         ("names ls", 2),
         ("health capacity", 2),
@@ -99,6 +145,22 @@ async fn lists_of_a_cleaned_peer_do_not_pass_for_an_empty_pinset() {
             "{line}: {text}"
         );
         assert!(!text.contains("Nothing is stored"), "{line}: {text}");
+    }
+
+    for (api, method, target) in [
+        ("rest", Method::GET, "/allocations"),
+        ("pinsvc", Method::GET, "/pins"),
+        ("proxy", Method::POST, "/api/v0/pin/ls"),
+    ] {
+        let request = peer
+            .client(api)
+            .request(method, format!("http://peer{target}"));
+        let response = request.header("Prefer", "omissions").send().await.unwrap();
+        assert_eq!(
+            response.headers()["x-cluster-omissions"],
+            "pinset=unknown",
+            "{api}"
+        );
     }
 
     assert_eq!(run(peer, "health assume-synced").0, 0);

@@ -6,4 +6,4 @@ mod fresh_member;
 mod isolation;
 mod joins;
 mod lifecycle;
-mod quorum;
+pub(crate) mod quorum;

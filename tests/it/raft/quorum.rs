@@ -12,7 +12,7 @@ const WAIT_FOR_LEADER: Duration = Duration::from_secs(6);
 
 /// Starts three members, pins `cid(1)` with the name `a`, and kills both followers. Also returns
 /// the leader's index.
-async fn leader_alone() -> (Members, usize) {
+pub(crate) async fn leader_alone() -> (Members, usize) {
     let mut three = Members::init(3, |_, daemon| Peer::init_raft(daemon, SECRET, |_| {})).await;
     three.exchange_addresses();
     for peer in &mut three.peers {

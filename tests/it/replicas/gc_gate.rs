@@ -293,7 +293,7 @@ async fn restarted_peer_compares_its_pinset_with_a_go_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn raft_member_that_has_caught_up_collects_without_a_quorum() {
+async fn raft_member_that_every_quorum_needs_collects_without_a_leader() {
     let mut members = Members::init(2, |_, daemon| Peer::init_raft(daemon, SECRET, |_| {})).await;
     members.exchange_addresses();
     for peer in &mut members.peers {

@@ -71,7 +71,7 @@ async fn shows_a_gap(sim: &Sim, report: Report, everywhere: &Content) -> bool {
     let has_row = |info: &GlobalPinInfo| info.peer_map.contains_key(&silent.to_string());
 
     // The responses that have Go's format come with the names of the members that they omit.
-    let is_omitted = peer.omitted_members().await.unwrap().contains(&name);
+    let is_omitted = peer.omitted_members().await.contains(&name);
 
     match report {
         Report::Audit => {
@@ -173,7 +173,7 @@ fn reports_are_complete_again_once_the_member_has_returned() {
         sim.until_health(ASKED, HealthState::Healthy, mins(20))
             .await;
 
-        assert_eq!(sim.peer(ASKED).omitted_members().await.unwrap(), [""; 0]);
+        assert_eq!(sim.peer(ASKED).omitted_members().await, [""; 0]);
         for report in [Report::Audit, Report::Orphans, Report::Backup] {
             assert!(!shows_a_gap(&sim, report, &everywhere).await, "{report:?}");
         }

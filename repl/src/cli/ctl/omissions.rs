@@ -1,19 +1,16 @@
 //! Says what the result of a reporting command leaves out.
 //!
 //! A command of the Go implementation keeps its output and its exit code, so it only warns. A list
-//! of our own fails if the peer does not know the pinset.
+//! of pins of our own fails if the peer does not know the pinset.
 
-use cluster_types::Omissions;
 use cluster_types::text::one_line;
+use cluster_types::{Omissions, PinsetState};
 
 use super::output::{Failure, Output};
 use crate::cli::exit;
 
 /// The exit code of an incomplete list, which is that of an error response.
 const INCOMPLETE: u8 = 2;
-
-const LACKS_PINSET: &str = "this peer has not received the pinset yet, so the result may lack \
-    pins. Ask another peer, or run \"health summary\" to see whom this one waits for.";
 
 /// Reports the omissions in the responses that a command has received.
 pub(super) fn report(
@@ -27,22 +24,42 @@ pub(super) fn report(
         ["names", "ls"] | ["health", "capacity"] => require_pinset(omissions)?,
         ["status" | "recover" | "sync"] | ["ipfs", "gc"] => {
             warn_of_offline_members(omissions, output);
-            warn_of_unknown_pinset(omissions, output);
         }
-        ["pin", "ls" | "removed"] | ["why"] => warn_of_unknown_pinset(omissions, output),
-        _ => {}
+        ["pin", "ls" | "removed" | "restore"]
+        | ["token", "ls" | "revoke"]
+        | ["moves", "ls"]
+        | ["why" | "rebalance"] => {}
+        _ => return Ok(()),
+    }
+
+    if let Some(warning) = pinset_warning(omissions) {
+        output.note(&warning);
     }
     Ok(())
 }
 
 /// Fails if a list has come from a peer that does not know the pinset.
 pub(crate) fn require_pinset(omissions: &Omissions) -> Result<(), Failure> {
-    if !omissions.lacks_pinset {
-        return Ok(());
+    match explain(omissions.pinset) {
+        Some(cause) if omissions.pinset == PinsetState::Unknown => {
+            let failure = exit::Failure::new("listing pins", cause);
+            Err(Failure::Line(failure.with_code(INCOMPLETE)))
+        }
+        _ => Ok(()),
     }
+}
 
-    let failure = exit::Failure::new("listing pins", LACKS_PINSET);
-    Err(Failure::Line(failure.with_code(INCOMPLETE)))
+/// Returns the warning for a result from a pinset that is unknown or outdated.
+pub(crate) fn pinset_warning(omissions: &Omissions) -> Option<String> {
+    explain(omissions.pinset).map(|cause| format!("Warning: {cause}"))
+}
+
+fn explain(pinset: PinsetState) -> Option<String> {
+    let doubt = pinset.doubt()?;
+    Some(format!(
+        "this peer {doubt}, so the result may be incomplete. Ask another peer, or run \"health \
+         summary\" for advice."
+    ))
 }
 
 pub(super) fn warn_of_offline_members(omissions: &Omissions, output: &mut Output<'_>) {
@@ -51,11 +68,5 @@ pub(super) fn warn_of_offline_members(omissions: &Omissions, output: &mut Output
             "Warning: the result leaves out the members that are offline or not connected yet: {}",
             one_line(&omissions.offline_names())
         ));
-    }
-}
-
-fn warn_of_unknown_pinset(omissions: &Omissions, output: &mut Output<'_>) {
-    if omissions.lacks_pinset {
-        output.note(&format!("Warning: {LACKS_PINSET}"));
     }
 }

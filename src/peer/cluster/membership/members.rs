@@ -171,13 +171,18 @@ impl MemberClient {
     }
 
     /// Returns the names or IDs of the absent members.
-    pub(crate) async fn absent_names(&self) -> Result<Vec<String>> {
+    pub(crate) async fn absent_names(&self) -> Vec<String> {
+        // Only Raft can fail to list its members, and it leaves out none.
+        let Ok(roster) = self.roster().await else {
+            return Vec::new();
+        };
+
         let membership = self.placement.membership();
-        let absent = self.roster().await?.absent;
-        Ok(absent
+        roster
+            .absent
             .iter()
             .map(|peer| membership.label_of(peer))
-            .collect())
+            .collect()
     }
 
     /// Returns whether one of `peers` is this peer, is connected, or responds to a call.

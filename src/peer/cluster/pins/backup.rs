@@ -10,7 +10,7 @@ use std::time::Duration;
 use cluster_api::{Items, Result};
 use cluster_types::backup::{Encoder, Line};
 use cluster_types::go::time::Time;
-use cluster_types::{Omissions, PeerId};
+use cluster_types::{Omissions, PeerId, PinsetState};
 use futures::stream;
 use futures::stream::StreamExt as _;
 use state::consensus::Consensus;
@@ -136,7 +136,7 @@ impl Backups {
         format!(
             "the pinset could not be compared with that of {}, so it lacks any change that was \
              made there and has reached no other member",
-            Omissions::new(&names, false).offline_names()
+            Omissions::new(&names, PinsetState::Known).offline_names()
         )
     }
 

@@ -199,21 +199,25 @@ impl Diagnostics {
         Some((Fetching { peer, blocks }, n_bytes))
     }
 
-    /// Explains the state of a CID by querying every member, and every allocated peer that is no
-    /// longer a member.
+    /// Explains the state of a CID by querying every member, and every other peer that may have
+    /// it.
     pub(crate) async fn why(&self, cid: Cid) -> Result<Why> {
         let pin = self.reader.get_local(&cid)?;
         let roster = self.members.roster().await?;
         let members = roster.present;
         let mut queried = members.clone();
-        if let Some(pin) = &pin {
-            let allocated = if pin.is_pin_everywhere() && pin.pin_type != PinType::Meta {
-                roster.absent
-            } else {
+        let possible_holders = match &pin {
+            Some(pin) if !pin.is_pin_everywhere() || pin.pin_type == PinType::Meta => {
                 pin.allocations.clone().unwrap_or_default()
-            };
-            queried.extend(allocated.into_iter().filter(|peer| !members.contains(peer)));
-        }
+            }
+            // An absent member may still have a pin that has been removed.
+            _ => roster.absent,
+        };
+        queried.extend(
+            possible_holders
+                .into_iter()
+                .filter(|peer| !members.contains(peer)),
+        );
         let mut responses = self.collect_reports(queried, &cid).await;
 
         let choices = responses

@@ -359,8 +359,14 @@ async fn read(
 
     progress.start("Listed", 0);
     if is_kubo {
-        kubo::read(&remote, !flags.bool("no-mfs"), listing, progress).await
+        kubo::read(&remote, !flags.bool("no-mfs"), listing, progress).await?;
     } else {
-        service::read(&remote, listing, progress).await
+        service::read(&remote, listing, progress).await?;
     }
+
+    if let Some(doubt) = remote.pinset_state().doubt() {
+        let reason = format!("the source peer {doubt}; import from another peer of its cluster");
+        listing.reject("the unlisted pins", reason);
+    }
+    Ok(())
 }

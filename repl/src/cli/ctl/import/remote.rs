@@ -4,6 +4,9 @@
 use std::time::{Duration, SystemTime};
 
 use cluster_types::backoff::Policy;
+use cluster_types::headers::{PREFERS_OMISSIONS, PREFERS_SHARDED};
+use cluster_types::{Omissions, PinsetState};
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use reqwest::header::{ACCEPT, RETRY_AFTER};
 use reqwest::{Client, Method, Response, Url};
@@ -109,6 +112,8 @@ pub(super) struct Remote {
     token: String,
     /// The user name and password from the URL.
     basic: Option<(String, String)>,
+    /// What the responses of a cluster peer have left out. The lock is never held across an await.
+    omissions: Mutex<Omissions>,
 }
 
 impl Remote {
@@ -152,6 +157,7 @@ impl Remote {
             base,
             token,
             basic,
+            omissions: Mutex::default(),
         })
     }
 
@@ -229,7 +235,7 @@ impl Remote {
             .client
             .request(method, url.clone())
             .header(ACCEPT, accept);
-        let request = request.header("Prefer", cluster_types::headers::PREFERS_SHARDED);
+        let request = request.header("Prefer", format!("{PREFERS_SHARDED}, {PREFERS_OMISSIONS}"));
         let request = match &self.basic {
             Some((name, password)) => request.basic_auth(name, Some(password)),
             None if self.token.is_empty() => request,
@@ -244,6 +250,8 @@ impl Remote {
         let status = response.status();
         let pause = retry_after(&response);
         if status.is_success() {
+            let omitted = Omissions::from_headers(response.headers());
+            self.omissions.lock().merge(omitted);
             web::check_whole(&response)
                 .map_err(|cause| (self.error(url, status.as_u16(), &cause), None))?;
             return Ok(response);
@@ -264,6 +272,11 @@ impl Remote {
             self.quotable(cause)
         );
         RequestError { status, message }
+    }
+
+    /// Returns the worst state of the pinset that the source has reported, if it is a cluster peer.
+    pub(super) fn pinset_state(&self) -> PinsetState {
+        self.omissions.lock().pinset
     }
 
     /// Returns the host of the endpoint, as the user typed it.

@@ -397,6 +397,29 @@ async fn omissions_of_a_cluster_are_reported_and_its_failed_pins_are_imported() 
 }
 
 #[tokio::test]
+async fn import_from_a_peer_that_doubts_its_pinset_is_incomplete() {
+    for (preferred_status, expected) in [
+        ("200 OK", 0),
+        ("200 OK\r\nX-Cluster-Omissions: pinset=unknown", 4),
+        ("200 OK\r\nX-Cluster-Omissions: pinset=outdated", 4),
+    ] {
+        let url = source(move |_, head| {
+            let status = if head.contains("omissions") {
+                preferred_status
+            } else {
+                "200 OK"
+            };
+            (status, json!({"count": 0, "results": []}).to_string())
+        })
+        .await;
+        let (host, _guard) = serve(&FakeCluster::new()).await;
+
+        let (code, printed) = ctl(&host, &["pin", "import", &url]).await;
+        assert_eq!(code, expected, "{printed}");
+    }
+}
+
+#[tokio::test]
 async fn replicated_mfs_of_other_peers_is_imported_from_a_proxy() {
     let url = source(|query, head| {
         let body = if query.contains("cluster-status") {

@@ -107,7 +107,7 @@ pub(crate) async fn list_stored(
     };
 
     output.stream(labels::pins(&request.client, &query)).await?;
-    let is_empty = !output.has_items() && !request.client.omissions().lacks_pinset;
+    let is_empty = !output.has_items() && request.client.omissions().is_empty();
     if is_empty && !output.is_shell() {
         output.note("Nothing is stored yet. \"add -r PATH\" stores a file or a directory.");
     }

@@ -18,5 +18,6 @@ pub(super) mod query;
 pub(super) mod removed;
 pub(super) mod status;
 pub(crate) mod unpin;
+mod unpin_confirmation;
 pub(super) mod wait;
 pub(crate) mod why;

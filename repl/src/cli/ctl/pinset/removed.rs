@@ -147,6 +147,8 @@ pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
         output.note(&format!(
             "nothing to restore among the pins that were removed in the last {since}"
         ));
+        output
+            .note("A peer that is new or was cleaned knows no earlier removals; ask another one.");
     }
 
     match totals.failure() {

@@ -7,6 +7,7 @@ use cluster_types::{Cid, Claim, PartyKind, Pin, TrackerStatus, parse_cid};
 use tokio::time::Instant;
 
 use super::pin::{finish_write, path};
+use super::unpin_confirmation;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 
@@ -57,19 +58,16 @@ pub(crate) async fn rm(
         ));
     }
 
-    match left {
-        Some(left) => output.show(&left),
-        None => {
-            finish_write(
-                request,
-                output,
-                &removed,
-                TrackerStatus::UNPINNED,
-                Instant::now(),
-            )
-            .await
-        }
+    if let Some(left) = left {
+        return output.show(&left);
     }
+
+    let target = TrackerStatus::UNPINNED;
+    finish_write(request, output, &removed, target, Instant::now()).await?;
+    if request.flags.bool("wait") {
+        unpin_confirmation::confirm(client, &removed, output).await;
+    }
+    Ok(())
 }
 
 /// Returns the question to ask before a takedown of `cid`, if it would end the pins of tokens.
