@@ -112,8 +112,8 @@ pub(super) struct Remote {
     token: String,
     /// The user name and password from the URL.
     basic: Option<(String, String)>,
-    /// What the responses of a cluster peer have left out. The lock is never held across an await.
-    omissions: Mutex<Omissions>,
+    /// See [`Self::pinset_state`]. The lock is never held across an await.
+    pinset: Mutex<PinsetState>,
 }
 
 impl Remote {
@@ -157,7 +157,7 @@ impl Remote {
             base,
             token,
             basic,
-            omissions: Mutex::default(),
+            pinset: Mutex::default(),
         })
     }
 
@@ -250,8 +250,7 @@ impl Remote {
         let status = response.status();
         let pause = retry_after(&response);
         if status.is_success() {
-            let omitted = Omissions::from_headers(response.headers());
-            self.omissions.lock().merge(omitted);
+            self.note_pinset_state(&response);
             web::check_whole(&response)
                 .map_err(|cause| (self.error(url, status.as_u16(), &cause), None))?;
             return Ok(response);
@@ -276,7 +275,13 @@ impl Remote {
 
     /// Returns the worst state of the pinset that the source has reported, if it is a cluster peer.
     pub(super) fn pinset_state(&self) -> PinsetState {
-        self.omissions.lock().pinset
+        *self.pinset.lock()
+    }
+
+    fn note_pinset_state(&self, response: &Response) {
+        let reported = Omissions::from_headers(response.headers()).pinset;
+        let mut worst = self.pinset.lock();
+        *worst = reported.max(*worst);
     }
 
     /// Returns the host of the endpoint, as the user typed it.
