@@ -5,4 +5,5 @@ pub mod checks;
 pub mod machine;
 pub mod observe;
 pub mod protobuf;
+pub mod runtime;
 pub mod task;

@@ -202,7 +202,7 @@ fn start(request: Request, env: &dyn Fn(&str) -> Option<String>) -> Result<(), F
         return init::init(&follower, &run.flags, &url);
     }
 
-    let runtime = tokio::runtime::Runtime::new().map_err(failed("starting the runtime"))?;
+    let runtime = base::runtime::start().map_err(failed("starting the runtime"))?;
     let result = runtime.block_on(dispatch(&follower, command, &run.flags, env));
     // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for
     // it.

@@ -189,7 +189,7 @@ fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure>
     }
 
     let context = context?;
-    let runtime = tokio::runtime::Runtime::new().map_err(failed("starting the runtime"))?;
+    let runtime = base::runtime::start().map_err(failed("starting the runtime"))?;
     runtime.block_on(dispatch(&context, run))
 }
 
