@@ -59,6 +59,9 @@ struct Listeners {
     addrs: Option<Vec<String>>,
 }
 
+/// The privacy of the trusted members' daemons, including this peer's.
+type Census = BTreeMap<PeerId, Privacy>;
+
 /// When an examination dials a daemon that is not connected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Dial {
@@ -215,40 +218,45 @@ impl MemberPrivacy {
             return is_private;
         }
 
-        let is_private = has_private_majority(&self.of_trusted_members());
+        self.count(&self.census_of_pings())
+    }
+
+    /// Returns whether a census shows a private cluster, and keeps that result for reuse.
+    fn count(&self, census: &Census) -> bool {
+        let is_private = self.configured == Privacy::Private || has_private_majority(census);
         *self.counted.lock() = Some((Instant::now(), is_private));
         is_private
     }
 
-    fn of_trusted_members(&self) -> Vec<Privacy> {
+    fn census_of_pings(&self) -> Census {
         let pinged = self.monitor.last_received(PING).into_iter();
         let others = pinged
             .map(|(peer, _)| peer)
             .filter(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
 
-        let mut all: Vec<Privacy> = others
+        let mut census: Census = others
             .chain([self.peer])
-            .map(|peer| self.of(&peer))
+            .map(|peer| (peer, self.of(&peer)))
             .collect();
 
         if self.was_private.load(Ordering::Relaxed) {
             let mut silent = self.membership.members();
             silent.retain(|peer| *peer != self.peer && self.pinged_by(peer).is_none());
-            all.extend(silent.iter().map(|_| Privacy::Private));
+            census.extend(silent.into_iter().map(|peer| (peer, Privacy::Private)));
         }
-        all
+        census
     }
 
     /// Fails if this peer must not store an upload, because it is exposed.
     pub(crate) async fn check_own_daemon(&self) -> Result<()> {
-        let is_starting = self.configured == Privacy::Public && self.started_at.elapsed() < STARTUP;
-        let is_exposed = if is_starting {
-            Box::pin(self.ask_whether_cluster_is_private()).await
-        } else {
-            self.is_cluster_private()
-                && Box::pin(self.is_own_daemon_outside(Dial::UnlessFailed)).await
-        };
+        // An earlier count may lack a ping that has just arrived.
+        let mut census = self.census_of_pings();
+        if self.configured != Privacy::Private && self.started_at.elapsed() < STARTUP {
+            census.extend(Box::pin(self.ask_silent_members()).await);
+        }
 
+        let is_exposed = self.count(&census)
+            && Box::pin(self.is_own_daemon_outside(&census, Dial::UnlessFailed)).await;
         if is_exposed {
             return Err(Error::forbidden(
                 "the cluster is private, but the IPFS daemon of this peer is public, so it would \
@@ -260,26 +268,26 @@ impl MemberPrivacy {
     }
 
     /// Returns whether this peer's daemon is outside the network of its private cluster.
-    async fn is_own_daemon_outside(&self, dial: Dial) -> bool {
+    async fn is_own_daemon_outside(&self, census: &Census, dial: Dial) -> bool {
         let privacy = self.examine_own().await;
         if !privacy.is_unknown() {
             return privacy == Privacy::Public;
         }
 
         // The other daemons of unknown privacy may be public too, and the key a stray one.
-        let all = self.of_trusted_members();
-        let n_private = all
-            .iter()
-            .filter(|privacy| **privacy == Privacy::Private)
-            .count();
-        if n_private * 2 < all.len() {
+        let mut private: Vec<PeerId> = members_with(census, Privacy::Private).collect();
+        if private.len() * 2 < census.len() {
             self.record(self.peer, true);
             return false;
         }
 
         let may_dial = self.may_dial(&self.peer, dial);
-        let mut private = self.membership.live_members();
-        private.retain(|peer| self.of(peer) == Privacy::Private);
+        let live = self.membership.live_members();
+        let connected = self.network.connected_peers();
+        private.retain(|peer| match self.pinged_by(peer) {
+            Some(_) => live.contains(peer),
+            None => connected.contains(peer),
+        });
         let mut tests = stream::iter(private)
             .map(|peer| self.shares_network_with(peer, may_dial))
             .buffer_unordered(MAX_EXAMINATIONS);
@@ -300,9 +308,8 @@ impl MemberPrivacy {
         has_passed != Some(true)
     }
 
-    /// Counts the members, and asks those whose first ping has not arrived yet.
-    async fn ask_whether_cluster_is_private(&self) -> bool {
-        let mut all = self.of_trusted_members();
+    /// Asks the connected members whose first ping has not arrived yet.
+    async fn ask_silent_members(&self) -> Census {
         let mut silent = self.network.connected_peers();
         silent.retain(|peer| {
             self.consensus.is_trusted(peer)
@@ -310,9 +317,11 @@ impl MemberPrivacy {
                 && self.pinged_by(peer).is_none()
         });
 
-        let responses = join_all(silent.into_iter().map(|peer| self.ask(peer))).await;
-        all.extend(responses.into_iter().flatten().flatten());
-        has_private_majority(&all)
+        let questions = silent.into_iter().map(|peer| async move {
+            let privacy = self.ask(peer).await.ok().flatten()?;
+            Some((peer, privacy))
+        });
+        join_all(questions).await.into_iter().flatten().collect()
     }
 
     /// Fails if another member must not get the blocks of an upload. The member is asked, because
@@ -340,8 +349,9 @@ impl MemberPrivacy {
         }
 
         // A connection to a daemon that is outside itself shows nothing about the others.
+        let census = self.census_of_pings();
         if self.configured != Privacy::Private
-            && Box::pin(self.is_own_daemon_outside(Dial::Always)).await
+            && Box::pin(self.is_own_daemon_outside(&census, Dial::Always)).await
         {
             return;
         }
@@ -448,7 +458,14 @@ fn undecided(cause: impl std::fmt::Display) -> rpc::Error {
 }
 
 /// Returns whether a member is private, and no more members are public. A tie counts as private.
-fn has_private_majority(members: &[Privacy]) -> bool {
-    let count = |wanted| members.iter().filter(|privacy| **privacy == wanted).count();
+fn has_private_majority(census: &Census) -> bool {
+    let count = |wanted| members_with(census, wanted).count();
     count(Privacy::Private) >= count(Privacy::Public).max(1)
+}
+
+fn members_with(census: &Census, wanted: Privacy) -> impl Iterator<Item = PeerId> {
+    census
+        .iter()
+        .filter(move |(_, privacy)| **privacy == wanted)
+        .map(|(peer, _)| *peer)
 }

@@ -269,13 +269,6 @@ async fn daemon_of_unknown_privacy_gets_no_content_without_a_connection() {
     };
 
     add(private, "", b"diary").await;
-    let knows_of_privacy = async || {
-        let summary = unknown.rest("GET", "/health/summary").await.text();
-        summary.contains("the cluster is private")
-    };
-    eventually("the peer has counted the private member", knows_of_privacy)
-        .await
-        .unwrap();
     fs::write(unknown.path("letter"), "letter").unwrap();
     assert_refused(unknown, "add letter", "the cluster is private");
 
