@@ -81,6 +81,7 @@ pub use self::lower::UNOBSERVED;
 pub use self::ls::PinState;
 pub use self::pin::{PIN_UNCONFIRMED, Progress, origins_to_try};
 pub use self::probe::Probed;
+pub use self::repo_verify::CorruptBlocks;
 use self::request::{Daemon, Limit};
 pub use self::swarm::Route;
 use self::temp_pin::TempPins;

@@ -37,17 +37,26 @@ enum Pass {
     Remove,
 }
 
+/// Shows that the daemon has corrupt blocks, and that it can read all others.
+#[must_use]
+pub struct CorruptBlocks<'a>(&'a Client);
+
+impl CorruptBlocks<'_> {
+    /// Makes the daemon hash its whole repository again, and remove the blocks that differ. Returns
+    /// their number. Kubo can do that since version 0.39.
+    pub async fn remove(self) -> Result<u64, Error> {
+        self.0.verify_repository(Pass::Remove).await
+    }
+}
+
 impl Client {
-    /// Makes the daemon hash its whole repository and remove the blocks that differ. Returns their
-    /// number. Kubo can do that since version 0.39.
+    /// Makes the daemon hash its whole repository. Returns `None` if no block differs.
     ///
-    /// Kubo would also remove a block that it merely cannot read at present. So a first pass only
-    /// looks, and any such block is an error.
-    pub async fn remove_corrupt_blocks(&self) -> Result<u64, Error> {
-        if self.verify_repository(Pass::Look).await? == 0 {
-            return Ok(0);
-        }
-        self.verify_repository(Pass::Remove).await
+    /// A block that Kubo merely cannot read at present is an error, because a removal would take
+    /// that block too.
+    pub async fn find_corrupt_blocks(&self) -> Result<Option<CorruptBlocks<'_>>, Error> {
+        let n_corrupt = self.verify_repository(Pass::Look).await?;
+        Ok((n_corrupt > 0).then_some(CorruptBlocks(self)))
     }
 
     /// Runs `repo/verify`, and returns the number of blocks that it has found or removed. Ends it

@@ -79,6 +79,10 @@ pub const TRACKER_RECONCILE_CURSOR: &[u8] = b"tracker audit";
 /// current pass over the pinset started (`i64`), then the pinset key to resume after, if any.
 pub const TRACKER_SCRUB_ROUND: &[u8] = b"tracker round";
 
+/// Tracker: present while the replicas are read because the IPFS daemon has lost blocks. Value: the
+/// pinset key to resume after, if any.
+pub const TRACKER_BLOCK_LOSS: &[u8] = b"tracker block loss";
+
 /// Tracker: the peer id of the IPFS daemon that has confirmed this peer's replicas.
 pub const TRACKER_DAEMON: &[u8] = b"tracker daemon";
 /// Tracker: key prefix, followed by the bytes of a CID that this peer has pinned in a lower Go

@@ -90,20 +90,21 @@ impl Shared {
 }
 
 /// Looks for the root of every confirmed pin whenever many blocks may be gone, as after a restore
-/// of the disk that has them. That is much faster than the scrub, which follows. Never returns.
+/// of the disk that has them. That is much faster than reading all replicas, which follows. Never
+/// returns.
 pub(super) async fn check_roots(shared: Arc<Shared>) {
     loop {
         shared.roots_suspected.notified().await;
         match find_missing_roots(&shared).await {
             Ok(0) => continue,
-            Ok(_) => shared.scrub_requested.notify_one(),
+            Ok(_) => {}
             Err(cause) => warn!(target: "pintracker", "looking for missing blocks: {cause}"),
         }
         sleep(ROOTS_PAUSE).await;
     }
 }
 
-/// Verifies each confirmed pin whose root the daemon lacks, and returns their number.
+/// Verifies each confirmed pin whose root the daemon lacks, and returns the number of damaged ones.
 async fn find_missing_roots(shared: &Shared) -> Result<u64, Error> {
     let mut n_missing = 0;
     let mut after = None;
@@ -111,9 +112,17 @@ async fn find_missing_roots(shared: &Shared) -> Result<u64, Error> {
         let (pins, next) = scrub::page(shared, after, ROOTS_PER_PAGE).await?;
         for pin in pins.iter().filter(|pin| shared.is_confirmed(pin)) {
             shared.require_storage()?;
-            if shared.ipfs.probe_read(&pin.cid).await == Probed::Missing {
-                shared.verify(pin).await?;
+            if shared.ipfs.probe_read(&pin.cid).await != Probed::Missing {
+                continue;
+            }
+
+            // The root of a pin that has just been removed or moved is no loss.
+            shared.verify(pin).await?;
+            if shared.outbox.is_damaged(&pin.cid) {
                 n_missing += 1;
+                if n_missing == 1 {
+                    shared.suspect_block_loss().await;
+                }
             }
         }
 
@@ -136,16 +145,17 @@ pub(super) async fn run(shared: Arc<Shared>, pace: Pace) {
         }
 
         let began = Instant::now();
-        let has_removed = remove_corrupt_blocks(&shared).await;
+        let removed = remove_corrupt_blocks(&shared).await;
+        if let Err(cause) = &removed {
+            warn!(target: "pintracker", "cannot remove corrupt blocks: {cause}");
+        }
         let mut pause = pace.pause(began.elapsed());
 
         // A pin that is still corrupt will say so again at its next attempt.
         shared.corruption_found.notified().now_or_never();
-        if has_removed {
+        if removed.is_ok_and(|n_removed| n_removed > 0) {
             n_fruitless = 0;
             shared.retry_damaged_now();
-            // Other pins may have lost blocks too.
-            shared.scrub_requested.notify_one();
         } else {
             pause += FRUITLESS_BACKOFF.delay(n_fruitless);
             n_fruitless = n_fruitless.saturating_add(1);
@@ -154,20 +164,18 @@ pub(super) async fn run(shared: Arc<Shared>, pace: Pace) {
     }
 }
 
-/// Returns whether Kubo has removed any block.
-async fn remove_corrupt_blocks(shared: &Shared) -> bool {
+/// Returns the number of blocks that Kubo has removed.
+async fn remove_corrupt_blocks(shared: &Shared) -> Result<u64, kubo::Error> {
     info!(target: "pintracker", "searching the IPFS repository for corrupt blocks");
-    match shared.ipfs.remove_corrupt_blocks().await {
-        Ok(n_removed) => {
-            info!(target: "pintracker", "the IPFS daemon has removed {n_removed} corrupt blocks");
-            n_removed > 0
-        }
-        Err(cause) => {
-            warn!(
-                target: "pintracker",
-                "cannot remove corrupt blocks: {cause}"
-            );
-            false
-        }
+    let Some(found) = shared.ipfs.find_corrupt_blocks().await? else {
+        return Ok(0);
+    };
+
+    // A crash during the removal must not hide that other pins may have these blocks too.
+    shared.suspect_block_loss().await;
+    let removed = found.remove().await;
+    if let Ok(n_removed) = removed {
+        info!(target: "pintracker", "the IPFS daemon has removed {n_removed} corrupt blocks");
     }
+    removed
 }

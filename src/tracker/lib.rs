@@ -35,6 +35,7 @@
 //!   damaged blocks.
 //! - `damage`: the pins that the embedded IPFS node reports as damaged.
 //! - `healing`: remembers and repairs the damage that a check has found.
+//! - `block_loss`: reads all replicas after the daemon has lost blocks of unknown pins.
 //! - `suspects`: reads the latest pins after a restart, and the updates of damaged pins.
 //! - `history` and `storage`: what a restored database and a failed disk cannot vouch for.
 //! - `collection`: restoring the daemon's pins before a garbage collection.
@@ -43,6 +44,7 @@
 
 mod aborted;
 mod activity;
+mod block_loss;
 mod collection;
 mod completion_log;
 mod daemon_watch;
@@ -228,6 +230,7 @@ struct Shared {
     scrub_requested: Notify,
     /// Notified when the daemon may have lost the blocks of many pins that it still lists.
     roots_suspected: Notify,
+    block_loss: block_loss::BlockLoss,
     /// Notified when Kubo has returned a corrupt block.
     corruption_found: Notify,
     /// No other lock is taken while this one is held.
@@ -404,6 +407,7 @@ impl Shared {
             outbox: Arc::new(Outbox::new(Arc::clone(&args.kv))),
             daemon_watch: DaemonWatch::load(&*args.kv),
             history_start: Mutex::new(HistoryStart::load(&*args.kv)),
+            block_loss: block_loss::BlockLoss::load(&*args.kv),
             kv: args.kv,
             ipfs_id: args.ipfs_id,
             sync_lock: Mutex::new(()),
@@ -470,6 +474,7 @@ impl Shared {
         tasks.spawn("tracker verify", scrub::run(shared(), pace, tasks.token()));
         tasks.spawn_until_stopped("tracker healing", healing::run(shared(), pace));
         tasks.spawn_until_stopped("tracker roots", healing::check_roots(shared()));
+        tasks.spawn_until_stopped("tracker block loss", block_loss::run(shared()));
         tasks.spawn_until_stopped("tracker recent pins", suspects::run(shared()));
         tasks.spawn("tracker audit", reconcile::run(shared(), tasks.token()));
         tasks.spawn("tracker remotes", remotes::run(shared(), tasks.token()));

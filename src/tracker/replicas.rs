@@ -205,6 +205,7 @@ impl Tracker {
 
         let shared = self.shared.clone();
         let before = self.shared.daemon_watch.withdrawals();
+        let had_block_loss = self.shared.block_loss.is_unchecked();
         let listed = base::task::spawn_blocking(move || shared.list_unconfirmed()).await;
         let (mut pins, is_complete) =
             listed.map_err(|cause| state::Error::Aborted(cause.to_string()))??;
@@ -220,6 +221,8 @@ impl Tracker {
             super::history::HAS_CLONE.to_owned()
         } else if before.is_active() || n_withdrawals != before.n_begun {
             "its IPFS daemon is being checked for lost pins".to_owned()
+        } else if had_block_loss || self.shared.block_loss.is_unchecked() {
+            super::block_loss::GAP.to_owned()
         } else if !is_complete || pins.len() > MAX_UNCONFIRMED {
             format!("it has more than {MAX_UNCONFIRMED} unfinished pins")
         } else if n_unobserved > 0 {

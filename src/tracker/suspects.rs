@@ -160,7 +160,7 @@ impl Shared {
     }
 
     /// Reads a replica, and returns what is wrong with it.
-    async fn find_damage(&self, pin: &Pin) -> Result<Option<String>, kubo::Error> {
+    pub(super) async fn find_damage(&self, pin: &Pin) -> Result<Option<String>, kubo::Error> {
         self.require_storage()?;
         if self.ipfs.has_whole_leaf(pin.cid).await {
             return Ok(None);

@@ -111,7 +111,7 @@ async fn nothing_is_removed_while_some_block_is_merely_unreadable() {
         &(changed + &unreadable),
     )]);
 
-    let failure = client.remove_corrupt_blocks().await.unwrap_err();
+    let failure = client.find_corrupt_blocks().await.err().unwrap();
     assert!(failure.to_string().contains("permission denied"));
     assert_eq!(kubo.n_requests("drop=true"), 0);
 }

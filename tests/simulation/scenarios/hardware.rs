@@ -265,6 +265,78 @@ fn blocks_that_vanish_under_their_pins_are_missed_within_a_minute() {
     });
 }
 
+/// Stores 30 pins on n0 and n1. Each takes a second to read, so a scrub takes 12 minutes.
+async fn slow_to_scrub(sim: &Sim) -> Vec<Content> {
+    let shape = Shape {
+        n_blocks: 2,
+        read_time: secs(1),
+        ..Shape::default()
+    };
+
+    let mut contents = Vec::new();
+    for n in 0..30 {
+        sim.ipfs.define(&Content::new(n), shape);
+        contents.push(stored_on(sim, n, &[0, 1]).await);
+    }
+    contents
+}
+
+/// Checks that the health stays worse than `healthy` until n1 has all its replicas again.
+async fn assert_unhealthy_until_healed(sim: &Sim, contents: &[Content]) {
+    sim.until_health(0, HealthState::Healthy, mins(6)).await;
+    for content in contents {
+        assert_eq!(sim.ipfs.holders(content), [0, 1], "{}", content.cid);
+    }
+}
+
+#[test]
+fn removal_of_corrupt_blocks_puts_all_replicas_in_doubt() {
+    for restarts in [false, true] {
+        simulate(0, async {
+            let mut sim = Sim::started_with(2, scrub_often).await;
+            let contents = slow_to_scrub(&sim).await;
+            // A restart has the latest pins read anyway.
+            sleep(mins(6)).await;
+            stored_on(&sim, 30, &[1]).await;
+
+            for content in contents.iter().step_by(6) {
+                sim.ipfs.change_blocks(1, content, Blocks::only(1));
+            }
+            let has_noticed = async || sim.health(0).await.state != HealthState::Healthy;
+            sim.until("a changed block is found", mins(15), has_noticed)
+                .await;
+
+            if restarts {
+                sleep(secs(5)).await;
+                sim.kill_peer(1).await;
+                sim.config(1).verify.value.interval = time::Duration(0);
+                sim.start_all(&[1]).await;
+            }
+            assert_unhealthy_until_healed(&sim, &contents).await;
+        });
+    }
+}
+
+#[test]
+fn missing_roots_put_all_replicas_in_doubt() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        let contents = slow_to_scrub(&sim).await;
+
+        for content in &contents[..15] {
+            sim.ipfs.corrupt_blocks(1, content, Blocks::ROOT);
+        }
+        for content in &contents[15..20] {
+            sim.ipfs.corrupt_blocks(1, content, Blocks::only(1));
+        }
+
+        let has_noticed = async || sim.health(0).await.state != HealthState::Healthy;
+        sim.until("a missing root is found", mins(3), has_noticed)
+            .await;
+        assert_unhealthy_until_healed(&sim, &contents).await;
+    });
+}
+
 #[test]
 fn members_share_the_repair_of_pins_that_a_working_peer_has_lost() {
     simulate(0, async {

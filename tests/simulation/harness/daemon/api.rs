@@ -13,7 +13,7 @@ use kubo::{InProcessBody, InProcessDaemon};
 use serde_json::json;
 
 use super::walk::{Walk, car_of};
-use super::{Blocks, DiskFault, Ipfs, Repo, World};
+use super::{Blocks, Daemon, DiskFault, Ipfs, Repo, World};
 use crate::harness::disk::IO_ERROR;
 
 pub(super) const BLOCK_BYTES: u64 = 500;
@@ -161,7 +161,7 @@ impl Api {
                 daemon.collect_garbage();
                 body(200, String::new())
             }
-            "repo/verify" => verify_repository(&mut daemon.repo, command.has("drop=true")),
+            "repo/verify" => verify_repository(daemon, command.has("drop=true")),
             "block/put" if command.args.len() == 2 => {
                 let block = Blocks::only(command.args[1].parse().unwrap());
                 if !daemon.repo.present(dag).contains(block) {
@@ -268,12 +268,17 @@ impl World {
 }
 
 /// Names each DAG that has corrupt blocks, and removes those blocks if `drops` is set.
-fn verify_repository(repo: &mut Repo, drops: bool) -> Response {
+fn verify_repository(daemon: &mut Daemon, drops: bool) -> Response {
+    let repo = &mut daemon.repo;
     repo.corrupt.retain(|_, blocks| !blocks.is_empty());
     let mut dags: Vec<_> = repo.corrupt.keys().cloned().collect();
     dags.sort();
     if drops {
         repo.corrupt.clear();
+        // The peer has now been told of these blocks, although not of their pins.
+        for dag in &dags {
+            daemon.usage_mut(dag).failed_read_at = Some(tokio::time::Instant::now());
+        }
     }
 
     let cause = "block in storage has different hash than requested";
