@@ -4,11 +4,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Cid, PeerId, PinInfoShort, Replica};
+use cluster_types::{Cid, PeerId, Pin, PinInfo, Replica};
 use futures::{StreamExt as _, stream};
 use net::rpc;
 use net::rpc::Call;
 use parking_lot::Mutex;
+use state::Pinset;
 use tokio::time::Instant;
 use wire::custody::Verification;
 use wire::msgpack::{Reader, Writer};
@@ -33,6 +34,7 @@ const MAX_CONCURRENT_STATUSES: usize = 8;
 pub(super) struct Probe {
     rpc: rpc::Client,
     membership: Arc<Membership>,
+    pinset: Pinset,
     /// When a request to each peer last timed out. The peer is then skipped for [`STATUS_TIMEOUT`],
     /// so that it does not slow down every pin.
     timed_out_at: Mutex<HashMap<PeerId, Instant>>,
@@ -41,10 +43,11 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    pub(super) fn new(rpc: rpc::Client, membership: Arc<Membership>) -> Self {
+    pub(super) fn new(rpc: rpc::Client, membership: Arc<Membership>, pinset: Pinset) -> Self {
         Self {
             rpc,
             membership,
+            pinset,
             timed_out_at: Mutex::default(),
             rejected_at: Mutex::default(),
         }
@@ -73,7 +76,7 @@ impl Probe {
         let statuses = stream::iter(cids.to_vec()).map(|cid| async move {
             self.status(peer, &cid)
                 .await
-                .map_or_else(|cause| no_response(&cause), Evidence::from)
+                .map_or_else(|cause| no_response(&cause), |info| info.short.into())
         });
         statuses.buffered(MAX_CONCURRENT_STATUSES).collect().await
     }
@@ -101,9 +104,9 @@ impl Probe {
         rejected_at.insert(peer, Instant::now());
     }
 
-    async fn status(&self, peer: PeerId, cid: &Cid) -> Result<PinInfoShort, rpc::Error> {
+    async fn status(&self, peer: PeerId, cid: &Cid) -> Result<PinInfo, rpc::Error> {
         let reply = self.call_about(peer, Call::Status, cid).await?;
-        Ok(wire::status::decode(&reply, peer)?.short)
+        Ok(wire::status::decode(&reply, peer)?)
     }
 
     async fn call_about(
@@ -155,13 +158,38 @@ impl Probe {
             // that has refused its status is assumed to have the pin, because otherwise an
             // untrusted peer could never remove its own replica.
             Err(rpc::Error::Server(_)) => match self.status(peer, cid).await {
-                Ok(short) if !Replica::of(&short).counts() => Verification::NotStored,
-                Ok(_) | Err(rpc::Error::Authorization(_)) => Verification::Whole,
+                Ok(info) => self.judge_status(cid, &info),
+                Err(rpc::Error::Authorization(_)) => Verification::Whole,
                 Err(cause) => Verification::failed(cause),
             },
             Err(cause) => Verification::failed(cause),
         }
     }
+
+    /// Decides whether a Go peer's status lets another replica go.
+    ///
+    /// A Go peer acts on each version of a pin in turn. If it lags behind, a version that it has
+    /// yet to receive may make it unpin the replica that it reports.
+    fn judge_status(&self, cid: &Cid, info: &PinInfo) -> Verification {
+        if !Replica::of(&info.short).counts() {
+            return Verification::NotStored;
+        }
+
+        match self.pinset.get(cid) {
+            Ok(Some(pin)) if is_about(info, &pin) => Verification::Whole,
+            Ok(Some(_)) => Verification::waiting("it has another version of the pin so far"),
+            Ok(None) => Verification::NotStored,
+            Err(cause) => Verification::failed(cause),
+        }
+    }
+}
+
+/// Returns whether a status belongs to this version of a pin. A move changes the allocations, and a
+/// new request changes the time.
+fn is_about(info: &PinInfo, pin: &Pin) -> bool {
+    let reported = info.allocations.as_deref().unwrap_or_default();
+    let allocated = pin.allocations.as_deref().unwrap_or_default();
+    reported == allocated && info.created.unix() == pin.timestamp.unix()
 }
 
 /// Stands in for the response of a peer whose call has failed.

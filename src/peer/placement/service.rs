@@ -129,7 +129,7 @@ impl Placement {
             events,
         );
         let membership = Arc::new(membership);
-        let probe = Probe::new(rpc.clone(), Arc::clone(&membership));
+        let probe = Probe::new(rpc.clone(), Arc::clone(&membership), consensus.pinset());
 
         let context = Arc::new_cyclic(|context| Context {
             batches: Batches::new(context.clone()),

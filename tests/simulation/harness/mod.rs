@@ -303,6 +303,13 @@ impl Sim {
         self.ipfs.partition(side);
     }
 
+    /// Keeps the changes of the pinset from some machines, which still respond to calls. An empty
+    /// list lets all catch up.
+    pub(crate) fn set_lagging(&self, machines: &[usize]) {
+        self.switch
+            .set_lagging(machines.iter().map(|n| self.ids[*n]).collect());
+    }
+
     /// Heals the network and connects two peers at once, before they can have exchanged any
     /// message.
     pub(crate) fn reconnect(&self, a: usize, b: usize) {

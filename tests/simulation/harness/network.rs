@@ -67,6 +67,8 @@ struct Wiring {
     apart: BTreeSet<PeerId>,
     /// The peers that lack the RPC methods that only Rust peers have.
     go_peers: BTreeSet<PeerId>,
+    /// The peers that get no changes of the pinset, although their connections work.
+    lagging: BTreeSet<PeerId>,
     /// Number of RPC calls between all peers so far.
     n_calls: usize,
 }
@@ -198,6 +200,10 @@ impl Switch {
         self.wiring.lock().go_peers.insert(peer);
     }
 
+    pub(super) fn set_lagging(&self, peers: BTreeSet<PeerId>) {
+        self.wiring.lock().lagging = peers;
+    }
+
     /// Returns whether two peers are running and have a connection.
     pub(super) fn are_connected(&self, a: &PeerId, b: &PeerId) -> bool {
         let wiring = self.wiring.lock();
@@ -248,6 +254,10 @@ impl Port {
     /// Returns a block of the CRDT's DAG from any peer that this one is connected to.
     pub(super) fn fetch_block(&self, cid: &Cid) -> Option<Vec<u8>> {
         let wiring = self.switch.wiring.lock();
+        if wiring.lagging.contains(&self.peer) {
+            return None;
+        }
+
         let mut others = wiring
             .hosts
             .get(&self.peer)?

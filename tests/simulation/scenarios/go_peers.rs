@@ -53,6 +53,30 @@ fn copy_goes_only_after_a_go_peer_has_taken_its_blocks() {
 }
 
 #[test]
+fn copy_stays_until_a_go_peer_has_the_latest_version_of_the_pin() {
+    simulate(0, async {
+        let sim = mixed_cluster().await;
+        let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
+        let peer = sim.peer(0);
+        sim.ipfs.set_block_time(1, secs(5));
+        peer.move_pin(content.cid, "n1", None).await.unwrap();
+        sleep(secs(2)).await;
+
+        // The Go peer will unpin the content when it hears that the first move was cancelled.
+        sim.set_lagging(&[1]);
+        peer.cancel_moves(None).await.unwrap();
+        sleep(secs(20)).await;
+        peer.move_pin(content.cid, "n1", None).await.unwrap();
+        sleep(mins(1)).await;
+        assert_eq!(sim.ipfs.holders(&content), [0, 1]);
+
+        sim.set_lagging(&[]);
+        let has_moved = async || sim.ipfs.holders(&content) == [1];
+        sim.until("the pin has moved", mins(5), has_moved).await;
+    });
+}
+
+#[test]
 fn lower_factor_keeps_the_replica_that_can_be_verified() {
     simulate(0, async {
         let sim = mixed_cluster().await;
