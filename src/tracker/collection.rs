@@ -81,6 +81,13 @@ impl LossSigns {
     }
 }
 
+impl Tracker {
+    /// Returns a number that grows with each sign that the daemon may have lost data.
+    pub fn n_loss_signs(&self) -> u64 {
+        self.shared.loss_signs.n_seen.load(Ordering::Relaxed)
+    }
+}
+
 /// The replicas that other peers have just confirmed. For any other pin, the unpinned blocks of
 /// this daemon may be the only source.
 #[derive(Default)]

@@ -438,6 +438,29 @@ fn newer_mfs_root_stays_after_the_peer_or_its_daemon_is_restored_from_an_image()
 }
 
 #[test]
+fn newer_mfs_root_stays_if_a_write_bypasses_the_proxy_of_a_restored_daemon() {
+    // Either the check of MFS or the tracker notices the loss first.
+    for delay in (0..60).step_by(10) {
+        simulate(0, async {
+            let sim = kubo_mode(2).await;
+            let roots = [0, 1].map(Content::new);
+            let repo = sim.ipfs.image(0);
+            sim.write_mfs(0, &roots[0]).await;
+            sleep(secs(30 + delay)).await;
+
+            sim.ipfs.restore(0, repo);
+            sim.ipfs.set_mfs(0, &roots[1]);
+            sleep(mins(5)).await;
+            collect_garbage(&sim);
+
+            for root in &roots {
+                assert!(sim.ipfs.holders(root).contains(&1), "{delay} s");
+            }
+        });
+    }
+}
+
+#[test]
 fn failed_write_leaves_the_daemon_with_the_pin_that_it_had() {
     simulate(0, async {
         let sim = Sim::started(1).await;

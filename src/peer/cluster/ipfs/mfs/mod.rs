@@ -28,6 +28,7 @@ use store::{Kv, Table, meta};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
+use tracker::Tracker;
 
 use self::directories::Pruner;
 use self::history::History;
@@ -71,6 +72,7 @@ pub(crate) struct MfsReplicator {
     db: Arc<dyn Kv>,
     ipfs: kubo::Client,
     placement: Placement,
+    tracker: Tracker,
     tasks: Tasks,
     connect_daemons: Arc<Notify>,
     daemons: Arc<Daemons>,
@@ -90,8 +92,8 @@ pub(crate) struct MfsReplicator {
 /// What one synchronisation leaves for the next.
 #[derive(Default)]
 struct Progress {
-    /// Whether the previous attempt to read the root has succeeded.
-    is_watching: bool,
+    /// The previous attempt to read the root, if it has succeeded.
+    last_reading: Option<Reading>,
     /// Since when the current root has had no replica.
     stalled_since: Option<Instant>,
     /// The DAGs that were found to be complete since then.
@@ -102,6 +104,14 @@ struct Progress {
     rival: Option<Cid>,
     /// When a client's write last began or ended.
     written_at: Option<Instant>,
+}
+
+/// One reading of the daemon's root.
+#[derive(Clone, Copy)]
+struct Reading {
+    root: Option<Cid>,
+    /// The value of [`Tracker::n_loss_signs`] just before.
+    n_loss_signs: u64,
 }
 
 impl Progress {
@@ -125,6 +135,7 @@ impl MfsReplicator {
             db,
             ipfs: handles.ipfs.clone(),
             placement: handles.placement.clone(),
+            tracker: handles.tracker.clone(),
             tasks: handles.tasks.clone(),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             daemons: Arc::clone(daemons),
@@ -311,19 +322,24 @@ impl MfsReplicator {
         // If the daemon is down, it may return without its data, so earlier writes no longer
         // explain a change.
         let has_writes = self.has_writes.swap(false, Ordering::Relaxed);
-        let was_watching = std::mem::take(&mut self.progress.lock().is_watching);
+        let last_reading = self.progress.lock().last_reading.take();
 
         let (party, link_party) = self.parties().await?;
         // These links were made before the root is read, so the root includes them.
         let links = self.claimed_by(&link_party).await?;
+        let n_loss_signs = self.tracker.n_loss_signs();
         let root = read_mfs_root(&self.ipfs).await?;
         self.announce(root).await;
 
         let synced = async {
+            let was_watching = match last_reading {
+                Some(last) => has_writes || last.root == root || self.has_kept_data(last).await?,
+                None => false,
+            };
             let mut history = self
                 .update_history(&party, root, has_writes, was_watching)
                 .await?;
-            self.progress.lock().is_watching = true;
+            self.progress.lock().last_reading = Some(Reading { root, n_loss_signs });
             let (pending, is_complete) = self.replicate(&party, root, &mut history).await?;
 
             let is_covered = match &pending {
@@ -345,6 +361,22 @@ impl MfsReplicator {
             self.has_writes.store(true, Ordering::Relaxed);
         }
         synced
+    }
+
+    /// Returns whether the daemon still has what it had at a reading. It can be restored from an
+    /// older image between two readings, and then lacks the block of that root.
+    async fn has_kept_data(&self, reading: Reading) -> Result<bool> {
+        // The embedded node runs for as long as this peer does.
+        if self.ipfs.is_embedded() {
+            return Ok(true);
+        }
+
+        let has_root = match reading.root {
+            Some(root) => self.ipfs.has_block(&root).await.map_err(internal_error)?,
+            None => true,
+        };
+        // The tracker fetches that block again if it notices the loss first.
+        Ok(has_root && self.tracker.n_loss_signs() == reading.n_loss_signs)
     }
 
     /// Tells the members whether this MFS has files. It stays announced for a while after a write,
