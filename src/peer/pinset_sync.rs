@@ -269,6 +269,23 @@ impl PinsetSync {
         merges.buffer_unordered(MAX_CONCURRENT).try_collect().await
     }
 
+    /// Fetches the changes of a trusted CRDT member for at most `limit`, and returns whether some
+    /// are still missing. Announcements alone do not bring them if the member uses another topic.
+    pub(crate) async fn lags_behind(&self, peer: PeerId, limit: Duration) -> bool {
+        if self.consensus.dag_heads().is_none() || !self.consensus.is_trusted(&peer) {
+            return false;
+        }
+
+        // A Go peer does not tell its heads, and the caller notices a silent member by itself.
+        let Ok(Position { heads, .. }) = self.position_of(peer).await else {
+            return false;
+        };
+        if !self.consensus.has_merged(&heads) {
+            let _ = timeout(limit, self.consensus.merge_heads(Some(peer), &heads)).await;
+        }
+        !self.consensus.has_merged(&heads)
+    }
+
     /// Merges the heads of a peer. Returns `false` if that takes longer than [`MERGE_TIMEOUT`].
     async fn merge_in_time(&self, peer: PeerId, heads: &[Cid]) -> bool {
         let merged = self.consensus.merge_heads(Some(peer), heads);

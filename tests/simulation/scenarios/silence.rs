@@ -164,6 +164,25 @@ fn every_report_names_a_silent_member_or_fails() {
 }
 
 #[test]
+fn peer_that_lacks_the_changes_of_a_member_is_not_healthy() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        sim.set_lagging(&[0]);
+        let content = Content::new(0);
+        sim.ipfs.put(1, &content);
+        sim.pin(1, &content, on(&[0, 1])).await.unwrap();
+
+        for _ in 0..10 {
+            sleep(secs(5)).await;
+            assert_ne!(sim.health(0).await.state, HealthState::Healthy);
+        }
+
+        sim.set_lagging(&[]);
+        sim.until_health(0, HealthState::Healthy, mins(1)).await;
+    });
+}
+
+#[test]
 fn reports_are_complete_again_once_the_member_has_returned() {
     simulate(0, async {
         let (mut sim, everywhere) = start().await;

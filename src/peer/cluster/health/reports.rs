@@ -50,7 +50,7 @@ const DAEMON_TIMEOUT: Duration = Duration::from_secs(8);
 /// taken for a frozen peer.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// How long a peer waits for the changes that the caller has and that it lacks.
+/// How long each side of a request waits for the changes that only the other has.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Largest pinset for which a Go peer or an older peer is asked for the pins that it lacks, because
 /// it reads the whole pinset to list them.
@@ -375,9 +375,13 @@ impl Reports {
         let mut report = if peer == self.peer {
             self.own(&[]).await
         } else {
-            self.request_remote(peer)
-                .await
-                .map_err(|cause| cause.to_string())?
+            let lags = self.sync.lags_behind(peer, MERGE_TIMEOUT);
+            let (report, lags) = tokio::join!(self.request_remote(peer), lags);
+            let mut report = report.map_err(|cause| cause.to_string())?;
+            if lags && report.gap.is_empty() {
+                report.gap = "it has changes of the pinset that this peer lacks".to_owned();
+            }
+            report
         };
 
         let pinset = self.pinset.clone();
