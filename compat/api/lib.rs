@@ -581,9 +581,9 @@ pub trait ClusterApi: Send + Sync + 'static {
     }
 
     /// Fails if this peer's IPFS daemon must not get content, because it is public and the cluster
-    /// is private.
-    async fn check_privacy(&self) -> Result<()> {
-        Ok(())
+    /// is private. In a private cluster, returns the ID of the only daemon that may get it.
+    async fn check_privacy(&self) -> Result<Option<PeerId>> {
+        Ok(None)
     }
 
     /// Lists the peers whose IPFS daemons [`ClusterApi::query_daemon`] can ask: first this peer,

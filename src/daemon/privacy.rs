@@ -16,15 +16,17 @@ pub(super) fn of(config: &Config, node: Option<&Node>) -> Privacy {
     }
 }
 
-/// Makes sure that a node with a swarm key does not start without it. Either of the two records
+/// Makes sure that a node with a swarm key does not start without it. Any one of the records
 /// suffices, so a read-only or remote configuration is no error. Performs blocking I/O.
 pub(super) fn record(config: &Config) {
     if config.network.private {
         return;
     }
 
-    if let Err(cause) = swarm_key::require(&config.folder) {
-        warn!(target: "service", "cannot mark the IPFS node as private: {cause}");
+    for dir in [&config.folder, &config.embedded.path(&config.folder)] {
+        if let Err(cause) = swarm_key::require(dir) {
+            warn!(target: "service", "cannot mark the IPFS node as private: {cause}");
+        }
     }
     match set_private(config) {
         Ok(()) => info!(

@@ -314,7 +314,7 @@ impl Node {
         let repo_args = RepoArgs::new(&config, blockstore, &dir, keypair.public().to_peer_id());
         let repo = blocking(move || open(&repo_args)).await?;
         if network.private {
-            swarm_key::mark_separate_disk(&node_dir, &dir);
+            swarm_key::mark_repository(&node_dir);
         }
         let peer_lists = Arc::new(PeerLists::open(&config.path(&dir), &config.bootstrap)?);
 

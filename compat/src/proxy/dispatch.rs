@@ -28,8 +28,8 @@ use super::authorization::AccessRequest;
 use super::put::{self, Put};
 use super::upper::{identity, requester};
 use super::{
-    Shared, add, claims, error as reply, headers, kubo_mode, options, pin, pin_ls_status, provide,
-    reads, repo, update, uri_args, with_headers,
+    Shared, add, claims, error as reply, headers, kubo_mode, options, pin, pin_ls_status, privacy,
+    provide, reads, repo, update, uri_args, with_headers,
 };
 
 /// What the proxy does with a command that it does not simply forward.
@@ -210,9 +210,9 @@ impl Dispatcher {
             return handled;
         }
 
-        let api = Arc::clone(&self.shared.api);
+        let shared = Arc::clone(&self.shared);
         boxed(async move {
-            match api.check_privacy().await {
+            match privacy::check_upload(&*shared.api, shared.other_address.as_ref()).await {
                 Ok(()) => handled.await,
                 Err(refusal) => super::error::from_api(&refusal),
             }

@@ -34,6 +34,7 @@ mod options;
 mod path;
 mod pin;
 mod pin_ls_status;
+mod privacy;
 mod probe;
 mod provide;
 mod put;
@@ -141,6 +142,8 @@ struct Shared {
     /// The daemon that is asked about the intercepted commands.
     consulted: Client,
     own_calls: OwnCalls,
+    /// Calls `daemon`, if the peer uses another address for its daemon.
+    other_address: Option<OwnCalls>,
     import_settings: ImportSettings,
     forward: ReverseProxy,
     verdicts: Verdicts,
@@ -193,6 +196,7 @@ impl Proxy {
         let stop = CancellationToken::new();
         let prober = Prober::new(consulted.clone());
         let own_calls = OwnCalls::new(prober.clone(), rules.secret.clone());
+        let other_address = other_address(config, rules, &daemon);
         let headers = DaemonHeaders::new(
             prober.clone(),
             &config.extract_headers_path,
@@ -206,6 +210,7 @@ impl Proxy {
             is_cluster: rules.is_cluster.clone(),
             import_settings: ImportSettings::new(own_calls.clone()),
             own_calls,
+            other_address,
             forward: ReverseProxy::new(daemon.clone(), tasks.clone(), stop.clone()),
             verdicts: Verdicts::new(prober, headers),
             anonymous_upper: AnonymousUpper::default(),
@@ -298,6 +303,19 @@ impl Proxy {
         self.shared.tasks.close();
         self.shared.tasks.wait().await;
     }
+}
+
+/// Returns the calls to the proxy's daemon, unless the peer uses the same address.
+fn other_address(config: &config::Proxy, rules: &Daemon, daemon: &Client) -> Option<OwnCalls> {
+    let connector = rules.connector_multiaddress.as_ref()?;
+    if *connector == config.node_multiaddress {
+        return None;
+    }
+
+    // Somebody else's daemon may listen at the default address.
+    let is_chosen = !config.lacks_address_of(connector);
+    let secret = rules.secret.clone().filter(|_| is_chosen);
+    Some(OwnCalls::new(Prober::new(daemon.clone()), secret))
 }
 
 /// Creates the client of the daemon at `address`.

@@ -62,10 +62,10 @@ pub fn require(dir: &Path) -> Result<(), String> {
     )
 }
 
-/// Marks the directory of a private node if it can outlive the configuration directory. Performs
-/// blocking I/O.
-pub(crate) fn mark_separate_disk(node_dir: &Path, config_dir: &Path) {
-    if node_dir.starts_with(config_dir) || node_dir.join(MARKER).exists() {
+/// Marks the directory of a private node, which can outlive the configuration. Performs blocking
+/// I/O.
+pub(crate) fn mark_repository(node_dir: &Path) {
+    if node_dir.join(MARKER).exists() {
         return;
     }
 
@@ -199,9 +199,9 @@ mod tests {
 
     #[test]
     fn private_repository_needs_a_key_with_a_new_configuration() {
-        let [node, old, new] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let [node, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
 
-        mark_separate_disk(node.path(), old.path());
+        mark_repository(node.path());
 
         assert!(read(&[node.path(), new.path()], false).is_err());
     }

@@ -284,8 +284,19 @@ impl ClusterApi for Cluster {
             .is_some_and(|trust| trust.is_untrusted())
     }
 
-    async fn check_privacy(&self) -> Result<()> {
-        self.inner.placement.privacy().check_own_daemon().await
+    async fn check_privacy(&self) -> Result<Option<PeerId>> {
+        let privacy = self.inner.placement.privacy();
+        privacy.check_own_daemon().await?;
+        if !privacy.is_cluster_private() {
+            return Ok(None);
+        }
+
+        match self.inner.ipfs.id().await.ok().and_then(|daemon| daemon.id) {
+            Some(id) => Ok(Some(id)),
+            None => Err(Error::internal(
+                "the cluster is private, and the IPFS daemon has not told its ID; try again later",
+            )),
+        }
     }
 
     fn daemon_peers(&self) -> Vec<PeerId> {

@@ -40,8 +40,10 @@ pub(crate) const PRIVACY_QUERY: &str = "privacy";
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Timeout for the daemon to list its listeners. It delays a ping.
-const DAEMON_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a ping waits for the daemon to list its listeners.
+const PING_WAIT: Duration = Duration::from_secs(2);
+/// How long an upload waits for that list. It is shorter than [`QUERY_TIMEOUT`].
+const UPLOAD_WAIT: Duration = Duration::from_secs(10);
 
 /// How long the count of private and public members is reused.
 const COUNT_LIFETIME: Duration = Duration::from_millis(200);
@@ -132,11 +134,12 @@ impl MemberPrivacy {
             Box::pin(self.store_verdict(is_private)).await;
         }
 
-        if is_private {
-            Box::pin(self.examine_own()).await
-        } else {
-            self.configured
+        if !is_private {
+            return self.configured;
         }
+
+        let examined = Box::pin(self.examine_own_within(PING_WAIT)).await;
+        examined.unwrap_or_else(|| self.of(&self.peer))
     }
 
     /// A failed write is repeated with the next ping.
@@ -157,21 +160,29 @@ impl MemberPrivacy {
         }
     }
 
-    /// Returns the privacy of this peer's daemon now. Its listeners can show that it is public,
-    /// whatever the configuration says. An external daemon can lose its key at any restart.
+    /// Returns the privacy of this peer's daemon now, for a member that wants to send it blocks.
     pub(crate) async fn examine_own(&self) -> Privacy {
+        let examined = self.examine_own_within(UPLOAD_WAIT).await;
+        examined.unwrap_or(Privacy::Unknown)
+    }
+
+    /// Returns the privacy of this peer's daemon, or `None` if the daemon is too slow. Its
+    /// listeners can show that it is public, whatever the configuration says. An external daemon
+    /// can lose its key at any restart.
+    async fn examine_own_within(&self, limit: Duration) -> Option<Privacy> {
         if self.configured == Privacy::Public {
-            return Privacy::Public;
+            return Some(Privacy::Public);
         }
 
         let asked = self.ipfs.call::<Listeners>("swarm/addrs/listen");
-        match timeout(DAEMON_TIMEOUT, asked).await {
-            Ok(Ok(listeners)) => match Privacy::of_addresses(listeners.addrs.iter().flatten()) {
-                Privacy::Public => Privacy::Public,
-                _ => self.configured,
+        match timeout(limit, asked).await.ok()? {
+            Ok(listeners) => match Privacy::of_addresses(listeners.addrs.iter().flatten()) {
+                Privacy::Public => Some(Privacy::Public),
+                _ => Some(self.configured),
             },
-            // The last result stands while the daemon does not respond.
-            _ => self.of(&self.peer),
+            Err(cause) if cause.is_late() => None,
+            // The daemon is down and takes no blocks, or it does not offer the command.
+            Err(_) => Some(self.of(&self.peer)),
         }
     }
 
@@ -206,7 +217,7 @@ impl MemberPrivacy {
         self.configured == Privacy::Public && self.of(peer) == Privacy::Private
     }
 
-    fn is_cluster_private(&self) -> bool {
+    pub(crate) fn is_cluster_private(&self) -> bool {
         if self.configured == Privacy::Private {
             return true;
         }
@@ -255,30 +266,38 @@ impl MemberPrivacy {
             census.extend(Box::pin(self.ask_silent_members()).await);
         }
 
-        let is_exposed = self.count(&census)
-            && Box::pin(self.is_own_daemon_outside(&census, Dial::UnlessFailed)).await;
-        if is_exposed {
-            return Err(Error::forbidden(
+        if !self.count(&census) {
+            return Ok(());
+        }
+
+        match Box::pin(self.is_own_daemon_outside(&census, Dial::UnlessFailed)).await {
+            Some(false) => Ok(()),
+            Some(true) => Err(Error::forbidden(
                 "the cluster is private, but the IPFS daemon of this peer is public, so it would \
                  publish the content; give it the cluster's swarm.key, and restart it. If it has \
                  that key, set ipfs_connector.network.private",
-            ));
+            )),
+            None => Err(Error::internal(
+                "the cluster is private, and this peer cannot tell whether its IPFS daemon is \
+                 too, because that daemon or every private member does not respond; try again \
+                 later",
+            )),
         }
-        Ok(())
     }
 
-    /// Returns whether this peer's daemon is outside the network of its private cluster.
-    async fn is_own_daemon_outside(&self, census: &Census, dial: Dial) -> bool {
-        let privacy = self.examine_own().await;
+    /// Returns whether this peer's daemon is outside the network of its private cluster, or `None`
+    /// if that cannot be found out now.
+    async fn is_own_daemon_outside(&self, census: &Census, dial: Dial) -> Option<bool> {
+        let privacy = self.examine_own_within(UPLOAD_WAIT).await?;
         if !privacy.is_unknown() {
-            return privacy == Privacy::Public;
+            return Some(privacy == Privacy::Public);
         }
 
         // The other daemons of unknown privacy may be public too, and the key a stray one.
         let mut private: Vec<PeerId> = members_with(census, Privacy::Private).collect();
         if private.len() * 2 < census.len() {
             self.record(self.peer, true);
-            return false;
+            return Some(false);
         }
 
         let may_dial = self.may_dial(&self.peer, dial);
@@ -292,8 +311,7 @@ impl MemberPrivacy {
             .map(|peer| self.shares_network_with(peer, may_dial))
             .buffer_unordered(MAX_EXAMINATIONS);
 
-        // The last result stands while no private member responds.
-        let mut has_passed = self.results.lock().get(&self.peer).copied();
+        let mut has_passed = None;
         while let Some(test) = tests.next().await {
             let Ok(is_shared) = test else { continue };
             has_passed = Some(is_shared);
@@ -302,10 +320,9 @@ impl MemberPrivacy {
             }
         }
 
-        if let Some(has_passed) = has_passed {
-            self.record(self.peer, has_passed);
-        }
-        has_passed != Some(true)
+        let has_passed = has_passed?;
+        self.record(self.peer, has_passed);
+        Some(!has_passed)
     }
 
     /// Asks the connected members whose first ping has not arrived yet.
@@ -351,7 +368,7 @@ impl MemberPrivacy {
         // A connection to a daemon that is outside itself shows nothing about the others.
         let census = self.census_of_pings();
         if self.configured != Privacy::Private
-            && Box::pin(self.is_own_daemon_outside(&census, Dial::Always)).await
+            && Box::pin(self.is_own_daemon_outside(&census, Dial::Always)).await != Some(false)
         {
             return;
         }

@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
+use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
 use test_support::kubo::{self, Kubo, Rpc};
 use test_support::{Members, Peer, SECRET, eventually, send, tolerate_stalls};
@@ -67,6 +69,72 @@ async fn peer_records_its_privacy_and_does_not_start_without_its_key() {
     assert!(!try_start(peer).await);
     let path = peer.path("swarm.key").display().to_string();
     assert!(peer.log().contains(&path), "{}", peer.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn private_repository_does_not_start_with_a_new_public_configuration() {
+    let mut private = start(1, 1).await;
+    private.peers[0].stop().await;
+    let mut rebuilt = start(1, 0).await;
+    let peer = &mut rebuilt.peers[0];
+    peer.stop().await;
+
+    copy_directory(&private.peers[0].path("ipfs"), &peer.path("ipfs"));
+
+    assert!(!try_start(peer).await);
+    assert!(
+        peer.log().contains("swarm.key is missing"),
+        "{}",
+        peer.log()
+    );
+}
+
+/// Starts a lone peer that is configured as private, and whose daemon is a stand-in.
+async fn start_with_private_daemon(edit: impl Fn(&mut Value)) -> Members {
+    let mut members = Members::init(1, |_, daemon| {
+        Peer::init(daemon, |config| {
+            config["ipfs_connector"]["network"]["private"] = true.into();
+            edit(config);
+        })
+    })
+    .await;
+    members.start_and_wait_for_metrics(&[0]).await;
+    members
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn daemon_that_is_slow_to_show_its_lost_key_gets_no_content() {
+    let members = start_with_private_daemon(|_| {}).await;
+    let listeners = r#"{"Strings":["/ip4/127.0.0.1/udp/4001/quic-v1"]}"#;
+    let response = Rule::reply("", "200 OK", listeners).bytes();
+    let slowly = vec![Part::Pause(Duration::from_secs(3)), Part::Bytes(response)];
+    members.daemons[0].set_rules(vec![Rule::new("swarm/addrs/listen", slowly)]);
+
+    fs::write(members.peers[0].path("letter"), "letter").unwrap();
+    assert_refused(&members.peers[0], "add letter", "the cluster is private");
+
+    for upload in ["block/put", "dag/import"] {
+        assert_eq!(members.daemons[0].n_requests(upload), 0, "{upload}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn private_peer_forwards_no_upload_to_another_daemon() {
+    let other = start(1, 0).await;
+    let socket = format!("/unix{}", other.peers[0].path("node-socket").display());
+    let members = start_with_private_daemon(|config| {
+        config["api"]["ipfsproxy"]["node_multiaddress"] = socket.clone().into();
+    })
+    .await;
+
+    for line in ["block/put", "dag/put", "files/write?arg=/a&create=true"] {
+        let refusal = command(&members.peers[0], "proxy", line, Some(b"{}")).await;
+        assert!(
+            refusal.text().contains("another daemon"),
+            "{line}: {}",
+            refusal.text()
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,7 @@ if [ "$IPFS_PRIVATE" = true ]; then
 elif [ -e swarm.key ] || [ -e swarm.key.required ]; then
     [ "$IPFS_SWITCH_TO" = public ] ||
         fail "This volume belongs to a private cluster. Set ipfs.private=true, or ipfs.switchTo=public to publish its content."
-    rm -f swarm.key swarm.key.required
+    rm -f swarm.key swarm.key.required ipfs/swarm.key.required
 fi
 
 # IDENTITIES has one line for each pod, so every peer knows the addresses of the others before they run.
