@@ -278,6 +278,9 @@ pub trait ClusterApi: Send + Sync + 'static {
             "restoring from an archive is not offered by this peer",
         ))
     }
+    /// Records that the content of a restored pin was stored once, although it has not come back
+    /// whole. The cluster then reports it as lost, and not as never stored.
+    async fn report_lost_content(&self, _cid: Cid) {}
     /// Returns the cluster's record of its archives, if this peer keeps one.
     fn archive(&self) -> Option<Arc<dyn ArchiveApi>> {
         None

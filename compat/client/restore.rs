@@ -33,6 +33,17 @@ impl RestClient {
     /// Adds the claims of an archived pin that the pinset lacks (`POST /restore`). `car` is a CAR
     /// file with its content, children first, or is empty. Returns the pin of the pinset.
     pub async fn restore_archived(&self, pin: &Pin, car: api::Items<Bytes>) -> Result<Pin> {
+        self.post_archived("/restore", pin, car).await
+    }
+
+    /// Tells the cluster that the content of a restored pin was stored once, but is incomplete
+    /// (`POST /restore?lost=true`). An older peer ignores that.
+    pub async fn restore_as_lost(&self, pin: &Pin) -> Result<Pin> {
+        self.post_archived("/restore?lost=true", pin, stream::empty().boxed())
+            .await
+    }
+
+    async fn post_archived(&self, target: &str, pin: &Pin, car: api::Items<Bytes>) -> Result<Pin> {
         let pin_json = Bytes::from(json::to_string(pin));
         let mut files: Vec<(&'static str, api::Items<Bytes>)> =
             vec![("pin.json", stream::iter([Ok(pin_json)]).boxed())];
@@ -46,7 +57,7 @@ impl RestClient {
         };
 
         let written = self
-            .optional(Method::POST, "/restore", Payload::Files(Box::new(files)))
+            .optional(Method::POST, target, Payload::Files(Box::new(files)))
             .await?;
         written.ok_or_else(no_document)
     }

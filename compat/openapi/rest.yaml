@@ -1101,6 +1101,11 @@ paths:
       operationId: restoreArchived
       tags: [pins]
       summary: Stores the content of an archived pin, and adds its claims that the pinset lacks
+      parameters:
+        - name: lost
+          in: query
+          description: The archive lacks some of the content, which was stored once. Until it is found, it counts as lost.
+          schema: { type: boolean }
       requestBody:
         required: true
         content:

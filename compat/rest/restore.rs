@@ -15,8 +15,9 @@ use super::{Answer, Call};
 const MAX_PIN_BYTES: usize = 8 << 20;
 
 /// Handles `POST /restore`. The first part of the body is the pin, and the optional second part is
-/// a CAR file.
+/// a CAR file. `lost=true` says that some of the content is missing, and was stored once.
 pub(super) async fn restore(call: Call) -> Answer {
+    let is_lost = call.flag("lost")?;
     let (head, body) = call.request.into_parts();
     let (mut upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;
 
@@ -44,6 +45,9 @@ pub(super) async fn restore(call: Call) -> Answer {
     });
 
     let restored = call.api.restore_archived(pin, car).await?;
+    if is_lost {
+        call.api.report_lost_content(restored.cid).await;
+    }
     Ok(respond::json(StatusCode::OK, &restored))
 }
 

@@ -420,7 +420,14 @@ impl<T: Target> Restorer<'_, T> {
         if is_reshaped {
             return Ok(Ok(Outcome::Present));
         }
-        let outcome = self.judge(pin, notes, left_out.or(gap), is_present).await?;
+        let gap = left_out.or(gap);
+        let has_gap = gap.is_some() && !is_sharded(pin);
+        let outcome = self.judge(pin, notes, gap, is_present).await?;
+
+        let is_lost = has_gap && matches!(outcome, Outcome::Failed(_));
+        if is_lost && let Err(error) = self.target.report_loss(pin).await {
+            return Ok(Err(error));
+        }
         Ok(Ok(outcome))
     }
 

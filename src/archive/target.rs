@@ -17,6 +17,8 @@ pub(crate) trait Target: Source {
     /// Stores a CAR file, which may be empty, and adds the claims that the pinset lacks. Returns
     /// the pin of the pinset.
     async fn write(&self, pin: &Pin, car: Items<Bytes>) -> Result<Pin>;
+    /// Tells the cluster that a written pin lacks content that was stored once.
+    async fn report_loss(&self, pin: &Pin) -> Result<()>;
     /// Gives a pin its file names, unless it has one.
     async fn name_file(&self, cid: Cid, names: &[&str], is_new: bool) -> Result<()>;
     /// Makes the peers that have failed to fetch a pin try again now.
@@ -41,6 +43,10 @@ impl Target for RestClient {
 
     async fn write(&self, pin: &Pin, car: Items<Bytes>) -> Result<Pin> {
         self.restore_archived(pin, car).await
+    }
+
+    async fn report_loss(&self, pin: &Pin) -> Result<()> {
+        self.restore_as_lost(pin).await.map(drop)
     }
 
     async fn name_file(&self, cid: Cid, names: &[&str], is_new: bool) -> Result<()> {

@@ -115,6 +115,10 @@ impl Source for World {
 }
 
 impl Target for World {
+    async fn report_loss(&self, _: &Pin) -> client::Result<()> {
+        Ok(())
+    }
+
     async fn existing_pin(&self, cid: Cid) -> client::Result<Option<Pin>> {
         Ok(self
             .pins

@@ -265,6 +265,10 @@ impl ClusterApi for Cluster {
         self.inner.uploads.restore(pin, client, car).await
     }
 
+    async fn report_lost_content(&self, cid: Cid) {
+        self.inner.undo.report_losses(cid, vec![cid]).await;
+    }
+
     fn archive(&self) -> Option<Arc<dyn cluster_api::ArchiveApi>> {
         Some(Arc::new(self.clone()))
     }

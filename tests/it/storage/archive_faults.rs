@@ -197,6 +197,28 @@ fn corrupt(dir: &Path, block: &[u8]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pin_from_a_damaged_archive_is_not_taken_for_a_new_one() {
+    let mut first = alone(|_| ()).await;
+    let mut older = alone(|_| ()).await;
+    let dir = tempfile::tempdir().unwrap();
+    let target = Target::at(&dir.path().join("archive"));
+    let bytes = content(1 << 20);
+    older.start().await;
+    first.start().await;
+    add(&first, "name=file", &bytes).await;
+    target.summary(&first, "create");
+    assert_eq!(corrupt(dir.path(), &bytes[1000..1100]), 1);
+
+    assert_eq!(target.run(&older, "restore").status.code(), Some(3));
+
+    // The state is `unknown` until the search for the block has stalled.
+    let health = older.rest("GET", "/health/summary").await.documents();
+    assert_ne!(health[0]["state"], "healthy");
+    let archive = older.rest("GET", "/archive").await.documents();
+    assert!(archive[0]["never_stored"][0].is_null(), "{archive:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restore_replaces_a_corrupt_block_of_a_pinned_shard() {
     let mut peer = alone(|_| ()).await;
     let target = Target::directory();

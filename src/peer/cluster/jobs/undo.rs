@@ -352,17 +352,21 @@ impl Undo {
         let is_direct = pin.pin_type == PinType::Data && pin.max_depth == 0;
         let content = self.content_state(&roots, is_direct).await;
         if content != ContentState::Present {
-            let reports = stream::iter(roots)
-                .for_each_concurrent(MAX_RESTORING, |root| self.report_loss(root));
-            if timeout(REPORT_TIMEOUT, Box::pin(reports)).await.is_err() {
-                warn!(target: "cluster", %cid, "a peer may take the restored pin for a new one");
-            }
+            self.report_losses(cid, roots).await;
         }
         Ok(RestoredPin::new(pin, content, was_expired))
     }
 
-    /// Tells the peers of a restored pin that it is not new. They would otherwise report its lost
-    /// content as never stored, which fails no archive run.
+    /// Tells the peers of a restored pin that the content below `roots` is not new. They would
+    /// otherwise report it as never stored, which fails no archive run.
+    pub(crate) async fn report_losses(&self, cid: Cid, roots: Vec<Cid>) {
+        let reports =
+            stream::iter(roots).for_each_concurrent(MAX_RESTORING, |root| self.report_loss(root));
+        if timeout(REPORT_TIMEOUT, Box::pin(reports)).await.is_err() {
+            warn!(target: "cluster", %cid, "a peer may take the restored pin for a new one");
+        }
+    }
+
     async fn report_loss(&self, cid: Cid) {
         let mut peers = self.daemons.peers();
         if let Ok(Some(pin)) = self.writer.reader.get_local(&cid) {
