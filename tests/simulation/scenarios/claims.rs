@@ -461,6 +461,26 @@ fn newer_mfs_root_stays_if_a_write_bypasses_the_proxy_of_a_restored_daemon() {
 }
 
 #[test]
+fn newer_mfs_root_stays_if_the_daemon_is_restored_between_two_writes() {
+    simulate(0, async {
+        let sim = kubo_mode(2).await;
+        let roots = [0, 1, 2].map(Content::new);
+        let repo = sim.ipfs.image(0);
+        sim.write_mfs(0, &roots[0]).await;
+        sleep(secs(30)).await;
+
+        sim.write_mfs(0, &roots[1]).await;
+        sim.ipfs.restore(0, repo);
+        sim.write_mfs(0, &roots[2]).await;
+        sleep(mins(5)).await;
+        collect_garbage(&sim);
+
+        assert!(sim.ipfs.holders(&roots[0]).contains(&1));
+        assert!(sim.ipfs.holders(&roots[2]).contains(&1));
+    });
+}
+
+#[test]
 fn failed_write_leaves_the_daemon_with_the_pin_that_it_had() {
     simulate(0, async {
         let sim = Sim::started(1).await;

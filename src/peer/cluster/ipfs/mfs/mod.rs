@@ -92,7 +92,9 @@ pub(crate) struct MfsReplicator {
 /// What one synchronisation leaves for the next.
 #[derive(Default)]
 struct Progress {
-    /// The previous attempt to read the root, if it has succeeded.
+    /// Whether the previous attempt to read the root has succeeded.
+    is_watching: bool,
+    /// The latest attempt that has succeeded.
     last_reading: Option<Reading>,
     /// Since when the current root has had no replica.
     stalled_since: Option<Instant>,
@@ -114,7 +116,22 @@ struct Reading {
     n_loss_signs: u64,
 }
 
+/// What is known about the daemon since the last reading.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Continuity {
+    Watched,
+    /// A reading has failed in between, or there was none.
+    Unwatched,
+    /// The daemon may have lost data, so no write explains its root.
+    Broken,
+}
+
 impl Progress {
+    const fn on_read(&mut self, reading: Reading) {
+        self.is_watching = true;
+        self.last_reading = Some(reading);
+    }
+
     /// Discards what was learned while the root had no replica.
     fn forget_stall(&mut self) {
         self.stalled_since = None;
@@ -322,7 +339,8 @@ impl MfsReplicator {
         // If the daemon is down, it may return without its data, so earlier writes no longer
         // explain a change.
         let has_writes = self.has_writes.swap(false, Ordering::Relaxed);
-        let last_reading = self.progress.lock().last_reading.take();
+        let was_watching = std::mem::take(&mut self.progress.lock().is_watching);
+        let last_reading = self.progress.lock().last_reading;
 
         let (party, link_party) = self.parties().await?;
         // These links were made before the root is read, so the root includes them.
@@ -332,14 +350,17 @@ impl MfsReplicator {
         self.announce(root).await;
 
         let synced = async {
-            let was_watching = match last_reading {
-                Some(last) => has_writes || last.root == root || self.has_kept_data(last).await?,
-                None => false,
+            let continuity = match last_reading {
+                Some(last) if last.root != root && !self.has_kept_data(last).await? => {
+                    Continuity::Broken
+                }
+                _ if was_watching => Continuity::Watched,
+                _ => Continuity::Unwatched,
             };
             let mut history = self
-                .update_history(&party, root, has_writes, was_watching)
+                .update_history(&party, root, has_writes, continuity)
                 .await?;
-            self.progress.lock().last_reading = Some(Reading { root, n_loss_signs });
+            self.progress.lock().on_read(Reading { root, n_loss_signs });
             let (pending, is_complete) = self.replicate(&party, root, &mut history).await?;
 
             let is_covered = match &pending {
@@ -395,7 +416,7 @@ impl MfsReplicator {
         party: &Party,
         root: Option<Cid>,
         has_writes: bool,
-        was_watching: bool,
+        continuity: Continuity,
     ) -> Result<History> {
         let mut claimed = self.claimed_by(party).await?;
         claimed.sort_by_key(|pin| pin.timestamp);
@@ -412,11 +433,12 @@ impl MfsReplicator {
             {
                 history.add(pin.cid);
             }
-        } else if !has_writes
-            && history.may_be_rollback(root, !was_watching)
-            && !self.is_written_soon().await
-        {
-            history.abandon();
+        } else if history.may_be_rollback(root, continuity != Continuity::Watched) {
+            let is_explained =
+                continuity != Continuity::Broken && (has_writes || self.is_written_soon().await);
+            if !is_explained {
+                history.abandon();
+            }
         }
 
         history.observe(root);
