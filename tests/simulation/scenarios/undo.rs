@@ -8,7 +8,7 @@ use cluster_compat::types::{
 use futures::TryStreamExt as _;
 use tokio::time::sleep;
 
-use crate::harness::{Sim, mins, on, secs, simulate};
+use crate::harness::{Blocks, Sim, mins, on, secs, simulate};
 
 async fn removed(sim: &Sim, via: usize) -> Vec<Cid> {
     sim.peer(via)
@@ -84,6 +84,22 @@ fn pin_that_is_restored_after_a_collection_counts_as_lost() {
             assert!(summary.problems.iter().any(is_loss), "{summary:?}");
         });
     }
+}
+
+#[test]
+fn corrupt_content_of_a_restored_pin_is_reported_as_missing() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        let content = sim.store(1, 0..1, on(&[1])).await.remove(0);
+        sim.peer(0).unpin(content.cid).await.unwrap();
+        sleep(secs(5)).await;
+        let leaf = Blocks::only(sim.ipfs.shape(&content).n_blocks - 1);
+        sim.ipfs.change_blocks(1, &content, leaf);
+
+        let restored = sim.peer(0).restore_pin(content.cid).await.unwrap();
+
+        assert_eq!(restored.content, ContentState::Missing);
+    });
 }
 
 #[test]

@@ -387,12 +387,26 @@ impl Undo {
         let mut content = ContentState::Present;
         for &root in roots {
             match timeout(CONTENT_TIMEOUT, self.daemons.find_content(root, is_direct)).await {
+                Ok(ContentState::Present) if self.is_damaged(&root).await => {
+                    return ContentState::Missing;
+                }
                 Ok(ContentState::Present) => {}
                 Ok(ContentState::Missing) => return ContentState::Missing,
                 _ => content = ContentState::Unknown,
             }
         }
         content
+    }
+
+    /// Returns whether all replicas of a restored pin turn out to be corrupt. Kubo finds blocks
+    /// without checking their hashes.
+    async fn is_damaged(&self, cid: &Cid) -> bool {
+        let Ok(Some(pin)) = self.writer.reader.get_local(cid) else {
+            return false;
+        };
+
+        Box::pin(self.writer.replicas.wait_for_leftovers(&pin)).await;
+        self.placement.are_all_damaged(&pin).await
     }
 
     /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of those that

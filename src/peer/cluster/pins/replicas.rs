@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::Result;
+use cluster_types::backoff::Policy;
 use cluster_types::{Cid, GlobalPinInfo, MAX_COUNTED_PINS, Pin, PinType, Purpose, ReplicaCount};
 use custody::Intent;
 use futures::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::reader::PinReader;
 use super::sharded::ShardedPins;
@@ -20,6 +21,9 @@ use crate::placement::Placement;
 const MAX_ROOTS_BEING_READ: usize = 256;
 /// How long they are remembered after the last question about their root.
 const VERIFIED_SHARDS_KEPT_FOR: Duration = Duration::from_hours(1);
+/// How long a daemon may take to pin blocks that it still has, and the pauses between the checks.
+const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(2);
+const LEFTOVER_BACKOFF: Policy = Policy::new(Duration::from_millis(5), Duration::from_millis(200));
 
 /// Counts the replicas of whole and of sharded pins.
 pub(crate) struct ReplicaCounter {
@@ -67,6 +71,21 @@ impl ReplicaCounter {
     /// Returns whether a pin has any replica.
     pub(crate) async fn is_stored(&self, pin: &Pin) -> bool {
         self.suffice(pin, Intent::Observe, Some(1)).await
+    }
+
+    /// Waits briefly until the blocks that a removed pin has left behind are a replica again, which
+    /// can be verified. A replica that takes longer is left to the scrub.
+    pub(crate) async fn wait_for_leftovers(&self, pin: &Pin) {
+        let stored = async {
+            let mut backoff = LEFTOVER_BACKOFF.start();
+            loop {
+                sleep(backoff.next_delay()).await;
+                if self.is_stored(pin).await {
+                    return;
+                }
+            }
+        };
+        let _ = timeout(LEFTOVER_TIMEOUT, stored).await;
     }
 
     /// Returns whether the release rule is satisfied with the replicas of a pin, or with those of

@@ -6,12 +6,10 @@ mod restore;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use base::task::Tasks;
 use cluster_api::{self as api, ErrorKind, Items, LocalBlocks, Upload};
-use cluster_types::backoff::Policy;
 use cluster_types::{
     AddParams, Cid, FileInfo, Format, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId,
     Pin, PinOptions, PinType,
@@ -25,7 +23,6 @@ use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use tracker::Tracker;
 use wire::crdt_pb::SNAPSHOT_PROTOCOL;
@@ -47,10 +44,6 @@ use crate::cluster::writes::{
 };
 use crate::memory::Memory;
 use crate::placement::Placement;
-
-/// How long an upload of removed content waits for replicas to check, and the pauses in between.
-const REPLICA_TIMEOUT: Duration = Duration::from_secs(2);
-const REPLICA_BACKOFF: Policy = Policy::new(Duration::from_millis(5), Duration::from_millis(200));
 
 /// Imports uploads and pins their roots.
 pub(crate) struct Uploads {
@@ -452,17 +445,7 @@ impl UploadHost {
             return Ok(());
         }
 
-        let stored = async {
-            let mut backoff = REPLICA_BACKOFF.start();
-            loop {
-                sleep(backoff.next_delay()).await;
-                if uploads.writer.replicas.is_stored(pin).await {
-                    return;
-                }
-            }
-        };
-        // A replica that takes longer is left to the scrub.
-        let _ = timeout(REPLICA_TIMEOUT, stored).await;
+        uploads.writer.replicas.wait_for_leftovers(pin).await;
         self.check_stored_copies(&pin.cid).await
     }
 
