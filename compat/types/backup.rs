@@ -180,7 +180,7 @@ pub struct Summary {
     pub n_pins: u64,
     /// Explains why the backup may lack pins. Empty if there is no such warning.
     pub warning: String,
-    /// Names the members whose latest changes may be missing, although a majority has confirmed
+    /// Names the peers whose latest changes may be missing, although a majority has confirmed
     /// the backup. Empty if there are none.
     pub note: String,
 }

@@ -286,6 +286,23 @@ impl PinsetSync {
         !self.consensus.has_merged(&heads)
     }
 
+    /// Returns the heads of some connected CRDT peers that this one does not trust. If they are not
+    /// merged after a catch-up, their peer has changes that this one ignores.
+    pub(crate) async fn untrusted_heads(&self) -> Vec<(PeerId, Vec<Cid>)> {
+        let mut peers = self.network.connected_peers();
+        peers.retain(|peer| {
+            !self.consensus.is_trusted(peer) && self.network.speaks(peer, rpc::PROTOCOL)
+        });
+        peers.truncate(MAX_CONCURRENT);
+
+        let questions = peers.into_iter().map(|peer| async move {
+            let position = self.position_of(peer).await.ok()?;
+            Some((peer, position.heads))
+        });
+        let responses = future::join_all(questions.collect::<Vec<_>>()).await;
+        responses.into_iter().flatten().collect()
+    }
+
     /// Merges the heads of a peer. Returns `false` if that takes longer than [`MERGE_TIMEOUT`].
     async fn merge_in_time(&self, peer: PeerId, heads: &[Cid]) -> bool {
         let merged = self.consensus.merge_heads(Some(peer), heads);

@@ -1,4 +1,5 @@
-//! Whether this peer's pinset is current enough to delete the blocks that it does not list.
+//! Whether this peer's pinset is current enough to audit it, or to delete the blocks that it does
+//! not list.
 //!
 //! A peer cannot tell whether its database comes from a backup. So after each start it must compare
 //! its pinset with that of one other trusted member, or pass a Raft read barrier. From then on it
@@ -18,8 +19,8 @@ use store::{kv, members};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    Evidence, LISTING_TIMEOUT, MAX_COMPARED_PINS, MAX_CONCURRENT, PAUSE_BOUNDS, PinsetSync,
-    name_peers,
+    Evidence, HEADS_TIMEOUT, LISTING_TIMEOUT, MAX_COMPARED_PINS, MAX_CONCURRENT, PAUSE_BOUNDS,
+    PinsetSync, name_peers,
 };
 
 /// Longest pause between two attempts to compare. A waiting collection must outlast it.
@@ -95,6 +96,20 @@ impl PinsetSync {
             }
 
             sleep((began.elapsed() / 8).clamp(PAUSE_BOUNDS[0], MAX_PAUSE)).await;
+        }
+    }
+
+    /// Makes one further attempt at the first comparison, for a caller that cannot wait for the
+    /// next round of [`Self::compare_after_start`].
+    pub(crate) async fn compare_now(&self) {
+        if self.freshness() != Freshness::Unknown || self.consensus.dag_heads().is_none() {
+            return;
+        }
+
+        let mut announcing_since = BTreeMap::new();
+        let comparison = self.compare_with_neighbours(&mut announcing_since);
+        if timeout(HEADS_TIMEOUT, comparison).await == Ok(true) {
+            self.mark_compared();
         }
     }
 

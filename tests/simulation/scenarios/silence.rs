@@ -101,13 +101,17 @@ async fn shows_a_gap(sim: &Sim, report: Report, everywhere: &Content) -> bool {
             is_omitted || collected.peer_map.contains_key(&silent.to_string())
         }
         Report::Backup => {
-            let header = peer.backup().next().await.unwrap().unwrap();
-            let header: serde_json::Value = serde_json::from_slice(header.as_bytes()).unwrap();
+            let header = backup_header(sim).await;
             let note = header["note"].as_str().unwrap_or_default();
             header["warning"] != "" || note.contains(&name)
         }
         Report::NeverStored => never_stored(sim).await == 0,
     }
+}
+
+async fn backup_header(sim: &Sim) -> serde_json::Value {
+    let header = sim.peer(ASKED).backup().next().await.unwrap().unwrap();
+    serde_json::from_slice(header.as_bytes()).unwrap()
 }
 
 async fn never_stored(sim: &Sim) -> usize {
@@ -179,6 +183,47 @@ fn peer_that_lacks_the_changes_of_a_member_is_not_healthy() {
 
         sim.set_lagging(&[]);
         sim.until_health(0, HealthState::Healthy, mins(1)).await;
+    });
+}
+
+#[test]
+fn audit_of_a_restored_pinset_fails_until_the_peer_has_caught_up() {
+    simulate(0, async {
+        let mut sim = Sim::started_without_repair(2).await;
+        let image = sim.disk(ASKED).image();
+        sim.store(1, 0..1, on(&[1])).await;
+        sim.crash(1).await;
+        sim.replace_disk(ASKED, image).await;
+        sim.start(ASKED);
+        sleep(mins(2)).await;
+
+        let rows: Result<Vec<_>, _> = sim.peer(ASKED).audit(true).try_collect().await;
+        let failure = rows.unwrap_err();
+        assert!(failure.message.contains("left out pins"), "{failure}");
+
+        sim.start_all(&[1]).await;
+        let rows: Vec<_> = sim.peer(ASKED).audit(true).try_collect().await.unwrap();
+        assert_eq!(rows.len(), 1);
+    });
+}
+
+#[test]
+fn backup_names_a_peer_whose_changes_are_ignored() {
+    simulate(0, async {
+        let mut sim = Sim::started(2).await;
+        sim.kill_peer(ASKED).await;
+        sim.config(ASKED).crdt.value.trust_all = false;
+        sim.start(ASKED);
+        sleep(mins(1)).await;
+        assert!(backup_header(&sim).await["note"].is_null());
+
+        let content = Content::new(0);
+        sim.ipfs.put(1, &content);
+        sim.pin(1, &content, on(&[1])).await.unwrap();
+
+        let header = backup_header(&sim).await;
+        let note = header["note"].as_str().unwrap_or_default();
+        assert!(note.contains("does not trust"), "{header}");
     });
 }
 

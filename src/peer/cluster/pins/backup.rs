@@ -37,9 +37,17 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of bytes of backup lines that are passed to the connection in one batch.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// The members that have not confirmed a backup although a majority has, or else a sentence that
-/// says why it is unconfirmed.
-type Confirmation = Result<Vec<PeerId>, String>;
+/// What a backup may lack although a majority has confirmed it, or else a sentence that says why it
+/// is unconfirmed.
+type Confirmation = Result<Gaps, String>;
+
+/// The peers whose changes a confirmed backup may lack.
+struct Gaps {
+    /// The members that have not confirmed the backup.
+    silent: Vec<PeerId>,
+    /// The untrusted peers that have changes which this peer lacks.
+    ignored: Vec<PeerId>,
+}
 
 /// Streams backups of the pinset.
 pub(crate) struct Backups {
@@ -86,7 +94,7 @@ impl Backups {
 
         let mfs = self.placement.wait_for_mfs_pins().await;
         let confirmation = match timeout(CONFIRM_TIMEOUT, self.confirm_current()).await {
-            Ok(Ok(silent)) => mfs.map(|()| silent).map_err(|cause| cause.message),
+            Ok(Ok(gaps)) => mfs.map(|()| gaps).map_err(|cause| cause.message),
             Ok(Err(cause)) => Err(cause),
             Err(_elapsed) => Err(format!(
                 "no confirmation from the cluster within {} s",
@@ -115,29 +123,45 @@ impl Backups {
         members.retain(|peer| *peer == self.peer || !view.is_in_maintenance(peer));
 
         let majority = self.sync.confirm_with_majority(members);
-        let (caught_up, confirmed) = tokio::join!(self.sync.catch_up(), majority);
+        let (caught_up, confirmed, untrusted) =
+            tokio::join!(self.sync.catch_up(), majority, self.sync.untrusted_heads());
         let prepared = self.consensus.prepare_backup().await;
 
         prepared.map_err(|cause| cause.to_string())?;
-        caught_up.and(confirmed).map_err(|cause| cause.message)
+        let silent = caught_up.and(confirmed).map_err(|cause| cause.message)?;
+
+        let ignored = untrusted
+            .into_iter()
+            .filter(|(_, heads)| !self.consensus.has_merged(heads))
+            .map(|(peer, _)| peer)
+            .collect();
+        Ok(Gaps { silent, ignored })
     }
 
-    /// Returns the note of a backup that some members have not confirmed.
-    fn note_about(&self, silent: &[PeerId]) -> String {
-        if silent.is_empty() {
-            return String::new();
+    /// Returns the note of a confirmed backup, which is empty if there are no gaps.
+    fn note_about(&self, gaps: &Gaps) -> String {
+        let mut notes = Vec::new();
+        if !gaps.silent.is_empty() {
+            notes.push(format!(
+                "the pinset could not be compared with that of {}, so it lacks any change that was \
+                 made there and has reached no other member",
+                self.names_of(&gaps.silent)
+            ));
         }
+        if !gaps.ignored.is_empty() {
+            notes.push(format!(
+                "the pinset lacks changes that are known to {}, which this peer does not trust \
+                 (check consensus.crdt.trusted_peers)",
+                self.names_of(&gaps.ignored)
+            ));
+        }
+        notes.join("; ")
+    }
 
+    fn names_of(&self, peers: &[PeerId]) -> String {
         let membership = self.placement.membership();
-        let names: Vec<String> = silent
-            .iter()
-            .map(|peer| membership.label_of(peer))
-            .collect();
-        format!(
-            "the pinset could not be compared with that of {}, so it lacks any change that was \
-             made there and has reached no other member",
-            Omissions::new(&names, PinsetState::Known).offline_names()
-        )
+        let names: Vec<String> = peers.iter().map(|peer| membership.label_of(peer)).collect();
+        Omissions::new(&names, PinsetState::Known).offline_names()
     }
 
     /// Copies the pinset and sends it as batches of lines. Performs blocking I/O.
@@ -155,7 +179,7 @@ impl Backups {
         let mut warnings = Vec::new();
         let mut note = String::new();
         match confirmation {
-            Ok(silent) => note = self.note_about(&silent),
+            Ok(gaps) => note = self.note_about(&gaps),
             Err(cause) => warnings.push(format!(
                 "the peer could not confirm that the backup has every acknowledged change: {cause}"
             )),

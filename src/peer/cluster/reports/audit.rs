@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use cluster_api::{Error, Items, Result};
 use cluster_config as config;
@@ -48,10 +49,18 @@ struct Audit {
     sharded: Mutex<Vec<Pin>>,
     /// Pins that have expired by this time need no replicas.
     now: Time,
+    /// Why the pinset may lack pins, if it may.
+    staleness: Option<Error>,
+    /// Whether some row so far has missing replicas.
+    has_missing: AtomicBool,
 }
 
 impl Audit {
     async fn begin(auditor: Arc<Auditor>) -> Result<Self> {
+        Box::pin(auditor.sync.compare_now()).await;
+        let members = auditor.placement.membership().members();
+        let freshness = Box::pin(auditor.sync.require_current(&members)).await;
+
         let mut strays = HashMap::<PeerId, Vec<u64>>::new();
         let mut n_strays = 0;
         // Errors are ignored here, because a member that cannot list its pins also appears as
@@ -86,7 +95,48 @@ impl Audit {
             missing,
             strays,
             sharded: Mutex::default(),
+            staleness: freshness.err(),
+            has_missing: AtomicBool::new(false),
         })
+    }
+
+    /// Streams one row per pin. The stream ends with an error if the rows would otherwise suggest
+    /// that no replica is missing, although the pinset may lack pins.
+    fn rows(self: Arc<Self>) -> Items<AuditRow> {
+        let audit = Arc::clone(&self);
+        let unsharded = self
+            .pins()
+            .try_filter_map(move |(pin, info)| future::ok(audit.row(pin, info)));
+
+        let audit = Arc::clone(&self);
+        let sharded = stream::once(async move {
+            let metas = std::mem::take(&mut *audit.sharded.lock());
+            stream::iter(metas).then(move |meta| {
+                let audit = Arc::clone(&audit);
+                async move { Ok(audit.sharded_row(meta).await) }
+            })
+        });
+
+        let audit = Arc::clone(&self);
+        let rows = unsharded.chain(sharded.flatten()).inspect_ok(move |row| {
+            audit
+                .has_missing
+                .fetch_or(row.missing > 0, Ordering::Relaxed);
+        });
+        let failure = stream::once(async move { stream::iter(self.incompleteness().map(Err)) });
+        rows.chain(failure.flatten()).boxed()
+    }
+
+    /// Returns the error for an audit that has found no missing replica in an outdated pinset.
+    fn incompleteness(&self) -> Option<Error> {
+        if self.has_missing.load(Ordering::Relaxed) {
+            return None;
+        }
+
+        let cause = &self.staleness.as_ref()?.message;
+        Some(Error::internal(format!(
+            "the audit may have left out pins: {cause}"
+        )))
     }
 
     /// Lists every pin with its statuses, of which `pinned` stands for stored content.
@@ -256,20 +306,8 @@ impl Auditor {
             return stream::iter([Err(cause)]).boxed();
         }
 
-        let rows = stream::once(Audit::begin(Arc::clone(self))).map_ok(|audit| {
-            let audit = Arc::new(audit);
-            let pins = audit.pins();
-            let last = Arc::clone(&audit);
-            let sharded = stream::once(async move {
-                let metas = std::mem::take(&mut *last.sharded.lock());
-                stream::iter(metas).then(move |meta| {
-                    let audit = Arc::clone(&last);
-                    async move { Ok(audit.sharded_row(meta).await) }
-                })
-            });
-            pins.try_filter_map(move |(pin, info)| future::ok(audit.row(pin, info)))
-                .chain(sharded.flatten())
-        });
+        let audit = stream::once(Audit::begin(Arc::clone(self)));
+        let rows = audit.map_ok(|audit| Arc::new(audit).rows());
         rows.try_flatten()
             .try_filter(move |row| future::ready(includes_healthy || !row.is_sound()))
             .boxed()
