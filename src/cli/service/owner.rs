@@ -27,7 +27,8 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
     if !geteuid().is_root() {
         return Ok(());
     }
-    let Some(owner) = ownership(folder, is_service).filter(|owner| owner.uid() != 0) else {
+    let owner = ownership(folder, is_service).filter(is_not_roots);
+    let Some(owner) = owner.or_else(|| database_ownership(folder, command)) else {
         return Ok(());
     };
 
@@ -47,12 +48,10 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
         .and_then(|()| set_user(Uid::from_raw(uid)))
         .map_err(failed)?;
 
-    // `doctor` reports such files itself.
-    let inaccessible = if command == ["doctor"] {
-        None
-    } else {
-        first_inaccessible(folder)
-    };
+    // `doctor` reports the other files itself, once it has read the configuration.
+    let is_config = |path: &PathBuf| path.extension().is_some_and(|suffix| suffix == "json");
+    let inaccessible =
+        first_inaccessible(folder).filter(|path| command != ["doctor"] || is_config(path));
     let Some(path) = inaccessible else {
         HAS_SWITCHED.store(true, Ordering::Relaxed);
         return Ok(());
@@ -64,7 +63,7 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
         path.display()
     );
     let needs_owner = match command {
-        ["state", "import" | "cleanup"] => true,
+        ["state", "import" | "cleanup"] | ["doctor"] => true,
         ["state", "export"] => false,
         _ => is_service,
     };
@@ -89,6 +88,23 @@ fn ownership(folder: &Path, is_service: bool) -> Option<Metadata> {
         return Some(identity);
     }
     folder.metadata().ok()
+}
+
+/// Returns the metadata of a database that another user owns, if `command` replaces or checks it.
+/// Root may have restored the identity of that user's peer.
+fn database_ownership(folder: &Path, command: &[&str]) -> Option<Metadata> {
+    if !matches!(command, ["state", "import" | "cleanup"] | ["doctor"]) {
+        return None;
+    }
+
+    ["lmdb", "raft"]
+        .iter()
+        .filter_map(|name| folder.join(name).metadata().ok())
+        .find(is_not_roots)
+}
+
+fn is_not_roots(file: &Metadata) -> bool {
+    file.uid() != 0
 }
 
 /// Runs `open` with the rights of the user who started the process. It is for files that the

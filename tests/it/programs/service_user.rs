@@ -2,7 +2,7 @@
 //! `doctor`.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -44,7 +44,7 @@ fn root_leaves_only_files_of_the_peers_user() {
         let dir = tempfile::tempdir().unwrap();
         fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).unwrap();
         fs::create_dir(dir.path().join("peer")).unwrap();
-        if std::os::unix::fs::chown(dir.path().join("peer"), Some(USER), Some(USER)).is_err() {
+        if chown(dir.path().join("peer"), Some(USER), Some(USER)).is_err() {
             return skip("the test needs root");
         }
         let (peer, pins) = import_into_new_peer(dir.path(), consensus);
@@ -82,6 +82,27 @@ fn root_leaves_only_files_of_the_peers_user() {
                 .1
                 .contains(&cid(1).to_string())
         );
+    }
+}
+
+#[test]
+fn configuration_that_root_has_restored_is_reported() {
+    for name in ["identity.json", "service.json"] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).unwrap();
+        fs::create_dir(dir.path().join("peer")).unwrap();
+        if chown(dir.path().join("peer"), Some(USER), Some(USER)).is_err() {
+            return skip("the test needs root");
+        }
+        let (peer, pins) = import_into_new_peer(dir.path(), "crdt");
+
+        chown(peer.join(name), Some(0), Some(0)).unwrap();
+
+        for args in [&["doctor"][..], &["state", "import", "--force", &pins]] {
+            let (is_success, output) = run(&peer, args);
+            assert!(!is_success && output.contains("chown -R"), "{output}");
+        }
+        assert_eq!(fs::metadata(peer.join("lmdb")).unwrap().uid(), USER);
     }
 }
 
