@@ -13,7 +13,7 @@
 //!   `disk`;
 //! - the transport: `network`, `link`, `server` and [`protocol`];
 //! - elections with pre-vote: `pre_vote`;
-//! - fencing of members that lost their state: `incarnation` and `join_fence`;
+//! - fencing of members that lost their state: `incarnation`, `join_fence` and `divergence`;
 //! - the decision to found, join or resume a cluster: `startup`;
 //! - batching and forwarding of writes, and linearizable reads: `propose` and `leader_client`.
 //!
@@ -29,6 +29,7 @@
 
 mod address_book;
 mod disk;
+mod divergence;
 mod error;
 mod framing;
 mod health;

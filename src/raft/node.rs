@@ -16,6 +16,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::disk::Disk;
+use super::divergence::Divergence;
 use super::incarnation::IncarnationGate;
 use super::join_fence::JoinFence;
 use super::network::Transport;
@@ -32,6 +33,9 @@ const TOO_OLD: &str = "the write is too old: whether it took effect is not known
 /// Error text for a leader's request that a node without a log rejects, because it cannot confirm
 /// that the leader is current.
 const UNCONFIRMED: &str = "this peer is new, and no majority has confirmed that leader";
+
+/// Error text for a leader's request that contradicts the entries which this node has applied.
+const DIVERGED: &str = "this peer has applied changes that the leader's log lacks";
 
 /// Maximum number of batches that the leader replicates concurrently. Further proposals wait.
 pub(super) const MAX_PROPOSALS: u32 = 4096;
@@ -89,6 +93,7 @@ pub(super) struct RaftNode {
     pub(super) pinset: Pinset,
     pub(super) gate: Arc<IncarnationGate>,
     pub(super) join_fence: JoinFence,
+    pub(super) divergence: Divergence,
     pub(super) transport: Arc<dyn Transport>,
     /// Allows one membership change at a time.
     pub(super) changes: Semaphore,
@@ -130,6 +135,7 @@ impl RaftNode {
             pinset: args.pinset,
             gate: args.gate,
             join_fence: args.join_fence,
+            divergence: Divergence::new(),
             transport: args.transport,
             changes: Semaphore::new(1),
             proposals: Semaphore::new(MAX_PROPOSALS as usize),
@@ -294,6 +300,11 @@ impl RaftNode {
         }
 
         let engine = self.engine();
+        let ids = entries.iter().map(|entry| entry.log_id).chain(prev_log_id);
+        if self.divergence.check(&engine.metrics().borrow(), vote, ids) {
+            return Reply::Failed(DIVERGED.into());
+        }
+
         if vote >= engine.metrics().borrow().vote {
             self.contact.record(leader_commit.as_ref());
         }
@@ -323,6 +334,11 @@ impl RaftNode {
     pub(super) async fn on_snapshot(&self, header: SnapshotHeader, file: TempFile) -> Reply {
         if !self.join_fence.may_follow(header.vote).await {
             return Reply::Failed(UNCONFIRMED.into());
+        }
+
+        let ids = std::iter::once(header.last);
+        if self.divergence.check(&self.metrics(), header.vote, ids) {
+            return Reply::Failed(DIVERGED.into());
         }
 
         self.contact.record(Some(&header.last));

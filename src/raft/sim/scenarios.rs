@@ -174,6 +174,36 @@ async fn member_restored_from_a_backup_catches_up() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn member_does_not_follow_a_leader_that_a_restored_member_has_elected() {
+    // The new log is shorter than the old one, or longer.
+    for n_later in [0, 4] {
+        let (mut world, [intact, restored, stale]) = running_cluster(n_later).await;
+        world.back_up(restored);
+        world.crash(stale).await;
+        for n in 1..3 {
+            wait_until(async || member(&world, intact).log_pin(pin(n, "2")).await.is_ok()).await;
+        }
+        sleep(Duration::from_secs(2)).await;
+
+        world.crash(intact).await;
+        world.crash(restored).await;
+        world.launch(restored, false).await;
+        world.launch(stale, false).await;
+        wait_until(async || member(&world, stale).read_barrier().await.is_ok()).await;
+        for n in 10..10 + n_later {
+            wait_until(async || member(&world, stale).log_pin(pin(n, "3")).await.is_ok()).await;
+        }
+
+        world.launch(intact, false).await;
+        let diverged = member(&world, intact);
+        let noticed = timeout(CONVERGENCE_TIMEOUT, diverged.local.divergence.wait()).await;
+        assert!(noticed.is_ok(), "the divergence went unnoticed");
+        assert_eq!(value_of(&diverged, &cid(2)), Some(2));
+        world.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn interrupted_removal_is_completed() {
     let (mut world, [leader, leaving, offline]) = running_cluster(1).await;
     let leader = member(&world, leader);

@@ -85,6 +85,14 @@ impl Advisor {
                  {member_file}` and start this peer again",
                 list(silent)
             ),
+            Obstacle::Diverged { leader } => format!(
+                "this peer has acknowledged changes that the leader {leader} lacks, because \
+                 another member has returned to an older disk image. Its state was left \
+                 unchanged. Save its pins with `{service} state export -f pins.json`. Then run \
+                 `{service} state cleanup` and {}. Finally, add the missing pins with \
+                 `ipfs-cluster-ctl pin import pins.json`",
+                bootstrap(leader)
+            ),
             Obstacle::Succession(standing) => explain_succession(standing, &peerstore),
             Obstacle::UnreadableGoLog(cause) => {
                 format!(

@@ -181,6 +181,10 @@ pub(super) enum Obstacle {
     Restored {
         silent: Vec<PeerId>,
     },
+    /// This peer has applied entries that the log of this leader lacks.
+    Diverged {
+        leader: PeerId,
+    },
     /// The local log does not list this peer as a member, and no member responds to confirm the
     /// removal.
     MembershipUnconfirmed,

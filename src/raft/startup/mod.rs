@@ -468,6 +468,15 @@ impl Startup {
         local: &RaftNode,
         join: impl Fn(Vec<Multiaddr>),
     ) -> String {
+        tokio::select! {
+            biased;
+            leader = local.divergence.wait() => self.explain(&Obstacle::Diverged { leader }),
+            reason = self.follow_decision(local, join) => reason,
+        }
+    }
+
+    /// Completes the start-up. Returns only if that fails, with the reason.
+    async fn follow_decision(&self, local: &RaftNode, join: impl Fn(Vec<Multiaddr>)) -> String {
         let outcome = match self.decision {
             Decision::Join { via, .. }
             | Decision::Resume {
