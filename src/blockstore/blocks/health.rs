@@ -125,7 +125,7 @@ impl Health {
     }
 
     /// Makes the repair look for pins that lack blocks.
-    pub(crate) fn request_pin_check(&self) {
+    pub fn request_pin_check(&self) {
         self.n_losses.send_modify(|n| *n += 1);
         self.wake();
     }

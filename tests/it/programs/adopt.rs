@@ -387,3 +387,30 @@ async fn member_keeps_the_import_profile_and_warns_until_its_pins_are_imported()
         .await
         .unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_reports_an_adopted_pin_that_lacks_a_block() {
+    let Some(mut lab) = Lab::new("ed25519") else {
+        return;
+    };
+    let whole = block_files(&lab);
+    lab.add("damaged", 5_000, &["--chunker", "size-1024"]);
+    let is_new_leaf =
+        |path: &PathBuf| !whole.contains(path) && fs::metadata(path).unwrap().len() > 1024;
+    let leaf = block_files(&lab).into_iter().find(is_new_leaf).unwrap();
+    fs::remove_file(leaf).unwrap();
+
+    let mut members = Members::init(1, |_, daemon| Peer::init(daemon, |_| ())).await;
+    let repo = lab.repo().display().to_string();
+    let adopted = members.peers[0].service(&["adopt", "--accept-lost-restrictions", &repo]);
+    assert_eq!(adopted.status.code(), Some(4), "{adopted:?}");
+    members.start_and_wait_for_metrics(&[0]).await;
+
+    let is_reported = async || {
+        let summary = members.peers[0].rest("GET", "/health/summary").await;
+        summary.text().contains("lacks blocks")
+    };
+    eventually("the damage is reported", is_reported)
+        .await
+        .unwrap();
+}

@@ -39,6 +39,11 @@ pub(super) fn install(kubo: &Repository, repo: &Repo, left: &mut Leftovers) -> R
     }
 
     let lacking = incomplete(kubo, mfs, repo).map_err(|cause| cause.to_string())?;
+    if !lacking.is_empty() {
+        // The store keeps this request, so the node reports and repairs the pins when it starts.
+        repo.blocks().health.request_pin_check();
+    }
+
     for (root, block) in lacking {
         let what = match kubo.data.pins.get(&root) {
             Some(pin) => format!("the pin {:?}", pin.name),
