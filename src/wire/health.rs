@@ -9,8 +9,9 @@ use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 use super::text::shorten;
 
-const KEYS: [&str; 19] = [
+const KEYS: [&str; 20] = [
     "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a", "r",
+    "o",
 ];
 
 /// Maximum number of failing operations in a report.
@@ -56,6 +57,8 @@ pub struct Report {
     /// The paths in the daemon's MFS that are not replicated because no daemon has all of their
     /// blocks, separated by commas. Empty if there are none.
     pub mfs_gaps: String,
+    /// Why the root of the daemon's MFS could not be added to the pinset. Empty if it could.
+    pub mfs_fault: String,
     /// The state of the embedded IPFS node's block store. It has the default value if the peer uses
     /// another daemon.
     pub store: StoreReport,
@@ -176,6 +179,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("g", &report.gap);
         record.bool("s", report.is_database_full);
         record.text("m", &report.mfs_gaps);
+        record.text("o", &report.mfs_fault);
         record.text("w", &report.network_fault);
         record.text("i", &report.ipns_fault);
         record.text("l", &report.denylist_fault);
@@ -218,6 +222,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "g" => report.gap = read_text(r)?,
             "s" => report.is_database_full = r.bool()?,
             "m" => report.mfs_gaps = read_text(r)?,
+            "o" => report.mfs_fault = read_fault_text(r)?,
             "i" => report.ipns_fault = read_fault_text(r)?,
             "l" => report.denylist_fault = read_fault_text(r)?,
             "a" => report.adopted = read_adopted(r)?,
@@ -447,6 +452,7 @@ mod tests {
             gap: String::new(),
             is_database_full: true,
             mfs_gaps: "/a".into(),
+            mfs_fault: "not enough peers".into(),
             denylist_fault: "a.deny:1".into(),
             adopted: Adopted {
                 n_pins: 2,

@@ -151,32 +151,35 @@ pub(super) async fn unprotected(
     }
 }
 
-/// Waits until the pinset covers what has been written so far to the MFS of each online member.
-pub(super) async fn wait_until_all_pinned(context: &Context) -> Result<()> {
-    let mut members = context.membership.live_members();
+/// Waits until the pinset covers what has been written so far to the MFS of each member. Returns
+/// the members whose MFS could not be read.
+pub(super) async fn wait_until_all_pinned(context: &Context) -> Result<Vec<PeerId>> {
+    let mut members = context.membership.members();
     members.retain(|peer| context.statements.has_mfs(peer));
 
     let waits: Vec<_> = members
         .into_iter()
         .map(|peer| wait_until_pinned(context, peer))
         .collect();
-    try_join_all(waits).await.map(drop)
+    Ok(try_join_all(waits).await?.into_iter().flatten().collect())
 }
 
-async fn wait_until_pinned(context: &Context, peer: PeerId) -> Result<()> {
+/// Returns `peer` if its MFS could not be read.
+async fn wait_until_pinned(context: &Context, peer: PeerId) -> Result<Option<PeerId>> {
     let asked_at = Time::now();
     let deadline = Instant::now() + PIN_TIMEOUT;
     while Instant::now() < deadline {
         match unprotected(context, peer).await.map_err(failed)? {
             Some(Unprotected::Unpinned(_)) => sleep(POLL_EVERY).await,
-            Some(Unprotected::Unknown(_)) | None => return Ok(()),
+            Some(Unprotected::Unknown(_)) => return Ok(Some(peer)),
+            None => return Ok(None),
         }
     }
 
     // An MFS that keeps changing is always ahead of its pin.
     let last = last_pinned(context, &peer).await.map_err(failed)?;
     if last.is_some_and(|(pinned_at, _)| pinned_at > asked_at) {
-        return Ok(());
+        return Ok(None);
     }
 
     let name = context.membership.label_of(&peer);

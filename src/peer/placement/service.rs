@@ -514,8 +514,9 @@ impl Placement {
         skews[(skews.len() - 1) / 2]
     }
 
-    /// Waits until the pinset covers what has been written so far to the online members' MFS.
-    pub(crate) fn wait_for_mfs_pins(&self) -> BoxFuture<'_, cluster_api::Result<()>> {
+    /// Waits until the pinset covers what has been written so far to the members' MFS. Returns
+    /// the members whose MFS could not be read.
+    pub(crate) fn wait_for_mfs_pins(&self) -> BoxFuture<'_, cluster_api::Result<Vec<PeerId>>> {
         Box::pin(super::mfs_root::wait_until_all_pinned(&self.context))
     }
 

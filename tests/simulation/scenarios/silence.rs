@@ -227,6 +227,53 @@ fn backup_names_a_peer_whose_changes_are_ignored() {
     });
 }
 
+/// Starts members that replicate their MFS, and need a replica on each.
+async fn start_with_mfs(n_peers: usize) -> Sim {
+    Sim::started_with(n_peers, |_, config| {
+        config.ipfsproxy.value.mode = "kubo".into();
+        config.cluster.replication_factor_min = n_peers as i64;
+        config.cluster.replication_factor_max = n_peers as i64;
+    })
+    .await
+}
+
+#[test]
+fn backup_names_a_member_whose_mfs_cannot_be_read() {
+    simulate(0, async {
+        let sim = start_with_mfs(3).await;
+        sim.write_mfs(SILENT, &Content::new(0)).await;
+        sleep(mins(1)).await;
+        assert!(backup_header(&sim).await["note"].is_null());
+
+        sim.partition(&[SILENT]);
+        sleep(mins(1)).await;
+
+        let header = backup_header(&sim).await;
+        let note = header["note"].as_str().unwrap_or_default();
+        assert!(note.contains("the MFS of n2"), "{header}");
+    });
+}
+
+#[test]
+fn health_names_an_mfs_whose_root_cannot_be_pinned() {
+    simulate(0, async {
+        let mut sim = start_with_mfs(2).await;
+        let names_mfs = async |sim: &Sim| {
+            let problems = sim.health(ASKED).await.problems;
+            problems.iter().any(|one| one.message.contains("MFS of n0"))
+        };
+        sim.crash(1).await;
+        sleep(mins(1)).await;
+
+        sim.write_mfs(ASKED, &Content::new(0)).await;
+        sleep(secs(30)).await;
+        assert!(names_mfs(&sim).await);
+
+        sim.start_all(&[1]).await;
+        sim.until_health(ASKED, HealthState::Healthy, mins(3)).await;
+    });
+}
+
 #[test]
 fn reports_are_complete_again_once_the_member_has_returned() {
     simulate(0, async {

@@ -206,6 +206,7 @@ impl Reports {
             .map(|fault| fault())
             .unwrap_or_default();
         report.mfs_gaps = self.mfs.gaps();
+        report.mfs_fault = self.mfs.fault();
         report.ipns_fault = self.ipns.fault();
         report.unreachable = self.daemon_connector.unreachable();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));

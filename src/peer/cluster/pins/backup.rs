@@ -47,6 +47,8 @@ struct Gaps {
     silent: Vec<PeerId>,
     /// The untrusted peers that have changes which this peer lacks.
     ignored: Vec<PeerId>,
+    /// The members whose MFS could not be read.
+    unread_mfs: Vec<PeerId>,
 }
 
 /// Streams backups of the pinset.
@@ -94,7 +96,9 @@ impl Backups {
 
         let mfs = self.placement.wait_for_mfs_pins().await;
         let confirmation = match timeout(CONFIRM_TIMEOUT, self.confirm_current()).await {
-            Ok(Ok(gaps)) => mfs.map(|()| gaps).map_err(|cause| cause.message),
+            Ok(Ok(gaps)) => mfs
+                .map(|unread_mfs| Gaps { unread_mfs, ..gaps })
+                .map_err(|cause| cause.message),
             Ok(Err(cause)) => Err(cause),
             Err(_elapsed) => Err(format!(
                 "no confirmation from the cluster within {} s",
@@ -135,7 +139,11 @@ impl Backups {
             .filter(|(_, heads)| !self.consensus.has_merged(heads))
             .map(|(peer, _)| peer)
             .collect();
-        Ok(Gaps { silent, ignored })
+        Ok(Gaps {
+            silent,
+            ignored,
+            unread_mfs: Vec::new(),
+        })
     }
 
     /// Returns the note of a confirmed backup, which is empty if there are no gaps.
@@ -153,6 +161,12 @@ impl Backups {
                 "the pinset lacks changes that are known to {}, which this peer does not trust \
                  (check consensus.crdt.trusted_peers)",
                 self.names_of(&gaps.ignored)
+            ));
+        }
+        if !gaps.unread_mfs.is_empty() {
+            notes.push(format!(
+                "the MFS of {} could not be read, so its latest files may be missing",
+                self.names_of(&gaps.unread_mfs)
             ));
         }
         notes.join("; ")

@@ -22,6 +22,7 @@ pub(super) fn member_problems(
     if let Some(report) = member.report() {
         problems.extend(failing_problem(&name, report));
         problems.extend(mfs_problem(&name, report));
+        problems.extend(unpinned_mfs_problem(&name, report));
         problems.extend(adoption_problem(&name, &report.adopted));
         problems.extend(store_problems(&name, &report.store));
         problems.extend(node_problems(&name, report));
@@ -195,6 +196,25 @@ fn mfs_problem(name: &str, report: &Report) -> Option<HealthProblem> {
         Severity::Warning,
         message,
         "activity",
+    ))
+}
+
+/// Returns a problem if the member `name` cannot add the root of its MFS to the pinset.
+fn unpinned_mfs_problem(name: &str, report: &Report) -> Option<HealthProblem> {
+    let fault = &report.mfs_fault;
+    if fault.is_empty() {
+        return None;
+    }
+
+    let message = format!(
+        "The latest files in the MFS of {name} have no replica, because its root cannot be \
+         pinned: {fault}"
+    );
+    Some(problem(
+        ProblemKind::Other,
+        Severity::Warning,
+        message,
+        "peers ls",
     ))
 }
 

@@ -102,6 +102,8 @@ struct Progress {
     complete: HashSet<Cid>,
     /// The unavailable paths, in words.
     gaps: String,
+    /// Why the last attempt to pin a root has failed, until a synchronisation succeeds.
+    fault: String,
     /// A pinned root of another history, which may have files that the current root lacks.
     rival: Option<Cid>,
     /// When a client's write last began or ended.
@@ -182,6 +184,11 @@ impl MfsReplicator {
     /// there are none.
     pub(crate) fn gaps(&self) -> String {
         self.progress.lock().gaps.clone()
+    }
+
+    /// Says why the current root could not be pinned. Empty if it could.
+    pub(crate) fn fault(&self) -> String {
+        self.progress.lock().fault.clone()
     }
 
     /// Starts the replication once `ready` has resolved. A follower cannot pin, so its MFS is not
@@ -378,7 +385,9 @@ impl MfsReplicator {
         };
 
         let synced: Result<Option<Pin>> = synced.await;
-        if has_writes && synced.is_err() {
+        if synced.is_ok() {
+            self.progress.lock().fault.clear();
+        } else if has_writes {
             self.has_writes.store(true, Ordering::Relaxed);
         }
         synced
@@ -653,7 +662,8 @@ impl MfsReplicator {
             Pin::with_options(root, options),
             Options::Merge,
         );
-        let pin = self.writer.apply(Request { source, ..request }).await?;
+        let written = self.writer.apply(Request { source, ..request }).await;
+        let pin = written.inspect_err(|cause| self.progress.lock().fault = cause.to_string())?;
         // Reading commits the write if it waits in a batch.
         reader.get_submitted(&root).await?;
         Ok(pin)
