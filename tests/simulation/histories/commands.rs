@@ -280,6 +280,12 @@ impl History {
         let _ = peer.move_pin(content.cid, &to, from.as_deref()).await;
     }
 
+    pub(super) async fn cancel_moves(&mut self) {
+        let via = self.any_rust_peer().await;
+        note(format!("all moves are cancelled through n{via}"));
+        let _ = self.sim.peer(via).cancel_moves(None).await;
+    }
+
     /// Drains a peer, or now and then ends its drain.
     pub(super) async fn drain(&mut self) {
         let via = self.any_rust_peer().await;

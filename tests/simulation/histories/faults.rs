@@ -89,10 +89,19 @@ impl History {
         self.oracle.set_partitioned(true);
     }
 
+    /// Keeps the changes of the pinset from a peer that still responds. The pinsets diverge as they
+    /// do in a partition.
+    pub(super) fn lag(&mut self, at: usize) {
+        note(format!("n{at} lags behind"));
+        self.sim.set_lagging(&[at]);
+        self.oracle.set_partitioned(true);
+    }
+
     /// Heals the network, and starts all members.
     pub(super) async fn heal(&mut self) {
         note("the network is whole");
         self.sim.partition(&[]);
+        self.sim.set_lagging(&[]);
         self.oracle.set_partitioned(false);
 
         for at in self.oracle.members().to_vec() {

@@ -125,6 +125,7 @@ impl History {
             Step::Unpin => self.unpin().await,
             Step::ChangeFactors => self.change_factors().await,
             Step::Move => self.move_pin().await,
+            Step::CancelMoves => self.cancel_moves().await,
             Step::Drain => self.drain().await,
             Step::RemovePeer => self.remove_any_peer().await,
             Step::CollectGarbage => self.collect_garbage().await,
@@ -136,6 +137,7 @@ impl History {
                 self.start(at).await;
             }
             Step::Partition => self.partition(at),
+            Step::Lag => self.lag(at),
             Step::SlowDaemon => self.slow_daemon(at),
             Step::Wipe => {
                 let keeps_id = self.chance.one_in(2);

@@ -28,6 +28,7 @@ pub(super) enum Step {
     Unpin,
     ChangeFactors,
     Move,
+    CancelMoves,
     Drain,
     RemovePeer,
     CollectGarbage,
@@ -36,6 +37,7 @@ pub(super) enum Step {
     KillPeer,
     Restart,
     Partition,
+    Lag,
     SlowDaemon,
     Wipe,
     Restore,
@@ -49,7 +51,7 @@ pub(super) enum Step {
 }
 
 /// The kinds that a seed may switch on, each with the percentage of seeds that do.
-const STEPS: [(Step, usize); 26] = [
+const STEPS: [(Step, usize); 28] = [
     (Step::Pin, 35),
     (Step::Upload, 40),
     (Step::PinSharded, 20),
@@ -59,6 +61,7 @@ const STEPS: [(Step, usize); 26] = [
     (Step::Unpin, 20),
     (Step::ChangeFactors, 45),
     (Step::Move, 25),
+    (Step::CancelMoves, 15),
     (Step::Drain, 60),
     (Step::RemovePeer, 25),
     (Step::CollectGarbage, 15),
@@ -67,6 +70,7 @@ const STEPS: [(Step, usize); 26] = [
     (Step::KillPeer, 20),
     (Step::Restart, 20),
     (Step::Partition, 25),
+    (Step::Lag, 25),
     (Step::SlowDaemon, 25),
     (Step::Wipe, 25),
     (Step::Restore, 20),
@@ -210,10 +214,14 @@ impl Swarm {
             // An explicit membership matters only to removals. It stands for Raft, whose replicas
             // of the pinset do not diverge.
             if self.lists_members {
-                let diverging = [Step::Partition, Step::Restore, Step::CleanState];
+                let diverging = [Step::Partition, Step::Lag, Step::Restore, Step::CleanState];
                 self.steps.retain(|step| !diverging.contains(step));
                 self.steps.push(Step::RemovePeer);
             }
+        }
+
+        if self.has(Step::CancelMoves) {
+            self.steps.push(Step::Move);
         }
 
         let outages = [
@@ -221,6 +229,7 @@ impl Swarm {
             Step::StopDaemon,
             Step::KillPeer,
             Step::Partition,
+            Step::Lag,
             Step::FailDisk,
         ];
         if outages.iter().any(|step| self.has(*step)) {
