@@ -463,8 +463,11 @@ fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> prox
 async fn open_store(config: &Config) -> Result<Db, Error> {
     let config = config.clone();
     let opened = tokio::task::spawn_blocking(move || {
-        let db = data::check(&config, Scope::Start).and_then(|()| data::open(&config))?;
+        let db = data::open_checked(&config, Scope::Start)?;
         info!(target: "service", "Datastore backend: lmdb");
+        db.add_missing_checksums()?;
+        db.make_damage_fatal();
+
         if db.len(Table::Values)? == 0
             && let Ok(Some(found)) = GoDatastore::find(&config)
             && found.recorded_outcome() == Some(false)

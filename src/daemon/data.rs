@@ -16,17 +16,22 @@ pub(crate) fn path(config: &Config) -> PathBuf {
     }
 }
 
-/// Checks a peer's database for corruption. The caller holds the lock of the configuration
-/// directory.
-pub(super) fn check(config: &Config, scope: Scope) -> Result<(), store::Error> {
-    match config.consensus() {
-        // `Scope::Pins` skips the Raft log, because the pins can be rescued even if the log is
-        // corrupt.
-        Some(Consensus::Raft) if scope != Scope::Pins => {
-            super::offline::raft_folder(config).check(scope)
-        }
-        _ => pages::check(&path(config), scope),
+/// Checks a peer's database for corruption, and opens it. The caller holds the lock of the
+/// configuration directory.
+pub(super) fn open_checked(config: &Config, scope: Scope) -> Result<Db, store::Error> {
+    // Pins can be rescued even if the Raft log or some of their own rows are corrupt.
+    let checks_rows = scope != Scope::Pins;
+    if checks_rows && config.consensus() == Some(Consensus::Raft) {
+        super::offline::raft_folder(config).check(scope)?;
+        return open(config);
     }
+
+    pages::check(&path(config), scope)?;
+    let db = open(config)?;
+    if checks_rows {
+        db.verify(scope)?;
+    }
+    Ok(db)
 }
 
 /// Opens a peer's database. In Raft mode it is in the Raft data directory; if that holds a Go

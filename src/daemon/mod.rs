@@ -26,6 +26,7 @@ mod metrics;
 mod names;
 pub(crate) mod observe_http;
 mod peerstore;
+pub(crate) mod salvage;
 
 pub mod notify;
 pub mod offline;
@@ -159,12 +160,12 @@ const MIN_CLIENTS: u64 = 64;
 /// idle connection that had served one request used 23 KB.
 const MAX_CLIENTS: u64 = 16_384;
 
-/// Waits until a database of this process can no longer write, and returns the error.
+/// Waits until a database of this process is damaged or can no longer write, and returns the error.
 async fn database_failure() -> Error {
     let cause = store::fatal::failure().await;
     error!(target: "service", "stopping: {cause}");
     Error::Step {
-        step: "writing to the database",
+        step: "using the database",
         cause,
     }
 }

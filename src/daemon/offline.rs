@@ -40,23 +40,25 @@ pub struct Offline {
 impl Offline {
     /// Opens the configured database, and creates an empty one if the peer has never run.
     pub fn open(config: &config::Config) -> Result<Self, store::Error> {
-        let db = data::open(config)?;
+        Ok(Self::of(data::open(config)?, config))
+    }
+
+    fn of(db: Db, config: &config::Config) -> Self {
         let pinset = match config.consensus() {
             Some(Consensus::Raft) => Pinset::new(Arc::new(db.clone())),
             _ => Pinset::new(Arc::new(SetReads(db.clone()))),
         };
-        Ok(Self {
+        Self {
             db: Arc::new(db),
             pinset,
             config: config.clone(),
-        })
+        }
     }
 
     /// Like [`Offline::open`], but first checks all pages that hold pins for corruption. The peer
     /// must not be running.
     pub fn open_checked(config: &config::Config) -> Result<Self, store::Error> {
-        data::check(config, Scope::Pins)?;
-        Self::open(config)
+        Ok(Self::of(data::open_checked(config, Scope::Pins)?, config))
     }
 
     /// Like [`Offline::open_checked`], but never creates a database. For read-only commands.
@@ -215,9 +217,7 @@ pub(crate) fn has_database(config: &config::Config) -> bool {
 /// Checks and opens the database as a start would. The caller holds the lock of the configuration
 /// directory.
 pub(crate) fn check_start(config: &config::Config) -> Result<(), store::Error> {
-    data::check(config, Scope::Start)
-        .and_then(|()| data::open(config))
-        .map(drop)
+    data::open_checked(config, Scope::Start).map(drop)
 }
 
 /// Replaces the pinset of a stopped CRDT peer with pins read as JSON. See [`import`].
@@ -277,7 +277,7 @@ pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
     let directory = DataDirectory::crdt(&path).map_err(failed)?;
 
     let old = if store::exists(&path) {
-        Some(data::check(config, Scope::All).and_then(|()| data::open(config)))
+        Some(data::open_checked(config, Scope::All))
     } else {
         None
     };

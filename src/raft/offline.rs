@@ -84,7 +84,7 @@ impl RaftDirectory {
             .filter(store::Error::is_damage)
     }
 
-    /// Checks the pages of the database, and the rows that a member needs to start.
+    /// Checks the pages and checksums of the database, and the rows that a member needs to start.
     pub fn check(&self, scope: Scope) -> Result<(), store::Error> {
         if !store::exists(&self.path) || backups::is_go_state(&self.path) {
             return Ok(());
@@ -92,6 +92,7 @@ impl RaftDirectory {
 
         pages::check(&self.path, scope)?;
         let db = Self::open(&self.path, self.map_size_bytes)?;
+        db.verify(scope)?;
         kv::read(&db, |view| check_rows(view, &self.path))
     }
 

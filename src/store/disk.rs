@@ -3,10 +3,12 @@
 //! [`view`] implements reads; [`transaction`] and [`commit`] implement writes.
 
 mod capacity;
+pub(super) mod checksums;
 mod commit;
 mod filesystem;
 mod index_watermark;
 mod overlay;
+mod salvage;
 mod space;
 mod staged;
 mod transaction;
@@ -14,6 +16,7 @@ mod view;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -22,7 +25,9 @@ use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, WithoutTls};
 use parking_lot::{Condvar, Mutex};
 use tracing::warn;
 
+use self::checksums::Checksums;
 use self::commit::Writer;
+pub use self::salvage::Salvage;
 pub(super) use self::space::LOCKS_FILE;
 use self::space::Readers;
 pub use self::staged::Staged;
@@ -120,6 +125,9 @@ struct Inner {
     published: Mutex<Published>,
     env: Env<WithoutTls>,
     tables: [RawTable; Table::ALL.len()],
+    checksums: Checksums,
+    /// Whether damage is reported to [`fatal`].
+    is_damage_fatal: AtomicBool,
     dir: PathBuf,
     map_size_bytes: u64,
     mode: Mode,
@@ -153,7 +161,10 @@ impl Db {
             .read_txn()
             .map_err(|e| filesystem::failed(dir, &e))?
             .id();
-        let tables = open_tables(&env).map_err(|e| filesystem::failed(dir, &e))?;
+        let tables = open_tables(&env, Table::ALL.map(Table::name))
+            .map_err(|e| filesystem::failed(dir, &e))?;
+        let checksums = Checksums::open(&env, last_transaction == 0)
+            .map_err(|e| filesystem::failed(dir, &e))?;
 
         let inner = Arc::new(Inner {
             writer: Mutex::new(Writer::new()),
@@ -161,6 +172,8 @@ impl Db {
             published: Mutex::default(),
             env,
             tables,
+            checksums,
+            is_damage_fatal: AtomicBool::new(false),
             dir: dir.to_owned(),
             map_size_bytes,
             mode,
@@ -173,6 +186,7 @@ impl Db {
             checkpointer: Arc::new(checkpointer),
         };
 
+        db.check_checksum_watermark(last_transaction as u64)?;
         db.check_format()?;
         db.inner.recover()?;
         db.check_index_watermark(last_transaction as u64)?;
@@ -239,6 +253,12 @@ impl Db {
         closing.is_none_or(|closing| closing.wait_timeout(limit))
     }
 
+    /// From now on, damage that any read or write meets also resolves [`fatal::failure`]. A running
+    /// peer needs this, because it would otherwise serve an incomplete pinset.
+    pub fn make_damage_fatal(&self) {
+        self.inner.is_damage_fatal.store(true, Ordering::Relaxed);
+    }
+
     /// Returns the database's directory.
     pub fn folder(&self) -> &Path {
         &self.inner.dir
@@ -263,6 +283,19 @@ impl Db {
 
         let n_pages = stat.branch_pages + stat.leaf_pages + stat.overflow_pages;
         Ok(n_pages as u64 * u64::from(stat.page_size))
+    }
+
+    /// Returns the size of the pages of all tables and their checksums in bytes.
+    fn table_bytes(&self) -> Result<u64, Error> {
+        let inner = &*self.inner;
+        let transaction = inner.env.read_txn().map_err(|e| inner.error(e))?;
+
+        let mut n_bytes = 0;
+        for table in inner.tables.iter().chain(inner.checksums.tables()) {
+            let stat = table.stat(&transaction).map_err(|e| inner.error(e))?;
+            n_bytes += stat.non_free_page_size() as u64;
+        }
+        Ok(n_bytes)
     }
 
     /// Returns the number of rows in a table.
@@ -407,33 +440,22 @@ fn is_too_large(cause: &std::io::Error) -> bool {
     })
 }
 
-fn open_tables(env: &Env<WithoutTls>) -> Result<[RawTable; Table::ALL.len()], heed::Error> {
+/// Opens the tables with these names, and creates those that are missing.
+fn open_tables<const N: usize>(
+    env: &Env<WithoutTls>,
+    names: [impl AsRef<str>; N],
+) -> Result<[RawTable; N], heed::Error> {
     let transaction = env.write_txn()?;
     let opened = env.create_databases_and_commit(transaction, |opener, transaction| {
-        let mut open =
-            |table: Table| opener.create_database::<Bytes, Bytes>(transaction, Some(table.name()));
-        let tables = [
-            open(Table::Meta)?,
-            open(Table::Blocks)?,
-            open(Table::Heads)?,
-            open(Table::Adds)?,
-            open(Table::Tombs)?,
-            open(Table::Values)?,
-            open(Table::Journal)?,
-            open(Table::Unfinished)?,
-            open(Table::Sizes)?,
-            open(Table::Pins)?,
-            open(Table::RaftLog)?,
-            open(Table::RaftState)?,
-            open(Table::RaftRecent)?,
-            open(Table::Pending)?,
-            open(Table::Former)?,
-            open(Table::Events)?,
-            open(Table::Index)?,
-            open(Table::IndexState)?,
-            open(Table::Merged)?,
-        ];
-        Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit(tables))
+        let mut tables = Vec::with_capacity(N);
+        for name in &names {
+            tables.push(opener.create_database::<Bytes, Bytes>(transaction, Some(name.as_ref()))?);
+        }
+
+        Ok::<_, heed::Error>(match <[_; N]>::try_from(tables) {
+            Ok(tables) => CommitOrAbort::Commit(tables),
+            Err(_) => CommitOrAbort::Abort(()),
+        })
     })?;
 
     match opened {
@@ -451,7 +473,7 @@ impl Inner {
 
     fn error(&self, cause: heed::Error) -> Error {
         if let Some(damage) = filesystem::damage(&self.dir, &cause) {
-            return damage;
+            return self.on_damage(damage);
         }
 
         match cause {
@@ -473,6 +495,13 @@ impl Inner {
             }
             cause => Error::Database(cause.to_string()),
         }
+    }
+
+    fn on_damage(&self, damage: Error) -> Error {
+        if self.is_damage_fatal.load(Ordering::Relaxed) {
+            fatal::report_damage(&damage);
+        }
+        damage
     }
 
     /// Like [`Inner::error`], for a failed commit. Only the next transaction reveals whether LMDB's

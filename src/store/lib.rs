@@ -8,6 +8,8 @@
 //!
 //! Invariants:
 //! - A write transaction is atomic, and is durable when [`kv::write`] returns `Ok`.
+//! - A read returns what was written, or fails with [`Error::Damaged`]. Only events, and rows that
+//!   still [lack their checksums](Db::add_missing_checksums), are not verified.
 //! - All calls block. An actor that writes needs its own thread; point reads take a few
 //!   microseconds.
 //! - No snapshot outlives its closure. An open reader prevents freed pages from being reused, so
@@ -41,14 +43,15 @@ pub mod wal;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub use self::disk::{Db, FORMAT, Staged};
+pub use self::disk::{Db, FORMAT, Salvage, Staged};
 pub use self::kv::{Kv, KvRead, KvWrite, Outcome, Reads, Storage, Table, Visit};
 pub use self::mem::Mem;
 
 /// The recovery instructions that are appended to errors about a damaged database.
 const AFTER_DAMAGE: &str = "run `ipfs-cluster-service state cleanup`, which keeps the damaged \
     files, and start the peer while the others run (in Raft mode, a majority of the members) to \
-    get the pins from them; or restore a backup with `ipfs-cluster-service state import`";
+    get the pins from them; or restore a backup with `ipfs-cluster-service state import`. If no \
+    other peer has the pins, first save the intact ones with `ipfs-cluster-service state export`";
 
 /// Whether a directory has a database. An unreadable directory counts as having one, so that
 /// opening it reports the error.

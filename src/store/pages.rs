@@ -1,8 +1,8 @@
 //! Checks the page structure of LMDB's data file before it is memory-mapped.
 //!
-//! LMDB trusts its pages, so a damaged page makes the process crash or miss rows. Row contents are
-//! not checked. The layouts are those of `MDB_page`, `MDB_node`, `MDB_db` and `MDB_meta` in LMDB's
-//! `mdb.c`.
+//! LMDB trusts its pages, so a damaged page makes the process crash or miss rows. The contents of
+//! rows are left to [`crate::Db::verify`]. The layouts are those of `MDB_page`, `MDB_node`,
+//! `MDB_db` and `MDB_meta` in LMDB's `mdb.c`.
 
 mod reader;
 
@@ -13,12 +13,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 pub use self::reader::{Leaf, Reader, RowExtent};
-use super::disk::DATA_FILE;
+use super::disk::{DATA_FILE, checksums};
 use super::{Error, Table};
 
 /// Maximum number of pages and maximum duration of the integrity check at startup. Both suffice for
 /// about 200,000 pins.
-const START_PAGES: u64 = 32_768;
+const START_PAGES: u64 = 49_152;
 const START_LIMIT: Duration = Duration::from_secs(2);
 
 /// LMDB's magic number and file version. On a 64-bit machine they follow the 16-byte page header.
@@ -91,6 +91,13 @@ pub fn check(dir: &Path, scope: Scope) -> Result<(), Error> {
         .map_err(|fault| failed(&main.name, fault))?;
 
     let mut trees = std::mem::take(&mut checker.tables);
+
+    // Keys out of order cannot crash LMDB, and with checksums their rows can still be salvaged.
+    let has_checksums = trees
+        .iter()
+        .any(|tree| tree.name == checksums::TABLE_PREFIX && tree.n_pages > 0);
+    checker.checks_order = scope != Scope::Pins || !has_checksums;
+
     trees.push(free);
     trees.sort_by_key(|tree| (tree.name != Table::RaftLog.name(), tree.n_pages));
 
@@ -102,9 +109,7 @@ pub fn check(dir: &Path, scope: Scope) -> Result<(), Error> {
                 true
             }
             Scope::Start => false,
-            Scope::Pins => [Table::Meta, Table::IndexState, Table::Values]
-                .iter()
-                .any(|table| table.name() == tree.name),
+            Scope::Pins => is_read_by_export(&tree.name),
             Scope::All => true,
         };
         if is_wanted {
@@ -114,6 +119,12 @@ pub fn check(dir: &Path, scope: Scope) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+fn is_read_by_export(name: &str) -> bool {
+    let is_part_of = |table: Table| name == table.name() || name == checksums::table_name(table);
+    let tables = [Table::Meta, Table::IndexState, Table::Values];
+    name == checksums::TABLE_PREFIX || tables.into_iter().any(is_part_of)
 }
 
 /// The reason why the page check failed.
@@ -240,6 +251,7 @@ impl Tree {
 struct Checker {
     file: File,
     scope: Scope,
+    checks_order: bool,
     page_bytes: u64,
     /// Number of pages in the file. If `n_read` exceeds it, some page is linked more than once.
     n_pages: u64,
@@ -285,6 +297,7 @@ impl Checker {
         let checker = Self {
             file,
             scope,
+            checks_order: true,
             page_bytes,
             n_pages: n_stored.min(last_page + 1),
             n_read: 0,
@@ -298,12 +311,18 @@ impl Checker {
     fn tree(&mut self, tree: &Tree) -> Result<(), Fault> {
         match (tree.root, tree.depth) {
             (u64::MAX, _) => Ok(()),
-            (root, depth @ 1..=MAX_DEPTH) => self.subtree(tree, root, depth),
+            (root, depth @ 1..=MAX_DEPTH) => self.subtree(tree, root, depth, KeyRange::default()),
             (root, _) => Err(root.into()),
         }
     }
 
-    fn subtree(&mut self, tree: &Tree, at: u64, depth: u64) -> Result<(), Fault> {
+    fn subtree(
+        &mut self,
+        tree: &Tree,
+        at: u64,
+        depth: u64,
+        range: KeyRange<'_>,
+    ) -> Result<(), Fault> {
         if self.until.is_some_and(|until| Instant::now() > until) {
             return Ok(());
         }
@@ -315,19 +334,24 @@ impl Checker {
             .iter()
             .skip(usize::from(depth > 1))
             .map(|node| node.key);
-        if tree.is_sorted && !keys.is_sorted_by(|a, b| a < b) {
+        if self.checks_order && tree.is_sorted && !range.has_in_order(keys) {
             return Err(at.into());
         }
 
-        for Node {
-            size,
-            flags,
-            key,
-            rest,
-        } in nodes
-        {
+        for (i, node) in nodes.iter().enumerate() {
+            let Node {
+                size,
+                flags,
+                key,
+                rest,
+            } = *node;
             match flags {
-                high if depth > 1 => self.subtree(tree, high << 32 | size, depth - 1)?,
+                high if depth > 1 => self.subtree(
+                    tree,
+                    high << 32 | size,
+                    depth - 1,
+                    range.of_child(&nodes, i),
+                )?,
                 TABLE if tree.is_main => self.tables.push(Tree::parse(key, rest).ok_or(at)?),
                 BIG => self.overflow(number::<8>(rest, 0).ok_or(at)?, size)?,
                 0 if !key.is_empty() && size <= rest.len() as u64 => {}
@@ -355,6 +379,29 @@ impl Checker {
         let page = read_page(&self.file, at, self.page_bytes, self.page_bytes as usize)?;
         let is_valid = number::<8>(&page, 0) == Some(at) && number::<1>(&page, 10) == Some(kind);
         if is_valid { Ok(page) } else { Err(at.into()) }
+    }
+}
+
+/// The keys for which a search arrives at a page.
+#[derive(Clone, Copy, Default)]
+struct KeyRange<'p> {
+    from: &'p [u8],
+    before: Option<&'p [u8]>,
+}
+
+impl<'p> KeyRange<'p> {
+    /// Returns whether the keys ascend within this range.
+    fn has_in_order(self, keys: impl Iterator<Item = &'p [u8]>) -> bool {
+        let mut keys = keys.chain(self.before).peekable();
+        keys.peek().is_none_or(|first| *first >= self.from) && keys.is_sorted_by(|a, b| a < b)
+    }
+
+    /// Returns the range of the child `i` of the branch page that has this range.
+    fn of_child(self, nodes: &[Node<'p>], i: usize) -> Self {
+        Self {
+            from: if i == 0 { self.from } else { nodes[i].key },
+            before: nodes.get(i + 1).map(|next| next.key).or(self.before),
+        }
     }
 }
 
@@ -446,7 +493,7 @@ mod tests {
         dir
     }
 
-    fn keys(dir: &Path) -> Vec<Vec<u8>> {
+    fn keys(dir: &Path) -> Result<Vec<Vec<u8>>, Error> {
         let db = Db::open_direct(dir, MAP).unwrap();
         let mut keys = Vec::new();
         let mut visit = |key: &[u8], _: &[u8]| {
@@ -457,9 +504,8 @@ mod tests {
             TABLES
                 .iter()
                 .try_for_each(|table| view.scan(*table, b"", None, &mut visit))
-        })
-        .unwrap();
-        keys
+        })?;
+        Ok(keys)
     }
 
     #[test]
@@ -471,7 +517,7 @@ mod tests {
     fn damaged_page_is_reported_unless_unused() {
         let mut chance = Chance::new(2);
         let dir = filled(3, &mut chance);
-        let all = keys(dir.path());
+        let all = keys(dir.path()).unwrap();
         let path = dir.path().join(DATA_FILE);
         let intact = std::fs::read(&path).unwrap();
         let mut tables = Vec::new();
@@ -492,7 +538,12 @@ mod tests {
                         assert!(table != "raft log" || check(dir.path(), Scope::Pins).is_ok());
                         tables.push(table);
                     }
-                    other => assert!(other.is_ok() && keys(dir.path()) == all, "page {at}"),
+                    Err(other) => panic!("page {at}: {other}"),
+                    // Only its checksum covers the later pages of a large value.
+                    Ok(()) => match keys(dir.path()) {
+                        Ok(keys) => assert!(keys == all, "page {at}"),
+                        Err(cause) => assert!(cause.is_damage(), "page {at}: {cause}"),
+                    },
                 }
             }
             // The check must terminate without a panic on a page with random corruption.

@@ -18,11 +18,14 @@ use super::{Context, is_forced, prompt, release_lock};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::Run;
 use crate::daemon::offline::{self, Offline};
+use crate::daemon::salvage::DamagedPinset;
 use crate::daemon::takeover::{self, GoDatastore, GoPins};
 
 const OUTPUT_BUFFER_BYTES: usize = 256 << 10;
 
 const EXPORTING: &str = "exporting state";
+
+const DAMAGED: &str = "the database has damaged pins";
 
 const NEVER_SYNCED: &str =
     "this peer has not received the pinset since its state was created or cleaned";
@@ -46,9 +49,17 @@ async fn write_export(context: &Context, run: &Run) -> Result<(), Failure> {
 
     let create = |path: &Path| open_private(File::options().write(true).truncate(true), path);
     let out = output(file, create)?;
+    let is_damaged = matches!(source, Exported::Damaged(_));
     let n_pins = source.write(out).map_err(failed(EXPORTING))?;
     as_caller(|| sync_output(Path::new(file))).map_err(failed(EXPORTING))?;
 
+    if is_damaged {
+        let cause = format!(
+            "{DAMAGED}. The export has the intact ones ({n_pins}), and the log names any others. \
+             After `state import`, pin those again"
+        );
+        return Err(Failure::new(EXPORTING, cause));
+    }
     tracing::info!(target: "service", n_pins, "state successfully exported");
     Ok(())
 }
@@ -85,25 +96,24 @@ fn protect_earlier_export(
         return Ok(());
     }
 
-    let is_synced = match source {
-        Exported::Own(peer) => peer.is_synced().map_err(failed(EXPORTING))?,
-        Exported::Go(_) => true,
+    let doubt = match source {
+        Exported::Own(peer) if !peer.is_synced().map_err(failed(EXPORTING))? => NEVER_SYNCED,
+        Exported::Damaged(_) => DAMAGED,
+        Exported::Own(_) | Exported::Go(_) => return Ok(()),
     };
-    if is_synced {
-        return Ok(());
-    }
 
     if holds_pins()? {
-        let cause = format!("{NEVER_SYNCED}, so {file} was not replaced; choose another file");
+        let cause = format!("{doubt}, so {file} was not replaced; choose another file");
         return Err(Failure::new(EXPORTING, cause));
     }
-    tracing::warn!(target: "service", "{NEVER_SYNCED}, so the export may be incomplete");
+    tracing::warn!(target: "service", "{doubt}, so the export may be incomplete");
     Ok(())
 }
 
 /// Where an export takes its pins from.
 enum Exported {
     Own(Box<Offline>),
+    Damaged(DamagedPinset),
     /// The files of a Go peer that have not been taken over.
     Go(Box<Peekable<GoPins>>),
 }
@@ -114,6 +124,10 @@ impl Exported {
             return Ok(Self::Go(Box::new(pins.peekable())));
         }
 
+        if let Some(pins) = DamagedPinset::open(config).map_err(failed("opening datastore"))? {
+            return Ok(Self::Damaged(pins));
+        }
+
         take_over(config)?;
         Ok(Self::Own(Box::new(open(config)?)))
     }
@@ -121,6 +135,7 @@ impl Exported {
     fn is_empty(&mut self) -> Result<bool, state::Error> {
         match self {
             Self::Own(peer) => peer.is_empty(),
+            Self::Damaged(_) => Ok(false),
             Self::Go(pins) => Ok(pins.peek().is_none()),
         }
     }
@@ -128,6 +143,7 @@ impl Exported {
     fn write(self, out: impl Write) -> Result<u64, state::Error> {
         match self {
             Self::Own(peer) => peer.export(out),
+            Self::Damaged(pins) => pins.export(out),
             Self::Go(pins) => state::export_pins(
                 pins.map(|pin| pin.map_err(|e| state::Error::Export(e.to_string()))),
                 out,

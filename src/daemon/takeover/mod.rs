@@ -210,8 +210,7 @@ impl<'a> GoDatastore<'a> {
         // Opening the database can write to it.
         let database_modified_at =
             store::modified_at(&data::path(self.config)).unwrap_or_else(|_| SystemTime::now());
-        data::check(self.config, Scope::Start)?;
-        let db = data::open(self.config)?;
+        let db = data::open_checked(self.config, Scope::Start)?;
 
         let comparison = match takeover::compare(&db, &self.source, progress) {
             // Earlier releases started without looking at the datastore.

@@ -1,7 +1,7 @@
 //! Detects a database that has no space left for new rows.
 
 use super::space::RESERVED_BYTES;
-use super::{Db, Error, Table};
+use super::{Db, Error};
 
 /// A database with less space than this counts as full, because a commit copies pages before it
 /// frees any.
@@ -11,10 +11,15 @@ impl Db {
     /// Returns whether the memory map is used up, or the disk has only the space left that is
     /// reserved for deletes. Performs blocking I/O.
     pub fn is_full(&self) -> Result<bool, Error> {
-        let mut in_map = self.inner.map_size_bytes;
-        for table in Table::ALL {
-            in_map = in_map.saturating_sub(self.bytes_of(table)?);
-        }
+        Ok(self.available_bytes()? < MIN_SPACE_BYTES)
+    }
+
+    /// Returns the space for new rows, without the reserve for deletes.
+    pub(super) fn available_bytes(&self) -> Result<u64, Error> {
+        let in_map = self
+            .inner
+            .map_size_bytes
+            .saturating_sub(self.table_bytes()?);
 
         // Some file systems do not report their size. On those, only the memory map is checked.
         let disk = rustix::fs::statvfs(self.folder())
@@ -25,7 +30,7 @@ impl Db {
             .saturating_add(self.free_bytes()?)
             .saturating_sub(RESERVED_BYTES);
 
-        Ok(in_map.min(on_disk) < MIN_SPACE_BYTES)
+        Ok(in_map.min(on_disk))
     }
 }
 
@@ -46,7 +51,7 @@ impl crate::Storage for Db {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv;
+    use crate::{Table, kv};
 
     #[test]
     fn database_is_full_when_its_map_is_used_up() {

@@ -212,6 +212,7 @@ impl Inner {
             None => {}
         }
         transaction.write_index_watermark()?;
+        transaction.write_checksum_watermark()?;
 
         debug_assert!(
             transaction.record.is_none() && transaction.overlay.len() == 0,

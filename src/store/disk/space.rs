@@ -109,17 +109,7 @@ impl Db {
             .blocks()
             * 512;
 
-        let transaction = inner.env.read_txn().map_err(|e| inner.error(e))?;
-        let mut used = 0;
-        for table in Table::ALL {
-            let stat = inner
-                .rows(table)
-                .stat(&transaction)
-                .map_err(|e| inner.error(e))?;
-            used += stat.non_free_page_size() as u64;
-        }
-
-        Ok(on_disk.saturating_sub(used))
+        Ok(on_disk.saturating_sub(self.table_bytes()?))
     }
 
     /// Returns free pages to the file system, and returns an upper bound on the bytes released. If

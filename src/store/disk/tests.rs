@@ -2,6 +2,7 @@
 //! releases.
 
 mod bursts;
+mod damage;
 
 use std::ops::ControlFlow;
 

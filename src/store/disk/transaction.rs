@@ -3,9 +3,10 @@
 
 use heed::{MdbError, PutFlags, RwTxn};
 
-use super::Inner;
+use super::checksums::checksum;
 use super::overlay::Overlay;
 use super::view::View;
+use super::{Inner, RawTable};
 use crate::rows::{Order, Range, Rows, stored_key, stored_row};
 use crate::wal::Change;
 use crate::{Error, KvRead, KvWrite, Table, Visit};
@@ -56,31 +57,50 @@ impl Transaction<'_> {
 
     /// Applies a change to the overlay, and returns whether the row existed.
     pub(super) fn apply_to_overlay(&mut self, change: Change<'_>) -> Result<bool, Error> {
-        let is_in_lmdb = self.view().lmdb_row(change.table, change.key)?.is_some();
+        // The old row is not verified. It is being replaced, and its damage must not keep the
+        // write-ahead log from being replayed.
+        let rows = self.inner.rows(change.table);
+        let old = rows.get(&self.lmdb, change.key);
+        let is_in_lmdb = old.map_err(|e| self.inner.error(e))?.is_some();
+
         Ok(self.overlay.apply(change, is_in_lmdb))
     }
 
     /// Applies a change to LMDB. Returns false only for a delete of a missing row.
     fn apply_to_lmdb(&mut self, change: Change<'_>) -> Result<bool, Error> {
-        let inner = self.inner;
         let Change { table, key, row } = change;
-        let rows = inner.rows(table);
-        let Some(row) = row else {
-            return rows.delete(&mut self.lmdb, key).map_err(|e| inner.error(e));
+        let applied = match row {
+            Some(row) => self.put_into_lmdb(table, key, row).map(|()| true),
+            None => self.delete_from_lmdb(table, key),
+        };
+        applied.map_err(|e| self.inner.error(e))
+    }
+
+    fn put_into_lmdb(&mut self, table: Table, key: &[u8], row: &[u8]) -> heed::Result<()> {
+        let inner = self.inner;
+        let is_sorted = inner.is_filling() && matches!(table, Table::Values | Table::Blocks);
+        let mut put = |rows: &RawTable, value: &[u8]| {
+            if is_sorted {
+                append(rows, &mut self.lmdb, key, value)
+            } else {
+                rows.put(&mut self.lmdb, key, value)
+            }
         };
 
-        // Appending sorted keys fills pages completely. A key that is out of order falls back to a
-        // normal insert.
-        if inner.is_filling() && matches!(table, Table::Values | Table::Blocks) {
-            match rows.put_with_flags(&mut self.lmdb, PutFlags::APPEND, key, row) {
-                Err(heed::Error::Mdb(MdbError::KeyExist)) => {}
-                put => return put.map(|()| true).map_err(|e| inner.error(e)),
-            }
+        put(inner.rows(table), row)?;
+        if let Some(checksums) = inner.checksums.of(table) {
+            put(checksums, &checksum(key, row))?;
         }
+        Ok(())
+    }
 
-        rows.put(&mut self.lmdb, key, row)
-            .map(|()| true)
-            .map_err(|e| inner.error(e))
+    /// Returns whether the row existed. A row whose key is damaged stays behind, and fails the scan
+    /// that meets it.
+    fn delete_from_lmdb(&mut self, table: Table, key: &[u8]) -> heed::Result<bool> {
+        if let Some(checksums) = self.inner.checksums.of(table) {
+            checksums.delete(&mut self.lmdb, key)?;
+        }
+        self.inner.rows(table).delete(&mut self.lmdb, key)
     }
 
     /// Applies a change to the overlay or to LMDB. Returns false only for a delete of a missing
@@ -106,6 +126,20 @@ impl Transaction<'_> {
             }
         }
         Ok(is_change)
+    }
+}
+
+/// Inserts a row whose key is probably the greatest, which fills pages completely. A key that is out
+/// of order falls back to a normal insert.
+pub(super) fn append(
+    rows: &RawTable,
+    lmdb: &mut RwTxn<'_>,
+    key: &[u8],
+    value: &[u8],
+) -> heed::Result<()> {
+    match rows.put_with_flags(lmdb, PutFlags::APPEND, key, value) {
+        Err(heed::Error::Mdb(MdbError::KeyExist)) => rows.put(lmdb, key, value),
+        appended => appended,
     }
 }
 
@@ -150,10 +184,12 @@ impl KvWrite for Transaction<'_> {
     fn clear(&mut self, table: Table) -> Result<(), Error> {
         self.bypass_log()?;
         self.n_bytes += CHANGE_HEADER_BYTES;
-        self.inner
-            .rows(table)
-            .clear(&mut self.lmdb)
-            .map_err(|e| self.inner.error(e))
+
+        let inner = self.inner;
+        for rows in std::iter::once(inner.rows(table)).chain(inner.checksums.of(table)) {
+            rows.clear(&mut self.lmdb).map_err(|e| inner.error(e))?;
+        }
+        Ok(())
     }
 
     fn as_read(&self) -> &dyn KvRead {
