@@ -39,6 +39,10 @@ jobs:
             command: PLACEMENT_FROM=$SEED PLACEMENT_HISTORIES=5000 cargo test --release -p cluster_peer --lib placement
           - name: store
             command: STORE_FROM=$SEED STORE_HISTORIES=200 cargo test --release -p cluster_store --lib bursts
+          - name: row damage
+            command: ROW_DAMAGE_FROM=$SEED ROW_DAMAGE_HISTORIES=50000 cargo test --release -p cluster_store --lib changed_bit
+          - name: raft rollback
+            command: ROLLBACK_FROM=$SEED ROLLBACK_HISTORIES=1000 cargo test --release -p cluster_raft --lib rollback
           - name: index
             command: INDEX_FROM=$SEED INDEX_HISTORIES=100 cargo test --release -p cluster_state --lib index
           - name: archive

@@ -8,7 +8,7 @@ use cluster_types::PeerId;
 use tokio::sync::watch;
 
 use super::types::Metrics;
-use crate::protocol::{LogId, Vote};
+use crate::protocol::{LogId, TermHistory, Vote};
 
 /// Remembers the first leader whose log contradicts the local pinset.
 pub(super) struct Divergence(watch::Sender<Option<PeerId>>);
@@ -40,6 +40,28 @@ impl Divergence {
 
         self.0.send_replace(Some(vote.leader_id.node_id.0));
         true
+    }
+
+    /// Compares the term history of the leader with this `vote` with this node's. That still works
+    /// after the leader has compacted its log.
+    pub(super) fn check_history(
+        &self,
+        local: &Metrics,
+        vote: Vote,
+        leaders: &TermHistory,
+        own: &TermHistory,
+    ) {
+        if self.check(local, vote, leaders.entries().map(|(at, _)| at)) {
+            return;
+        }
+
+        // A leader that has forgotten its term can win it again, and then reuses its log ids.
+        let has_other_batch = leaders.entries().any(|(at, batch)| {
+            matches!((batch, own.batch_at(&at)), (Some(one), Some(other)) if one != other)
+        });
+        if has_other_batch && vote >= local.vote {
+            self.0.send_replace(Some(vote.leader_id.node_id.0));
+        }
     }
 
     /// Waits until this node has diverged, and returns the leader of the other log.

@@ -28,7 +28,8 @@ use super::disk::{Disk, WeakWriteQueue, WriteQueue};
 use super::error::HandshakeError;
 use super::{rng, schema};
 use crate::protocol::{
-    BatchId, ClusterIdentity, LogId, Member, StoredMembership, decode_log_id, encode_log_id,
+    BatchId, ClusterIdentity, LogId, Member, StoredMembership, TermHistory, decode_log_id,
+    encode_log_id,
 };
 
 /// Length in bytes of an incarnation id, the random id of a Raft data directory.
@@ -94,6 +95,8 @@ struct Registry {
     cluster_id: Option<BatchId>,
     /// The cluster that this data directory belongs to. No peer is admitted while this is `None`.
     cluster: Option<ClusterIdentity>,
+    /// The stored term history, which this node presents while it leads.
+    term_history: Arc<TermHistory>,
     /// Peers of other clusters whose refusal has already been logged.
     foreign_peers: HashSet<PeerId>,
 }
@@ -237,6 +240,15 @@ impl IncarnationGate {
     pub(super) fn learn_cluster_id(&self, cluster_id: Option<BatchId>) {
         let mut registry = self.lock();
         registry.cluster_id = registry.cluster_id.or(cluster_id);
+    }
+
+    /// Returns the stored term history. The pointer changes whenever the history does.
+    pub(super) fn term_history(&self) -> Arc<TermHistory> {
+        Arc::clone(&self.lock().term_history)
+    }
+
+    pub(super) fn set_term_history(&self, history: TermHistory) {
+        self.lock().term_history = Arc::new(history);
     }
 
     /// Builds this node's handshake: the cluster identity (if `is_identified`), the incarnation id,

@@ -31,7 +31,7 @@ use super::network::{RpcResult, Transport};
 use super::snapshot::TempFile;
 use crate::protocol::{
     GO_PROTOCOL, IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL,
-    Request, SNAPSHOT_PROTOCOL, SnapshotHeader, decode_reply, encode_request,
+    Request, SNAPSHOT_PROTOCOL, SnapshotHeader, TermHistory, Vote, decode_reply, encode_request,
     encode_snapshot_header,
 };
 
@@ -131,7 +131,8 @@ impl Links {
         header: &SnapshotHeader,
         pins: &mut tokio::fs::File,
     ) -> Result<(), LinkError> {
-        let mut chunk = encode_snapshot_header(header);
+        let mut chunk = self.gate.term_history().encode();
+        chunk.extend(encode_snapshot_header(header));
         loop {
             let write = async {
                 framing::write(stream, &chunk).await?;
@@ -224,6 +225,35 @@ impl Transport for Links {
     }
 }
 
+/// Encodes the requests of one stream. An AppendEntries request also carries the term history, if
+/// that or the vote has changed.
+struct RequestEncoder<'a> {
+    gate: &'a IncarnationGate,
+    sent: Option<(Vote, Arc<TermHistory>)>,
+}
+
+impl RequestEncoder<'_> {
+    fn encode(&mut self, number: u64, request: &Request) -> Vec<u8> {
+        let frame = encode_request(number, request);
+        let Request::Append { vote, .. } = request else {
+            return frame;
+        };
+
+        let history = self.gate.term_history();
+        if let Some((sent_vote, sent)) = &self.sent
+            && sent_vote == vote
+            && Arc::ptr_eq(sent, &history)
+        {
+            return frame;
+        }
+
+        // The history comes first, because a decoder takes the last field for the request.
+        let frame = [history.encode(), frame].concat();
+        self.sent = Some((*vote, history));
+        frame
+    }
+}
+
 struct Link {
     peer: PeerId,
     network: Network,
@@ -296,13 +326,17 @@ impl Link {
         let mut writer = BufWriter::new(writer);
         let waiting: Mutex<HashMap<u64, oneshot::Sender<RpcResult>>> = Mutex::default();
         let requests = &mut self.requests;
+        let mut encoder = RequestEncoder {
+            gate: &self.gate,
+            sent: None,
+        };
 
         let sends = async {
             let mut number = 0;
             let mut next = Some(first);
             while let Some(queued) = next {
                 number += 1;
-                let frame = encode_request(number, &queued.request);
+                let frame = encoder.encode(number, &queued.request);
                 if frame.len() > MAX_FRAME_BYTES {
                     let n_bytes = frame.len();
                     let _ = queued

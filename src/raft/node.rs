@@ -24,7 +24,7 @@ use super::schema;
 use super::snapshot::{SnapshotBody, TempFile};
 use super::types::{Applied, Engine, Metrics};
 use super::unstable_log::UnstableLog;
-use crate::protocol::{Batch, LogId, Member, Reply, Request, SnapshotHeader, Vote};
+use crate::protocol::{Batch, LogId, Member, Reply, Request, SnapshotHeader, TermHistory, Vote};
 
 /// Error text for a batch of writes that is so old that the state machine can no longer tell
 /// whether it is a duplicate.
@@ -288,6 +288,14 @@ impl RaftNode {
         }
     }
 
+    /// Checks the term history that has come with a leader's request. If this node has diverged, it
+    /// refuses that request and all later ones.
+    pub(super) fn on_term_history(&self, vote: Vote, leaders: &TermHistory) {
+        let own = self.gate.term_history();
+        self.divergence
+            .check_history(&self.engine().metrics().borrow(), vote, leaders, &own);
+    }
+
     async fn on_append(
         &self,
         vote: Vote,
@@ -331,11 +339,17 @@ impl RaftNode {
     }
 
     /// Installs a snapshot that has been received completely.
-    pub(super) async fn on_snapshot(&self, header: SnapshotHeader, file: TempFile) -> Reply {
+    pub(super) async fn on_snapshot(
+        &self,
+        header: SnapshotHeader,
+        history: TermHistory,
+        file: TempFile,
+    ) -> Reply {
         if !self.join_fence.may_follow(header.vote).await {
             return Reply::Failed(UNCONFIRMED.into());
         }
 
+        self.on_term_history(header.vote, &history);
         let ids = std::iter::once(header.last);
         if self.divergence.check(&self.metrics(), header.vote, ids) {
             return Reply::Failed(DIVERGED.into());
@@ -349,7 +363,12 @@ impl RaftNode {
         };
         let snapshot = Snapshot {
             meta,
-            snapshot: Box::new(SnapshotBody::received(header.recent, header.first, file)),
+            snapshot: Box::new(SnapshotBody::received(
+                header.recent,
+                header.first,
+                history,
+                file,
+            )),
         };
 
         match self

@@ -10,8 +10,9 @@
 use store::{Error, KvRead, KvWrite, Table};
 
 use crate::protocol::{
-    BatchId, ClusterIdentity, Entry, LogId, StoredMembership, Vote, decode_entry, decode_log_id,
-    decode_membership, decode_vote, encode_entry, encode_log_id, encode_membership, encode_vote,
+    BatchId, ClusterIdentity, Entry, LogId, StoredMembership, TermHistory, Vote, decode_entry,
+    decode_log_id, decode_membership, decode_vote, encode_entry, encode_log_id, encode_membership,
+    encode_vote,
 };
 
 /// Key of the current term and the candidate or leader that this node voted for.
@@ -22,6 +23,8 @@ const LAST: &[u8] = b"last";
 const PURGED: &[u8] = b"purged";
 /// Key of the id of the last entry that was applied to the pinset.
 const APPLIED: &[u8] = b"applied";
+/// Key of the [`TermHistory`] of the applied entries.
+const TERM_HISTORY: &[u8] = b"term history";
 /// Key of the membership as of [`APPLIED`]. [`MEMBERS_AT`] holds the log id of that membership.
 const MEMBERS: &[u8] = b"members";
 const MEMBERS_AT: &[u8] = b"members at";
@@ -132,6 +135,14 @@ pub(super) fn applied(view: &dyn KvRead) -> Result<Option<LogId>, Error> {
 
 pub(super) fn put_applied(t: &mut dyn KvWrite, applied: &LogId) -> Result<(), Error> {
     t.put(Table::RaftState, APPLIED, &encode_log_id(applied))
+}
+
+pub(super) fn term_history(view: &dyn KvRead) -> Result<TermHistory, Error> {
+    Ok(read(view, TERM_HISTORY, TermHistory::decode)?.unwrap_or_default())
+}
+
+pub(super) fn put_term_history(t: &mut dyn KvWrite, history: &TermHistory) -> Result<(), Error> {
+    t.put(Table::RaftState, TERM_HISTORY, &history.encode())
 }
 
 pub(super) fn members(view: &dyn KvRead) -> Result<StoredMembership, Error> {

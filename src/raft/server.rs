@@ -22,8 +22,8 @@ use super::link::CHUNK_BYTES;
 use super::node::RaftNode;
 use super::snapshot::TempFile;
 use crate::protocol::{
-    IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL,
-    SNAPSHOT_PROTOCOL, decode_request, decode_snapshot_header, encode_reply,
+    IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL, Request,
+    SNAPSHOT_PROTOCOL, TermHistory, decode_request, decode_snapshot_header, encode_reply,
 };
 
 /// Maximum number of incoming request streams that wait to be accepted. Each member normally opens
@@ -170,6 +170,11 @@ async fn serve_requests(
                 frame = frames_rx.recv(), if working.len() < MAX_REQUESTS => {
                     let Some(frame) = frame else { return Ok(()) };
                     let (number, request) = decode_request(&frame).map_err(io::Error::other)?;
+                    if let Request::Append { vote, .. } = &request {
+                        let history = TermHistory::decode(&frame).map_err(io::Error::other)?;
+                        local.on_term_history(*vote, &history);
+                    }
+
                     let local = &local;
                     working.push(async move {
                         (number, local.handle_request(peer, request).await)
@@ -201,6 +206,7 @@ async fn receive_snapshot(
     exchange_handshakes(&mut stream, &peer, &gate, limit).await?;
 
     let header = read_snapshot_frame(&mut stream, MAX_FRAME_BYTES, limit).await?;
+    let history = TermHistory::decode(&header).map_err(io::Error::other)?;
     let header = decode_snapshot_header(&header).map_err(io::Error::other)?;
 
     let mut pins = tokio::fs::File::options()
@@ -221,7 +227,7 @@ async fn receive_snapshot(
     tokio::io::AsyncWriteExt::flush(&mut pins).await?;
     drop(pins);
 
-    let installed = local.on_snapshot(header, file);
+    let installed = local.on_snapshot(header, history, file);
     tokio::pin!(installed);
     let reply = loop {
         match timeout(KEEPALIVE_EVERY, &mut installed).await {

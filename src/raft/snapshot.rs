@@ -23,7 +23,7 @@ use wire::{key, pin_pb};
 
 use super::disk::Disk;
 use super::{rng, schema};
-use crate::protocol::{BatchId, LogId, StoredMembership, decode_row, encode_row};
+use crate::protocol::{BatchId, LogId, StoredMembership, TermHistory, decode_row, encode_row};
 
 /// File name of the snapshot that is being installed.
 const INSTALLING: &str = "installing";
@@ -62,6 +62,8 @@ pub(super) struct Metadata {
 pub(super) struct SnapshotBody {
     pub(super) recent: Vec<(u64, BatchId)>,
     pub(super) first: Option<BatchId>,
+    /// The leader's term history, if the snapshot was received.
+    pub(super) term_history: TermHistory,
     source: Source,
 }
 
@@ -105,10 +107,11 @@ struct DeferredExport {
 
 impl SnapshotBody {
     /// Returns a snapshot body without pins.
-    pub(super) const fn empty() -> Self {
+    pub(super) fn empty() -> Self {
         Self {
             recent: Vec::new(),
             first: None,
+            term_history: TermHistory::default(),
             source: Source::Nothing,
         }
     }
@@ -117,11 +120,13 @@ impl SnapshotBody {
     pub(super) const fn received(
         recent: Vec<(u64, BatchId)>,
         first: Option<BatchId>,
+        term_history: TermHistory,
         file: TempFile,
     ) -> Self {
         Self {
             recent,
             first,
+            term_history,
             source: Source::File(file),
         }
     }
@@ -199,6 +204,7 @@ pub(super) async fn capture(disk: &Arc<dyn Disk>) -> Result<(Metadata, SnapshotB
     let body = SnapshotBody {
         recent: metadata.recent.clone(),
         first: metadata.first,
+        term_history: TermHistory::default(),
         source: Source::DeferredExport(DeferredExport { start, written }),
     };
     Ok((metadata, body))

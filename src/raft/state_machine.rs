@@ -28,8 +28,8 @@ use super::schema;
 use super::snapshot::{self, Merge, Metadata, SnapshotBody};
 use super::types::{Applied, Types};
 use crate::protocol::{
-    Batch, BatchId, Change, LogId, Member, Payload, SnapshotHeader, StoredMembership, Vote,
-    decode_snapshot_header, encode_snapshot_header,
+    Batch, BatchId, Change, LogId, Member, Payload, SnapshotHeader, StoredMembership, TermHistory,
+    Vote, decode_snapshot_header, encode_snapshot_header,
 };
 
 /// Applies committed log entries to the pinset in the database.
@@ -37,6 +37,8 @@ pub(super) struct StateMachine {
     disk: Arc<dyn Disk>,
     writes: WriteQueue,
     recent: RecentBatches,
+    term_history: TermHistory,
+    last_applied: Option<LogId>,
     events: mpsc::Sender<PinsetEvent>,
     indexer: Indexer,
     /// Publishes the index of the last entry that is visible in the pinset.
@@ -113,6 +115,7 @@ struct Update {
     forgotten: Vec<u64>,
     members: Option<StoredMembership>,
     first: Option<BatchId>,
+    term_history: Option<TermHistory>,
 }
 
 impl StateMachine {
@@ -121,10 +124,15 @@ impl StateMachine {
         let header = kv::read(deps.disk.kv(), schema::installing)?;
         snapshot::remove_leftovers(&deps.disk.directory(), header.is_some());
 
+        let term_history = kv::read(deps.disk.kv(), schema::term_history)?;
+        deps.gate.set_term_history(term_history.clone());
+
         let mut state_machine = Self {
             disk: Arc::clone(&deps.disk),
             writes: deps.writes.clone(),
             recent: RecentBatches::default(),
+            term_history,
+            last_applied: None,
             events: deps.events.clone(),
             indexer: deps.indexer.clone(),
             applied: Arc::clone(&deps.applied),
@@ -157,7 +165,8 @@ impl StateMachine {
         self.purgeable.subscribe()
     }
 
-    fn publish_applied(&self, applied: Option<LogId>) {
+    fn publish_applied(&mut self, applied: Option<LogId>) {
+        self.last_applied = applied;
         self.progress.send_replace(());
         if let Some(applied) = applied {
             raise(&self.applied, applied.index);
@@ -307,7 +316,7 @@ impl RaftStateMachine<Types> for StateMachine {
 
         for entry in entries {
             let index = entry.log_id.index;
-            last = Some(entry.log_id);
+            let previous = last.replace(entry.log_id).or(self.last_applied);
             let outcome = match entry.payload {
                 Payload::Blank => Applied::Done,
                 Payload::Membership(members) => {
@@ -319,6 +328,11 @@ impl RaftStateMachine<Types> for StateMachine {
                     .map_err(|cause| unreadable(format!("entry {index} of the log: {cause}")))?,
             };
             outcomes.push(outcome);
+
+            let batch = update.batch_at(index);
+            if self.term_history.on_applied(previous, entry.log_id, batch) {
+                update.term_history = Some(self.term_history.clone());
+            }
         }
 
         let Some(last) = last else {
@@ -330,12 +344,16 @@ impl RaftStateMachine<Types> for StateMachine {
             .forget_before(last.index.saturating_sub(schema::MAX_RECENT));
         let forgotten_peers = update.forgotten_peers.clone();
         let first = update.first;
+        let term_history = update.term_history.clone();
         self.writes
             .commit(move |t| update.write(t, &last))
             .await
             .map_err(unwritable)?;
 
         self.gate.learn_cluster_id(first);
+        if let Some(history) = term_history {
+            self.gate.set_term_history(history);
+        }
         for peer in &forgotten_peers {
             self.gate.forget(peer);
         }
@@ -370,13 +388,18 @@ impl RaftStateMachine<Types> for StateMachine {
             first: snapshot.first,
         };
 
+        self.term_history.extend_to(last, &snapshot.term_history);
+
         let file = snapshot.into_file().await.map_err(unwritable)?;
         snapshot::persist(&file, &self.disk.directory()).map_err(unwritable)?;
         let encoded = encode_snapshot_header(&header);
-        self.writes
-            .commit(move |t| schema::put_installing(t, Some(&encoded)))
-            .await
-            .map_err(unwritable)?;
+        let history = self.term_history.clone();
+        let recorded = self.writes.commit(move |t| {
+            schema::put_term_history(t, &history)?;
+            schema::put_installing(t, Some(&encoded))
+        });
+        recorded.await.map_err(unwritable)?;
+        self.gate.set_term_history(self.term_history.clone());
 
         raise(&self.purgeable, last.index);
         self.install(&header).await.map_err(unwritable)
@@ -398,6 +421,12 @@ impl RaftStateMachine<Types> for StateMachine {
 }
 
 impl Update {
+    /// Returns the id of the latest batch if it has this log index.
+    fn batch_at(&self, index: u64) -> Option<BatchId> {
+        let latest = self.recent.last().filter(|(at, _)| *at == index);
+        latest.map(|(_, id)| *id)
+    }
+
     /// Adds one change to the transaction and queues its events. `before` is the pin that the
     /// change overwrites.
     fn add(&mut self, change: Change, before: Option<&Pin>, events: &mut Vec<PinsetEvent>) {
@@ -444,6 +473,9 @@ impl Update {
         }
         if let Some(id) = &self.first {
             schema::put_cluster_id(t, id)?;
+        }
+        if let Some(history) = &self.term_history {
+            schema::put_term_history(t, history)?;
         }
 
         schema::put_applied(t, last)

@@ -11,6 +11,7 @@
 mod codec;
 mod messages;
 mod status;
+mod term_history;
 #[cfg(test)]
 mod tests;
 
@@ -35,6 +36,7 @@ pub use self::messages::{
 pub use self::status::{
     ClusterIdentity, ClusterView, Offer, Origin, STARTING, STATUS_PROTOCOL, Status,
 };
+pub(crate) use self::term_history::TermHistory;
 
 /// Protocol id of the stream that carries Raft requests and replies.
 pub const PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.0.0";

@@ -19,6 +19,7 @@
 
 mod linearizability;
 mod replay;
+mod rollback;
 mod runtime;
 mod scenarios;
 mod world;

@@ -149,6 +149,7 @@ impl Net {
 /// One node's [`Transport`] on the simulated network.
 struct Link {
     peer: PeerId,
+    gate: Arc<IncarnationGate>,
     net: Arc<Net>,
     is_alive: Arc<AtomicBool>,
     tasks: Tasks,
@@ -159,6 +160,7 @@ impl Transport for Link {
     fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<RpcResult> {
         let (respond_to, response) = oneshot::channel();
         let from = self.peer;
+        let history = self.gate.term_history();
         let net = Arc::clone(&self.net);
         let is_alive = Arc::clone(&self.is_alive);
         record(format_args!("{from} sends to {to}: {request:?}"));
@@ -172,6 +174,9 @@ impl Transport for Link {
                 }
                 return;
             };
+            if let Request::Append { vote, .. } = &request {
+                local.on_term_history(*vote, &history);
+            }
             if net.is_lossy.load(Ordering::Relaxed) && with_probability(0.02) {
                 // Deliver a duplicate of the request.
                 local.handle_request(from, request.clone()).await;
@@ -196,7 +201,8 @@ impl Transport for Link {
         let copy = TempFile::new(&self.net.directories[&to]);
         std::fs::copy(file.path(), copy.path()).map_err(LinkError::snapshot_file)?;
         record(format_args!("{} sends to {to}: {header:?}", self.peer));
-        let reply = local.on_snapshot(header, copy).await;
+        let history = Arc::unwrap_or_clone(self.gate.term_history());
+        let reply = local.on_snapshot(header, history, copy).await;
         if self.net.pass().await {
             Ok(reply)
         } else {
@@ -450,6 +456,7 @@ impl World {
         );
         gate.bind(ClusterIdentity::default()).await.unwrap();
         let transport = Link {
+            gate: Arc::clone(&gate),
             peer: node.peer,
             net: Arc::clone(&self.net),
             is_alive: Arc::clone(&is_alive),

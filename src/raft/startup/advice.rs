@@ -90,7 +90,8 @@ impl Advisor {
                  another member has returned to an older disk image. Its state was left \
                  unchanged. Save its pins with `{service} state export -f pins.json`. Then run \
                  `{service} state cleanup` and {}. Finally, add the missing pins with \
-                 `ipfs-cluster-ctl pin import pins.json`",
+                 `ipfs-cluster-ctl pin import pins.json`, which also brings back those that \
+                 were removed since",
                 bootstrap(leader)
             ),
             Obstacle::Succession(standing) => explain_succession(standing, &peerstore),
