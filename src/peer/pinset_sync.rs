@@ -10,6 +10,7 @@
 //! Go peers and older Rust peers cannot be asked for their heads. They list their pins instead.
 
 mod freshness;
+mod missed_pins;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::text::enumerate_first;
 use cluster_types::{
-    Cid, Multiaddr, PeerId, Pin, Replica, TrackerStatus, multiaddr_peer, parse_multiaddr,
+    Cid, Multiaddr, PeerId, Pin, PinInfo, Replica, TrackerStatus, multiaddr_peer, parse_multiaddr,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::SharedNetwork;
@@ -513,9 +514,7 @@ impl PinsetSync {
         let mut evidence = Evidence::NoOldPins;
         while let Some(reply) = replies.try_next().await? {
             let row = wire::status::decode(&reply, peer)?;
-            let is_unpin =
-                Replica::of(&row.short) == Replica::Retained && row.short.retained.is_none();
-            if is_unpin {
+            if is_unpin(&row) {
                 continue;
             }
 
@@ -570,6 +569,11 @@ impl PinsetSync {
         });
         peers
     }
+}
+
+/// Returns whether a row of a status list is about a pin that has been removed.
+fn is_unpin(row: &PinInfo) -> bool {
+    Replica::of(&row.short) == Replica::Retained && row.short.retained.is_none()
 }
 
 /// Names the first few of the peers that this one waits for, and counts the rest.

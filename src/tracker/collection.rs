@@ -163,6 +163,31 @@ impl Tracker {
         Ok(pins)
     }
 
+    /// Like [`Self::protect_all`], for pins that have yet to reach the local pinset. Their arrival
+    /// releases those that are allocated to other peers.
+    pub async fn protect_missed(&self, cids: HashSet<Cid>) -> Result<Vec<Pin>, Unprotected> {
+        let ipfs = &self.shared.ipfs;
+        let mut unpinned = Vec::new();
+        if ipfs.is_cluster() {
+            return Ok(unpinned);
+        }
+
+        for cid in cids {
+            let pin = Pin::new(cid);
+            match ipfs.pin_local(&pin).await? {
+                LocalContent::WasPinned | LocalContent::Pinned => {}
+                LocalContent::Incomplete if ipfs.has_all(&cid, 0).await => {
+                    return Err(Unprotected::PinFailed(cid));
+                }
+                LocalContent::Incomplete | LocalContent::Absent | LocalContent::Unsupported => {
+                    unpinned.push(pin);
+                    unpinned.truncate(MAX_UNREPORTED);
+                }
+            }
+        }
+        Ok(unpinned)
+    }
+
     /// Restores the pins that the daemon does not list. A pin that cannot be restored does not keep
     /// the others from it.
     async fn restore_pins(

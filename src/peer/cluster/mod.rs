@@ -517,6 +517,6 @@ fn with_memory<T: Send + 'static>(
 }
 
 /// Converts an error of a lower layer into an internal API error with the same message.
-fn internal_error(error: impl std::fmt::Display) -> Error {
+pub(crate) fn internal_error(error: impl std::fmt::Display) -> Error {
     Error::internal(error.to_string())
 }

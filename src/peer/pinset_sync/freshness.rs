@@ -7,10 +7,8 @@
 //! A Raft member needs a barrier each time, because a quorum may be writing without it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
-use base::task::spawn_blocking;
 use cluster_api::{Error, Result};
 use cluster_types::{PeerId, PinsetState, multiaddr_peer, parse_multiaddr};
 use futures::{StreamExt as _, stream};
@@ -27,7 +25,7 @@ use super::{
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 /// The way out for a peer that cannot catch up.
-const OVERRIDE: &str = "run `ipfs-cluster-ctl health assume-synced` on this peer, which accepts \
+pub(super) const OVERRIDE: &str = "run `ipfs-cluster-ctl health assume-synced` on this peer, which accepts \
      the loss of any content that its pinset does not list";
 
 /// What this peer has learned about its pinset since it started.
@@ -120,7 +118,7 @@ impl PinsetSync {
         }
     }
 
-    fn freshness(&self) -> Freshness {
+    pub(super) fn freshness(&self) -> Freshness {
         *self.freshness.lock()
     }
 
@@ -136,7 +134,7 @@ impl PinsetSync {
         }
     }
 
-    /// Returns whether this is a Raft member without a leader that may collect garbage anyway.
+    /// Returns whether this is a Raft member without a leader that cannot have missed a write.
     async fn needs_no_barrier(&self) -> bool {
         let health = self.consensus.health(false).await;
         let Some(raft) = health.filter(|raft| raft.leader.is_none()) else {
@@ -151,13 +149,7 @@ impl PinsetSync {
                 .count();
             n_others <= voters.count() / 2
         };
-        if is_in_every_quorum && raft.applied_index == raft.last_index {
-            return true;
-        }
-
-        // A member with a full disk cannot catch up until it has freed some space.
-        let db = Arc::clone(&self.db);
-        matches!(spawn_blocking(move || db.is_full()).await, Ok(Ok(true)))
+        is_in_every_quorum && raft.applied_index == raft.last_index
     }
 
     /// Fails if this peer knows other trusted peers, and has compared its pinset with none of them.

@@ -3,6 +3,7 @@
 pub(crate) mod basics;
 mod faults;
 mod fresh_member;
+mod full_member;
 mod isolation;
 mod joins;
 mod lifecycle;

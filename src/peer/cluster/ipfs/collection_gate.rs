@@ -1,7 +1,7 @@
 //! The gate that every garbage collection of this peer's daemon must pass.
 //!
 //! A collector keeps only what the daemon has pinned. So the peer must first know the current
-//! pinset ([`PinsetSync::require_current`]), and the daemon must then pin what that pinset needs
+//! pinset ([`PinsetSync::missed_pins`]), and the daemon must then pin what that pinset needs
 //! ([`Tracker::protect_all`]). No pin may depend on blocks that cannot be pinned yet
 //! ([`ScatteredPins`]). Finally, no corrupt block may hide the links to blocks that no other replica
 //! has ([`Tracker::corrupt_replicas`]).
@@ -127,11 +127,12 @@ impl CollectionGate {
         }
 
         let members = self.placement.membership().members();
-        let current = self.sync.require_current(&members).await;
-        current.map_err(|cause| Obstacle::Unsafe(cause.message))?;
+        let missed = Box::pin(self.sync.missed_pins(&members)).await;
+        let missed = missed.map_err(|cause| Obstacle::Unsafe(cause.message))?;
 
         let reported = self.reported_replicas(members).await;
-        let unconfirmed = self.tracker.protect_all(&reported).await?;
+        let mut unconfirmed = self.tracker.protect_all(&reported).await?;
+        unconfirmed.extend(Box::pin(self.tracker.protect_missed(missed)).await?);
 
         match Box::pin(self.scattered.find(unconfirmed)).await {
             None => Ok(()),
