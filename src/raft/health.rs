@@ -21,7 +21,10 @@ pub(super) async fn report(
     ask_leader: bool,
 ) -> RaftHealth {
     let metrics = local.metrics();
-    let leader = local.leader_of(&metrics);
+    // After a failed write, the leader's messages still arrive, but this node does not follow them.
+    let is_running = metrics.running_state.is_ok();
+    let leader = local.leader_of(&metrics).filter(|_| is_running);
+
     let lags = match leader {
         Some(leader) if leader == local.peer => local.lags(),
         Some(leader) if ask_leader => {

@@ -23,7 +23,7 @@ async fn start() -> Members {
     });
 
     let db = Db::open(&three.peers[0].path("raft"), MAP_SIZE_BYTES).unwrap();
-    kv::write(&db, |t| t.put(Table::Sizes, b"ballast", &vec![0; 13 << 20])).unwrap();
+    kv::write(&db, |t| t.put(Table::Sizes, b"ballast", &vec![0; 14 << 20])).unwrap();
     drop(db);
 
     for peer in &mut three.peers {
@@ -56,13 +56,17 @@ async fn full_member_collects_garbage_but_not_what_the_others_have_pinned_since(
 
     let name = "n".repeat(3_000);
     let elsewhere = format!("replication=1&user-allocations={}", three.ids[1]);
-    for n in 0..400 {
+    for n in 0..1000 {
+        if !full.logged("takes no part").is_empty() {
+            break;
+        }
         pin(other, &format!("{}?name={name}&{elsewhere}", cid(n))).await;
     }
+
     let has_no_leader = async || ctl(full, &["ls"]).2.contains("knows no Raft leader");
     eventually("the member is behind", has_no_leader)
         .await
-        .unwrap();
+        .unwrap_or_else(|missing| panic!("{missing}\n{}", full.log()));
 
     let here = format!("replication=1&user-allocations={}", three.ids[0]);
     pin(other, &format!("{needed}?{here}")).await;
