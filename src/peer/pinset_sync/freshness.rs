@@ -76,6 +76,21 @@ impl PinsetSync {
         Ok(())
     }
 
+    /// Fails if `leaving` is this peer, and its daemon may have pins that its pinset lacks. Another
+    /// peer is asked for its changes by [`Self::catch_up`].
+    pub(crate) async fn require_current_if_own(
+        &self,
+        leaving: PeerId,
+        members: &[PeerId],
+    ) -> Result<()> {
+        if leaving != self.peer {
+            return Ok(());
+        }
+
+        Box::pin(self.compare_now()).await;
+        Box::pin(self.require_current(members)).await
+    }
+
     /// Compares the pinset with that of the connected peers until one comparison succeeds. This
     /// does not wait for a collection to ask, because the others may be offline by then.
     pub(crate) async fn compare_after_start(&self, members: impl Fn() -> Vec<PeerId>) {

@@ -72,6 +72,8 @@ fn list_refused(context: Arc<Context>, peer: PeerId, goal: Goal) -> Items<PinAtR
     let rows = async move {
         context.sync.catch_up().await?;
         context.consensus.refresh().await;
+        let members = context.membership.members();
+        let freshness = context.sync.require_current_if_own(peer, &members).await;
 
         let mfs = mfs_root::unprotected(&context, peer)
             .await
@@ -91,7 +93,14 @@ fn list_refused(context: Arc<Context>, peer: PeerId, goal: Goal) -> Items<PinAtR
             .try_filter_map(|inquiry| future::ok(at_risk(inquiry)))
             .try_filter(move |row| future::ready(Some(row.cid) != root))
             .map_err(failed);
-        Ok::<_, Error>(pins.chain(stream::iter(outside_pinset)))
+        let mut rows = pins.chain(stream::iter(outside_pinset)).boxed();
+
+        // An outdated pinset can show that the peer is needed, but not that it is safe.
+        let first = rows.next().await;
+        if first.is_none() {
+            freshness?;
+        }
+        Ok::<_, Error>(stream::iter(first).chain(rows))
     };
 
     stream::once(rows).try_flatten().boxed()

@@ -76,6 +76,22 @@ async fn commands_name_the_offline_member_that_they_leave_out() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_that_release_an_offline_member_say_what_they_could_not_check() {
+    let mut members = start_cluster().await;
+    members.peers[2].kill();
+    let peer = &members.peers[0];
+    wait_until_marked_offline(peer).await;
+
+    for command in ["safe-to-stop", "drain", "rm"] {
+        let (_, text) = run(peer, &format!("peers {command} peer2"));
+        assert!(
+            text.contains("pins that only it knows"),
+            "{command}: {text}"
+        );
+    }
+}
+
 #[track_caller]
 fn assert_export_warns(peer: &Peer) {
     let exported = peer.service(&["state", "export"]);

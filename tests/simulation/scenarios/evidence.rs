@@ -290,3 +290,22 @@ fn collection_keeps_the_unpinned_source_of_another_peers_download() {
         });
     }
 }
+
+#[test]
+fn isolated_peer_with_an_old_database_does_not_call_itself_safe_to_stop() {
+    simulate(0, async {
+        let mut sim = Sim::started(3).await;
+        sleep(mins(2)).await;
+        let old = sim.disk(0).image();
+        sim.store(0, 0..1, on(&[0])).await;
+        sleep(secs(10)).await;
+
+        sim.replace_disk(0, old).await;
+        sim.partition(&[0]);
+        sim.start(0);
+        sleep(mins(2)).await;
+
+        let refusal = sim.at_risk(0, 0).await.unwrap_err();
+        assert!(refusal.message.contains("has not compared"), "{refusal}");
+    });
+}

@@ -160,6 +160,10 @@ impl Counter {
         let context = &self.context;
         let mut n_allocated = coverage::count(coverage::pins_on(context, self.peer)).await?;
         if n_allocated == 0 {
+            let members = context.membership.members();
+            let freshness = context.sync.require_current_if_own(self.peer, &members);
+            freshness.await.map_err(CountError::Behind)?;
+
             context.sync.catch_up().await.map_err(CountError::Behind)?;
             context.consensus.refresh().await;
             n_allocated = coverage::count(coverage::pins_on(context, self.peer)).await?;

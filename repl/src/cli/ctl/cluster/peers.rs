@@ -13,7 +13,7 @@ use futures::TryStreamExt as _;
 use crate::cli::ctl::lookup::peer_names::{PeerResolver, Unresolved};
 use crate::cli::ctl::omissions;
 use crate::cli::ctl::output::{Failure, Output};
-use crate::cli::ctl::placement::{maintenance, moves};
+use crate::cli::ctl::placement::{caveats, maintenance, moves};
 use crate::cli::ctl::request::Request;
 
 /// How long `peers rm` looks for last replicas before it removes the peer.
@@ -85,6 +85,7 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
     let name = one_line(&text);
     let is_offline = is_offline(request, peer).await;
     if is_offline {
+        caveats::note_offline(&text, output);
         found.warn(&name, failure.is_some(), output);
     }
     request.client.peer_rm(peer).await?;

@@ -4,7 +4,7 @@ use cluster_types::go::time::Time;
 use cluster_types::{Maintenance, PinAtRisk};
 use futures::{TryStreamExt as _, future};
 
-use super::go_peers;
+use super::caveats;
 use super::moves::peer;
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
@@ -97,7 +97,7 @@ pub(crate) async fn safe_to_stop(
 
     let pins = match n_pins {
         0 => {
-            go_peers::warn(request, &peer, output).await;
+            caveats::warn(request, &peer, output).await;
             return output.print_summary(&format!("{peer} is safe to stop"));
         }
         1 => "1 pin would fall below its minimum".to_owned(),

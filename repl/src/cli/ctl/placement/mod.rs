@@ -5,7 +5,7 @@
 //! for planned downtime.
 
 pub(super) mod audit;
-mod go_peers;
+pub(super) mod caveats;
 pub(super) mod maintenance;
 pub(super) mod moves;
 pub(super) mod orphans;

@@ -7,7 +7,7 @@ use cluster_types::go::size;
 use cluster_types::go::time::Time;
 use cluster_types::{Drain, MoveProgress, PinMove};
 
-use super::go_peers;
+use super::caveats;
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
@@ -153,7 +153,7 @@ pub(crate) async fn drain(request: &Request<'_>, output: &mut Output<'_>) -> Res
     let peer = peer(request, 0)?;
     output.show(&request.client.drain(&peer, None).await?)?;
 
-    go_peers::warn(request, &peer, output).await;
+    caveats::warn(request, &peer, output).await;
     Ok(())
 }
 
@@ -168,7 +168,7 @@ pub(crate) async fn replace(request: &Request<'_>, output: &mut Output<'_>) -> R
     let new = peer(request, 1)?;
     output.show(&request.client.drain(&old, Some(&new)).await?)?;
 
-    go_peers::warn(request, &old, output).await;
+    caveats::warn(request, &old, output).await;
     Ok(())
 }
 
