@@ -21,7 +21,7 @@ use super::storage::{self, LIMIT_VARIABLE, StorageLimit};
 use super::{Context, NAME, init, next_steps, release_lock, unannounced_mfs};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::{Run, Values};
-use crate::daemon::{self, RunArgs};
+use crate::daemon::{self, RunArgs, offline};
 
 const OPERATION: &str = "setting up the peer";
 
@@ -167,6 +167,8 @@ fn prepare(context: &Context, request: &Request) -> Result<Config, Failure> {
         config.embedded.storage_max_bytes = limit.to_bytes(&config).map_err(failed(OPERATION))?;
     }
 
+    refuse_to_abandon_cluster(context, request, &config)?;
+
     let existing_key =
         swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
     let key = match existing_key {
@@ -189,6 +191,33 @@ fn prepare(context: &Context, request: &Request) -> Result<Config, Failure> {
         swarm_key::require(&config.folder).map_err(failed("marking the IPFS node as private"))?;
     }
     Ok(config)
+}
+
+/// Fails if the directory has the state of a cluster that a new configuration would leave.
+fn refuse_to_abandon_cluster(
+    context: &Context,
+    request: &Request,
+    config: &Config,
+) -> Result<(), Failure> {
+    let has_raft_state = store::exists(&config.raft.data_path(&config.folder));
+    let ignores_state = has_raft_state && config.consensus() != Some(Consensus::Raft);
+
+    let has_new_secret =
+        request.invitation.is_none() && context.env.get("CLUSTER_SECRET").is_none();
+    let loses_peers =
+        has_new_secret && offline::has_database(config) && offline::knows_peers(config);
+    if !ignores_state && !loses_peers {
+        return Ok(());
+    }
+
+    let cause = format!(
+        "{} is missing, but the directory has the state of a cluster, which a new configuration \
+         would leave. Restore the file, or run `{NAME} up --join` with a new invitation. A Raft \
+         peer that ran alone needs --consensus raft. For a new peer, choose another directory \
+         with --config",
+        context.service_json().display()
+    );
+    Err(Failure::new(OPERATION, cause))
 }
 
 /// Creates a peer as `up` does without flags.

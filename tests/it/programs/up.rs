@@ -798,6 +798,22 @@ async fn index_is_rebuilt_only_for_a_stopped_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn lost_configuration_does_not_turn_a_raft_peer_into_a_new_cluster() {
+    let mut machine = Machine::new();
+    machine.up(&["--private", "--consensus", "raft"], &[]).await;
+    machine.kill();
+    let path = machine.dir.path().join("service.json");
+    std::fs::remove_file(&path).unwrap();
+
+    assert!(
+        machine
+            .run(&["up"], 1)
+            .contains("has the state of a cluster")
+    );
+    assert!(!path.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn next_steps_follow_the_log_of_the_start() {
     let mut machine = Machine::new();
     machine.up(&["--private"], &[]).await;
