@@ -96,7 +96,9 @@ impl Unprotected {
 
 /// Returns the root of a daemon's MFS, or `None` if it is empty.
 pub(crate) async fn read_mfs_root(ipfs: &kubo::Client) -> Result<Option<Cid>> {
-    let root: Stat = ipfs.call("files/stat?arg=/").await.map_err(failed)?;
+    // A daemon that has lost the root block would search for it until the request times out.
+    let stat = ipfs.call("files/stat?arg=/&offline=true").await;
+    let root: Stat = stat.map_err(failed)?;
     if root.blocks == 0 {
         return Ok(None);
     }
