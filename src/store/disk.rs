@@ -153,7 +153,7 @@ impl Db {
 
     fn open_for(dir: &Path, map_size_bytes: u64, mode: Mode) -> Result<Self, Error> {
         prepare_directory(dir, map_size_bytes, mode)?;
-        space::preallocate_lock_file(dir);
+        space::preallocate_lock_file(dir)?;
 
         let opened = open_env(dir, map_size_bytes, mode == Mode::Filling);
         let (env, map_size_bytes) = opened.map_err(|e| filesystem::failed(dir, &e))?;

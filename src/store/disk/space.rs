@@ -198,7 +198,7 @@ impl Inner {
 /// Preallocates LMDB's lock file. The file is memory-mapped, and writing to a mapped page on a full
 /// disk kills the process. Call this before opening the database, because closing the file releases
 /// the process's locks on it.
-pub(super) fn preallocate_lock_file(dir: &Path) {
+pub(super) fn preallocate_lock_file(dir: &Path) -> Result<(), Error> {
     let mut options = File::options();
     let opened = options
         .write(true)
@@ -206,10 +206,24 @@ pub(super) fn preallocate_lock_file(dir: &Path) {
         .truncate(false)
         .mode(0o600)
         .open(dir.join(LOCKS_FILE));
-    // A full disk or a file system without `fallocate` must not prevent the start.
-    if let Ok(file) = opened {
-        let _ = preallocate(&file, 0, LOCKS_BYTES);
+    // LMDB reports a file that cannot be opened.
+    let Ok(file) = opened else {
+        return Ok(());
+    };
+
+    // A file that has been used has its first pages, so a full disk must not prevent the start.
+    let is_full = matches!(
+        preallocate(&file, 0, LOCKS_BYTES),
+        Err(Errno::NOSPC | Errno::DQUOT)
+    );
+    if is_full && file.metadata().is_ok_and(|file| file.blocks() == 0) {
+        let path = dir.join(LOCKS_FILE);
+        return Err(Error::DiskFull(format!(
+            "creating {}: the disk is full",
+            path.display()
+        )));
     }
+    Ok(())
 }
 
 /// Allocates disk space for a range of a file without changing the file's size.
