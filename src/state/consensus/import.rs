@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use cluster_types::go::time::Time;
 use cluster_types::{PeerId, Pin, PinType};
 use wire::{key, pin_pb};
 
@@ -12,6 +13,9 @@ use crate::{Sorted, Sorter};
 /// Maximum bytes of keys and values per import transaction. LMDB keeps uncommitted writes in
 /// memory.
 pub const MAX_WRITE_BYTES: usize = 8 << 20;
+
+/// Maximum number of expired pins that the log names.
+const MAX_NAMED_PINS: usize = 20;
 
 /// Settings that an import overrides in every pin. Zero and empty values override nothing.
 #[derive(Debug, Clone, Default)]
@@ -49,6 +53,8 @@ pub fn sort_pins<E: std::fmt::Display>(
     let mut n_pins = 0;
     let mut n_incomplete = 0_u64;
     let mut example = None;
+    let mut expired = ExpiredPins::default();
+    let now = Time::now();
 
     for pin in pins {
         let mut pin = pin.map_err(message)?;
@@ -63,6 +69,9 @@ pub fn sort_pins<E: std::fmt::Display>(
         if is_incomplete(&pin) {
             n_incomplete += 1;
             example = example.or(Some(pin.cid));
+        }
+        if pin.is_expired_at(now) {
+            expired.add(&pin);
         }
 
         sorter
@@ -79,8 +88,40 @@ pub fn sort_pins<E: std::fmt::Display>(
              factors as in an export, and import again"
         );
     }
+    expired.warn();
 
     Ok((sorter.finish().map_err(message)?, n_pins))
+}
+
+/// The imported pins whose expiry has passed. It may have been lifted after the file was written.
+#[derive(Default)]
+struct ExpiredPins {
+    n_pins: u64,
+    first_cids: Vec<String>,
+}
+
+impl ExpiredPins {
+    fn add(&mut self, pin: &Pin) {
+        self.n_pins += 1;
+        if self.first_cids.len() < MAX_NAMED_PINS {
+            self.first_cids.push(pin.cid.to_string());
+        }
+    }
+
+    fn warn(&self) {
+        if self.n_pins == 0 {
+            return;
+        }
+
+        tracing::warn!(
+            target: "service",
+            "the expiry time of {} of the pins has passed, so the cluster will unpin them, for \
+             example {}. To keep the content of one, import the file again without its line \
+             before you start a peer, and then run `ipfs-cluster-ctl pin add CID`",
+            self.n_pins,
+            self.first_cids.join(", ")
+        );
+    }
 }
 
 /// Returns whether a pin lacks its type or its peers, as in a file that lists only CIDs.

@@ -121,6 +121,25 @@ async fn corruption_is_reported_and_backed_up_by_cleanup_and_import() {
 }
 
 #[tokio::test]
+async fn import_names_the_pins_that_have_expired() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    for mode in MODES {
+        let peer = peer_of(mode, &daemon, |_| {});
+        let file = pins_file(&peer, "pin", 2);
+        let lines = fs::read_to_string(&file).unwrap();
+        let expired = r#"{"expire_at":"2020-01-01T00:00:00Z","#;
+        fs::write(&file, lines.replacen('{', expired, 1)).unwrap();
+
+        let output = peer.service(&["state", "import", "-f", &file]);
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            log.contains(&format!("unpin them, for example {}.", cid(0))),
+            "{log}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn errors_other_than_corruption_leave_the_database_in_place() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let failures: [fn(&Peer, &str); 4] = [
