@@ -5,6 +5,7 @@
 //! then stores the new root CID. Edits are serialized and durable before they return. Garbage
 //! collection keeps the blocks that the tree reaches. Error messages match boxo's `mfs` package.
 
+mod root;
 mod sharded;
 mod splice;
 #[cfg(test)]
@@ -29,6 +30,7 @@ use ipld::unixfs::{Kind, UnixFs};
 use ipld::{DAG_PB, RAW, adder};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use self::root::root;
 use self::sharded::{Sharded, SizeCache};
 pub(crate) use self::write::WriteArgs;
 use super::source::{Source, compute};
@@ -160,13 +162,6 @@ pub(crate) fn parent_dir(path: &str) -> &str {
         None | Some(("", _)) => "/",
         Some((parent, _)) => parent,
     }
-}
-
-/// Returns the root CID of the MFS tree, which is the empty directory until the first edit.
-pub(crate) async fn root(source: &Source) -> Result<Cid, Error> {
-    let repo = source.repo().clone();
-    let root = blocking(move || Ok(repo.mfs_root()?)).await?;
-    Ok(root.unwrap_or_else(gc::empty_directory))
 }
 
 /// Resolves an MFS path to a CID.

@@ -536,6 +536,9 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 
 async fn remove(edit: &Edit, path: &str, is_recursive: bool, is_forced: bool) -> Result<(), Error> {
     if path == "/" {
+        if is_forced && edit.discard_lost_root().await? {
+            return Ok(());
+        }
         return Err(Error::message("cannot delete root"));
     }
 
