@@ -67,3 +67,4 @@ pub use self::prune::{PruneOptions, Pruned, prune};
 pub use self::restore::{RestoreOptions, Restored, each_pin, restore};
 pub use self::storage::Archive;
 pub use self::verify::{Verified, has_known_damage, verify};
+pub use self::versions::Versions;

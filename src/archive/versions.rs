@@ -9,8 +9,8 @@ use std::collections::HashMap;
 
 use cluster_types::{Cid, Claim, Party, Pin, PublishedName, VersionClaim};
 
-/// The published names of a run.
-pub(crate) struct Versions {
+/// The published names of a run or a backup.
+pub struct Versions {
     /// The CID and the stamp of each name's current version in the archive.
     archived: HashMap<String, (Cid, u64)>,
     /// The highest stamp of an active claim that the cluster is known to have, by name.
@@ -19,7 +19,7 @@ pub(crate) struct Versions {
 
 impl Versions {
     /// Takes the pins of the run that are versions, and the names of the cluster.
-    pub(crate) fn new(pins: &[Pin], live: &[PublishedName]) -> Self {
+    pub fn new(pins: &[Pin], live: &[PublishedName]) -> Self {
         let current = |name: &PublishedName| {
             name.current
                 .as_ref()
@@ -47,12 +47,12 @@ impl Versions {
     }
 
     /// Returns whether a pin is an older version of some name.
-    pub(crate) fn has_old(&self, pin: &Pin) -> bool {
+    pub fn has_old(&self, pin: &Pin) -> bool {
         pin.version_claims().any(|claim| self.is_old(pin, &claim))
     }
 
     /// Returns whether a pin is the current version of some name.
-    pub(crate) fn has_current(&self, pin: &Pin) -> bool {
+    pub fn has_current(&self, pin: &Pin) -> bool {
         pin.version_claims().any(|claim| {
             self.archived
                 .get(&claim.name)
@@ -61,7 +61,7 @@ impl Versions {
     }
 
     /// Records a pin that the cluster has accepted.
-    pub(crate) fn on_written(&self, pin: &Pin) {
+    pub fn on_written(&self, pin: &Pin) {
         let mut live = self.live.borrow_mut();
         for claim in pin.version_claims().filter(|claim| claim.is_active) {
             let stamp = live.entry(claim.name).or_default();
@@ -71,7 +71,7 @@ impl Versions {
 
     /// Removes the claims with which an older version would become current, and returns their
     /// names. If no claim is left, the pin is kept for the users.
-    pub(crate) fn hold_back(&self, pin: &mut Pin) -> Vec<String> {
+    pub fn hold_back(&self, pin: &mut Pin) -> Vec<String> {
         if !self.has_old(pin) {
             return Vec::new();
         }

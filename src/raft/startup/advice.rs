@@ -90,10 +90,9 @@ impl Advisor {
                  another member has returned to an older disk image. Its state was left \
                  unchanged. Save its pins with `{service} state export -f pins.json`. Then run \
                  `{service} state cleanup` and {}. Finally, add the missing pins with \
-                 `ipfs-cluster-ctl pin import pins.json`. That keeps their content, but not \
-                 their options, and brings back pins that were removed since. So repeat every \
-                 edit, removal, publication and token revocation made after that disk image, and \
-                 have the holders of tokens pin their content again",
+                 `ipfs-cluster-ctl pin import --restore pins.json`. That removes nothing and \
+                 brings back pins that were removed since, so repeat every removal made after \
+                 that disk image",
                 bootstrap(leader)
             ),
             Obstacle::Succession(standing) => explain_succession(standing, &peerstore),

@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use super::labels::{Fault, Labels, Verdict};
 use super::listing::{Entry, Listing};
 use super::progress::Progress;
+use super::saved::{self, SavedPins};
 use super::{json, lines, scan};
 use crate::render::view::excerpt;
 
@@ -40,6 +41,25 @@ pub(super) async fn read(
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
 ) -> Result<(), String> {
+    let bytes = load(path).await?;
+    parse(bytes, listing, &mut |note| progress.note(note))
+        .map_err(|cause| format!("{path:?}: {cause}"))
+}
+
+/// Like [`read`], for a backup or a state export, whose whole pins it returns.
+pub(super) async fn read_saved(
+    path: &OsStr,
+    listing: &mut Listing,
+    progress: &mut Progress<'_, '_>,
+) -> Result<SavedPins, String> {
+    let bytes = load(path).await?;
+    let mut note = |note: &str| progress.note(note);
+    decode(bytes, &mut note)
+        .and_then(|text| saved::parse(&text, listing, &mut note))
+        .map_err(|cause| format!("{path:?}: {cause}"))
+}
+
+async fn load(path: &OsStr) -> Result<Vec<u8>, String> {
     let failed = |cause: &dyn std::fmt::Display| format!("{path:?}: {cause}");
     let input: Box<dyn AsyncRead + Send + Unpin> = if path == "-" {
         Box::new(tokio::io::stdin())
@@ -62,8 +82,7 @@ pub(super) async fn read(
             "it is larger than {MAX_FILE_BYTES} bytes; split it"
         )));
     }
-
-    parse(bytes, listing, &mut |note| progress.note(note)).map_err(|cause| failed(&cause))
+    Ok(bytes)
 }
 
 /// Adds the pins of a file to `listing`. Each guess about the file is passed to `note`.

@@ -5,6 +5,7 @@
 //! file | service | kubo | cars ──► Listing ──► submit (pinset, content) ──► arrival (replicas) ──► Report
 //! ```
 //!
+//! - With `--restore`, `saved` reads whole pins, and `restore` takes the place of `submit`.
 //! - The source is only read. An existing pin keeps its name, metadata, replication and expiry, so
 //!   a run can be repeated.
 //! - The exit code is 0 only if the whole source was read and every pin has arrived. A CID that
@@ -23,6 +24,8 @@ mod listing;
 mod pages;
 mod progress;
 mod remote;
+mod restore;
+mod saved;
 mod scan;
 mod service;
 mod sign;
@@ -37,9 +40,10 @@ use cluster_types::{PinOptions, parse_multiaddr};
 use serde::Serialize;
 
 use self::content::Content;
-use self::listing::{Account, Listing, Missing};
+use self::listing::{Account, Entry, Listing, Missing};
 use self::progress::Progress;
 use self::remote::Remote;
+use self::saved::SavedPins;
 use super::cluster::tokens;
 use super::lookup::peer_names;
 use super::output::format::{Lines, Text, put_line};
@@ -54,6 +58,18 @@ const INCOMPLETE: u8 = 4;
 
 /// The environment variable with the token of the source.
 const TOKEN_VARIABLE: &str = "CLUSTER_SOURCE_TOKEN";
+
+/// The flags that describe another source or other options than `--restore` has.
+const EXCLUDED_BY_RESTORE: [&str; 8] = [
+    "source-token-file",
+    "kubo",
+    "no-mfs",
+    "gateway",
+    "replication",
+    "replication-min",
+    "replication-max",
+    "allocations",
+];
 
 /// Declares the `import` subcommand of `pin`.
 pub(super) fn pin_subcommands() -> Vec<Command> {
@@ -73,6 +89,10 @@ of them, also supply the content.
 
 Records that an export marks as removed are skipped.
 Standard error names each field that supplied or excluded pins.
+
+With --restore, the file comes from \"backup\" or \"state export\". Its pins get their
+options, claims and published versions back. Expired pins are skipped. An existing
+pin fails if it expires sooner or has lower replication factors than in the file.
 
 The exit code is 4 if a pin did not arrive, part of the source was unreadable, or
 an export shows that pages are missing.
@@ -110,6 +130,10 @@ an export shows that pages are missing.
                 "Comma-separated IDs or names of the preferred peers",
                 "",
             ),
+            Flag::bool(
+                "restore",
+                "Keep the options and claims of a backup or a state export",
+            ),
             Flag::bool("no-wait", "Add the pins, but do not wait for their content"),
             Flag::duration(
                 "wait-timeout, wt",
@@ -135,6 +159,21 @@ struct Report {
     /// The CIDs of the source that need no pin.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     skipped: Vec<Missing>,
+}
+
+impl Report {
+    const fn on_submitted(&mut self, existed: bool) {
+        if existed {
+            self.existing += 1;
+        } else {
+            self.added += 1;
+        }
+    }
+
+    fn on_refused(&mut self, entry: &Entry, error: &cluster_client::Error) {
+        let reason = format!("refused: {}", error.message.trim());
+        self.not_arrived.push(entry.missing(reason));
+    }
 }
 
 impl Text for Report {
@@ -180,7 +219,10 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
 
     let mut progress = Progress::new(output);
     let mut listing = Listing::default();
-    if let Err(cause) = read(request, has_cars, &mut listing, &mut content, &mut progress).await {
+    let saved = read_saved(request, &mut listing, &mut progress).await?;
+    if saved.is_none()
+        && let Err(cause) = read(request, has_cars, &mut listing, &mut content, &mut progress).await
+    {
         if listing.entries().is_empty() {
             return Err(Failure::new("reading the source", cause));
         }
@@ -208,19 +250,28 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
             output.show(missing)?;
         }
     } else {
-        let pending = submit::all(
-            &request.client,
-            &entries,
-            &defaults,
-            content.as_ref(),
-            &mut report,
-            &mut progress,
-        )
-        .await?;
+        let client = &request.client;
+        let content = content.as_ref();
+        let pending = match &saved {
+            Some(saved) => {
+                restore::all(client, &entries, saved, &mut report, &mut progress).await?
+            }
+            None => {
+                submit::all(
+                    client,
+                    &entries,
+                    &defaults,
+                    content,
+                    &mut report,
+                    &mut progress,
+                )
+                .await?
+            }
+        };
 
         if !flags.bool("no-wait") {
             arrival::wait(
-                &request.client,
+                client,
                 pending,
                 timeout.to_std(),
                 &mut report,
@@ -311,6 +362,31 @@ fn new_pin_options(request: &Request<'_>) -> Result<PinOptions, Failure> {
             .map_err(|cause| Failure::new(&format!("using the factors {min} and {max}"), cause))?;
     }
     Ok(options)
+}
+
+/// With `--restore`, reads the file into `listing`, and returns its whole pins.
+async fn read_saved(
+    request: &Request<'_>,
+    listing: &mut Listing,
+    progress: &mut Progress<'_, '_>,
+) -> Result<Option<SavedPins>, Failure> {
+    let flags = request.flags;
+    if !flags.bool("restore") {
+        return Ok(None);
+    }
+
+    let misused = |cause: &str| Err(Failure::new("reading the arguments", cause));
+    if let Some(flag) = EXCLUDED_BY_RESTORE.iter().find(|flag| flags.is_set(flag)) {
+        return misused(&format!("--restore excludes --{flag}"));
+    }
+    let [path] = request.args else {
+        return misused("--restore takes one file");
+    };
+
+    let saved = file::read_saved(path, listing, progress).await;
+    saved
+        .map(Some)
+        .map_err(|cause| Failure::new("reading the source", cause))
 }
 
 /// Reads the source into `listing`. After an error, `listing` has what was read until then. CAR

@@ -16,7 +16,7 @@ use super::progress::Progress;
 use crate::cli::ctl::output::Failure;
 
 /// Number of pins that are submitted at a time.
-const MAX_CONCURRENT: usize = 8;
+pub(super) const MAX_CONCURRENT: usize = 8;
 
 /// Origins are left out of a longer query, because by default a peer accepts only 4 KiB of request
 /// headers.
@@ -62,11 +62,7 @@ pub(super) async fn all<'a>(
 
         match result {
             Ok((pin, existed)) => {
-                if existed {
-                    report.existing += 1;
-                } else {
-                    report.added += 1;
-                }
+                report.on_submitted(existed);
                 if !pin.options.expire_at.is_zero() {
                     progress.note(&format!(
                         "Warning: the existing pin {} expires at {}; \"pin edit --expire-in \
@@ -86,9 +82,7 @@ pub(super) async fn all<'a>(
             Err(error) if error.code == SOURCE_FAILED => {
                 report.not_arrived.push(entry.missing(error.message));
             }
-            Err(error) => report
-                .not_arrived
-                .push(entry.missing(format!("refused: {}", error.message.trim()))),
+            Err(error) => report.on_refused(entry, &error),
         }
         progress.set(n + 1);
     }
