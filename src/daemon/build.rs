@@ -30,7 +30,7 @@ use super::apis::{ApiSockets, bind};
 use super::consensus::{self, ConsensusDeps, StartedConsensus};
 use super::peerstore::PeerstoreWriter;
 use super::takeover::{self, GoDatastore};
-use super::{Error, OnReady, RunArgs, data, metrics, notify, ports};
+use super::{Error, OnReady, RunArgs, data, database_marker, metrics, notify, ports};
 
 /// The pin tracker's queues may use `memory_limit` divided by this number. The rest is for the
 /// requests of clients.
@@ -119,8 +119,12 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
 
     let monitor_tasks = Tasks::new();
     let consensus_tasks = Tasks::new();
+    let is_database_lost = database_marker::is_database_lost(config);
     let startup = consensus::prepare(&args, known_addrs, &network, &consensus_tasks).await?;
-    let db = open_store(config).await?;
+
+    // A Raft peer that joins a cluster gets the whole pinset from its leader.
+    let joins = startup.as_ref().is_some_and(raft::Startup::is_staging);
+    let db = open_store(config, is_database_lost && !joins).await?;
 
     let calls = network
         .accept(&[rpc::PROTOCOL], rpc::MAX_WAITING)
@@ -227,6 +231,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
 
     let tokens = Tokens::start(TokensArgs {
         kv: Arc::new(db.clone()),
+        directory: &config.folder,
         network: network.clone(),
         consensus: Arc::clone(&consensus),
         cluster: token_domain(config, &*consensus),
@@ -460,13 +465,18 @@ fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> prox
 
 /// Opens the peer's database. Warns if it has no pins although a Go datastore beside it is being
 /// ignored.
-async fn open_store(config: &Config) -> Result<Db, Error> {
+async fn open_store(config: &Config, has_lost_pins: bool) -> Result<Db, Error> {
     let config = config.clone();
     let opened = tokio::task::spawn_blocking(move || {
         let db = data::open_checked(&config, Scope::Start)?;
         info!(target: "service", "Datastore backend: lmdb");
         db.add_missing_checksums()?;
         db.make_damage_fatal();
+
+        if has_lost_pins {
+            database_marker::record_loss(&config, &db)?;
+        }
+        database_marker::create(&config);
 
         if db.len(Table::Values)? == 0
             && let Ok(Some(found)) = GoDatastore::find(&config)

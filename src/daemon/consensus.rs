@@ -197,7 +197,7 @@ pub(super) fn wipe(config: &Config, db: Db) {
         if !db.close(GRACE) {
             error!(target: "cluster", "the database is still in use after {} s", GRACE.as_secs());
         }
-        raft::offline::clean(&offline::raft_folder(config))
+        offline::clean(config)
     } else {
         crdt::offline::clean(&db)
     };

@@ -16,8 +16,8 @@ use store::backups::DataDirectory;
 use store::pages::Scope;
 use store::{Db, Kv, Mem, Staged, Table, backups, orphan_candidates};
 
-use super::data;
 use super::takeover::GoDatastore;
+use super::{data, database_marker};
 
 /// Maximum number of replaced CRDT databases that are kept as backups. It equals Raft's default.
 const CRDT_BACKUPS: usize = 6;
@@ -235,7 +235,11 @@ pub(crate) fn import_crdt(
 /// kept as a backup.
 pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     match config.consensus() {
-        Some(Consensus::Raft) => raft::offline::clean(&raft_folder(config)),
+        Some(Consensus::Raft) => {
+            raft::offline::clean(&raft_folder(config))?;
+            database_marker::remove(config);
+            Ok(())
+        }
         _ => replace(config, OldState::Delete, |next, _| {
             Ok(store::sync_state::init(next)?)
         }),

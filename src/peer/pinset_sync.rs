@@ -10,6 +10,7 @@
 //! Go peers and older Rust peers cannot be asked for their heads. They list their pins instead.
 
 mod freshness;
+mod lost_database;
 mod missed_pins;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -229,6 +230,7 @@ impl PinsetSync {
 
         warn!(target: "cluster", "an operator has declared the pinset of this peer complete");
         self.mark_synced().await?;
+        self.forget_lost_database().await?;
         *self.freshness.lock() = Freshness::Assumed;
         Ok(())
     }
@@ -418,8 +420,10 @@ impl PinsetSync {
             let mut answers = answers.buffer_unordered(MAX_CONCURRENT);
             while let Some((peer, answer)) = answers.next().await {
                 match answer {
-                    Answer::Synced => return true,
-                    Answer::Partial if was_partial.contains(&peer) => return true,
+                    Answer::Synced => return self.on_received().await,
+                    Answer::Partial if was_partial.contains(&peer) => {
+                        return self.on_received().await;
+                    }
                     Answer::Partial => {
                         partial.insert(peer);
                         unanswered.insert(peer);
@@ -444,6 +448,15 @@ impl PinsetSync {
         let is_complete = unanswered.is_empty() && !(self.has_unnamed && asked.is_empty());
         *self.unanswered.lock() = unanswered;
         is_complete
+    }
+
+    /// Records that another peer has supplied the pinset. Returns `false` if that must be repeated.
+    async fn on_received(&self) -> bool {
+        let recorded = self.forget_lost_database().await;
+        if let Err(cause) = &recorded {
+            error!(target: "cluster", "recording the first synchronisation: {}", cause.message);
+        }
+        recorded.is_ok()
     }
 
     async fn ask(&self, peer: PeerId) -> Answer {

@@ -17,6 +17,10 @@ pub const WAL_EPOCH: &[u8] = b"wal epoch";
 
 // The following keys hold data for membership, placement and access control.
 
+/// [`crate::sync_state`]: present while this database replaces a lost one, whose pins nobody has
+/// brought back. Value: empty.
+pub const DATABASE_LOST: &[u8] = b"database lost";
+
 /// [`crate::members`]: key prefix, followed by a peer id. Value: when the member was last seen
 /// (`i64`), then its name.
 pub const MEMBER_PREFIX: &[u8] = b"member/";

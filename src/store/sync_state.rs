@@ -1,4 +1,4 @@
-//! Whether a CRDT replica knows the pinset. An empty database is no evidence of an empty pinset.
+//! Whether a replica knows the pinset. An empty database is no evidence of an empty pinset.
 
 use cluster_types::go::time::Time;
 
@@ -45,6 +45,21 @@ pub fn set(t: &mut dyn KvWrite, is_synced: bool) -> Result<(), Error> {
         [&[0][..], &Time::now().unix().to_be_bytes()].concat()
     };
     t.put(Table::Meta, meta::CRDT_SYNCED, &row)
+}
+
+/// Records that this database replaces a lost one. Unlike the other marks, this applies to Raft too.
+pub fn record_loss(t: &mut dyn KvWrite) -> Result<(), Error> {
+    t.put(Table::Meta, meta::DATABASE_LOST, b"")
+}
+
+/// Returns whether the pins of a lost database may still be missing.
+pub fn has_loss(view: &dyn KvRead) -> Result<bool, Error> {
+    view.has(Table::Meta, meta::DATABASE_LOST)
+}
+
+/// Undoes [`record_loss`].
+pub fn forget_loss(t: &mut dyn KvWrite) -> Result<(), Error> {
+    t.delete(Table::Meta, meta::DATABASE_LOST).map(drop)
 }
 
 #[cfg(test)]

@@ -9,10 +9,12 @@
 //! - A change is durable on this peer before it is acknowledged.
 
 mod registry;
+mod revocations;
 mod set;
 mod sync;
 
 use std::collections::{HashMap, HashSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +34,7 @@ use tracing::info;
 use wire::tokens::Record;
 
 use self::registry::Registry;
+use self::revocations::Revocations;
 use self::set::{MAX_TOKENS, TokenSet};
 pub(crate) use self::set::{is_own_only, publishable_names};
 use self::sync::Syncer;
@@ -50,6 +53,8 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Dependencies of [`Tokens`].
 pub struct TokensArgs<'a> {
     pub kv: Arc<dyn Kv>,
+    /// The configuration directory, in which revocations outlive the database.
+    pub directory: &'a Path,
     pub network: Network,
     pub consensus: Arc<dyn Consensus>,
     /// A name that all peers of the cluster share. Tokens are not exchanged with peers that send a
@@ -77,6 +82,7 @@ impl Tokens {
     pub fn start(args: TokensArgs<'_>) -> Result<Self, String> {
         let TokensArgs {
             kv,
+            directory,
             network,
             consensus,
             cluster,
@@ -84,7 +90,7 @@ impl Tokens {
             streams,
             tasks,
         } = args;
-        let registry = Registry::open(kv)?;
+        let registry = Registry::open(kv, Revocations::load(directory)?)?;
         let is_current =
             watch::Sender::new(!knows_peers || registry.snapshot().set.records().len() == 0);
 

@@ -9,6 +9,7 @@ use store::{Kv, kv};
 use tokio::sync::watch;
 use wire::tokens::Record;
 
+use super::revocations::Revocations;
 use super::set::TokenSet;
 
 /// An immutable version of the token set, with its digest.
@@ -22,8 +23,8 @@ pub(super) struct Snapshot {
 pub(super) struct Registry {
     kv: Arc<dyn Kv>,
     current: watch::Sender<Arc<Snapshot>>,
-    /// Serialises changes. The lock is taken on blocking threads only.
-    writer: Arc<Mutex<()>>,
+    /// Its lock also serialises changes, and is taken on blocking threads only.
+    revocations: Arc<Mutex<Revocations>>,
 }
 
 impl Snapshot {
@@ -37,18 +38,21 @@ impl Snapshot {
 
 impl Registry {
     /// Loads the API tokens from the database. Performs blocking I/O.
-    pub(super) fn open(kv: Arc<dyn Kv>) -> Result<Self, String> {
+    pub(super) fn open(kv: Arc<dyn Kv>, mut revocations: Revocations) -> Result<Self, String> {
         let rows = kv::read(&*kv, store::tokens::all).map_err(|cause| cause.to_string())?;
         let records: Result<Vec<Record>, _> =
             rows.iter().map(|row| serde_json::from_slice(row)).collect();
-        let records = records.map_err(|cause| format!("a stored token is damaged: {cause}"))?;
+        let mut records = records.map_err(|cause| format!("a stored token is damaged: {cause}"))?;
 
         let mut set = TokenSet::default();
+        revocations.apply(&mut records);
         set.merge(records, Time::ZERO);
+        revocations.record(&set);
+
         Ok(Self {
             kv,
             current: watch::Sender::new(Snapshot::of(set)),
-            writer: Arc::default(),
+            revocations: Arc::new(Mutex::new(revocations)),
         })
     }
 
@@ -69,16 +73,20 @@ impl Registry {
     ) -> api::Result<Vec<Record>> {
         let registry = self.clone();
         let updated = tokio::task::spawn_blocking(move || {
-            let _turn = registry.writer.lock();
+            let mut revocations = registry.revocations.lock();
             let mut set = registry.snapshot().set.clone();
             let now = Time::now();
             let pruned = set.prune(now);
-            let changed = set.merge(choose(&set)?, now);
+
+            let mut records = choose(&set)?;
+            revocations.apply(&mut records);
+            let changed = set.merge(records, now);
 
             if !changed.is_empty() || !pruned.is_empty() {
                 registry.save(&changed, &pruned).map_err(|cause| {
                     api::Error::internal(format!("the tokens cannot be stored: {cause}"))
                 })?;
+                revocations.record(&set);
                 registry.current.send_replace(Snapshot::of(set));
             }
             Ok(changed)

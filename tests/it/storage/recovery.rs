@@ -3,6 +3,7 @@
 
 mod checksums;
 mod faults;
+mod lost_state;
 
 use std::fs;
 
