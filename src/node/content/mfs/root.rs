@@ -40,6 +40,12 @@ async fn stored_root(source: &Source) -> Result<(Cid, bool), Error> {
             return Ok((root, true));
         }
 
+        // A node that has lost its catalog starts with an empty MFS, and may lack that block too.
+        if root == gc::empty_directory() {
+            repo.put(&[empty_directory_block()])?;
+            return Ok((root, true));
+        }
+
         // An index that is being rebuilt lacks blocks that are not lost.
         repo.blocks().wait_for(Coverage::Complete)?;
         Ok((root, repo.size(&root)?.is_some()))

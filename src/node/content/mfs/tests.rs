@@ -403,3 +403,12 @@ async fn no_move_of_a_directory_loses_its_file() {
         }
     }
 }
+
+#[tokio::test]
+async fn empty_mfs_is_readable_without_a_stored_block() {
+    let (_dir, repo) = repo();
+    let source = Source::new(repo, None, None);
+
+    let root = lookup(&source, "/").await.unwrap();
+    assert!(is_directory(&source, root).await.unwrap());
+}

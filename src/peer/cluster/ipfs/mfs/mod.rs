@@ -94,6 +94,8 @@ pub(crate) struct MfsReplicator {
 struct Progress {
     /// Whether the previous attempt to read the root has succeeded.
     is_watching: bool,
+    /// Whether a write has begun since the last reading, on a root that could not be read.
+    has_unchecked_write: bool,
     /// The latest attempt that has succeeded.
     last_reading: Option<Reading>,
     /// Since when the current root has had no replica.
@@ -131,6 +133,7 @@ enum Continuity {
 impl Progress {
     const fn on_read(&mut self, reading: Reading) {
         self.is_watching = true;
+        self.has_unchecked_write = false;
         self.last_reading = Some(reading);
     }
 
@@ -266,7 +269,8 @@ impl MfsReplicator {
 
     /// Checks for a loss of data, which a write would hide.
     async fn prepare_write(&self) -> Result<()> {
-        let root = read_mfs_root(&self.ipfs).await?;
+        let root = read_mfs_root(&self.ipfs).await;
+        let root = root.inspect_err(|_| self.progress.lock().has_unchecked_write = true)?;
         if !self
             .history()?
             .is_some_and(|history| history.is_current(root))
@@ -354,10 +358,12 @@ impl MfsReplicator {
         let links = self.claimed_by(&link_party).await?;
         let n_loss_signs = self.tracker.n_loss_signs();
         let root = read_mfs_root(&self.ipfs).await?;
+        let has_unchecked_write = self.progress.lock().has_unchecked_write;
         self.announce(root).await;
 
         let synced = async {
             let continuity = match last_reading {
+                _ if has_unchecked_write => Continuity::Broken,
                 Some(last) if last.root != root && !self.has_kept_data(last).await? => {
                     Continuity::Broken
                 }
