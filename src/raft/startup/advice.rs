@@ -78,6 +78,12 @@ impl Advisor {
                  pins of its own cluster. Start a bootstrap peer, or continue alone with \
                  `{service} daemon`"
             ),
+            Obstacle::NoReplacement => format!(
+                "the Raft state of this peer is damaged, and was left unchanged, because no \
+                 cluster with a leader offers its pins. Start a majority of the members. If they \
+                 are gone for good, save the intact pins with `{service} state export -f \
+                 pins.json`. To discard the state, run `{service} state cleanup`"
+            ),
             Obstacle::Restored { silent } => format!(
                 "the Raft directory is an older copy, so this peer must hear from the leader or \
                  from all members before it may vote. These do not answer: {}. Start them. If \

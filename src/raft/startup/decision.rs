@@ -176,6 +176,8 @@ pub(super) enum Obstacle {
     /// No bootstrap peer belongs to a cluster yet. This peer has pins, so it does not discard its
     /// state until there is a cluster to join.
     NoClusterToJoin,
+    /// The state is damaged, and no cluster responds that could supply its pins.
+    NoReplacement,
     /// The state was restored from an older copy, and the members that did not respond may hold
     /// entries that the copy lacks.
     Restored {
@@ -214,12 +216,27 @@ pub(super) fn decide(facts: Facts<'_>) -> Decision {
 
     match facts.state {
         State::Empty => decide_without_log(facts),
-        State::Unusable if facts.intent.has_bootstrap => Decision::SetAside(Obsolete::Unusable),
+        State::Unusable if facts.intent.has_bootstrap => decide_to_replace(facts),
         State::Unusable | State::OfAnotherMember => RESUME,
         State::Log(log) => decide_with_log(facts, log),
         State::GoLog(log) => succession::decide(facts, log),
         State::UnreadableGoLog(cause) => succession::decide_unreadable(facts, cause),
     }
+}
+
+/// Decides whether an unusable state gives way. That of a former member may have the last pinset.
+fn decide_to_replace(facts: Facts<'_>) -> Decision {
+    let can_supply_pins = |(_, view): &Witness<'_>| {
+        let is_new_import = view.is_imported && view.cluster.id.is_none();
+        let is_usable = view.leader.is_some() || is_new_import;
+        is_usable && (facts.is_listed_in(view) || view.n_pins > 0)
+    };
+
+    let was_member = facts.former_members.contains(&facts.intent.peer);
+    if was_member && !facts.clusters().iter().any(can_supply_pins) {
+        return Decision::Wait(Obstacle::NoReplacement);
+    }
+    Decision::SetAside(Obsolete::Unusable)
 }
 
 fn decide_without_log(facts: Facts<'_>) -> Decision {

@@ -314,6 +314,19 @@ let without_b = view(HOME, &[A, C], 8);
 
 #[test]
 #[rustfmt::skip]
+fn damaged_state_of_a_member_stays_until_a_cluster_offers_its_pins() {
+    let damaged = || Start { state: State::Unusable, former_members: peers(ALL), ..empty() }.bootstrap(A);
+    let wait = || Decision::Wait(Obstacle::NoReplacement);
+    check(vec![
+        ("nobody answers", damaged(), wait()),
+        ("there is no quorum", damaged().sees(A, view(HOME, ALL, 0)), wait()),
+        ("the founder was reinstalled", damaged().sees(A, led(without_pins(view(OTHER, &[A], 0)))), wait()),
+        ("its cluster runs", damaged().sees(A, led(view(HOME, ALL, 0))), Decision::SetAside(Obsolete::Unusable)),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
 fn unreplicated_log_is_set_aside_unless_its_pins_would_be_lost() {
     let set_aside = Decision::SetAside(Obsolete::NeverShared);
     let other_cluster = Decision::Refuse(Obstacle::OtherCluster { via: peer(A) });
