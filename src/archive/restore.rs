@@ -23,7 +23,7 @@ use crate::target::Target;
 use crate::upload::Reader;
 use crate::verify::mark_as_damaged;
 use crate::walk::{Walk, find_gap, is_recursive};
-use crate::{Result, settings};
+use crate::{Error, Result, settings};
 
 /// The pauses before a pin that the peer has refused is sent again.
 const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
@@ -103,8 +103,13 @@ pub(crate) async fn restore_to(
     target: &impl Target,
     options: &RestoreOptions,
 ) -> Result<Restored> {
-    manifest::ids(context.archive).await?;
-    target.probe().await?;
+    let checks = async {
+        manifest::ids(context.archive).await?;
+        target.probe().await
+    };
+    let checked = context.stop.run_until_cancelled(Box::pin(checks)).await;
+    checked.ok_or(Error::Interrupted)??;
+
     context
         .locked(Access::Read, async |_| run(context, target, options).await)
         .await
