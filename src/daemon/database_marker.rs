@@ -21,6 +21,18 @@ pub(super) fn is_database_lost(config: &Config) -> bool {
     !has_state && config.folder.join(FILE).exists()
 }
 
+/// Fails if the database is lost, which must not pass for an empty pinset.
+pub(crate) fn require_database(config: &Config) -> Result<(), String> {
+    if !is_database_lost(config) {
+        return Ok(());
+    }
+    Err(format!(
+        "this peer has run before, but {} has no database; check the path, and that its disk is \
+         mounted",
+        data::path(config).display()
+    ))
+}
+
 /// Records in a new database that it replaces a lost one.
 pub(super) fn record_loss(config: &Config, db: &Db) -> Result<(), store::Error> {
     warn!(

@@ -18,7 +18,7 @@ mod apis;
 mod build;
 mod consensus;
 mod data;
-mod database_marker;
+pub(crate) mod database_marker;
 pub mod demo;
 mod embedded;
 pub(crate) mod exposure;

@@ -9,6 +9,7 @@ use cluster_compat::config::{self, Consensus, peerstore};
 use cluster_compat::types::{PeerId, multiaddr_peer};
 use crdt::offline::Info;
 use crdt::{SetReads, offline};
+use raft::offline::UnappliedPins;
 use state::consensus::Overrides;
 use state::consensus::import::message;
 use state::{Pinset, consensus};
@@ -89,6 +90,26 @@ impl Offline {
     pub fn export(&self, out: impl Write) -> Result<u64, state::Error> {
         offline::replay(&*self.db).map_err(|cause| store::Error::Database(cause.to_string()))?;
         state::export(&self.pinset(), out)
+    }
+
+    /// Like [`Offline::export`], but includes the pins that are only in the Raft log.
+    pub(crate) fn export_with(
+        &self,
+        unapplied: &UnappliedPins,
+        out: impl Write,
+    ) -> Result<u64, state::Error> {
+        if unapplied.is_empty() {
+            return self.export(out);
+        }
+
+        let mut snapshot = self.pinset.snapshot(&data::path(&self.config), || false)?;
+        let applied = std::iter::from_fn(|| snapshot.next_pin().transpose());
+        state::export_pins(unapplied.after(applied), out)
+    }
+
+    /// Returns whether the database replaces a lost one, whose pins nobody has brought back.
+    pub(crate) fn has_loss(&self) -> Result<bool, store::Error> {
+        store::kv::read(&*self.db, store::sync_state::has_loss)
     }
 
     /// Returns whether an export would have no pins.
@@ -207,6 +228,24 @@ pub(crate) fn named_peers(config: &config::Config) -> BTreeSet<PeerId> {
 pub(crate) fn knows_peers(config: &config::Config) -> bool {
     !config.cluster.peer_addresses.is_empty()
         || peerstore::read(&config.peerstore_path()).is_ok_and(|addrs| !addrs.is_empty())
+}
+
+/// Returns the pins that are only in the Raft log of a database that is not open. A damaged log
+/// must not keep anybody from saving the pinset.
+pub(crate) fn unapplied_pins(config: &config::Config) -> UnappliedPins {
+    let directory = raft_folder(config);
+    let is_raft = config.consensus() == Some(Consensus::Raft);
+    if !is_raft || !has_database(config) || backups::is_go_state(&directory.path) {
+        return UnappliedPins::default();
+    }
+
+    UnappliedPins::read(&directory).unwrap_or_else(|cause| {
+        tracing::warn!(
+            target: "service",
+            "the Raft log cannot be read, so the last writes may be left out: {cause}"
+        );
+        UnappliedPins::default()
+    })
 }
 
 /// Returns whether the peer has a database. Without one it has never run.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cluster_compat::config::{Config, Consensus};
 use crdt::SetReads;
+use raft::offline::UnappliedPins;
 use state::Pinset;
 use store::pages::Scope;
 use store::{Db, Salvage};
@@ -38,7 +39,11 @@ impl DamagedPinset {
     }
 
     /// Writes the intact pins as JSON lines, and returns their number. Logs what is left out.
-    pub(crate) fn export(self, out: impl Write) -> Result<u64, state::Error> {
+    pub(crate) fn export(
+        self,
+        unapplied: &UnappliedPins,
+        out: impl Write,
+    ) -> Result<u64, state::Error> {
         if let Err(cause) = crdt::offline::replay(&self.db) {
             error!(target: "service", "the last batch of writes is left out: {cause}");
         }
@@ -58,6 +63,8 @@ impl DamagedPinset {
             };
             error!(target: "service", "the pin {name} is damaged, and is left out");
         }
-        state::export_pins(std::iter::from_fn(|| pins.next_pin().transpose()), out)
+
+        let applied = std::iter::from_fn(|| pins.next_pin().transpose());
+        state::export_pins(unapplied.after(applied), out)
     }
 }

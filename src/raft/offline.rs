@@ -1,5 +1,7 @@
 //! Operations on the Raft state of a stopped peer: check, clean up and import.
 
+mod unapplied;
+
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -13,6 +15,7 @@ use store::backups::DataDirectory;
 use store::pages::Scope;
 use store::{Db, KvRead, KvWrite, Staged, Table, backups, kv, orphan_candidates, outbox, pages};
 
+pub use self::unapplied::UnappliedPins;
 use super::identity::OriginDigest;
 use super::schema;
 use crate::protocol::{ClusterIdentity, LogId, Member, Membership, StoredMembership};

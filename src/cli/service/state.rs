@@ -1,6 +1,8 @@
 //! The `state` commands: export, import and cleanup of a stopped peer's pinset, and inspection of
 //! its CRDT.
 
+mod replacement;
+
 use std::fs::File;
 use std::io::{BufRead, BufWriter, Read, Write};
 use std::iter::Peekable;
@@ -11,12 +13,15 @@ use cluster_compat::config::{Config, Consensus, go_error};
 use cluster_compat::file::open_private;
 use cluster_compat::types::{PeerId, parse_peer_id};
 use cluster_repl::cli::overwrite::{self, Format};
+use raft::offline::UnappliedPins;
 use state::consensus::Overrides;
 
+use self::replacement::Replacement;
 use super::owner::as_caller;
 use super::{Context, is_forced, prompt, release_lock};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::Run;
+use crate::daemon::database_marker;
 use crate::daemon::offline::{self, Offline};
 use crate::daemon::salvage::DamagedPinset;
 use crate::daemon::takeover::{self, GoDatastore, GoPins};
@@ -26,6 +31,8 @@ const OUTPUT_BUFFER_BYTES: usize = 256 << 10;
 const EXPORTING: &str = "exporting state";
 
 const DAMAGED: &str = "the database has damaged pins";
+
+const LOST: &str = "the database of this peer was missing at a start";
 
 const NEVER_SYNCED: &str =
     "this peer has not received the pinset since its state was created or cleaned";
@@ -47,11 +54,8 @@ async fn write_export(context: &Context, run: &Run) -> Result<(), Failure> {
     protect_other_file(run, Format::Pinset)?;
     protect_earlier_export(&mut source, file, run.flags.bool("allow-empty"))?;
 
-    let create = |path: &Path| open_private(File::options().write(true).truncate(true), path);
-    let out = output(file, create)?;
-    let is_damaged = matches!(source, Exported::Damaged(_));
-    let n_pins = source.write(out).map_err(failed(EXPORTING))?;
-    as_caller(|| sync_output(Path::new(file))).map_err(failed(EXPORTING))?;
+    let is_damaged = matches!(source, Exported::Damaged(..));
+    let n_pins = write_file(source, file)?;
 
     if is_damaged {
         let cause = format!(
@@ -62,6 +66,30 @@ async fn write_export(context: &Context, run: &Run) -> Result<(), Failure> {
     }
     tracing::info!(target: "service", n_pins, "state successfully exported");
     Ok(())
+}
+
+/// Writes the pins to `file`, or to standard output if that is empty. Returns their number.
+fn write_file(source: Exported, file: &str) -> Result<u64, Failure> {
+    let path = Path::new(file);
+    let replacement = as_caller(|| Replacement::begin(path))
+        .map_err(|cause| Failure::new("creating output file", go_error("open", path, &cause)))?;
+
+    let Some(mut replacement) = replacement else {
+        let create = |path: &Path| open_private(File::options().write(true).truncate(true), path);
+        let n_pins = source
+            .write(output(file, create)?)
+            .map_err(failed(EXPORTING))?;
+        as_caller(|| sync_output(path)).map_err(failed(EXPORTING))?;
+        return Ok(n_pins);
+    };
+
+    // Removing the unfinished file needs the caller's rights too.
+    let written = source.write(&mut replacement.file);
+    let finished = as_caller(move || {
+        let n_pins = written.map_err(std::io::Error::other)?;
+        replacement.commit().map(|()| n_pins)
+    });
+    finished.map_err(failed(EXPORTING))
 }
 
 /// Fails if `--file` names an existing file that is not in `format`.
@@ -88,18 +116,23 @@ fn protect_earlier_export(
             return Err(Failure::new(EXPORTING, cause));
         }
 
-        if let Exported::Own(peer) = source
+        if let Exported::Own(peer, _) = source
             && peer.awaits_pinset().map_err(failed(EXPORTING))?
         {
             tracing::warn!(target: "service", "{NEVER_SYNCED}, so the empty export may be incomplete");
+        } else if let Exported::Own(peer, _) = source
+            && peer.has_loss().map_err(failed(EXPORTING))?
+        {
+            tracing::warn!(target: "service", "{LOST}, so the empty export may be incomplete");
         }
         return Ok(());
     }
 
     let doubt = match source {
-        Exported::Own(peer) if !peer.is_synced().map_err(failed(EXPORTING))? => NEVER_SYNCED,
-        Exported::Damaged(_) => DAMAGED,
-        Exported::Own(_) | Exported::Go(_) => return Ok(()),
+        Exported::Own(peer, _) if !peer.is_synced().map_err(failed(EXPORTING))? => NEVER_SYNCED,
+        Exported::Own(peer, _) if peer.has_loss().map_err(failed(EXPORTING))? => LOST,
+        Exported::Damaged(..) => DAMAGED,
+        Exported::Own(..) | Exported::Go(_) => return Ok(()),
     };
 
     if holds_pins()? {
@@ -112,8 +145,8 @@ fn protect_earlier_export(
 
 /// Where an export takes its pins from.
 enum Exported {
-    Own(Box<Offline>),
-    Damaged(DamagedPinset),
+    Own(Box<Offline>, UnappliedPins),
+    Damaged(DamagedPinset, UnappliedPins),
     /// The files of a Go peer that have not been taken over.
     Go(Box<Peekable<GoPins>>),
 }
@@ -124,26 +157,28 @@ impl Exported {
             return Ok(Self::Go(Box::new(pins.peekable())));
         }
 
+        database_marker::require_database(config).map_err(failed("opening datastore"))?;
+        let unapplied = offline::unapplied_pins(config);
         if let Some(pins) = DamagedPinset::open(config).map_err(failed("opening datastore"))? {
-            return Ok(Self::Damaged(pins));
+            return Ok(Self::Damaged(pins, unapplied));
         }
 
         take_over(config)?;
-        Ok(Self::Own(Box::new(open(config)?)))
+        Ok(Self::Own(Box::new(open(config)?), unapplied))
     }
 
     fn is_empty(&mut self) -> Result<bool, state::Error> {
         match self {
-            Self::Own(peer) => peer.is_empty(),
-            Self::Damaged(_) => Ok(false),
+            Self::Own(peer, unapplied) => Ok(peer.is_empty()? && unapplied.is_empty()),
+            Self::Damaged(..) => Ok(false),
             Self::Go(pins) => Ok(pins.peek().is_none()),
         }
     }
 
     fn write(self, out: impl Write) -> Result<u64, state::Error> {
         match self {
-            Self::Own(peer) => peer.export(out),
-            Self::Damaged(pins) => pins.export(out),
+            Self::Own(peer, unapplied) => peer.export_with(&unapplied, out),
+            Self::Damaged(pins, unapplied) => pins.export(&unapplied, out),
             Self::Go(pins) => state::export_pins(
                 pins.map(|pin| pin.map_err(|e| state::Error::Export(e.to_string()))),
                 out,
