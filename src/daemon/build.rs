@@ -121,10 +121,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let consensus_tasks = Tasks::new();
     let is_database_lost = database_marker::is_database_lost(config);
     let startup = consensus::prepare(&args, known_addrs, &network, &consensus_tasks).await?;
-
-    // A Raft peer that joins a cluster gets the whole pinset from its leader.
-    let joins = startup.as_ref().is_some_and(raft::Startup::is_staging);
-    let db = open_store(config, is_database_lost && !joins).await?;
+    let db = open_store(config, is_database_lost).await?;
 
     let calls = network
         .accept(&[rpc::PROTOCOL], rpc::MAX_WAITING)
@@ -465,7 +462,7 @@ fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> prox
 
 /// Opens the peer's database. Warns if it has no pins although a Go datastore beside it is being
 /// ignored.
-async fn open_store(config: &Config, has_lost_pins: bool) -> Result<Db, Error> {
+async fn open_store(config: &Config, is_database_lost: bool) -> Result<Db, Error> {
     let config = config.clone();
     let opened = tokio::task::spawn_blocking(move || {
         let db = data::open_checked(&config, Scope::Start)?;
@@ -473,7 +470,7 @@ async fn open_store(config: &Config, has_lost_pins: bool) -> Result<Db, Error> {
         db.add_missing_checksums()?;
         db.make_damage_fatal();
 
-        if has_lost_pins {
+        if is_database_lost {
             database_marker::record_loss(&config, &db)?;
         }
         database_marker::create(&config);

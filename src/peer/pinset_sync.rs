@@ -209,7 +209,7 @@ impl PinsetSync {
 
     /// Returns this peer's position for another peer.
     pub(crate) fn position(&self) -> Position {
-        let is_synced = self.is_synced();
+        let is_synced = self.is_synced() && self.database_loss().is_none();
         let awaited = if is_synced {
             Vec::new()
         } else {
@@ -230,7 +230,7 @@ impl PinsetSync {
 
         warn!(target: "cluster", "an operator has declared the pinset of this peer complete");
         self.mark_synced().await?;
-        self.forget_lost_database().await?;
+        self.forget_loss().await?;
         *self.freshness.lock() = Freshness::Assumed;
         Ok(())
     }
@@ -374,6 +374,7 @@ impl PinsetSync {
 
         while let Err(waiting) = self.require() {
             if self.consensus.dag_heads().is_none() || self.round(&mut partial).await {
+                Box::pin(self.try_to_recover()).await;
                 match self.mark_synced().await {
                     Ok(()) => {
                         self.mark_compared();
@@ -420,10 +421,8 @@ impl PinsetSync {
             let mut answers = answers.buffer_unordered(MAX_CONCURRENT);
             while let Some((peer, answer)) = answers.next().await {
                 match answer {
-                    Answer::Synced => return self.on_received().await,
-                    Answer::Partial if was_partial.contains(&peer) => {
-                        return self.on_received().await;
-                    }
+                    Answer::Synced => return true,
+                    Answer::Partial if was_partial.contains(&peer) => return true,
                     Answer::Partial => {
                         partial.insert(peer);
                         unanswered.insert(peer);
@@ -448,15 +447,6 @@ impl PinsetSync {
         let is_complete = unanswered.is_empty() && !(self.has_unnamed && asked.is_empty());
         *self.unanswered.lock() = unanswered;
         is_complete
-    }
-
-    /// Records that another peer has supplied the pinset. Returns `false` if that must be repeated.
-    async fn on_received(&self) -> bool {
-        let recorded = self.forget_lost_database().await;
-        if let Err(cause) = &recorded {
-            error!(target: "cluster", "recording the first synchronisation: {}", cause.message);
-        }
-        recorded.is_ok()
     }
 
     async fn ask(&self, peer: PeerId) -> Answer {

@@ -262,11 +262,7 @@ impl ClusterApi for Cluster {
             .keep_surplus_version(&mut pin)
             .await?;
         let client = self.client(Options::Keep, LocalBlocks::IfAllocated);
-        let restored = self.inner.uploads.restore(pin, client, car).await?;
-
-        // From here on, the restore tells the operator what is still missing.
-        self.inner.sync.forget_lost_database().await?;
-        Ok(restored)
+        self.inner.uploads.restore(pin, client, car).await
     }
 
     async fn report_lost_content(&self, cid: Cid) {

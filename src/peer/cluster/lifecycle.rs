@@ -126,8 +126,8 @@ impl Lifecycle {
         self.tasks
             .spawn_until_stopped("first synchronisation", async move {
                 sync.run().await;
-                sync.compare_after_start(move || placement.membership().members())
-                    .await;
+                let compared = sync.compare_after_start(move || placement.membership().members());
+                tokio::join!(compared, Box::pin(sync.recover_from_loss()));
             });
         self.log_members().await;
 

@@ -53,6 +53,7 @@ impl PinsetSync {
     /// those that are offline. The error says what to do.
     pub(crate) async fn require_current(&self, members: &[PeerId]) -> Result<()> {
         self.require()?;
+        self.require_no_loss()?;
 
         let caught_up = if self.consensus.dag_heads().is_some() {
             self.require_compared(members)?;

@@ -32,6 +32,8 @@ impl PinsetSync {
             return Ok(missed);
         };
 
+        self.require_no_loss()?;
+
         let connected = self.trusted_neighbours();
         let mut silent = BTreeSet::new();
         for &peer in voters.iter().filter(|peer| **peer != self.peer) {

@@ -295,9 +295,16 @@ impl GoPeer {
             _ => TrackerStatus::UNDEFINED,
         };
 
+        // Go lists the pins of its daemon first, so a pin that is made afterwards seems lost.
+        let earlier = self.pins().await;
+        sleep(Duration::from_millis(200)).await;
+
         let mut rows = Vec::new();
         for cid in self.pins().await.into_keys() {
-            let row = self.row(cid).await;
+            let mut row = self.row(cid).await;
+            if row.short.status == TrackerStatus::PINNED && !earlier.contains_key(&cid) {
+                row.short.status = TrackerStatus::UNEXPECTEDLY_UNPINNED;
+            }
             if filter == TrackerStatus::UNDEFINED || filter.0 & row.short.status.0 != 0 {
                 rows.push(Ok(wire::status::encode(&row)));
             }

@@ -1,7 +1,8 @@
 //! Go peers and lower Go clusters report pins whose content they lack.
 
 use cluster_compat::api::ClusterApi as _;
-use cluster_compat::types::{Party, PinEdit};
+use cluster_compat::types::{HealthState, Party, PinEdit, TrackerStatus};
+use futures::StreamExt as _;
 use tokio::time::sleep;
 
 use crate::harness::{Content, Lower, NO_SPACE, Shape, Sim, mins, on, secs, simulate};
@@ -182,4 +183,34 @@ fn mfs_root_is_an_update_only_if_no_go_peer_fetches_it() {
             assert_eq!(root.options.pin_update.is_none(), has_go_peer);
         });
     }
+}
+
+#[test]
+fn pin_that_a_go_peer_makes_while_it_lists_is_not_lost() {
+    simulate(0, async {
+        let sim = mixed_cluster().await;
+        let writes = async {
+            for content in (0..200).map(Content::new) {
+                sim.ipfs.put(1, &content);
+                sim.pin(0, &content, on(&[1])).await.unwrap();
+                sleep(secs(1) / 20).await;
+            }
+        };
+
+        let checks = async {
+            let mut n_listed_as_lost = 0;
+            for _ in 0..6 {
+                sleep(secs(1)).await;
+                let lost = sim
+                    .peer(0)
+                    .status_all(TrackerStatus::UNEXPECTEDLY_UNPINNED, false);
+                n_listed_as_lost += lost.count().await;
+
+                let health = sim.health(0).await;
+                assert_ne!(health.state, HealthState::DataUnavailable, "{health:?}");
+            }
+            assert!(n_listed_as_lost > 0, "no pin was made during a listing");
+        };
+        tokio::join!(writes, checks);
+    });
 }

@@ -27,8 +27,6 @@ pub(super) struct Facts {
     pub(super) not_ready: Option<&'static str>,
     /// Set if this peer does not know the pinset, to a sentence that says what to do.
     pub(super) never_synced: Option<String>,
-    /// Whether this peer has lost its database, and nobody has supplied the pinset since.
-    pub(super) has_lost_database: bool,
     pub(super) lacks_leader: bool,
     /// Whether the operator relies on the replicas of untrusted peers.
     pub(super) counts_untrusted: bool,

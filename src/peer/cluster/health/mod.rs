@@ -17,6 +17,7 @@ mod census;
 mod confirmations;
 mod counter;
 mod facts;
+mod go_losses;
 mod replicas;
 mod reports;
 mod sources;
@@ -283,7 +284,6 @@ impl Health {
             members,
             has_waited_for_pings: conditions.has_waited_for_pings,
             not_ready: self.readiness.check_startup().err(),
-            has_lost_database: self.sync.has_lost_database(),
             never_synced: self.sync.require().err().map(|cause| cause.message),
             lacks_leader,
             counts_untrusted: conditions.counts_untrusted,

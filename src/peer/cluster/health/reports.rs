@@ -25,7 +25,7 @@ use wire::replicas::{Position, encode_position};
 
 use super::adopted::AdoptedPins;
 use super::census::Allocation;
-use super::{COLD_WAIT, WARM_WAIT};
+use super::{COLD_WAIT, WARM_WAIT, go_losses};
 use crate::cluster::handles::Handles;
 use crate::cluster::ipfs::daemon_connector::DaemonConnector;
 use crate::cluster::ipfs::ipns::IpnsPublisher;
@@ -190,6 +190,8 @@ impl Reports {
 
         if !self.sync.is_synced() {
             report.gap = "it has not received the pinset".to_owned();
+        } else if let Some(loss) = self.sync.database_loss() {
+            report.gap = loss.to_owned();
         } else if is_behind {
             report.gap = "its pinset lags behind".to_owned();
         }
@@ -506,6 +508,12 @@ impl Reports {
         }
 
         if is_go_peer {
+            Box::pin(go_losses::remove_refuted(
+                &self.members,
+                peer,
+                &mut unconfirmed,
+            ))
+            .await;
             report.n_failing = failing.len() as u64;
             report.failing = failing;
         }

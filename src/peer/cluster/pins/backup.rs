@@ -90,7 +90,7 @@ impl Backups {
     }
 
     async fn start_backup(self: Arc<Self>) -> Items<Line> {
-        if let Err(cause) = self.sync.require() {
+        if let Err(cause) = self.sync.require().and(self.sync.require_no_loss()) {
             return stream::iter([Err(cause)]).boxed();
         }
 

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::process::Command;
 
 use cluster_compat::testing::kubo::FakeKubo;
+use cluster_compat::testing::skip;
 use cluster_compat::types::Pin;
 use serde_json::{Value, json};
-use test_support::{Peer, eventually, send, tolerate_stalls};
+use test_support::{Peer, eventually, program, send, tolerate_stalls};
 
 use crate::node::cluster::content;
 use crate::programs::ctl::ctl;
@@ -170,17 +172,31 @@ async fn lone_peer_reports_a_lost_database_until_the_operator_acts() {
         expect(&peer, 0, "add --wait @file");
         expect(&peer, 0, "backup @pins.backup");
 
-        for remedy in ["health assume-synced", "pin import --restore @pins.backup"] {
-            peer.stop().await;
-            delete_database(&peer, mode);
-            start(&mut peer).await;
-            peer.stop().await;
-            start(&mut peer).await;
-            assert!(reports_loss(&peer).await, "{mode}: before {remedy}");
+        let backup = peer.path("pins.backup");
+        let saved = fs::read(&backup).unwrap();
 
-            expect(&peer, 0, remedy);
-            assert!(!reports_loss(&peer).await, "{mode}: after {remedy}");
-        }
+        peer.stop().await;
+        delete_database(&peer, mode);
+        assert!(!peer.service(&["state", "export"]).status.success());
+
+        start(&mut peer).await;
+        expect(&peer, 0, "add --wait @pins.backup");
+        peer.stop().await;
+        peer.service(&["state", "export", "-f", backup.to_str().unwrap()]);
+
+        start(&mut peer).await;
+        let is_reported = async || reports_loss(&peer).await;
+        eventually("the loss is reported", is_reported)
+            .await
+            .unwrap();
+        assert_ne!(ctl(&peer, &["audit"]).0, Some(0), "{mode}");
+        ctl(&peer, &["backup", backup.to_str().unwrap()]);
+        assert!(fs::read(&backup).unwrap() == saved, "{mode}");
+
+        expect(&peer, 0, "pin import --restore @pins.backup");
+        expect(&peer, 0, "health assume-synced");
+        let is_quiet = async || !reports_loss(&peer).await;
+        eventually("the report ends", is_quiet).await.unwrap();
 
         peer.stop().await;
         run(&peer, &["state", "cleanup", "-f"]);
@@ -224,4 +240,28 @@ async fn lost_mfs_root_holds_up_no_command_and_can_be_given_up() {
     let client = peer.client("node-socket");
     let _ = send(&client, "POST", "/api/v0/files/rm?arg=/&force=true").await;
     assert!(files(&peer, "ls?arg=/").await.contains("new"));
+}
+
+#[tokio::test]
+async fn export_that_runs_out_of_space_leaves_the_earlier_one() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let peer = peer_of("lmdb", &daemon, |_| {});
+    import(&peer, "pin", 200);
+
+    let script = r#"
+        mkdir small && mount -t tmpfs -o size=16k small small && echo mounted || exit
+        head -n 5 pin.json > small/pins.json
+        "$0" -c . state export -f small/pins.json && exit 1
+        head -n 5 pin.json | cmp - small/pins.json && test "$(ls small)" = pins.json
+    "#;
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--map-root-user", "--mount", "sh", "-c", script]);
+    let output = unshare.arg(program()).current_dir(peer.path("")).output();
+
+    match output {
+        Ok(output) if output.stdout.starts_with(b"mounted") => {
+            assert!(output.status.success(), "{output:?}");
+        }
+        _ => skip("this user cannot mount a file system in a namespace"),
+    }
 }

@@ -11,10 +11,6 @@ use crate::cluster::health::replicas::Replicas;
 /// Pin counts that lag behind the pinset by more than this are reported as old.
 const MAX_COUNTS_AGE: Duration = Duration::from_secs(30);
 
-const LOST_DATABASE: &str = "This peer's database was missing at a start, so the pinset may lack \
-    earlier pins. Put the database back, or restore an archive or a backup. If no pin is missing, \
-    run `ipfs-cluster-ctl health assume-synced`.";
-
 /// Says what the summary may have missed. `members` are the members that the cluster relies on.
 pub(super) fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String> {
     let mut notes = Vec::new();
@@ -22,8 +18,6 @@ pub(super) fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> 
         notes.push(format!("The pinset is unknown: {advice}."));
     } else if let Some(reason) = facts.not_ready {
         notes.push(format!("This peer is not ready: {reason}."));
-    } else if facts.has_lost_database {
-        notes.push(LOST_DATABASE.to_owned());
     }
 
     if !facts.counts.covers_pinset {
