@@ -124,6 +124,11 @@ async fn raft_member_without_a_quorum_doubts_its_pinset() {
 
     peer.kill();
     std::fs::remove_dir_all(peer.path("raft")).unwrap();
+    let export = peer.service(&["state", "export"]);
+    assert_eq!(export.status.code(), Some(1), "{export:?}");
+
+    let cleaned = peer.service(&["state", "cleanup", "--force"]);
+    assert!(cleaned.status.success(), "{cleaned:?}");
     assert_export_warns(peer);
 }
 
