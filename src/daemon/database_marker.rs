@@ -14,7 +14,7 @@ use super::data;
 
 const FILE: &str = "database.expected";
 
-/// Returns whether the peer has had a database, and no command of ours has removed it.
+/// Returns whether the database is missing, although the peer has run since its last cleanup.
 pub(super) fn is_database_lost(config: &Config) -> bool {
     let path = data::path(config);
     let has_state = store::exists(&path) || backups::is_go_state(&path);
