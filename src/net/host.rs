@@ -20,7 +20,7 @@ use libp2p::core::transport::ListenerId;
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::dial_opts::DialOpts;
-use libp2p::swarm::{ConnectionId, NetworkBehaviour, SwarmEvent};
+use libp2p::swarm::{ConnectionId, DialError, NetworkBehaviour, SwarmEvent};
 use libp2p::{Swarm, connection_limits, identify, ping, relay, swarm};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -86,6 +86,13 @@ struct Dial {
     peer: PeerId,
     addrs: Vec<Multiaddr>,
     respond_to: oneshot::Sender<Result<(), String>>,
+}
+
+impl Dial {
+    fn respond(self, result: Result<(), String>) {
+        // The caller may no longer be waiting.
+        let _ = self.respond_to.send(result);
+    }
 }
 
 #[derive(NetworkBehaviour)]
@@ -348,8 +355,7 @@ async fn first_addrs(
 struct Worker {
     swarm: Swarm<Behaviour>,
     dials: mpsc::Receiver<Dial>,
-    /// The response channel of each pending dial.
-    waiting: HashMap<ConnectionId, oneshot::Sender<Result<(), String>>>,
+    waiting: HashMap<ConnectionId, Dial>,
 }
 
 impl Worker {
@@ -365,30 +371,34 @@ impl Worker {
     }
 
     fn on_dial(&mut self, dial: Dial) {
-        let opts = DialOpts::peer_id(dial.peer).addresses(dial.addrs).build();
+        let opts = DialOpts::peer_id(dial.peer)
+            .addresses(dial.addrs.clone())
+            .build();
         let connection = opts.connection_id();
 
         match self.swarm.dial(opts) {
             Ok(()) => {
-                self.waiting.insert(connection, dial.respond_to);
+                self.waiting.insert(connection, dial);
             }
-            Err(e) => {
-                let _ = dial.respond_to.send(Err(reason(&e)));
-            }
+            Err(error) => dial.respond(Err(reason(&error))),
         }
     }
 
     fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
             SwarmEvent::ConnectionEstablished { connection_id, .. } => {
-                self.answer(connection_id, Ok(()));
+                if let Some(dial) = self.waiting.remove(&connection_id) {
+                    dial.respond(Ok(()));
+                }
             }
             SwarmEvent::OutgoingConnectionError {
                 connection_id,
                 error,
                 ..
             } => {
-                self.answer(connection_id, Err(reason(&error)));
+                if let Some(dial) = self.waiting.remove(&connection_id) {
+                    self.on_dial_failure(dial, &error);
+                }
             }
             SwarmEvent::ListenerClosed {
                 reason, addresses, ..
@@ -402,11 +412,20 @@ impl Worker {
         }
     }
 
-    fn answer(&mut self, connection: ConnectionId, result: Result<(), String>) {
-        if let Some(respond_to) = self.waiting.remove(&connection) {
-            // A send error is ignored, because the caller may no longer be waiting for the dial's
-            // result.
-            let _ = respond_to.send(result);
+    /// libp2p gives up all other addresses after a handshake with the wrong peer, so those are
+    /// dialled again. A remote daemon's loopback address often leads to the local one.
+    fn on_dial_failure(&mut self, mut dial: Dial, error: &DialError) {
+        let n_dialled = dial.addrs.len();
+        if let DialError::WrongPeerId { address, .. } | DialError::LocalPeerId { address } = error {
+            let taken = addrs::without_peer_id(address);
+            dial.addrs
+                .retain(|addr| addrs::without_peer_id(addr) != taken);
+        }
+
+        if (1..n_dialled).contains(&dial.addrs.len()) {
+            self.on_dial(dial);
+        } else {
+            dial.respond(Err(reason(error)));
         }
     }
 }
@@ -482,6 +501,25 @@ mod tests {
                 assert!(matches!(read, Err(_) | Ok(0)), "{read:?}");
             }
         }
+        tasks.stop();
+    }
+
+    #[tokio::test]
+    async fn addresses_of_other_peers_do_not_fail_a_dial() {
+        let tasks = Tasks::new();
+        let (server, _streams) = Host::serve(args(None, ANY, &tasks), HTTP, 1).await.unwrap();
+
+        // libp2p dials eight addresses at a time, so one of these always responds first.
+        let mut addrs = Vec::new();
+        for _ in 0..8 {
+            let stranger = Host::start(args(None, ANY, &tasks)).await.unwrap();
+            addrs.push(stranger.listening[0].clone());
+        }
+        addrs.extend(server.listen_addrs());
+
+        let client = Host::start(args(None, &[], &tasks)).await.unwrap();
+        let opened = within("a stream", client.open(server.local_peer(), &addrs, HTTP)).await;
+        assert!(opened.is_ok(), "{:?}", opened.err());
         tasks.stop();
     }
 

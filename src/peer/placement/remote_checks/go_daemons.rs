@@ -10,13 +10,17 @@ use cluster_types::{Multiaddr, PeerId, Pin};
 use net::rpc::{self, Call};
 use net::{DirectReader, SharedNetwork};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{Fault, sources};
 use crate::placement::probe::STATUS_TIMEOUT;
 
 /// How long a daemon is not dialled again after a failure.
 const REDIAL_AFTER: Duration = Duration::from_mins(1);
+
+/// The pauses before a failed dial is repeated. The replicas on an unreachable daemon count without
+/// a check, so one refused connection must not decide that.
+const DIAL_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
 
 /// Maximum number of addresses that are dialled.
 const MAX_ADDRESSES: usize = 16;
@@ -93,7 +97,7 @@ impl GoDaemons {
         let dialled = if addresses.is_empty() {
             Err("its IPFS daemon has no address".to_owned())
         } else {
-            let reader = DirectReader::connect(daemon, &addresses, &self.tasks).await;
+            let reader = self.dial(daemon, &addresses).await;
             reader.map_err(|cause| format!("cannot connect to its IPFS daemon: {cause}"))
         };
 
@@ -104,6 +108,21 @@ impl GoDaemons {
             connections.last_failure = Some((Instant::now(), cause.clone()));
             connections.fault(cause)
         })
+    }
+
+    async fn dial(
+        &self,
+        daemon: PeerId,
+        addresses: &[Multiaddr],
+    ) -> Result<DirectReader, net::Error> {
+        let mut pauses = DIAL_PAUSES.into_iter();
+        loop {
+            let dialled = DirectReader::connect(daemon, addresses, &self.tasks).await;
+            match (dialled, pauses.next()) {
+                (Err(_), Some(pause)) => sleep(pause).await,
+                (dialled, _) => return dialled,
+            }
+        }
     }
 
     /// Asks a peer for the ID and the addresses of its daemon.
