@@ -28,7 +28,7 @@ use net::SharedNetwork;
 use net::rpc::{self, Call, NOTHING};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
-use store::{Kv, KvRead, Storage, Table, kv, orphan_candidates, sync_state};
+use store::{Kv, KvRead, KvWrite, Storage, Table, kv, orphan_candidates, sync_state};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
@@ -104,6 +104,8 @@ pub struct PinsetSync {
     told_of: BTreeSet<PeerId>,
     /// Whether it was also given an address without a peer id, such as a `/dnsaddr`.
     has_unnamed: bool,
+    /// The peers that can supply the pins of a lost database. Those that join later cannot.
+    peers_before_loss: BTreeSet<PeerId>,
     max_silence: Duration,
     is_synced: watch::Sender<bool>,
     /// The peers that the last round got no sufficient answer from. No lock is held across an
@@ -165,6 +167,7 @@ impl PinsetSync {
             freshness: Mutex::new(Freshness::Unknown),
             max_silence: contacts.rebroadcast_interval * REBROADCASTS_UNTIL_EMPTY,
             is_synced: watch::Sender::new(is_synced),
+            peers_before_loss: lost_database::peers_before_loss(&*db, &told_of),
             consensus,
             network,
             db,
@@ -237,16 +240,18 @@ impl PinsetSync {
 
     async fn mark_synced(&self) -> Result<()> {
         if !self.is_synced() && self.consensus.dag_heads().is_some() {
-            let db = Arc::clone(&self.db);
-            let written =
-                base::task::spawn_blocking(move || kv::write(&*db, |t| sync_state::set(t, true)))
-                    .await;
-            let written = written.map_err(|cause| Error::internal(cause.to_string()))?;
-            written.map_err(|cause| Error::internal(cause.to_string()))?;
+            self.write(|t| sync_state::set(t, true)).await?;
         }
 
         self.is_synced.send_replace(true);
         Ok(())
+    }
+
+    async fn write(&self, job: fn(&mut dyn KvWrite) -> Result<(), store::Error>) -> Result<()> {
+        let db = Arc::clone(&self.db);
+        let written = base::task::spawn_blocking(move || kv::write(&*db, job)).await;
+        let written = written.map_err(|cause| Error::internal(cause.to_string()))?;
+        written.map_err(|cause| Error::internal(cause.to_string()))
     }
 
     /// Fails unless this peer knows the pinset and has the latest changes of the trusted peers that

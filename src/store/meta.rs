@@ -17,8 +17,9 @@ pub const WAL_EPOCH: &[u8] = b"wal epoch";
 
 // The following keys hold data for membership, placement and access control.
 
-/// [`crate::sync_state`]: present while this database replaces a lost one, whose pins nobody has
-/// brought back. Value: empty.
+/// [`crate::sync_state`]: present while nobody has brought back the pins of a lost database or
+/// write-ahead log. Value: empty until the peer starts, and then a line with the ids of the peers
+/// that it knew, separated by spaces.
 pub const DATABASE_LOST: &[u8] = b"database lost";
 
 /// [`crate::members`]: key prefix, followed by a peer id. Value: when the member was last seen

@@ -1,5 +1,8 @@
 //! Whether a replica knows the pinset. An empty database is no evidence of an empty pinset.
 
+use std::collections::BTreeSet;
+
+use cluster_types::PeerId;
 use cluster_types::go::time::Time;
 
 use super::{Error, Kv, KvRead, KvWrite, Table, kv, meta};
@@ -47,9 +50,38 @@ pub fn set(t: &mut dyn KvWrite, is_synced: bool) -> Result<(), Error> {
     t.put(Table::Meta, meta::CRDT_SYNCED, &row)
 }
 
-/// Records that this database replaces a lost one. Unlike the other marks, this applies to Raft too.
+/// Records that this database replaces a lost one, or has lost its write-ahead log. Unlike the
+/// other marks, this applies to Raft too.
 pub fn record_loss(t: &mut dyn KvWrite) -> Result<(), Error> {
+    if has_loss(t.as_read())? {
+        return Ok(());
+    }
     t.put(Table::Meta, meta::DATABASE_LOST, b"")
+}
+
+/// Returns the peers that were known before the loss, or none if there is no loss. The first call
+/// after a loss stores `known` as those peers. Performs blocking I/O.
+pub fn peers_before_loss(
+    kv: &(impl Kv + ?Sized),
+    known: &BTreeSet<PeerId>,
+) -> Result<BTreeSet<PeerId>, Error> {
+    if !kv::read(kv, has_loss)? {
+        return Ok(BTreeSet::new());
+    }
+
+    kv::write(kv, |t| {
+        let row = t.get(Table::Meta, meta::DATABASE_LOST)?.unwrap_or_default();
+        if !row.is_empty() {
+            let line = String::from_utf8_lossy(row);
+            let ids = line.split_whitespace();
+            return Ok(ids.filter_map(|id| id.parse().ok()).collect());
+        }
+
+        let ids: Vec<String> = known.iter().map(ToString::to_string).collect();
+        let line = ids.join(" ") + "\n";
+        t.put(Table::Meta, meta::DATABASE_LOST, line.as_bytes())?;
+        Ok(known.clone())
+    })
 }
 
 /// Returns whether the pins of a lost database may still be missing.
@@ -66,6 +98,22 @@ pub fn forget_loss(t: &mut dyn KvWrite) -> Result<(), Error> {
 mod tests {
     use super::*;
     use crate::Mem;
+
+    #[test]
+    fn peers_before_a_loss_stay_the_same_until_it_is_forgotten() {
+        let db = Mem::new();
+        for n_known in 0..3 {
+            let known: BTreeSet<PeerId> = (0..n_known).map(|_| PeerId::random()).collect();
+            let later = BTreeSet::from([PeerId::random()]);
+            assert!(peers_before_loss(&db, &later).unwrap().is_empty());
+
+            for at_start in [&known, &later] {
+                kv::write(&db, record_loss).unwrap();
+                assert_eq!(peers_before_loss(&db, at_start).unwrap(), known);
+            }
+            kv::write(&db, forget_loss).unwrap();
+        }
+    }
 
     #[test]
     fn only_an_empty_replica_starts_unsynchronised_and_merging_does_not_change_that() {

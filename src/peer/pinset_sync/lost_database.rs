@@ -1,16 +1,17 @@
-//! Whether this peer's database replaces a lost one, whose pins nobody has brought back.
+//! Whether this peer has lost its database or its write-ahead log, whose pins nobody has brought
+//! back.
 //!
 //! Such a peer accepts requests like a new one, as in Go, so that pins can be restored through it.
 //! But it does not vouch for its pinset, and deletes no block because that pinset lacks it.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster_api::{Error, Result};
 use cluster_types::PeerId;
 use futures::{StreamExt as _, future, stream};
 use net::rpc;
-use store::{kv, sync_state};
+use store::{Storage, kv, sync_state};
 use tokio::time::sleep;
 use tracing::error;
 
@@ -19,9 +20,9 @@ use super::{Answer, MAX_CONCURRENT, PinsetSync};
 /// Pause between two searches for a member that still has the pinset.
 const PAUSE: Duration = Duration::from_secs(5);
 
-const LOST: &str = "its database was missing at a start, so its pinset may lack earlier pins. Put \
-    the database back, or restore the pins. Once none is missing, run `ipfs-cluster-ctl health \
-    assume-synced`";
+const LOST: &str = "its database was missing or incomplete at a start, so its pinset may lack \
+    earlier pins. Put the database back, or restore the pins. Once none is missing, run \
+    `ipfs-cluster-ctl health assume-synced`";
 
 impl PinsetSync {
     /// Says why the pinset may lack the pins of a lost database, if it may. An unreadable record
@@ -55,7 +56,10 @@ impl PinsetSync {
             return;
         }
 
-        let answers = stream::iter(self.trusted_neighbours())
+        let mut peers = self.trusted_neighbours();
+        peers.retain(|peer| self.peers_before_loss.contains(peer));
+
+        let answers = stream::iter(peers)
             .map(|peer| self.supplies_pinset(peer))
             .buffer_unordered(MAX_CONCURRENT);
         if answers.any(future::ready).await
@@ -65,10 +69,8 @@ impl PinsetSync {
         }
     }
 
-    /// A peer that ran alone cannot get its pins from the members that join it later.
     fn may_recover(&self) -> bool {
-        let had_members = self.has_unnamed || !self.told_of.is_empty();
-        had_members && self.database_loss().is_some()
+        !self.peers_before_loss.is_empty() && self.database_loss().is_some()
     }
 
     /// Returns whether a member vouches for its pinset, and this peer has received it.
@@ -89,10 +91,14 @@ impl PinsetSync {
             return Ok(());
         }
 
-        let db = Arc::clone(&self.db);
-        let written =
-            base::task::spawn_blocking(move || kv::write(&*db, sync_state::forget_loss)).await;
-        let written = written.map_err(|cause| Error::internal(cause.to_string()))?;
-        written.map_err(|cause| Error::internal(cause.to_string()))
+        self.write(sync_state::forget_loss).await
     }
+}
+
+/// Performs blocking I/O. After a failure, only the operator can end the loss.
+pub(super) fn peers_before_loss(db: &dyn Storage, known: &BTreeSet<PeerId>) -> BTreeSet<PeerId> {
+    sync_state::peers_before_loss(db, known).unwrap_or_else(|cause| {
+        error!(target: "cluster", "recording who has the pins of the lost database: {cause}");
+        BTreeSet::new()
+    })
 }

@@ -24,7 +24,7 @@ use super::transaction::Transaction;
 use super::view::Published;
 use super::{Db, FORMAT, FORMAT_LOGGING, Inner, Mode};
 use crate::wal::{Epoch, Wal};
-use crate::{Error, Kv, KvRead as _, KvWrite, Outcome, Table, meta, wal};
+use crate::{Error, Kv, KvRead as _, KvWrite, Outcome, Table, meta, sync_state, wal};
 
 /// This many small transactions within [`BURST_SPAN`] start or extend a write burst.
 const BURST_TRANSACTIONS: u32 = 16;
@@ -354,6 +354,7 @@ impl Inner {
                     "the last writes before the database was copied or its peer was killed are \
                      missing",
                 );
+                sync_state::record_loss(&mut transaction)?;
                 detach_log(&mut transaction)?;
                 return self.checkpoint(&mut writer, transaction, false);
             }

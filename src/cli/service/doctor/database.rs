@@ -9,7 +9,7 @@ use rustix::io::Errno;
 
 use super::Finding;
 use crate::daemon::lock::Lock;
-use crate::daemon::{database_path, offline};
+use crate::daemon::{database_marker, database_path, offline};
 
 const SUBJECT: &str = "database";
 
@@ -38,6 +38,10 @@ pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
         ));
     }
 
+    if let Err(cause) = database_marker::require_database(config) {
+        let advice = "If it is lost for good, start the peer and restore its pins.";
+        return Some(Finding::warning(SUBJECT, cause, advice));
+    }
     if is_running || !offline::has_database(config) {
         return None;
     }

@@ -256,6 +256,7 @@ fn damaged_log_is_rejected_and_removing_it_opens_the_last_checkpoint() {
         ),
         (FORMAT, 1, 0)
     );
+    assert!(crate::kv::read(&db, crate::sync_state::has_loss).unwrap());
 }
 
 #[test]

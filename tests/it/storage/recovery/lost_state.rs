@@ -163,6 +163,32 @@ async fn reports_loss(peer: &Peer) -> bool {
     is_reported
 }
 
+async fn assert_acts_on_loss(peer: &Peer) {
+    let is_reported = async || reports_loss(peer).await;
+    eventually("the loss is reported", is_reported)
+        .await
+        .unwrap();
+
+    assert_ne!(ctl(peer, &["audit"]).0, Some(0));
+    let collection = peer.rest("POST", "/ipfs/gc?local=true").await.text();
+    assert!(collection.contains("database was missing"), "{collection}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lone_peer_reports_a_lost_write_ahead_log() {
+    for mode in MODES {
+        let mut peer = start_with_node(mode).await;
+        peer.stop().await;
+        super::interrupt_burst(&peer, mode);
+        fs::remove_file(peer.path(mode).join("wal")).unwrap();
+
+        // Another program opens the database first.
+        run(&peer, &["state", "export"]);
+        start(&mut peer).await;
+        assert_acts_on_loss(&peer).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn lone_peer_reports_a_lost_database_until_the_operator_acts() {
     for mode in MODES {
@@ -178,6 +204,8 @@ async fn lone_peer_reports_a_lost_database_until_the_operator_acts() {
         peer.stop().await;
         delete_database(&peer, mode);
         assert!(!peer.service(&["state", "export"]).status.success());
+        let findings = peer.service(&["doctor"]).stdout;
+        assert!(String::from_utf8_lossy(&findings).contains("has run before"));
 
         start(&mut peer).await;
         expect(&peer, 0, "add --wait @pins.backup");
@@ -185,11 +213,7 @@ async fn lone_peer_reports_a_lost_database_until_the_operator_acts() {
         peer.service(&["state", "export", "-f", backup.to_str().unwrap()]);
 
         start(&mut peer).await;
-        let is_reported = async || reports_loss(&peer).await;
-        eventually("the loss is reported", is_reported)
-            .await
-            .unwrap();
-        assert_ne!(ctl(&peer, &["audit"]).0, Some(0), "{mode}");
+        assert_acts_on_loss(&peer).await;
         ctl(&peer, &["backup", backup.to_str().unwrap()]);
         assert!(fs::read(&backup).unwrap() == saved, "{mode}");
 
