@@ -249,6 +249,12 @@ impl Tracker {
         }
     }
 
+    /// Returns since when this peer has tracked its pins. The time is stored only by
+    /// [`Self::on_initial_sync`].
+    pub fn history_start(&self) -> Time {
+        Time::from_unix(self.shared.history_start.lock().at, 0)
+    }
+
     /// Returns the number that the members must remember for this peer.
     pub fn progress(&self) -> u64 {
         self.shared.outbox.progress.current()

@@ -2,6 +2,7 @@
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::types::{HealthState, ProblemKind};
+use futures::TryStreamExt as _;
 use tokio::time::sleep;
 
 use crate::harness::{Content, Disk, Sim, mins, on, replicas, secs, simulate};
@@ -307,5 +308,30 @@ fn isolated_peer_with_an_old_database_does_not_call_itself_safe_to_stop() {
 
         let refusal = sim.at_risk(0, 0).await.unwrap_err();
         assert!(refusal.message.contains("has not compared"), "{refusal}");
+    });
+}
+
+#[test]
+fn new_peer_tells_an_archive_the_same_age_from_the_start() {
+    simulate(0, async {
+        let mut sim = Sim::new(2);
+        sim.start_all(&[0]).await;
+        sim.start(1);
+
+        let created_at = async || {
+            let archives = sim.peer(1).archive().unwrap();
+            archives.state().await.unwrap().state_created_at
+        };
+        let has_pinset = async || {
+            let rows = sim.peer(1).audit(true);
+            rows.try_collect::<Vec<_>>().await.is_ok()
+        };
+        sim.until("the peer has the pinset", mins(1), has_pinset)
+            .await;
+        let at_first = created_at().await;
+        assert!(at_first.is_some());
+
+        sleep(mins(1)).await;
+        assert_eq!(created_at().await, at_first);
     });
 }

@@ -23,12 +23,14 @@ use state::consensus::Consensus;
 use store::{Storage, archive_runs, kv};
 use tokio::time::{Instant, timeout};
 use tracing::debug;
+use tracker::Tracker;
 use wire::daemon::{decode_bytes, encode_bytes};
 
 use self::record::Record;
 use super::handles::Handles;
 use super::internal_error;
 use super::ipfs::ipns::Keys;
+use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
 /// How long the IPFS daemon may take to list its keys.
@@ -67,6 +69,8 @@ pub(super) struct Archives {
     rpc: rpc::Client,
     ipfs: kubo::Client,
     placement: Placement,
+    sync: Arc<PinsetSync>,
+    tracker: Tracker,
     /// The settings in this peer's configuration. Set once during startup.
     pub(super) configured: OnceLock<ClusterSettings>,
     /// The lock is never held across an await.
@@ -83,6 +87,8 @@ impl Archives {
             rpc: handles.rpc.clone(),
             ipfs: handles.ipfs.clone(),
             placement: handles.placement.clone(),
+            sync: Arc::clone(&handles.sync),
+            tracker: handles.tracker.clone(),
             configured: OnceLock::new(),
             refreshed_at: Mutex::default(),
         })
@@ -244,7 +250,11 @@ impl Archives {
     async fn state_created_at(&self) -> Result<Option<Time>> {
         let db = Arc::clone(&self.db);
         let read = spawn_blocking(move || kv::read(&*db, archive_runs::state_created_at)).await;
-        read.map_err(internal_error)?.map_err(internal_error)
+        let stored = read.map_err(internal_error)?.map_err(internal_error)?;
+
+        // A new peer can be archived some seconds before its tracker stores the time.
+        let pending = self.sync.is_synced().then(|| self.tracker.history_start());
+        Ok(stored.or(pending))
     }
 }
 
