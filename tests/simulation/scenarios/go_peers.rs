@@ -208,6 +208,10 @@ fn pin_that_a_go_peer_makes_while_it_lists_is_not_lost() {
 
                 let health = sim.health(0).await;
                 assert_ne!(health.state, HealthState::DataUnavailable, "{health:?}");
+
+                for peer in sim.audit(0).await.iter().flat_map(|row| &row.peers) {
+                    assert_ne!(peer.status, TrackerStatus::UNEXPECTEDLY_UNPINNED);
+                }
             }
             assert!(n_listed_as_lost > 0, "no pin was made during a listing");
         };

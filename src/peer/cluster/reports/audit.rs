@@ -8,22 +8,22 @@ use cluster_api::{Error, Items, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
-    AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinAtRisk, PinType, Purpose,
-    TrackerStatus, parse_peer_id,
+    AuditRow, GlobalPinInfo, MissingPeer, PeerId, Pin, PinAtRisk, PinType, Purpose, TrackerStatus,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
-use net::rpc::Call;
+use net::SharedNetwork;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use wire::orphan::Wanted;
 use wire::replicas::MAX_ASKED;
 use wire::statements::fingerprint;
 
+use super::listed_losses::ListedLosses;
 use super::status::StatusQueries;
 use super::unobserved::Doubts;
 use crate::cluster::handles::Handles;
 use crate::cluster::ipfs::orphans::Orphans;
-use crate::cluster::membership::members::{MemberClient, WaitBudget};
+use crate::cluster::membership::members::MemberClient;
 use crate::cluster::pins::reader::PinReader;
 use crate::cluster::pins::replicas::ReplicaCounter;
 use crate::cluster::refuse_follower;
@@ -32,10 +32,6 @@ use crate::placement::Placement;
 
 /// Maximum number of replicas on unallocated peers that one audit tracks. Each takes 8 bytes.
 const MAX_STRAYS: usize = 1_000_000;
-
-/// An audit has a time budget for waiting on untrusted members. Each status request for a direct
-/// pin adds this much to the budget.
-const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// The state of one running check of the pins' replica counts.
 struct Audit {
@@ -265,6 +261,7 @@ pub(crate) struct Auditor {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
+    network: SharedNetwork,
     ipfs: kubo::Client,
     sync: Arc<PinsetSync>,
     placement: Placement,
@@ -288,6 +285,7 @@ impl Auditor {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
+            network: Arc::clone(&handles.network),
             ipfs: handles.ipfs.clone(),
             sync: Arc::clone(&handles.sync),
             placement: handles.placement.clone(),
@@ -349,56 +347,27 @@ impl Auditor {
     /// Lists every pin of the pinset with its status on all members.
     fn pins_with_statuses(self: &Arc<Self>) -> Items<(Pin, GlobalPinInfo)> {
         let auditor = Arc::clone(self);
-        let budget = Arc::new(Mutex::new(WaitBudget::new(TIME_PER_DIRECT_PIN)));
+        let losses = Arc::new(ListedLosses::new(
+            &self.network,
+            &self.consensus,
+            &self.statuses,
+        ));
         let with_pin = move |mut info: GlobalPinInfo| {
             let auditor = Arc::clone(&auditor);
-            let budget = Arc::clone(&budget);
+            let losses = Arc::clone(&losses);
             async move {
                 let Some(cid) = info.cid else { return Ok(None) };
                 let Some(pin) = auditor.reader.get_local(&cid)? else {
                     return Ok(None);
                 };
 
-                if pin.max_depth == 0 {
-                    let mut left = *budget.lock();
-                    auditor
-                        .correct_direct_pin(&pin.cid, &mut info, &mut left)
-                        .await;
-                    *budget.lock() = left;
-                }
+                losses.recheck(&pin, &mut info).await;
                 Ok(Some((pin, info)))
             }
         };
 
         let infos = self.statuses.status_of_pinset();
         infos.try_filter_map(with_pin).boxed()
-    }
-
-    /// Queries the status of a direct pin again on the members that listed it as lost. Go peers
-    /// list every direct pin as lost, but report it correctly when asked for that CID alone.
-    pub(crate) async fn correct_direct_pin(
-        &self,
-        cid: &Cid,
-        info: &mut GlobalPinInfo,
-        untrusted: &mut WaitBudget,
-    ) {
-        let lost = info
-            .peer_map
-            .iter()
-            .filter(|(_, short)| short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED);
-        let peers: Vec<PeerId> = lost.filter_map(|(id, _)| parse_peer_id(id).ok()).collect();
-
-        for peer in peers.into_iter().filter(|peer| *peer != self.peer) {
-            let row = self.statuses.request_row(peer, Call::Status, cid);
-            let row = if self.consensus.is_trusted(&peer) {
-                Some(row.await)
-            } else {
-                untrusted.wait(row).await
-            };
-            if let Some(Ok(row)) = row {
-                info.add_view(&peer, row.short);
-            }
-        }
     }
 
     /// Lists the pins that would have too few replicas if the member with this name or id stopped.

@@ -2,5 +2,6 @@
 
 pub(super) mod audit;
 pub(super) mod diagnostics;
+mod listed_losses;
 pub(super) mod status;
 mod unobserved;
