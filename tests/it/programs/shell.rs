@@ -16,6 +16,7 @@ use test_support::replay::{Head, difference, replay};
 use test_support::{Peer, eventually};
 
 use crate::drivers::terminal::Terminal;
+use crate::replicas::repair::start_connected;
 
 /// Runs a program with `input` as its standard input.
 fn run(program: &str, args: &[&str], input: &str) -> Output {
@@ -113,6 +114,25 @@ async fn shell_queries_three_peers_and_explains_a_pin() {
 
     programs(&host.to_string());
     demo.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_peers_do_not_agree() {
+    let mut members = start_connected(3).await;
+    let host = format!("/unix{}", members.peers[0].path("rest").display());
+    let line = format!("diff {} {}", members.ids[1], members.ids[2]);
+    let repl = env!("CARGO_BIN_EXE_ipfs-cluster-repl");
+    let diff = || run(repl, &["--host", &host, "-c", &line], "");
+
+    let agree = async || text(&diff()).contains("agree on all pins");
+    eventually("the peers agree", agree).await.unwrap();
+
+    for peer in &mut members.peers[1..] {
+        peer.kill();
+    }
+    let output = diff();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(text(&output).contains("is offline"), "{output:?}");
 }
 
 /// Checks every non-interactive way to run the shell, and its exit codes.

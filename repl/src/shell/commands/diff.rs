@@ -1,7 +1,7 @@
 //! The `diff` command: lists the pins whose status differs between two peers.
 
 use cluster_types::text::one_line;
-use cluster_types::{GlobalPinInfo, parse_peer_id};
+use cluster_types::{GlobalPinInfo, PeerId, TrackerStatus, parse_peer_id};
 use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
@@ -27,6 +27,10 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
     if first == Some(second) {
         return Err(CommandError::Usage("diff needs two different peers".into()));
     }
+
+    let mut others: Vec<PeerId> = first.into_iter().chain([second]).collect();
+    others.retain(|peer| Some(*peer) != contacted);
+    require_responses(host, others, &names).await?;
 
     // The contacted peer can compare itself with another peer, which avoids downloading the status
     // of every pin.
@@ -70,14 +74,41 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
     Ok(())
 }
 
+/// Fails unless all `peers` respond. Two silent peers would seem to agree.
+async fn require_responses(
+    host: &mut Host,
+    mut peers: Vec<PeerId>,
+    names: &Names,
+) -> CommandResult {
+    let mut members = host.client.peers();
+    while let Some(awaited) = peers.first() {
+        let Some(member) = members.next().await else {
+            let name = names.get(awaited).cloned();
+            let name = name.unwrap_or_else(|| awaited.to_string());
+            return Err(CommandError::Message(format!(
+                "cannot compare the pins, because {name} is offline or is not a member"
+            )));
+        };
+
+        // A peer whose daemon is offline responds with an error too.
+        let member = host.track(member)?;
+        if member.error.is_empty() || !member.version.is_empty() {
+            peers.retain(|peer| Some(*peer) != member.id);
+        }
+    }
+    Ok(())
+}
+
 /// Returns one row for each of the two peers if they report different statuses for a pin. It does
 /// not count as a difference if the pin is allocated to only one of them.
 fn difference(info: &GlobalPinInfo, first: &str, second: &str, names: &Names) -> Option<Rows> {
-    if info.agree(first, second) {
+    let of = |peer: &str| info.peer_map.get(peer);
+    let has_failed =
+        |peer: &str| of(peer).is_some_and(|short| short.status == TrackerStatus::CLUSTER_ERROR);
+    if info.agree(first, second) && !(has_failed(first) && has_failed(second)) {
         return None;
     }
 
-    let of = |peer: &str| info.peer_map.get(peer);
     let row = |peer: &str| {
         let name = parse_peer_id(peer)
             .ok()
