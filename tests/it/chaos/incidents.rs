@@ -202,8 +202,7 @@ impl<'a, 'j> Incidents<'a, 'j> {
             }
             _ => {
                 for victim in &victims {
-                    victim.begin_fault();
-                    victim.peer.stop(Signal::KILL).await;
+                    victim.kill_peer().await;
                 }
                 "short kill"
             }

@@ -140,7 +140,7 @@ impl Machine {
         }
 
         if self.peer.needs_start() {
-            let mut command = self.command(&software.service);
+            let mut command = self.service_command(&software);
             let levels = std::env::var("CHAOS_LOG_LEVEL").unwrap_or("info".to_owned());
             command.args(["--loglevel", &format!("{levels},service:debug"), "daemon"]);
             if let Some(address) = &self.bootstrap {
@@ -165,7 +165,18 @@ impl Machine {
 
     pub(super) async fn kill(&self) {
         self.begin_fault();
-        tokio::join!(self.peer.stop(Signal::KILL), self.kubo.stop(Signal::KILL));
+        tokio::join!(self.kill_peer(), self.kubo.stop(Signal::KILL));
+    }
+
+    /// A Go peer first ends its clients' requests. If it is killed during a write, it can keep that
+    /// change without ever announcing it.
+    pub(super) async fn kill_peer(&self) {
+        self.begin_fault();
+        let _no_requests = match self.build() {
+            Build::Go => Some(self.takes_requests.write().await),
+            Build::Tested | Build::Released => None,
+        };
+        self.peer.stop(Signal::KILL).await;
     }
 
     pub(super) fn freeze(&self) {
@@ -222,6 +233,18 @@ impl Machine {
 
     fn address(&self) -> String {
         format!("/ip4/{}/tcp/9096/p2p/{}", self.host.ip(), self.id)
+    }
+
+    /// A Go peer that was killed during a merge never finishes it, unless it is marked as dirty.
+    fn service_command(&self, software: &Software) -> Command {
+        if software.build != Build::Go {
+            return self.command(&software.service);
+        }
+
+        let mut command = self.command("/bin/sh");
+        command.args(["-c", r#""$0" state crdt mark-dirty && exec "$0" "$@""#]);
+        command.arg(std::path::absolute(&software.service).unwrap());
+        command
     }
 
     fn command(&self, program: impl AsRef<OsStr>) -> Command {

@@ -28,6 +28,10 @@ pub(super) async fn initialize(machine: &Machine, plan: &Plan) -> String {
 
     let mut init = machine.command(&software.service);
     init.args(["init", "--consensus", plan.consensus.name()]);
+    if software.build == Build::Go {
+        // With Pebble, Go's `state crdt mark-dirty` exits before its mark is written.
+        init.args(["--datastore", "leveldb"]);
+    }
     output(&mut init).await.unwrap();
 
     edit(&machine.disk.outside_path("peer/service.json"), |config| {
