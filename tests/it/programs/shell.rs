@@ -124,7 +124,7 @@ async fn silent_peers_do_not_agree() {
     let repl = env!("CARGO_BIN_EXE_ipfs-cluster-repl");
     let diff = || run(repl, &["--host", &host, "-c", &line], "");
 
-    let agree = async || text(&diff()).contains("agree on all pins");
+    let agree = async || diff().status.success();
     eventually("the peers agree", agree).await.unwrap();
 
     for peer in &mut members.peers[1..] {
