@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use cluster_client::RestClient;
@@ -25,6 +26,9 @@ use crate::{Error, Progress, PruneOptions, Result, clock, heal, pack, prune, wri
 
 /// Maximum number of never stored pins that a run names in warnings.
 const MAX_NAMED_PINS: u64 = 20;
+
+/// Maximum number of lists of pins that one run works through.
+const MAX_PASSES: u32 = 4;
 
 /// The options of [`create`].
 #[derive(Debug, Clone, Copy)]
@@ -117,6 +121,34 @@ async fn run(
     source: &impl Source,
     options: CreateOptions,
 ) -> Result<Run> {
+    let mut earlier = EarlierPasses::default();
+    loop {
+        match pass(context, lock, source, options, earlier).await? {
+            ControlFlow::Break(run) => return Ok(run),
+            ControlFlow::Continue(passes) => earlier = passes,
+        }
+
+        let reason = "listing the pins again, because some were removed before they could be read";
+        context.progress.warn(reason);
+    }
+}
+
+/// The passes of a run that have stored blocks, but no manifest.
+#[derive(Clone, Copy, Default)]
+struct EarlierPasses {
+    n_passes: u32,
+    added_bytes: u64,
+}
+
+/// Archives one list of pins. If one of them was removed before it could be read, another pass must
+/// follow. Leaving it out would not do, because the list lacks whatever has replaced it.
+async fn pass(
+    context: &Context<'_>,
+    lock: &Lock<'_>,
+    source: &impl Source,
+    options: CreateOptions,
+    earlier_passes: EarlierPasses,
+) -> Result<ControlFlow<Run, EarlierPasses>> {
     let Context {
         archive, progress, ..
     } = *context;
@@ -194,10 +226,20 @@ async fn run(
     })
     .await?;
 
+    let failures = failures.into_inner();
+    let n_passes = earlier_passes.n_passes + 1;
+    let added_bytes = earlier_passes.added_bytes + added_bytes;
+    if n_passes < MAX_PASSES && is_any_removed(source, &failures).await? {
+        return Ok(ControlFlow::Continue(EarlierPasses {
+            n_passes,
+            added_bytes,
+        }));
+    }
+
     let excusable = excusable(&catalog, &backup, &never_stored).await?;
     let findings = Findings {
         file_names,
-        failures: failures.into_inner(),
+        failures,
         never_stored: lines.never_saved(archive, excusable).await?,
     };
     let mut run = Run {
@@ -225,7 +267,29 @@ async fn run(
     if recorded && run.is_good() {
         record(source, progress, &run.id, true).await;
     }
-    Ok(run)
+    Ok(ControlFlow::Break(run))
+}
+
+/// Returns whether the cluster confirms that it no longer has one of the pins that have failed.
+async fn is_any_removed(source: &impl Source, failures: &Texts) -> Result<bool> {
+    if failures.n_pins == 0 {
+        return Ok(false);
+    }
+
+    // Without a better list, the run reports its failures.
+    let current = match read_pinset(source).await {
+        Ok(current) if current.header.warning.is_empty() && current.n_pins > 0 => current,
+        Ok(_) | Err(Error::Cluster(_)) => return Ok(false),
+        Err(cause) => return Err(cause),
+    };
+
+    let mut n_listed = 0;
+    for pin in current.pins() {
+        let (pin, _) = pin?;
+        n_listed += u64::from(failures.get(&pin.cid)?.is_some());
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(n_listed < failures.n_pins)
 }
 
 /// Returns the [`Notes`] of each pin that has a file name, as JSON.
@@ -497,6 +561,7 @@ async fn check_packs(archive: &Archive, catalog: &Catalog) -> Result<()> {
 struct Texts {
     places: Table<16>,
     texts: Scratch,
+    n_pins: u64,
 }
 
 impl Texts {
@@ -504,6 +569,7 @@ impl Texts {
         Self {
             places: Table::new(MAX_MEMORY_BYTES),
             texts: Scratch::new(MAX_MEMORY_BYTES),
+            n_pins: 0,
         }
     }
 
@@ -511,7 +577,8 @@ impl Texts {
         if !text.is_empty() {
             let at = self.texts.append(text.as_bytes())?;
             let place = (u128::from(at) << 64) | text.len() as u128;
-            self.places.insert(cid, place.to_be_bytes())?;
+            let is_new = self.places.insert(cid, place.to_be_bytes())?;
+            self.n_pins += u64::from(is_new);
         }
         Ok(())
     }

@@ -286,6 +286,30 @@ async fn run_transfers_only_the_blocks_that_the_archive_lacks() {
 }
 
 #[tokio::test]
+async fn run_has_the_replacement_of_a_pin_that_is_collected_at_any_step() {
+    for n_requests in 0..3 {
+        let world = World::new();
+        world.set_pins(&[world.directory(0..1)]);
+        world.stall_after(n_requests);
+
+        let replace = async {
+            world.stalled.notified().await;
+            world.blocks.take();
+            world.set_pins(&[world.directory(1..2)]);
+            world.permits.add_permits(1 << 20);
+        };
+        let (run, ()) = tokio::join!(world.create(), replace);
+        let run = run.unwrap();
+        assert!(run.is_good(), "{}", world.reports.borrow());
+
+        let successor = world.successor();
+        successor.restore(&run.id, &[]).await.unwrap();
+        assert_eq!(successor.cids(), world.cids());
+        assert_eq!(successor.blocks, world.blocks);
+    }
+}
+
+#[tokio::test]
 async fn pins_with_a_missing_or_wrong_block_are_named_and_the_rest_is_archived() {
     let world = World::new();
     let absent = raw(b"absent");
