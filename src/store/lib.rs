@@ -126,7 +126,11 @@ pub enum Error {
         folder: PathBuf,
     },
     /// The write-ahead log that a crash left behind is damaged.
-    #[error("reading the write-ahead log {}: {message}; {AFTER_DAMAGE}", path.display())]
+    #[error(
+        "reading the write-ahead log {}: {message}; {AFTER_DAMAGE}, for which you must move this \
+         file away",
+        path.display()
+    )]
     Log {
         /// The path of the write-ahead log.
         path: PathBuf,

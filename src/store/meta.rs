@@ -15,11 +15,15 @@ pub const FORMAT: &[u8] = b"format";
 /// only while the log is in use.
 pub const WAL_EPOCH: &[u8] = b"wal epoch";
 
+/// Store: present if the write-ahead log was missing, until the consensus has acted on that. Value:
+/// empty.
+pub const WAL_LOST: &[u8] = b"wal lost";
+
 // The following keys hold data for membership, placement and access control.
 
 /// [`crate::sync_state`]: present while nobody has brought back the pins of a lost database or
 /// write-ahead log. Value: empty until the peer starts, and then a line with the ids of the peers
-/// that it knew, separated by spaces.
+/// that can supply those pins, separated by spaces.
 pub const DATABASE_LOST: &[u8] = b"database lost";
 
 /// [`crate::members`]: key prefix, followed by a peer id. Value: when the member was last seen
@@ -63,6 +67,10 @@ pub const DRAIN_END_PREFIX: &[u8] = b"drain end/";
 
 /// Placement: the IDs of the members' databases, and when one was last lost, in JSON.
 pub const MEMBER_DATABASES: &[u8] = b"member databases";
+
+/// Placement: key prefix, followed by a CID and the id of a peer whose replica has a fault. Value:
+/// the byte 0 and a description of the damage, or the byte 1 and the text of a missing block's CID.
+pub const REMOTE_FAULT_PREFIX: &[u8] = b"remote fault/";
 
 /// [`crate::tokens`]: key prefix, followed by the id of an API token. Value: the token's record, in
 /// the JSON that peers exchange.

@@ -77,11 +77,16 @@ pub fn peers_before_loss(
             return Ok(ids.filter_map(|id| id.parse().ok()).collect());
         }
 
-        let ids: Vec<String> = known.iter().map(ToString::to_string).collect();
-        let line = ids.join(" ") + "\n";
-        t.put(Table::Meta, meta::DATABASE_LOST, line.as_bytes())?;
+        put_loss(t, known)?;
         Ok(known.clone())
     })
+}
+
+/// Records a loss, and the peers that can supply its pins.
+pub fn put_loss(t: &mut dyn KvWrite, suppliers: &BTreeSet<PeerId>) -> Result<(), Error> {
+    let ids: Vec<String> = suppliers.iter().map(ToString::to_string).collect();
+    let line = ids.join(" ") + "\n";
+    t.put(Table::Meta, meta::DATABASE_LOST, line.as_bytes())
 }
 
 /// Returns whether the pins of a lost database may still be missing.
@@ -91,6 +96,7 @@ pub fn has_loss(view: &dyn KvRead) -> Result<bool, Error> {
 
 /// Undoes [`record_loss`].
 pub fn forget_loss(t: &mut dyn KvWrite) -> Result<(), Error> {
+    t.delete(Table::Meta, meta::WAL_LOST)?;
     t.delete(Table::Meta, meta::DATABASE_LOST).map(drop)
 }
 

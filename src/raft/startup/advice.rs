@@ -85,10 +85,10 @@ impl Advisor {
                  pins.json`. To discard the state, run `{service} state cleanup`"
             ),
             Obstacle::Restored { silent } => format!(
-                "the Raft directory is an older copy, so this peer must hear from the leader or \
-                 from all members before it may vote. These do not answer: {}. Start them. If \
-                 they are gone for good and you accept the loss of their latest pins, run `rm \
-                 {member_file}` and start this peer again",
+                "the Raft directory is an older copy or has lost its write-ahead log, so this \
+                 peer must hear from the leader or from all members before it may vote. These do \
+                 not answer: {}. Start them. If they are gone for good and you accept the loss of \
+                 their latest pins, run `rm {member_file}` and start this peer again",
                 list(silent)
             ),
             Obstacle::Diverged { leader } => format!(

@@ -75,6 +75,7 @@ pub(super) struct OwnLog {
     /// Whether it began with the log of a Go peer.
     pub(super) is_taken_over: bool,
     /// Whether `raft-member.json` shows that the Raft directory was restored from an older copy.
+    /// A directory that has lost its write-ahead log counts as such a copy.
     pub(super) is_restored: bool,
 }
 

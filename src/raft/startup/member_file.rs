@@ -15,6 +15,7 @@ use cluster_types::file::AtomicFile;
 use serde::{Deserialize, Serialize};
 use state::consensus::Error;
 use state::consensus::import::message;
+use store::{Table, meta};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -192,7 +193,11 @@ impl Recorder {
 
         let saved = async {
             self.writes
-                .commit(move |t| schema::put_generation(t, generation))
+                .commit(move |t| {
+                    // The start-up decision has made up for any entries that were lost.
+                    t.delete(Table::Meta, meta::WAL_LOST)?;
+                    schema::put_generation(t, generation)
+                })
                 .await?;
             tokio::task::spawn_blocking(move || written.write(&path))
                 .await

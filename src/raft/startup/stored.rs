@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use cluster_types::PeerId;
-use store::{KvRead, Table, backups, kv};
+use store::{KvRead, Table, backups, kv, meta};
 
 use super::super::offline::{RaftDirectory, TwoStates};
 use super::super::schema;
@@ -175,6 +175,7 @@ fn examine_database(
     let generation = schema::generation(tables)?;
     log.n_pins = log.n_pins.max(has_unapplied_writes.into());
     log.is_restored = record.is_some_and(|record| record.is_newer_than(&log.cluster, generation));
+    log.is_restored |= tables.has(Table::Meta, meta::WAL_LOST)?;
     Ok((State::Log(Box::new(log)), Some(summary)))
 }
 

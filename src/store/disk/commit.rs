@@ -354,9 +354,7 @@ impl Inner {
                     "the last writes before the database was copied or its peer was killed are \
                      missing",
                 );
-                sync_state::record_loss(&mut transaction)?;
-                detach_log(&mut transaction)?;
-                return self.checkpoint(&mut writer, transaction, false);
+                return self.give_up_log(&mut writer, transaction);
             }
             Err(cause) => return Err(self.unreadable_log(&cause)),
         };
@@ -370,6 +368,23 @@ impl Inner {
 
         writer.wal = Some(wal);
         writer.n_records = changes.len() as u64;
+        self.publish(transaction.lmdb.id() - 1, transaction.overlay);
+        Ok(())
+    }
+
+    /// Records the loss of the write-ahead log in the overlay, which the next write commits. Until
+    /// then, the log can still be put back.
+    fn give_up_log(
+        &self,
+        writer: &mut Writer,
+        mut transaction: Transaction<'_>,
+    ) -> Result<(), Error> {
+        transaction.capacity = MAX_RECORD_BYTES;
+        sync_state::record_loss(&mut transaction)?;
+        transaction.put(Table::Meta, meta::WAL_LOST, b"")?;
+        detach_log(&mut transaction)?;
+
+        writer.n_records = 1;
         self.publish(transaction.lmdb.id() - 1, transaction.overlay);
         Ok(())
     }

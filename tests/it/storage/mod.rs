@@ -5,7 +5,7 @@ mod archive_faults;
 mod archive_job;
 pub(crate) mod backup;
 mod compaction;
-mod recovery;
+pub(crate) mod recovery;
 #[cfg(all(target_pointer_width = "64", target_endian = "little"))]
 mod released_data;
 mod restart;

@@ -189,7 +189,7 @@ async fn errors_other_than_corruption_leave_the_database_in_place() {
 
 /// Leaves the database as a crash during a burst of writes would: `data.mdb` is incomplete without
 /// `wal`.
-fn interrupt_burst(peer: &Peer, directory: &str) {
+pub(crate) fn interrupt_burst(peer: &Peer, directory: &str) {
     let db = open(peer, directory);
     let path = peer.path(directory).join("data.mdb");
     let epoch = || {

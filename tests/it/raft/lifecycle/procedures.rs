@@ -3,6 +3,7 @@
 use test_support::{Peer, SECRET, eventually, service};
 
 use super::{ALL, Deployment, Style, copy_directory, remove_directory, suggested_address};
+use crate::storage::recovery::interrupt_burst;
 
 /// Takes a backup through the first peer, pins one more CID, and stops the cluster. Returns the
 /// backup's path.
@@ -243,6 +244,19 @@ async fn restored_member_cannot_help_elect_a_member_that_lacks_its_pins() {
         refusal.contains("older copy") && refusal.contains(&cluster.members.ids[0]),
         "{refusal}"
     );
+    cluster.heal(&ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_without_its_write_ahead_log_waits_for_all_others() {
+    let mut cluster = Deployment::start(Style::InitPeerset).await;
+    cluster.stop(&ALL).await;
+    interrupt_burst(cluster.peer(1), "raft");
+    std::fs::remove_file(cluster.peer(1).path("raft/wal")).unwrap();
+
+    cluster.spawn(2);
+    let refusal = cluster.refusal(1).await;
+    assert!(refusal.contains("lost its write-ahead log"), "{refusal}");
     cluster.heal(&ALL).await;
 }
 
