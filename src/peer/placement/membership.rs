@@ -134,6 +134,11 @@ impl Membership {
         self.detector.lock()
     }
 
+    /// Returns whether the operator has removed a peer.
+    pub(super) fn is_removed(&self, peer: &PeerId) -> bool {
+        self.registry.is_removed(peer)
+    }
+
     /// Returns whether a peer is known and has stopped sending pings.
     pub fn is_missing(&self, peer: &PeerId) -> bool {
         self.detector().is_missing(peer)

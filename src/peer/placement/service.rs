@@ -9,7 +9,9 @@ use base::task::Tasks;
 use cluster_api::Items;
 use cluster_config as config;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, GlobalPinInfo, PeerId, Pin, PinAtRisk, Purpose, ReplicaCount};
+use cluster_types::{
+    Cid, GlobalPinInfo, PeerId, Pin, PinAtRisk, PinInfoShort, Purpose, ReplicaCount, TrackerStatus,
+};
 use custody::{Intent, Possession};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -39,7 +41,7 @@ use super::moves::Moves;
 use super::peer_commands::PeerCommands;
 use super::plan::Replication;
 use super::probe::Probe;
-use super::remote_checks::RemoteChecks;
+use super::remote_checks::{RemoteChecks, review_findings};
 use super::reports::{Report, Reports};
 use super::scanner::Scanner;
 use super::statements::{Acceptance, Statements};
@@ -137,6 +139,7 @@ impl Placement {
                 ipfs.clone(),
                 rpc.clone(),
                 Arc::clone(&network),
+                db.clone(),
                 tasks.clone(),
             ),
             directives: Directives::load(db.clone(), peer),
@@ -246,6 +249,7 @@ impl Placement {
                     scanner.run_failures(tick),
                     scanner.run_moves(),
                     exchange::announce_progress(&placement.context, tick.max(MIN_PROGRESS_PAUSE)),
+                    Box::pin(review_findings(&placement.context)),
                     placement.follow_directives(),
                     placement.run_reports(tick)
                 );
@@ -477,6 +481,30 @@ impl Placement {
         peers: &'a [PeerId],
     ) -> BoxFuture<'a, Vec<(PeerId, wire::replicas::Evidence)>> {
         Box::pin(self.context.batches.replicas(cid, peers))
+    }
+
+    /// Returns the pins whose replicas on a Go peer or an older peer were found corrupt here.
+    pub(crate) fn damaged_on(&self, peer: PeerId) -> Vec<Cid> {
+        self.context.remote_checks.findings.damaged_on(peer)
+    }
+
+    /// Returns the true status of such a replica, if its peer reports it as pinned.
+    pub(crate) fn corrected_status(
+        &self,
+        peer: PeerId,
+        cid: Cid,
+        reported: &PinInfoShort,
+    ) -> Option<PinInfoShort> {
+        if reported.status != TrackerStatus::PINNED {
+            return None;
+        }
+
+        let error = self.context.remote_checks.findings.damage_of(peer, cid)?;
+        Some(PinInfoShort {
+            status: TrackerStatus::PIN_ERROR,
+            error,
+            ..reported.clone()
+        })
     }
 
     /// Counts the replicas of an unsharded pin from the statuses of all members.

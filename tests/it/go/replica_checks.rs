@@ -135,4 +135,22 @@ async fn drain_keeps_each_copy_whose_replica_on_a_go_peer_is_damaged() {
         assert!(is_kept(root).await);
         assert!(at_risk.contains(root), "{at_risk}");
     }
+
+    // Without a drain, only what the peer has stored can keep these reports true.
+    assert!(peer.rest("DELETE", &drain).await.status < 300);
+    members.peers[0].stop().await;
+    members.peers[0].start().await;
+    for (path, text) in [
+        ("/health/audit", "does not match its hash"),
+        ("/health/summary", "has lost content"),
+    ] {
+        let is_reported = async || {
+            members.peers[0]
+                .rest("GET", path)
+                .await
+                .text()
+                .contains(text)
+        };
+        eventually(path, is_reported).await.unwrap();
+    }
 }

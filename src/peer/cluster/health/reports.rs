@@ -32,6 +32,7 @@ use crate::cluster::ipfs::ipns::IpnsPublisher;
 use crate::cluster::ipfs::mfs::MfsReplicator;
 use crate::cluster::membership::members::MemberClient;
 use crate::pinset_sync::PinsetSync;
+use crate::placement::Placement;
 
 /// A report is reused for this long, or for one ping interval if that is shorter.
 const MAX_REUSE: Duration = Duration::from_secs(5);
@@ -102,6 +103,7 @@ pub(super) struct Reports {
     pinset: Pinset,
     ipfs: kubo::Client,
     tracker: Tracker,
+    placement: Placement,
     members: Arc<MemberClient>,
     mfs: Arc<MfsReplicator>,
     daemon_connector: Arc<DaemonConnector>,
@@ -138,6 +140,7 @@ impl Reports {
             pinset: handles.consensus.pinset(),
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
             members: Arc::clone(members),
             mfs: Arc::clone(mfs),
             daemon_connector: Arc::clone(daemon_connector),
@@ -387,8 +390,16 @@ impl Reports {
             report
         };
 
+        let mut listed = report.unconfirmed.take().unwrap_or_default();
+        for cid in self.placement.damaged_on(peer) {
+            listed.push(Unconfirmed {
+                cid,
+                replica: Replica::Lost,
+                has_failed: false,
+            });
+        }
+
         let pinset = self.pinset.clone();
-        let listed = report.unconfirmed.take().unwrap_or_default();
         let resolved =
             base::task::spawn_blocking(move || with_allocations(&pinset, &peer, listed)).await;
         let unconfirmed = resolved

@@ -38,6 +38,8 @@ struct Audit {
     auditor: Arc<Auditor>,
     missing: Vec<MissingPeer>,
     doubts: Doubts,
+    /// The members that report replicas which this peer has found corrupt.
+    with_damage: Vec<PeerId>,
     /// For each peer, the sorted fingerprints of the CIDs that its IPFS daemon pins although they
     /// are allocated to others.
     strays: HashMap<PeerId, Vec<u64>>,
@@ -80,6 +82,9 @@ impl Audit {
             cids.sort_unstable();
         }
 
+        let mut with_damage = members;
+        with_damage.retain(|peer| !auditor.placement.damaged_on(*peer).is_empty());
+
         let doubts = auditor.doubts().await;
         // This comes last, so that the list of statuses leaves out the same members.
         let missing = auditor.silent_members().await?;
@@ -87,6 +92,7 @@ impl Audit {
         Ok(Self {
             now: auditor.placement.slowest_clock(),
             doubts,
+            with_damage,
             auditor,
             missing,
             strays,
@@ -166,6 +172,7 @@ impl Audit {
         }
 
         self.mark_strays_pinned(&pin, &mut info);
+        self.mark_damaged(&pin, &mut info);
         if auditor.config.follower_mode {
             keep_own_replica(&mut pin, auditor.peer);
         }
@@ -187,6 +194,18 @@ impl Audit {
                 .better_spread(&pin.cid, peers)
                 .is_some();
         Some(row)
+    }
+
+    /// Shows an error for each replica that is corrupt without its peer's knowledge.
+    fn mark_damaged(&self, pin: &Pin, info: &mut GlobalPinInfo) {
+        let placement = &self.auditor.placement;
+        for peer in &self.with_damage {
+            if let Some(reported) = info.peer_map.get(&peer.to_string())
+                && let Some(status) = placement.corrected_status(*peer, pin.cid, reported)
+            {
+                info.add_view(peer, status);
+            }
+        }
     }
 
     /// Shows a pin as pinned on the peers whose daemons pin it although it is not allocated to

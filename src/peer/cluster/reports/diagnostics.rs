@@ -139,6 +139,19 @@ impl Diagnostics {
         })
     }
 
+    /// Corrects the report of a peer that does not know that its replica is corrupt.
+    fn with_known_damage(&self, mut known: Known) -> Known {
+        let row = &mut known.row;
+        if let Some(status) = self
+            .placement
+            .corrected_status(row.peer, row.cid, &row.short)
+        {
+            row.short = status;
+            known.held = None;
+        }
+        known
+    }
+
     /// Collects the reports of several peers about a CID.
     async fn collect_reports(
         &self,
@@ -149,7 +162,8 @@ impl Diagnostics {
             let report = if peer == self.peer {
                 Ok(self.local_report(cid).await)
             } else {
-                self.request_report(peer, cid).await
+                let report = self.request_report(peer, cid).await;
+                report.map(|known| self.with_known_damage(known))
             };
             (peer, report)
         });

@@ -63,6 +63,7 @@ impl Inquiry {
             question.intent == Intent::Stop
                 && context
                     .remote_checks
+                    .findings
                     .has_missed_block(*peer, question.pin.cid)
         };
 

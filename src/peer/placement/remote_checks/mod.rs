@@ -6,8 +6,10 @@
 //!
 //! A transfer can outlast a question. It runs in the background, and its result is kept.
 
+mod findings;
 mod go_daemons;
 mod resend;
+mod review;
 mod sources;
 
 use std::sync::Arc;
@@ -20,12 +22,15 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kubo::WalkError;
 use net::{SharedNetwork, rpc};
+use store::Kv;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 use wire::custody::Verification;
 use wire::replicas::Evidence;
 
+use self::findings::Findings;
 use self::go_daemons::GoDaemons;
+pub(super) use self::review::review_findings;
 use self::sources::OlderPeer;
 
 /// How long a question waits for a transfer.
@@ -87,21 +92,25 @@ pub(super) struct RemoteChecks {
     ipfs: kubo::Client,
     rpc: rpc::Client,
     go_daemons: Arc<GoDaemons>,
+    pub(super) findings: Arc<Findings>,
     tasks: Tasks,
     transfers: Checks<Key, Result<(), Fault>>,
 }
 
 impl RemoteChecks {
+    /// Performs blocking I/O.
     pub(super) fn new(
         ipfs: kubo::Client,
         rpc: rpc::Client,
         network: SharedNetwork,
+        db: Arc<dyn Kv>,
         tasks: Tasks,
     ) -> Self {
         Self {
             ipfs,
             rpc,
             go_daemons: GoDaemons::new(network, tasks.clone()),
+            findings: Arc::new(Findings::load(db)),
             tasks,
             transfers: Checks::new("remote replica check", |ended, _| is_valid(ended)),
         }
@@ -109,20 +118,20 @@ impl RemoteChecks {
 
     /// Hashes the replica of an older Rust peer, which has found that no block is missing.
     pub(super) async fn check_older_peer(&self, peer: PeerId, pin: Pin) -> Verification {
-        let key = (peer, pin.cid, Direction::Read);
+        let cid = pin.cid;
         let mut source = OlderPeer {
             rpc: self.rpc.clone(),
             peer,
         };
         let transfer = async move { sources::check(&mut source, &pin).await };
-        self.ask(key, transfer.boxed()).await
+        self.read(peer, cid, transfer.boxed()).await
     }
 
     /// Hashes the replica that a Go peer reports.
     pub(super) async fn check_go_peer(&self, peer: PeerId, pin: Pin) -> Verification {
-        let key = (peer, pin.cid, Direction::Read);
+        let cid = pin.cid;
         let transfer = Arc::clone(&self.go_daemons).check(peer, pin);
-        self.ask(key, transfer.boxed()).await
+        self.read(peer, cid, transfer.boxed()).await
     }
 
     /// Sends this peer's copy to a Go peer that reports a replica.
@@ -134,33 +143,26 @@ impl RemoteChecks {
 
     /// Returns whether all blocks of a peer's replica have recently been hashed here.
     pub(super) fn has_read(&self, peer: PeerId, cid: Cid) -> bool {
-        self.result_of_read(peer, cid) == Some(Ok(()))
-    }
-
-    /// Returns whether the last read of a peer's replica has missed a block. That outlasts the
-    /// result, so that it also holds until the next read.
-    pub(super) fn has_missed_block(&self, peer: PeerId, cid: Cid) -> bool {
-        let Some(ended) = self.transfers.latest(&(peer, cid, Direction::Read)) else {
-            return false;
-        };
-
-        matches!(ended.result, Err(Fault::NotServed(_))) && expires_at(&ended).elapsed() < KEEP_FOR
+        let ended = self.transfers.latest(&(peer, cid, Direction::Read));
+        ended.is_some_and(|ended| is_valid(&ended) && ended.result.is_ok())
     }
 
     /// Withdraws a peer's confirmation of a replica that was found damaged without its knowledge.
     pub(super) fn correct(&self, peer: PeerId, cid: Cid, evidence: &mut Evidence) {
         if evidence.replica == Replica::Confirmed
-            && let Some(Err(damage @ Fault::Damaged(_))) = self.result_of_read(peer, cid)
+            && let Some(damage) = self.findings.damage_of(peer, cid)
         {
             evidence.replica = Replica::Lost;
             evidence.status = TrackerStatus::PIN_ERROR;
-            evidence.error = damage.to_string();
+            evidence.error = damage;
         }
     }
 
-    fn result_of_read(&self, peer: PeerId, cid: Cid) -> Option<Result<(), Fault>> {
-        let ended = self.transfers.latest(&(peer, cid, Direction::Read))?;
-        is_valid(&ended).then_some(ended.result)
+    async fn read(&self, peer: PeerId, cid: Cid, transfer: Transfer) -> Verification {
+        let findings = Arc::clone(&self.findings);
+        let recorded = async move { findings.on_read(peer, cid, transfer.await).await };
+        self.ask((peer, cid, Direction::Read), recorded.boxed())
+            .await
     }
 
     async fn ask(&self, key: Key, transfer: Transfer) -> Verification {
@@ -185,16 +187,12 @@ async fn log_failure((peer, cid, _): Key, transfer: Transfer) -> Result<(), Faul
 }
 
 fn is_valid(ended: &Ended<Result<(), Fault>>) -> bool {
-    Instant::now() < expires_at(ended)
-}
-
-fn expires_at(ended: &Ended<Result<(), Fault>>) -> Instant {
     let lifetime = match ended.result {
         Err(Fault::Interrupted(_)) => RETRY_AFTER,
         Err(Fault::NotServed(_)) => ASK_AGAIN_AFTER,
         _ => KEEP_FOR,
     };
-    ended.at + ended.took + lifetime
+    Instant::now() < ended.at + ended.took + lifetime
 }
 
 async fn unless_idle<T>(step: impl Future<Output = T>) -> Result<T, Fault> {
