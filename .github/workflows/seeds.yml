@@ -29,6 +29,8 @@ jobs:
             command: STACK_FROM=$SEED STACK_HISTORIES=500 cargo test --release -p cluster_simulation stacks
           - name: parties
             command: PARTY_FROM=$SEED PARTY_HISTORIES=500 cargo test --release -p cluster_simulation parties
+          - name: lost databases
+            command: LOST_DATABASES_FROM=$SEED LOST_DATABASES_HISTORIES=500 cargo test --release -p cluster_simulation lost_databases
           - name: isolation
             command: ISOLATION_FROM=$SEED ISOLATION_HISTORIES=2000 cargo test --release -p cluster_simulation isolation
           - name: crdt

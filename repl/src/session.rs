@@ -470,19 +470,26 @@ impl Session {
         let args: Vec<_> = run.args.iter().map(|arg| arg.to_string_lossy()).collect();
         let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
 
+        host.forget_omissions();
         match run.path[..] {
-            ["why"] => why::run(host, &args, pipe).await,
+            ["why"] => {
+                why::run(host, &args, pipe).await?;
+                host.warn_of_pinset(pipe);
+                Ok(())
+            }
             ["pins"] => {
-                host.forget_omissions();
                 pins::pins(host, (self.clock)(), &words[1..], pipe).await?;
                 host.report_omissions(pipe)
             }
             ["find"] => {
-                host.forget_omissions();
                 pins::find(host, &args, pipe).await?;
                 host.report_omissions(pipe)
             }
-            ["errors"] => errors::run(host, &mut self.groups, confirmer, run, &args, pipe).await,
+            ["errors"] => {
+                errors::run(host, &mut self.groups, confirmer, run, &args, pipe).await?;
+                host.report_omissions(pipe)?;
+                host.require_all_members()
+            }
             ["diff"] => diff::run(host, &args, pipe).await,
             ["repin"] => pins::repin(host, &self.screen, run, &args, pipe).await,
             ["peers", "ls"] if matches!(pipe.format(), Format::Table | Format::Csv) => {

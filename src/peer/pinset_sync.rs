@@ -4,7 +4,8 @@
 //! *never synchronised* until one of these happens:
 //! - It has merged the heads of a trusted peer that knows the pinset.
 //! - All peers that it or they have been told of respond, none of them knows the pinset, and it has
-//!   merged whatever they have. That is how a new cluster starts.
+//!   merged whatever they have. That is how a new cluster starts. If one of them has lost its
+//!   database, this peer inherits that loss.
 //! - The operator imports a pinset, or declares the current one complete.
 //!
 //! Go peers and older Rust peers cannot be asked for their heads. They list their pins instead.
@@ -82,6 +83,17 @@ enum Answer {
     Open,
 }
 
+/// How a round of questions has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Round {
+    /// This peer has the pinset of a member that knows it.
+    Received,
+    /// Nobody knows the pinset, and this peer has whatever the others have.
+    Exhausted,
+    /// Some peer has yet to respond.
+    Open,
+}
+
 /// What this peer has received of the pins of a peer that lacks `Cluster.Heads`.
 enum Evidence {
     /// Some of its pins may not have arrived yet.
@@ -104,8 +116,12 @@ pub struct PinsetSync {
     told_of: BTreeSet<PeerId>,
     /// Whether it was also given an address without a peer id, such as a `/dnsaddr`.
     has_unnamed: bool,
-    /// The peers that can supply the pins of a lost database. Those that join later cannot.
-    peers_before_loss: BTreeSet<PeerId>,
+    /// The peers that can supply the pins of a lost database. Those that join later cannot. The
+    /// lock is never held across an await.
+    suppliers: Mutex<BTreeSet<PeerId>>,
+    /// The trusted peers whose last response has reported a lost database. The lock is never held
+    /// across an await.
+    peers_with_loss: Mutex<BTreeSet<PeerId>>,
     max_silence: Duration,
     is_synced: watch::Sender<bool>,
     /// The peers that the last round got no sufficient answer from. No lock is held across an
@@ -167,7 +183,8 @@ impl PinsetSync {
             freshness: Mutex::new(Freshness::Unknown),
             max_silence: contacts.rebroadcast_interval * REBROADCASTS_UNTIL_EMPTY,
             is_synced: watch::Sender::new(is_synced),
-            peers_before_loss: lost_database::peers_before_loss(&*db, &told_of),
+            suppliers: Mutex::new(lost_database::peers_before_loss(&*db, &told_of)),
+            peers_with_loss: Mutex::default(),
             consensus,
             network,
             db,
@@ -212,7 +229,7 @@ impl PinsetSync {
 
     /// Returns this peer's position for another peer.
     pub(crate) fn position(&self) -> Position {
-        let is_synced = self.is_synced() && self.database_loss().is_none();
+        let is_synced = self.is_complete();
         let awaited = if is_synced {
             Vec::new()
         } else {
@@ -220,6 +237,7 @@ impl PinsetSync {
         };
         Position {
             is_synced,
+            has_loss: self.database_loss().is_some(),
             heads: self.consensus.dag_heads().unwrap_or_default(),
             awaited,
         }
@@ -247,7 +265,10 @@ impl PinsetSync {
         Ok(())
     }
 
-    async fn write(&self, job: fn(&mut dyn KvWrite) -> Result<(), store::Error>) -> Result<()> {
+    async fn write(
+        &self,
+        job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
+    ) -> Result<()> {
         let db = Arc::clone(&self.db);
         let written = base::task::spawn_blocking(move || kv::write(&*db, job)).await;
         let written = written.map_err(|cause| Error::internal(cause.to_string()))?;
@@ -378,9 +399,14 @@ impl PinsetSync {
         let mut partial = BTreeSet::new();
 
         while let Err(waiting) = self.require() {
-            if self.consensus.dag_heads().is_none() || self.round(&mut partial).await {
-                Box::pin(self.try_to_recover()).await;
-                match self.mark_synced().await {
+            let round = if self.consensus.dag_heads().is_some() {
+                self.round(&mut partial).await
+            } else {
+                Box::pin(self.ask_raft_members()).await
+            };
+
+            if round != Round::Open {
+                match Box::pin(self.finish(round)).await {
                     Ok(()) => {
                         self.mark_compared();
                         if has_warned {
@@ -404,10 +430,19 @@ impl PinsetSync {
         }
     }
 
-    /// Asks every peer once, and returns whether this peer now knows the pinset. `partial` collects
-    /// the peers that did not serve all of their history. If such a peer responds again, it did not
-    /// fail halfway, and nobody has the rest.
-    async fn round(&self, partial: &mut BTreeSet<PeerId>) -> bool {
+    /// Ends the first synchronisation.
+    async fn finish(&self, round: Round) -> Result<()> {
+        if round == Round::Exhausted {
+            self.inherit_loss().await?;
+        }
+
+        self.try_to_recover().await;
+        self.mark_synced().await
+    }
+
+    /// Asks every peer once. `partial` collects the peers that did not serve all of their history.
+    /// If such a peer responds again, it did not fail halfway, and nobody has the rest.
+    async fn round(&self, partial: &mut BTreeSet<PeerId>) -> Round {
         let was_partial = std::mem::take(partial);
         let mut asked: BTreeSet<PeerId> = self
             .told_of
@@ -426,8 +461,8 @@ impl PinsetSync {
             let mut answers = answers.buffer_unordered(MAX_CONCURRENT);
             while let Some((peer, answer)) = answers.next().await {
                 match answer {
-                    Answer::Synced => return true,
-                    Answer::Partial if was_partial.contains(&peer) => return true,
+                    Answer::Synced => return Round::Received,
+                    Answer::Partial if was_partial.contains(&peer) => return Round::Received,
                     Answer::Partial => {
                         partial.insert(peer);
                         unanswered.insert(peer);
@@ -451,7 +486,11 @@ impl PinsetSync {
 
         let is_complete = unanswered.is_empty() && !(self.has_unnamed && asked.is_empty());
         *self.unanswered.lock() = unanswered;
-        is_complete
+        if is_complete {
+            Round::Exhausted
+        } else {
+            Round::Open
+        }
     }
 
     async fn ask(&self, peer: PeerId) -> Answer {
@@ -567,7 +606,10 @@ impl PinsetSync {
             .rpc
             .call(peer, Call::Heads, NOTHING.to_vec(), Some(HEADS_TIMEOUT))
             .await?;
-        Ok(decode_position(&reply)?)
+
+        let position = decode_position(&reply)?;
+        self.note_loss(peer, &position);
+        Ok(position)
     }
 
     fn trusted_neighbours(&self) -> Vec<PeerId> {

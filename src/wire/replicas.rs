@@ -154,6 +154,8 @@ impl From<PinInfoShort> for Evidence {
 pub struct Position {
     /// Whether the peer knows the pinset.
     pub is_synced: bool,
+    /// Whether its pinset may lack the pins of a lost database.
+    pub has_loss: bool,
     /// The heads of the peer's DAG.
     pub heads: Vec<Cid>,
     /// Until the peer knows the pinset, the peers that it has been told of.
@@ -285,6 +287,7 @@ pub fn encode_position(position: &Position) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
         record.bool("s", position.is_synced);
+        record.bool("l", position.has_loss);
         write_cids(record.field("h"), &position.heads);
         record.field("w").peers(&position.awaited);
         record.end();
@@ -293,11 +296,12 @@ pub fn encode_position(position: &Position) -> Vec<u8> {
 
 /// Decodes a position. Long lists are truncated.
 pub fn decode_position(data: &[u8]) -> Result<Position, Error> {
-    const KEYS: [&str; 3] = ["s", "h", "w"];
+    const KEYS: [&str; 4] = ["s", "l", "h", "w"];
     let mut position = Position::default();
     Reader::new(data).record(&KEYS, |r, index| {
         match KEYS[index] {
             "s" => position.is_synced = r.bool()?,
+            "l" => position.has_loss = r.bool()?,
             "h" => position.heads = read_cids(r, MAX_HEADS)?,
             _ => position.awaited = r.peers()?.into_iter().flatten().take(MAX_HEADS).collect(),
         }
@@ -328,6 +332,7 @@ mod tests {
         );
         let position = Position {
             is_synced: true,
+            has_loss: true,
             heads: vec![node_cid(b"a")],
             awaited: vec![PeerId::random()],
         };

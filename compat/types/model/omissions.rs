@@ -33,6 +33,8 @@ pub enum PinsetState {
     Known,
     /// The peer knows no Raft leader, so it may have missed changes.
     Outdated,
+    /// The peer may lack the pins of a lost database.
+    Incomplete,
     /// The peer has not received the pinset, so it may lack any pin.
     Unknown,
 }
@@ -43,6 +45,7 @@ impl PinsetState {
         match self {
             Self::Known => None,
             Self::Outdated => Some("knows no Raft leader"),
+            Self::Incomplete => Some("may lack the pins of a lost database"),
             Self::Unknown => Some("has not received the pinset yet"),
         }
     }
@@ -90,6 +93,7 @@ impl Omissions {
         match self.pinset {
             PinsetState::Known => {}
             PinsetState::Outdated => query.set("pinset", "outdated"),
+            PinsetState::Incomplete => query.set("pinset", "incomplete"),
             PinsetState::Unknown => query.set("pinset", "unknown"),
         }
         query.encode()
@@ -111,6 +115,7 @@ impl Omissions {
         let pinset = match query.get("pinset") {
             "" => PinsetState::Known,
             "outdated" => PinsetState::Outdated,
+            "incomplete" => PinsetState::Incomplete,
             _ => PinsetState::Unknown,
         };
 

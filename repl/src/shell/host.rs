@@ -56,13 +56,29 @@ impl Host {
 
     /// Fails if the peer has responded without knowing the pinset, and warns if that was outdated.
     pub(crate) fn report_omissions(&self, pipe: &mut Pipe) -> CommandResult {
-        let omitted = self.client.omissions();
-        omissions::require_pinset(&omitted)?;
+        omissions::require_pinset(&self.client.omissions())?;
+        self.warn_of_pinset(pipe);
+        Ok(())
+    }
 
-        if let Some(warning) = omissions::pinset_warning(&omitted) {
+    /// Warns if the peer has responded from a pinset that it doubts.
+    pub(crate) fn warn_of_pinset(&self, pipe: &mut Pipe) {
+        if let Some(warning) = omissions::pinset_warning(&self.client.omissions()) {
             pipe.warn(&warning);
         }
-        Ok(())
+    }
+
+    /// Fails if the peer has not asked every member.
+    pub(crate) fn require_all_members(&self) -> CommandResult {
+        let omitted = self.client.omissions();
+        if omitted.n_offline == 0 {
+            return Ok(());
+        }
+
+        Err(CommandError::Message(format!(
+            "the result leaves out the members that are offline or not connected yet: {}",
+            cluster_types::text::one_line(&omitted.offline_names())
+        )))
     }
 
     /// Updates whether the peer is reachable, based on a request's result. Converts an API error to

@@ -32,7 +32,7 @@ const EXPORTING: &str = "exporting state";
 
 const DAMAGED: &str = "the database has damaged pins";
 
-const LOST: &str = "the database of this peer was missing or incomplete at a start";
+const LOST: &str = "a database was missing or incomplete at a start";
 
 const NEVER_SYNCED: &str =
     "this peer has not received the pinset since its state was created or cleaned";

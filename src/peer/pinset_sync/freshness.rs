@@ -77,15 +77,12 @@ impl PinsetSync {
         Ok(())
     }
 
-    /// Fails if `leaving` is this peer, and its daemon may have pins that its pinset lacks. Another
+    /// Fails if the daemon of a `leaving` peer may have pins that this peer's pinset lacks. Another
     /// peer is asked for its changes by [`Self::catch_up`].
-    pub(crate) async fn require_current_if_own(
-        &self,
-        leaving: PeerId,
-        members: &[PeerId],
-    ) -> Result<()> {
+    pub(crate) async fn require_pins_of(&self, leaving: PeerId, members: &[PeerId]) -> Result<()> {
         if leaving != self.peer {
-            return Ok(());
+            self.require_no_loss()?;
+            return self.require_no_loss_on(leaving).await;
         }
 
         Box::pin(self.compare_now()).await;
@@ -142,6 +139,9 @@ impl PinsetSync {
     pub(crate) async fn state(&self) -> PinsetState {
         if !self.is_synced() {
             return PinsetState::Unknown;
+        }
+        if self.database_loss().is_some() {
+            return PinsetState::Incomplete;
         }
 
         match self.consensus.health(false).await {

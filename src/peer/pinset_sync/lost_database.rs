@@ -3,6 +3,8 @@
 //!
 //! Such a peer accepts requests like a new one, as in Go, so that pins can be restored through it.
 //! But it does not vouch for its pinset, and deletes no block because that pinset lacks it.
+//!
+//! A new or cleaned peer that finds no better pinset lacks the same pins, so it inherits the loss.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,17 +13,18 @@ use cluster_api::{Error, Result};
 use cluster_types::PeerId;
 use futures::{StreamExt as _, future, stream};
 use net::rpc;
-use store::{Storage, kv, sync_state};
+use store::{Storage, Table, kv, meta, sync_state};
 use tokio::time::sleep;
-use tracing::error;
+use tracing::{error, warn};
+use wire::replicas::Position;
 
-use super::{Answer, MAX_CONCURRENT, PinsetSync};
+use super::{Answer, MAX_CONCURRENT, PinsetSync, Round, name_peers};
 
 /// Pause between two searches for a member that still has the pinset.
 const PAUSE: Duration = Duration::from_secs(5);
 
-const LOST: &str = "its database was missing or incomplete at a start, so its pinset may lack \
-    earlier pins. Put the database back, or restore the pins. Once none is missing, run \
+const LOST: &str = "its pinset may lack earlier pins, because a database was missing or \
+    incomplete at a start. Put that database back, or restore the pins. Once none is missing, run \
     `ipfs-cluster-ctl health assume-synced`";
 
 impl PinsetSync {
@@ -32,6 +35,11 @@ impl PinsetSync {
         has_loss.then_some(LOST)
     }
 
+    /// Returns whether the absence of a pin from this peer's pinset can mean anything.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_synced() && self.database_loss().is_none()
+    }
+
     /// Fails if the pinset may lack the pins of a lost database.
     pub(crate) fn require_no_loss(&self) -> Result<()> {
         match self.database_loss() {
@@ -40,6 +48,74 @@ impl PinsetSync {
             ))),
             None => Ok(()),
         }
+    }
+
+    /// Fails if another peer has reported a lost database, whose pins its daemon may still hold.
+    pub(super) async fn require_no_loss_on(&self, peer: PeerId) -> Result<()> {
+        let has_reported = self.peers_with_loss.lock().contains(&peer);
+        if has_reported && self.position_of(peer).await.is_ok_and(|now| now.has_loss) {
+            return Err(Error::internal(format!(
+                "{peer} cannot be relied on: {LOST}"
+            )));
+        }
+        Ok(())
+    }
+
+    pub(super) fn note_loss(&self, peer: PeerId, position: &Position) {
+        if position.has_loss && self.consensus.is_trusted(&peer) {
+            self.peers_with_loss.lock().insert(peer);
+        } else {
+            self.peers_with_loss.lock().remove(&peer);
+        }
+    }
+
+    /// Finds out whether anybody vouches for the log that a new Raft member has received.
+    pub(super) async fn ask_raft_members(&self) -> Round {
+        // A member that has kept its database knows that the pinset is empty.
+        let has_synced_before = kv::read(&*self.db, |view| {
+            view.has(Table::Meta, meta::TRACKER_HISTORY_START)
+        });
+        if has_synced_before.unwrap_or(false) {
+            return Round::Received;
+        }
+
+        let mut peers = Vec::new();
+        if let Some(raft) = self.consensus.health(false).await {
+            peers.extend(raft.members.iter().map(|member| member.peer));
+        }
+        peers.retain(|peer| *peer != self.peer && self.rpc.is_connected(peer));
+
+        let mut positions = stream::iter(peers)
+            .map(|peer| self.position_of(peer))
+            .buffer_unordered(MAX_CONCURRENT);
+        let mut round = Round::Exhausted;
+        while let Some(position) = positions.next().await {
+            match position {
+                Ok(position) if position.is_synced => return Round::Received,
+                Ok(_) | Err(rpc::Error::Server(_) | rpc::Error::Authorization(_)) => {}
+                Err(_) => round = Round::Open,
+            }
+        }
+        round
+    }
+
+    /// Makes the loss of the peers that have supplied the pinset this peer's own.
+    pub(super) async fn inherit_loss(&self) -> Result<()> {
+        let sources = self.peers_with_loss.lock().clone();
+        // The operator may have declared the pinset complete during the round.
+        if sources.is_empty() || self.is_synced() || self.database_loss().is_some() {
+            return Ok(());
+        }
+
+        warn!(
+            target: "cluster",
+            "the pinset of {} may lack the pins of a lost database, and no member has a better one",
+            name_peers(&sources)
+        );
+        let suppliers = &sources | &self.told_of;
+        self.suppliers.lock().clone_from(&suppliers);
+        self.write(move |t| sync_state::put_loss(t, &suppliers))
+            .await
     }
 
     /// Asks the other members until one has supplied the pins of a lost database.
@@ -57,7 +133,7 @@ impl PinsetSync {
         }
 
         let mut peers = self.trusted_neighbours();
-        peers.retain(|peer| self.peers_before_loss.contains(peer));
+        peers.retain(|peer| self.suppliers.lock().contains(peer));
 
         let answers = stream::iter(peers)
             .map(|peer| self.supplies_pinset(peer))
@@ -70,7 +146,8 @@ impl PinsetSync {
     }
 
     fn may_recover(&self) -> bool {
-        !self.peers_before_loss.is_empty() && self.database_loss().is_some()
+        let has_suppliers = !self.suppliers.lock().is_empty();
+        has_suppliers && self.database_loss().is_some()
     }
 
     /// Returns whether a member vouches for its pinset, and this peer has received it.

@@ -117,7 +117,7 @@ async fn shell_queries_three_peers_and_explains_a_pin() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silent_peers_do_not_agree() {
+async fn silent_peers_neither_agree_nor_are_free_of_errors() {
     let mut members = start_connected(3).await;
     let host = format!("/unix{}", members.peers[0].path("rest").display());
     let line = format!("diff {} {}", members.ids[1], members.ids[2]);
@@ -133,6 +133,15 @@ async fn silent_peers_do_not_agree() {
     let output = diff();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert!(text(&output).contains("is offline"), "{output:?}");
+
+    let is_incomplete = async || {
+        let output = run(repl, &["--host", &host, "-c", "errors"], "");
+        assert!(!output.status.success(), "{output:?}");
+        text(&output).contains("leaves out the members")
+    };
+    eventually("the peers count as offline", is_incomplete)
+        .await
+        .unwrap();
 }
 
 /// Checks every non-interactive way to run the shell, and its exit codes.

@@ -13,6 +13,7 @@ mod guests;
 mod handover;
 mod hardware;
 mod lists;
+mod lost_databases;
 mod members;
 mod moves;
 mod names;

@@ -27,7 +27,7 @@ pub(super) fn report(
         }
         ["pin", "ls" | "removed" | "restore"]
         | ["token", "ls" | "revoke"]
-        | ["moves", "ls"]
+        | ["moves" | "orphans", "ls"]
         | ["why" | "rebalance"] => {}
         _ => return Ok(()),
     }
@@ -38,10 +38,10 @@ pub(super) fn report(
     Ok(())
 }
 
-/// Fails if a list has come from a peer that does not know the pinset.
+/// Fails if a list has come from a peer that does not know the whole pinset.
 pub(crate) fn require_pinset(omissions: &Omissions) -> Result<(), Failure> {
     match explain(omissions.pinset) {
-        Some(cause) if omissions.pinset == PinsetState::Unknown => {
+        Some(cause) if omissions.pinset >= PinsetState::Incomplete => {
             let failure = exit::Failure::new("listing pins", cause);
             Err(Failure::Line(failure.with_code(INCOMPLETE)))
         }

@@ -67,6 +67,7 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
         }
     }
 
+    host.report_omissions(pipe)?;
     pipe.note(&match n_differing {
         0 => "the peers agree on all pins".to_owned(),
         n => format!("the peers disagree on {}", pluralize(n, "pin")),

@@ -100,6 +100,7 @@ impl Orphans {
         let rows = async move {
             this.sync.require().map_err(|cause| cause.message)?;
             if wanted.removes {
+                this.sync.require_no_loss().map_err(|cause| cause.message)?;
                 this.reader
                     .read_barrier()
                     .await

@@ -117,7 +117,7 @@ impl TempPinReleaser {
 
         // A peer that does not know the pinset cannot tell an abandoned upload from a pin that it
         // has yet to hear of.
-        has_absent_pins && (temp_pin.is_submitted || !self.sync.is_synced())
+        has_absent_pins && (temp_pin.is_submitted || !self.sync.is_complete())
     }
 
     async fn needs_protection(&self, pin: &Pin) -> bool {

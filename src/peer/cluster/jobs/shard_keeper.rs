@@ -236,7 +236,7 @@ impl ShardKeeper {
     }
 
     async fn may_act(&self) -> bool {
-        self.may_write && self.sync.is_synced() && self.consensus.is_caught_up().await
+        self.may_write && self.sync.is_complete() && self.consensus.is_caught_up().await
     }
 
     /// Gives the local daemon the leaves of a cluster DAG, unless each has a replica.

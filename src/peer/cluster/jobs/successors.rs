@@ -183,7 +183,7 @@ impl Successors {
             }
         } else {
             // The successor was written before the claim, but can arrive after it.
-            let is_removed = self.sync.is_synced()
+            let is_removed = self.sync.is_complete()
                 && self.consensus.is_caught_up().await
                 && reader.get_fresh(&successor).await?.is_none();
             if !is_removed {
@@ -216,7 +216,7 @@ impl Successors {
                 }
             }
         }
-        Ok(self.sync.is_synced() && self.consensus.is_caught_up().await)
+        Ok(self.sync.is_complete() && self.consensus.is_caught_up().await)
     }
 
     async fn apply(&self, cid: Cid, party: Party, change: Change) -> Result<()> {

@@ -170,6 +170,10 @@ async fn assert_acts_on_loss(peer: &Peer) {
         .unwrap();
 
     assert_ne!(ctl(peer, &["audit"]).0, Some(0));
+    expect(peer, 2, "ls");
+    let (_, _, warning) = ctl(peer, &["pin", "ls"]);
+    assert!(warning.contains("lost database"), "{warning}");
+
     let collection = peer.rest("POST", "/ipfs/gc?local=true").await.text();
     assert!(collection.contains("database was missing"), "{collection}");
 }
@@ -186,6 +190,23 @@ async fn lone_peer_reports_a_lost_write_ahead_log() {
         run(&peer, &["state", "export"]);
         start(&mut peer).await;
         assert_acts_on_loss(&peer).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_ahead_log_can_be_put_back_after_an_export() {
+    for mode in MODES {
+        let mut peer = start_with_node(mode).await;
+        peer.stop().await;
+        super::interrupt_burst(&peer, mode);
+
+        let log = peer.path(mode).join("wal");
+        fs::rename(&log, peer.path("wal")).unwrap();
+        run(&peer, &["state", "export"]);
+        fs::rename(peer.path("wal"), &log).unwrap();
+
+        start(&mut peer).await;
+        expect(&peer, 0, "audit");
     }
 }
 
