@@ -46,8 +46,9 @@ pub(super) enum HandshakeError {
     },
     #[error(
         "{0} is not the member of that name: its raft folder is another one. If its folder was \
-         lost or replaced, it joins again when it starts. Otherwise a second peer runs with the \
-         same identity; stop that one"
+         lost or replaced, it joins again when it starts, provided that a majority still has its \
+         state (if not, see \"Recover from a lost quorum\" in the manual). Otherwise a second peer \
+         runs with the same identity; stop that one"
     )]
     OtherIncarnation(PeerId),
     /// The record of the peer could not be read from the local database.

@@ -56,8 +56,9 @@ impl Advisor {
                 "{via} belongs to another Raft cluster than the state of this peer, which was \
                  left unchanged. To keep this peer's pinset, stop the other peers, run \
                  `ipfs-cluster-service state cleanup` on each of them, and start this peer \
-                 first. To discard this peer's pinset and join that cluster, run `{service} \
-                 state cleanup` and then {}",
+                 first. If it has had other members, it must begin a new cluster for that: see \
+                 \"Recover from a lost quorum\" in the manual. To discard this peer's pinset and \
+                 join that cluster, run `{service} state cleanup` and then {}",
                 bootstrap(via)
             ),
             Obstacle::MayHaveCluster { silent } => format!(
