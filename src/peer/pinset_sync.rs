@@ -16,6 +16,7 @@ mod missed_pins;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use cluster_api::{Error, Result};
@@ -122,6 +123,8 @@ pub struct PinsetSync {
     /// The trusted peers whose last response has reported a lost database. The lock is never held
     /// across an await.
     peers_with_loss: Mutex<BTreeSet<PeerId>>,
+    /// Whether the pinset has come from members that may all have missed the latest pins.
+    has_outdated_source: AtomicBool,
     max_silence: Duration,
     is_synced: watch::Sender<bool>,
     /// The peers that the last round got no sufficient answer from. No lock is held across an
@@ -185,6 +188,7 @@ impl PinsetSync {
             is_synced: watch::Sender::new(is_synced),
             suppliers: Mutex::new(lost_database::peers_before_loss(&*db, &told_of)),
             peers_with_loss: Mutex::default(),
+            has_outdated_source: AtomicBool::new(false),
             consensus,
             network,
             db,
@@ -238,6 +242,7 @@ impl PinsetSync {
         Position {
             is_synced,
             has_loss: self.database_loss().is_some(),
+            may_be_outdated: self.freshness() == Freshness::Unknown,
             heads: self.consensus.dag_heads().unwrap_or_default(),
             awaited,
         }
@@ -436,7 +441,7 @@ impl PinsetSync {
             self.inherit_loss().await?;
         }
 
-        self.try_to_recover().await;
+        self.try_to_recover(None).await;
         self.mark_synced().await
     }
 

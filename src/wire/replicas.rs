@@ -156,6 +156,8 @@ pub struct Position {
     pub is_synced: bool,
     /// Whether its pinset may lack the pins of a lost database.
     pub has_loss: bool,
+    /// Whether it has yet to compare its pinset with another member's since it started.
+    pub may_be_outdated: bool,
     /// The heads of the peer's DAG.
     pub heads: Vec<Cid>,
     /// Until the peer knows the pinset, the peers that it has been told of.
@@ -288,6 +290,7 @@ pub fn encode_position(position: &Position) -> Vec<u8> {
         let mut record = out.record();
         record.bool("s", position.is_synced);
         record.bool("l", position.has_loss);
+        record.bool("o", position.may_be_outdated);
         write_cids(record.field("h"), &position.heads);
         record.field("w").peers(&position.awaited);
         record.end();
@@ -296,12 +299,13 @@ pub fn encode_position(position: &Position) -> Vec<u8> {
 
 /// Decodes a position. Long lists are truncated.
 pub fn decode_position(data: &[u8]) -> Result<Position, Error> {
-    const KEYS: [&str; 4] = ["s", "l", "h", "w"];
+    const KEYS: [&str; 5] = ["s", "l", "o", "h", "w"];
     let mut position = Position::default();
     Reader::new(data).record(&KEYS, |r, index| {
         match KEYS[index] {
             "s" => position.is_synced = r.bool()?,
             "l" => position.has_loss = r.bool()?,
+            "o" => position.may_be_outdated = r.bool()?,
             "h" => position.heads = read_cids(r, MAX_HEADS)?,
             _ => position.awaited = r.peers()?.into_iter().flatten().take(MAX_HEADS).collect(),
         }
@@ -333,6 +337,7 @@ mod tests {
         let position = Position {
             is_synced: true,
             has_loss: true,
+            may_be_outdated: true,
             heads: vec![node_cid(b"a")],
             awaited: vec![PeerId::random()],
         };

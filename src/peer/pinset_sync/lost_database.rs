@@ -7,14 +7,15 @@
 //! A new or cleaned peer that finds no better pinset lacks the same pins, so it inherits the loss.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_api::{Error, Result};
 use cluster_types::PeerId;
-use futures::{StreamExt as _, future, stream};
+use futures::{StreamExt as _, stream};
 use net::rpc;
 use store::{Storage, Table, kv, meta, sync_state};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::{error, warn};
 use wire::replicas::Position;
 
@@ -23,9 +24,25 @@ use super::{Answer, MAX_CONCURRENT, PinsetSync, Round, name_peers};
 /// Pause between two searches for a member that still has the pinset.
 const PAUSE: Duration = Duration::from_secs(5);
 
+/// A search may list the pins of the daemon, so a slow one is followed by a longer pause.
+const IDLE_FACTOR: u32 = 10;
+const MAX_PAUSE: Duration = Duration::from_mins(1);
+
+/// The pin that `ipfs init` makes.
+const EMPTY_DIRECTORY: &str = "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
+
 const LOST: &str = "its pinset may lack earlier pins, because a database was missing or \
     incomplete at a start. Put that database back, or restore the pins. Once none is missing, run \
     `ipfs-cluster-ctl health assume-synced`";
+
+/// What a member has contributed to the recovery. The worst comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Supply {
+    Nothing,
+    /// The pinset of a member that may have been offline before the loss.
+    MaybeOutdated,
+    Current,
+}
 
 impl PinsetSync {
     /// Says why the pinset may lack the pins of a lost database, if it may. An unreadable record
@@ -119,30 +136,70 @@ impl PinsetSync {
     }
 
     /// Asks the other members until one has supplied the pins of a lost database.
-    pub(crate) async fn recover_from_loss(&self) {
+    pub(crate) async fn recover_from_loss(&self, daemon: &kubo::Client) {
+        let mut pause = PAUSE;
         while self.may_recover() {
-            sleep(PAUSE).await;
-            self.try_to_recover().await;
+            sleep(pause).await;
+
+            let began = Instant::now();
+            self.try_to_recover(Some(daemon)).await;
+            pause = (began.elapsed() * IDLE_FACTOR).clamp(PAUSE, MAX_PAUSE);
         }
     }
 
-    /// Asks the connected members once for the pins of a lost database.
-    pub(super) async fn try_to_recover(&self) {
+    /// Asks the connected members once for the pins of a lost database. A pinset that may be
+    /// outdated is accepted only if it has all pins of the `daemon`.
+    pub(super) async fn try_to_recover(&self, daemon: Option<&kubo::Client>) {
         if !self.may_recover() {
             return;
         }
 
+        match self.best_supply().await {
+            Supply::Nothing => return,
+            // The doubt stays, because such members can later confirm each other.
+            Supply::MaybeOutdated => self.has_outdated_source.store(true, Ordering::Relaxed),
+            Supply::Current => {}
+        }
+
+        let is_recovered = match daemon {
+            _ if !self.has_outdated_source.load(Ordering::Relaxed) => true,
+            Some(daemon) => self.has_all_pins_of(daemon).await,
+            None => false,
+        };
+        if is_recovered && let Err(cause) = self.forget_loss().await {
+            error!(target: "cluster", "recording that the pinset is back: {}", cause.message);
+        }
+    }
+
+    async fn best_supply(&self) -> Supply {
         let mut peers = self.trusted_neighbours();
         peers.retain(|peer| self.suppliers.lock().contains(peer));
 
-        let answers = stream::iter(peers)
-            .map(|peer| self.supplies_pinset(peer))
+        let mut supplies = stream::iter(peers)
+            .map(|peer| self.supply_of(peer))
             .buffer_unordered(MAX_CONCURRENT);
-        if answers.any(future::ready).await
-            && let Err(cause) = self.forget_loss().await
+        let mut best = Supply::Nothing;
+        while best != Supply::Current
+            && let Some(supply) = supplies.next().await
         {
-            error!(target: "cluster", "recording that the pinset is back: {}", cause.message);
+            best = best.max(supply);
         }
+        best
+    }
+
+    async fn has_all_pins_of(&self, daemon: &kubo::Client) -> bool {
+        let pinset = self.consensus.pinset();
+        let mut pins = daemon.pin_ls(&["recursive", "direct"]);
+        while let Some(pin) = pins.next().await {
+            let Ok((cid, _)) = pin else { return false };
+            let is_explained = matches!(pinset.is_known(&cid), Ok(true))
+                || daemon.is_temp_pin(&cid)
+                || cid.to_string() == EMPTY_DIRECTORY;
+            if !is_explained {
+                return false;
+            }
+        }
+        true
     }
 
     fn may_recover(&self) -> bool {
@@ -150,16 +207,28 @@ impl PinsetSync {
         has_suppliers && self.database_loss().is_some()
     }
 
-    /// Returns whether a member vouches for its pinset, and this peer has received it.
-    async fn supplies_pinset(&self, peer: PeerId) -> bool {
-        if self.consensus.dag_heads().is_some() {
-            return matches!(self.ask(peer).await, Answer::Synced | Answer::Partial);
+    /// Fetches the pinset of a member, if that member vouches for it.
+    async fn supply_of(&self, peer: PeerId) -> Supply {
+        let position = self.position_of(peer).await;
+        if self.consensus.dag_heads().is_none() {
+            return match position {
+                // An older member cannot be asked, and has the same log.
+                Ok(Position {
+                    is_synced: true, ..
+                })
+                | Err(rpc::Error::Server(_)) => Supply::Current,
+                Ok(_) | Err(_) => Supply::Nothing,
+            };
         }
 
-        match self.position_of(peer).await {
-            Ok(position) => position.is_synced,
-            // An older member cannot be asked, and has the same log.
-            Err(cause) => matches!(cause, rpc::Error::Server(_)),
+        let supply = match position {
+            Ok(position) if position.may_be_outdated => Supply::MaybeOutdated,
+            Ok(_) | Err(rpc::Error::Server(_)) => Supply::Current,
+            Err(_) => return Supply::Nothing,
+        };
+        match self.ask(peer).await {
+            Answer::Synced | Answer::Partial => supply,
+            Answer::Exhausted(_) | Answer::Open => Supply::Nothing,
         }
     }
 

@@ -47,7 +47,10 @@ async fn check(sim: &Sim, at: usize, contents: &[Content]) {
             "backup",
             peer.backup().try_collect::<Vec<_>>().await.is_ok(),
         ),
-        ("safe-to-stop", sim.at_risk(at, 0).await.is_ok()),
+        (
+            "safe-to-stop",
+            sim.at_risk(at, 0).await.is_ok_and(|pins| pins.is_empty()),
+        ),
     ];
 
     let has_all_pins = sim.disk(at).pinset().len().unwrap() == contents.len() as u64;
@@ -104,4 +107,27 @@ async fn run(seed: u64) {
 #[test]
 fn nobody_vouches_for_a_pinset_that_lacks_the_pins_of_a_lost_database() {
     histories("LOST_DATABASES", 16, |seed| simulate(seed, run(seed)));
+}
+
+#[test]
+fn restarted_member_ends_a_loss_only_if_it_has_missed_no_pin() {
+    for has_missed_pins in [false, true] {
+        simulate(0, async {
+            let mut sim = Sim::started(2).await;
+            let mut contents = sim.store(0, 0..2, on(&[0])).await;
+            sleep(secs(5)).await;
+            sim.kill_peer(1).await;
+            if has_missed_pins {
+                contents.extend(sim.store(0, 2..4, on(&[0])).await);
+            }
+
+            lose_database(&mut sim, 0).await;
+            sim.start_all(&[0, 1]).await;
+            sleep(mins(2)).await;
+
+            check(&sim, 0, &contents).await;
+            let state = sim.peer(0).pinset_state().await;
+            assert_eq!(state == PinsetState::Incomplete, has_missed_pins);
+        });
+    }
 }
