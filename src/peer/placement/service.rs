@@ -41,7 +41,7 @@ use super::moves::Moves;
 use super::peer_commands::PeerCommands;
 use super::plan::Replication;
 use super::probe::Probe;
-use super::remote_checks::{RemoteChecks, review_findings};
+use super::remote_checks::{RemoteChecks, review_findings, suspects};
 use super::reports::{Report, Reports};
 use super::scanner::Scanner;
 use super::statements::{Acceptance, Statements};
@@ -405,6 +405,16 @@ impl Placement {
         Box::pin(super::replicas::are_all_damaged(&self.context, pin))
     }
 
+    /// Starts to read the replicas of a pin on Go peers, which cannot check them themselves.
+    pub(crate) fn check_go_replicas<'a>(&'a self, pin: &'a Pin) -> BoxFuture<'a, ()> {
+        Box::pin(suspects::start_reads(&self.context, pin))
+    }
+
+    /// Reads those replicas after an upload, and describes the first that may still be corrupt.
+    pub(crate) fn find_kept_damage<'a>(&'a self, pin: &'a Pin) -> BoxFuture<'a, Option<String>> {
+        Box::pin(suspects::find_kept_damage(&self.context, pin))
+    }
+
     /// Must precede each request that may leave content on this peer. The members learn first that
     /// its clearance no longer holds.
     pub(crate) async fn accept_content(&self) -> Acceptance {
@@ -486,6 +496,13 @@ impl Placement {
     /// Returns the pins whose replicas on a Go peer or an older peer were found corrupt here.
     pub(crate) fn damaged_on(&self, peer: PeerId) -> Vec<Cid> {
         self.context.remote_checks.findings.damaged_on(peer)
+    }
+
+    /// Returns whether a pin has such a replica.
+    pub(crate) fn has_known_damage(&self, pin: &Pin) -> bool {
+        let findings = &self.context.remote_checks.findings;
+        let mut members = self.context.membership.members().into_iter();
+        members.any(|peer| findings.damage_of(peer, pin.cid).is_some())
     }
 
     /// Returns the true status of such a replica, if its peer reports it as pinned.

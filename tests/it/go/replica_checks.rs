@@ -1,6 +1,6 @@
 //! Tests that a replica on a Go peer is read before it is relied on, with a real Kubo daemon.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 
 use ::kubo::{AnyCid, BatchWalk, WalkError};
 use base::task::Tasks;
@@ -11,6 +11,7 @@ use test_support::kubo::{self, Kubo};
 use test_support::{Members, Peer, SECRET, eventually, program, set_member, tolerate_stalls};
 
 use super::cluster::go_service;
+use crate::programs::ctl::ctl;
 use crate::replicas::lost_blocks::chunks;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,18 +95,24 @@ fn member(program: OsString, fake: &FakeKubo, daemon: &Kubo) -> Peer {
     })
 }
 
+/// Starts a Rust peer with the daemon `here`, and a Go peer with the daemon `there`.
+async fn start_pair(go: &OsStr, here: &Kubo, there: &Kubo) -> Members {
+    let mut members = Members::init(2, |at, fake| match at {
+        0 => member(program(), fake, here),
+        _ => member(go.to_owned(), fake, there),
+    })
+    .await;
+    members.start_and_wait_for_metrics(&[0, 1]).await;
+    members
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_keeps_each_copy_whose_replica_on_a_go_peer_is_damaged() {
     let Some(go) = go_service() else { return };
     let Some(kubo) = kubo::program() else { return };
     let here = Kubo::start(&kubo, "127.0.0.1", |_| {}).await;
     let there = Kubo::start(&kubo, "127.0.0.1", |_| {}).await;
-    let mut members = Members::init(2, |at, fake| match at {
-        0 => member(program(), fake, &here),
-        _ => member(go.clone(), fake, &there),
-    })
-    .await;
-    members.start_and_wait_for_metrics(&[0, 1]).await;
+    let mut members = start_pair(&go, &here, &there).await;
     let peer = &members.peers[0];
 
     let mut roots = Vec::new();
@@ -153,4 +160,47 @@ async fn drain_keeps_each_copy_whose_replica_on_a_go_peer_is_damaged() {
         };
         eventually(path, is_reported).await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn read_reveals_a_corrupt_go_replica_and_a_restore_succeeds_only_by_repairing_it() {
+    let Some(go) = go_service() else { return };
+    let Some(kubo) = kubo::program() else { return };
+    let here = Kubo::start(&kubo, "127.0.0.1", |_| {}).await;
+    let there = Kubo::start(&kubo, "127.0.0.1", |_| {}).await;
+    let members = start_pair(&go, &here, &there).await;
+    let peer = &members.peers[0];
+
+    add(&here, 0, "sha2-256", Damage::None).await;
+    let root = add(&there, 0, "sha2-256", Damage::Changed).await;
+    let holder = &members.ids[1];
+    let pin = [
+        "pin",
+        "add",
+        "--wait",
+        "--replication",
+        "1",
+        "--allocations",
+        holder,
+        &root,
+    ];
+    assert_eq!(ctl(peer, &pin).0, Some(0));
+
+    let archive = peer.path("archive").display().to_string();
+    assert_eq!(ctl(peer, &["archive", "create", &archive]).0, Some(0));
+    let _ = here.rpc.call_raw("pin/rm", &[("arg", &root)]).await;
+    assert!(here.rpc.call_raw("repo/gc", &[]).await.is_ok());
+
+    let copy = peer.path("copy").display().to_string();
+    assert_ne!(ctl(peer, &["get", &root, &copy]).0, Some(0));
+    let is_reported = async || ctl(peer, &["status", &root]).1.contains("match its hash");
+    eventually("the damage is reported", is_reported)
+        .await
+        .unwrap();
+
+    let restore = ctl(peer, &["archive", "restore", &archive]);
+    let tasks = Tasks::new();
+    let reader = DirectReader::connect(there.peer, &there.addrs, &tasks).await;
+    let damage = find_damage(&mut reader.unwrap(), &root).await;
+    assert_eq!(restore.0 == Some(0), damage == Damage::None, "{restore:?}");
 }

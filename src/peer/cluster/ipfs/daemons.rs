@@ -365,7 +365,14 @@ impl BlockReader for Arc<Daemons> {
             .map(|blocks| &**blocks)
     }
 
-    async fn request_check(&self, peer: PeerId, root: Cid) {
+    async fn request_check(&self, location: Location, root: Cid) {
+        let Location::Stored(peer) = location else {
+            if let Ok(Some(pin)) = self.consensus.pinset().get(&root) {
+                self.placement.check_go_replicas(&pin).await;
+            }
+            return;
+        };
+
         if let Err(cause) = self.query(peer, &Query::Verify(root).to_command()).await {
             debug!(target: "cluster", %peer, "cannot have the replica of {root} checked: {cause}");
         }

@@ -53,8 +53,9 @@ pub(crate) trait BlockReader: Send + Sync {
     /// Returns a block without verifying it. There is no timeout.
     async fn read_block(&self, location: Location, cid: Cid) -> api::Result<Bytes>;
 
-    /// Has a peer verify its replica of a pin, which starts its repair if it is damaged.
-    async fn request_check(&self, peer: PeerId, root: Cid);
+    /// Has a replica of a pin verified, which starts its repair if it is damaged. The network
+    /// stands for the replicas on Go peers.
+    async fn request_check(&self, location: Location, root: Cid);
 
     /// Returns the verified blocks of a location if they are in this process.
     fn in_process(&self, _location: Location) -> Option<&dyn BlockSource> {
@@ -189,6 +190,7 @@ impl Search {
                 Ok(Some(Some(block))) => return Ok(block),
                 Ok(Some(None)) | Err(_) => {}
                 Ok(None) if is_pinned => {
+                    self.report_failure(Location::Network).await;
                     return Err(read::Error::Message(format!(
                         "no online peer has the block {cid} of this pin; \"why\" shows the peers \
                          that should have it"
@@ -232,7 +234,7 @@ impl Search {
             && let Err(Some(_)) = ipld::hash::verify(&cid, &block)
         {
             warn!(target: "cluster", "the block {cid} from {location:?} does not match its hash");
-            self.report_corruption(location).await;
+            self.report_failure(location).await;
             return None;
         }
 
@@ -242,12 +244,10 @@ impl Search {
         Some(block)
     }
 
-    async fn report_corruption(&self, location: Location) {
-        if let Location::Stored(peer) = location
-            && let Fetchable::Dag(root) | Fetchable::Block(root) = self.fetchable
-        {
-            // The check continues on that peer.
-            let _ = timeout(HEDGE_AFTER, self.daemons.request_check(peer, root)).await;
+    async fn report_failure(&self, location: Location) {
+        if let Fetchable::Dag(root) | Fetchable::Block(root) = self.fetchable {
+            // The check continues in the background.
+            let _ = timeout(HEDGE_AFTER, self.daemons.request_check(location, root)).await;
         }
     }
 }

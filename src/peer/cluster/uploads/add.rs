@@ -410,8 +410,11 @@ impl UploadHost {
         let Ok(Some(pin)) = self.uploads.consensus.pinset().get(cid) else {
             return Ok(());
         };
-        if pin.pin_type == PinType::Meta || !self.uploads.placement.are_all_damaged(&pin).await {
+        if pin.pin_type == PinType::Meta {
             return Ok(());
+        }
+        if !self.uploads.placement.are_all_damaged(&pin).await {
+            return Box::pin(self.check_go_copies(&pin)).await;
         }
 
         Err(api::Error::internal(format!(
@@ -419,6 +422,22 @@ impl UploadHost {
              instead of the uploaded ones; it is removing them now, so add the content once more"
         ))
         .into())
+    }
+
+    /// Fails if the only replicas are on Go peers, and the upload has left them corrupt.
+    async fn check_go_copies(&self, pin: &Pin) -> Result<(), Error> {
+        let placement = &self.uploads.placement;
+        // If an unallocated peer has stored the upload, the write may still move the pin there.
+        let is_stored_elsewhere = self.stored_by.lock().iter().any(|peer| pin.is_remote(peer));
+
+        if !is_stored_elsewhere
+            && placement.has_known_damage(pin)
+            && let Some(damage) = placement.find_kept_damage(pin).await
+            && !self.uploads.writer.replicas.is_stored(pin).await
+        {
+            return Err(api::Error::internal(damage).into());
+        }
+        Ok(())
     }
 
     /// Fails if another peer has taken this upload for abandoned, and has removed one of its parts.

@@ -62,12 +62,25 @@ impl GoDaemons {
 
     /// Reads and hashes the replica of a Go peer.
     pub(super) async fn check(self: Arc<Self>, peer: PeerId, pin: Pin) -> Result<(), Fault> {
-        let mut reader = match self.take_idle(peer)? {
-            Some(reader) => reader,
-            None => self.connect(peer).await?,
-        };
+        // An idle connection does not notice that the daemon has restarted.
+        if let Some(reader) = self.take_idle(peer)? {
+            let result = self.check_with(reader, peer, &pin).await;
+            if !matches!(result, Err(Fault::Interrupted(_))) {
+                return result;
+            }
+        }
 
-        let result = sources::check(&mut reader, &pin).await;
+        let reader = self.connect(peer).await?;
+        self.check_with(reader, peer, &pin).await
+    }
+
+    async fn check_with(
+        &self,
+        mut reader: DirectReader,
+        peer: PeerId,
+        pin: &Pin,
+    ) -> Result<(), Fault> {
+        let result = sources::check(&mut reader, pin).await;
         if !matches!(result, Err(Fault::Interrupted(_))) {
             let mut by_peer = self.by_peer.lock();
             by_peer.entry(peer).or_default().idle.push(reader);

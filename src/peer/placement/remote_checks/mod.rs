@@ -11,6 +11,7 @@ mod go_daemons;
 mod resend;
 mod review;
 mod sources;
+pub(super) mod suspects;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +48,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// Why a transfer has not covered all blocks.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 enum Fault {
-    #[error("{0} (upgrade that peer, so that it repairs its replica)")]
+    #[error(
+        "{0} (upgrade that peer, so that it repairs its replica; or run \"ipfs repo verify \
+         --drop\" there, restart its daemon, and supply the content again)"
+    )]
     Damaged(String),
     #[error(
         "its IPFS daemon does not serve the block {0} (fetch the pin there with \"ipfs refs -r\", \

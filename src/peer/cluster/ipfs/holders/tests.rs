@@ -21,8 +21,8 @@ struct Scripted {
 
 #[async_trait]
 impl BlockReader for Scripted {
-    async fn request_check(&self, peer: PeerId, root: Cid) {
-        self.checked.lock().push((Location::Stored(peer), root));
+    async fn request_check(&self, location: Location, root: Cid) {
+        self.checked.lock().push((location, root));
     }
 
     async fn read_block(&self, location: Location, cid: Cid) -> api::Result<Bytes> {

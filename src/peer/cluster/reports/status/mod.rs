@@ -219,7 +219,13 @@ impl StatusQueries {
 
         for (peer, response) in responses {
             match response {
-                Ok(row) => global.add(row),
+                Ok(mut row) => {
+                    if let Some(status) = self.placement.corrected_status(peer, pin.cid, &row.short)
+                    {
+                        row.short = status;
+                    }
+                    global.add(row);
+                }
                 Err(RowError::Refused) => {}
                 Err(RowError::Failed(cause)) => {
                     log_broadcast_error(self.peer, peer, &cause);

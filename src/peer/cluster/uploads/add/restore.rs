@@ -53,7 +53,16 @@ impl Uploads {
             .await?;
 
         let written = self.writer.reader.get_submitted(&cid).await?;
-        written.ok_or_else(|| Error::internal(format!("{cid} was removed while it was restored")))
+        let written = written
+            .ok_or_else(|| Error::internal(format!("{cid} was removed while it was restored")))?;
+
+        // The client cannot read a Go peer's copy back, because any daemon may serve the blocks.
+        if existing.is_some()
+            && let Some(damage) = self.placement.find_kept_damage(&written).await
+        {
+            return Err(Error::internal(damage));
+        }
+        Ok(written)
     }
 
     /// Chooses peers of which at least one can be reached. The allocator alone would insist on a
