@@ -171,25 +171,31 @@ async fn read_reveals_a_corrupt_go_replica_and_a_restore_succeeds_only_by_repair
     let members = start_pair(&go, &here, &there).await;
     let peer = &members.peers[0];
 
-    add(&here, 0, "sha2-256", Damage::None).await;
-    let root = add(&there, 0, "sha2-256", Damage::Changed).await;
-    let holder = &members.ids[1];
-    let pin = [
-        "pin",
-        "add",
-        "--wait",
-        "--replication",
-        "1",
-        "--allocations",
-        holder,
-        &root,
-    ];
-    assert_eq!(ctl(peer, &pin).0, Some(0));
+    let root = add(&here, 0, "sha2-256", Damage::None).await;
+    let succeed = |line: String| {
+        let output = ctl(peer, &line.split(' ').collect::<Vec<_>>());
+        assert_eq!(output.0, Some(0), "{line}: {output:?}");
+    };
+    let pin_on = |at: usize| {
+        let holder = &members.ids[at];
+        succeed(format!(
+            "pin add --wait --replication 1 --allocations {holder} {root}"
+        ));
+    };
 
     let archive = peer.path("archive").display().to_string();
-    assert_eq!(ctl(peer, &["archive", "create", &archive]).0, Some(0));
-    let _ = here.rpc.call_raw("pin/rm", &[("arg", &root)]).await;
-    assert!(here.rpc.call_raw("repo/gc", &[]).await.is_ok());
+    pin_on(0);
+    succeed(format!("archive create {archive}"));
+    succeed(format!("pin rm --wait {root}"));
+    let is_collected = async || {
+        here.rpc.call_raw("repo/gc", &[]).await.is_ok() && chunks(&here.blocks()).is_empty()
+    };
+    eventually("the good copy is gone", is_collected)
+        .await
+        .unwrap();
+
+    add(&there, 0, "sha2-256", Damage::Changed).await;
+    pin_on(1);
 
     let copy = peer.path("copy").display().to_string();
     assert_ne!(ctl(peer, &["get", &root, &copy]).0, Some(0));
