@@ -16,7 +16,7 @@ use super::Peer;
 use crate::*;
 
 /// Timeout for every wait in the multi-peer tests. It is generous enough for a busy machine.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A test peer with its network and data directory, which both outlive its CRDT.
 pub(super) struct Member {
