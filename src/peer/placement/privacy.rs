@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster_api::{Error, Result};
+use cluster_types::go::time::Time;
 use cluster_types::{PeerId, Privacy};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -195,8 +196,16 @@ impl MemberPrivacy {
         }
     }
 
+    /// Returns whether only the empty placeholder of a newly met peer makes it a member.
+    fn is_newly_met(&self, peer: &PeerId) -> bool {
+        let ping = self.monitor.latest_of(PING, peer);
+        ping.is_some_and(|ping| ping.value.is_empty() && !ping.is_discarded_at(Time::now()))
+    }
+
+    /// Returns what a peer's last ping says. A placeholder is no ping.
     fn pinged_by(&self, peer: &PeerId) -> Option<Privacy> {
-        let ping = self.monitor.latest_of(PING, peer)?;
+        let ping = self.monitor.latest_of(PING, peer);
+        let ping = ping.filter(|ping| !ping.value.is_empty())?;
         let ping: Ping = serde_json::from_str(&ping.value).unwrap_or_default();
         Some(ping.privacy())
     }
@@ -262,7 +271,7 @@ impl MemberPrivacy {
     pub(crate) async fn check_own_daemon(&self) -> Result<()> {
         // An earlier count may lack a ping that has just arrived.
         let mut census = self.census_of_pings();
-        if self.configured != Privacy::Private && self.started_at.elapsed() < STARTUP {
+        if self.configured != Privacy::Private {
             census.extend(Box::pin(self.ask_silent_members()).await);
         }
 
@@ -329,7 +338,8 @@ impl MemberPrivacy {
     async fn ask_silent_members(&self) -> Census {
         let mut silent = self.network.connected_peers();
         silent.retain(|peer| {
-            self.consensus.is_trusted(peer)
+            (self.started_at.elapsed() < STARTUP || self.is_newly_met(peer))
+                && self.consensus.is_trusted(peer)
                 && self.network.speaks(peer, wire::tokens::PROTOCOL)
                 && self.pinged_by(peer).is_none()
         });
@@ -375,7 +385,7 @@ impl MemberPrivacy {
 
         self.results
             .lock()
-            .retain(|peer, _| self.pinged_by(peer).is_some());
+            .retain(|peer, _| self.monitor.latest_of(PING, peer).is_some());
         let pings = self.monitor.latest_valid(PING).into_iter();
         let mut doubtful: Vec<PeerId> = pings.filter_map(|ping| ping.peer).collect();
         doubtful.retain(|peer| {
