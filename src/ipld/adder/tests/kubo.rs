@@ -25,7 +25,8 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
 use super::options::{kubo_add, profile_2025};
@@ -54,8 +55,7 @@ fn setting(name: &str) -> Option<u64> {
 /// An offline Kubo daemon that listens on an ephemeral port.
 struct Kubo {
     _child: Child,
-    api: String,
-    client: reqwest::Client,
+    port: u16,
     _repo: TempDir,
 }
 
@@ -108,37 +108,47 @@ impl Kubo {
             .expect("a daemon that is ready");
         // The `api` file contains `/ip4/127.0.0.1/tcp/<port>`.
         let addr = fs::read_to_string(repo.path().join("api")).unwrap();
-        let api = format!(
-            "http://127.0.0.1:{}",
-            addr.trim().rsplit('/').next().unwrap()
-        );
+        let port = addr.trim().rsplit('/').next().unwrap().parse().unwrap();
         Self {
             _child: child,
-            api,
-            client: reqwest::Client::new(),
+            port,
             _repo: repo,
         }
     }
 
     /// Uploads a case to Kubo and returns one line per event, in the format of [`importer_events`].
     async fn add(&self, case: &Case) -> Vec<String> {
-        let url = format!("{}/api/v0/add?{}", self.api, query_of(case));
-        let kind = format!("multipart/form-data; boundary={BOUNDARY}");
-        let request = self
-            .client
-            .post(url)
-            .header("Content-Type", kind)
-            .body(case.body.clone());
-        let response = request.send().await.unwrap();
-        let status = response.status();
-        let text = response.text().await.unwrap();
-        if !status.is_success() {
-            let error: Value = serde_json::from_str(&text).unwrap();
+        let response = self.post(&query_of(case), &case.body).await;
+        let (head, text) = response.split_once("\r\n\r\n").expect("a response");
+        if !head.starts_with("HTTP/1.0 200 ") {
+            let error: Value = serde_json::from_str(text).unwrap();
             return vec![format!("! {}", error["Message"].as_str().unwrap())];
         }
         text.lines()
             .map(|line| serde_json::from_str::<Value>(line).unwrap().to_string())
             .collect()
+    }
+
+    /// Sends an upload and returns the raw response, which HTTP/1.0 does not split into chunks.
+    ///
+    /// Kubo resets the connection if it refuses the options of a large upload. An HTTP library can
+    /// then report the failed write instead of the refusal.
+    async fn post(&self, query: &str, body: &[u8]) -> String {
+        let head = format!(
+            "POST /api/v0/add?{query} HTTP/1.0\r\n\
+             Content-Type: multipart/form-data; boundary={BOUNDARY}\r\n\
+             Content-Length: {}\r\n\r\n",
+            body.len()
+        );
+        let mut socket = TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
+        socket.write_all(head.as_bytes()).await.unwrap();
+
+        let (mut reader, mut writer) = socket.split();
+        let mut response = Vec::new();
+        let (sent, received) =
+            tokio::join!(writer.write_all(body), reader.read_to_end(&mut response));
+        assert!(!response.is_empty(), "{query}: {sent:?}, {received:?}");
+        String::from_utf8(response).unwrap()
     }
 }
 
@@ -228,6 +238,16 @@ async fn import_settings_produce_the_same_events_as_kubo() {
     for import in [profile_2025(), by_count, by_size] {
         compare_random_uploads(&import, true, N_CASES / 4).await;
     }
+}
+
+#[tokio::test]
+async fn refusal_of_a_large_upload_is_received_despite_the_reset() {
+    let Some(program) = program() else { return };
+    let kubo = Kubo::start(program, &Value::Null).await;
+
+    let query = "raw-leaves=true&preserve-mtime=true";
+    let response = kubo.post(query, &vec![0; 32 << 20]).await;
+    assert!(response.contains("raw-leaves can't be used"), "{response}");
 }
 
 /// Compares random uploads with a Kubo whose `Import` section is `import`.
