@@ -210,6 +210,8 @@ impl Monitor {
     /// Stores a synthetic ping metric for a newly met peer, so that it counts as a member until its
     /// first real ping arrives or `lifetime` ends. If the peer never sends a real ping, the expiry
     /// raises no alert.
+    ///
+    /// A valid real ping is kept, because it says more, for example that the cluster is private.
     pub fn assume_alive(&self, peer: PeerId, lifetime: std::time::Duration) {
         let lifetime = i64::try_from(lifetime.as_nanos()).unwrap_or(i64::MAX);
         let metric = Metric {
@@ -267,6 +269,9 @@ impl Shared {
         };
 
         let mut state = self.lock();
+        if !is_received && state.peers.has_valid_value(&name, &peer, now.unix_nanos()) {
+            return;
+        }
         if let Err(refusal) = add(&mut state.peers, metric, is_received) {
             drop(state);
             if self.should_warn(&peer) {

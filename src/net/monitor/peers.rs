@@ -92,6 +92,12 @@ impl Peers {
         Ok(())
     }
 
+    /// Returns whether a peer's latest sample is valid at `now`, and is not an empty placeholder.
+    pub(super) fn has_valid_value(&self, name: &str, peer: &PeerId, now: i64) -> bool {
+        let latest = self.latest_of(name, peer).map(Window::latest);
+        latest.is_some_and(|metric| !metric.value.is_empty() && !is_discarded(metric, now))
+    }
+
     /// Stores a sample of an untrusted peer if it fits into the quotas.
     pub(super) fn add_untrusted(
         &mut self,

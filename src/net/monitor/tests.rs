@@ -213,6 +213,20 @@ async fn publish_stores_only_valid_metrics() {
 }
 
 #[tokio::test]
+async fn synthetic_ping_replaces_only_an_expired_one() {
+    let (monitor, _alerted, tasks) = monitor();
+    for (seconds_left, expected) in [(600, "1"), (-1, "")] {
+        let now = Time::now();
+        let real = metric(PING, 2, now.add(Duration::from_secs(seconds_left)));
+        monitor.shared.store(real, true, now);
+
+        monitor.assume_alive(peer(2), Span::from_secs(600));
+        assert_eq!(monitor.latest_valid(PING)[0].value, expected);
+    }
+    tasks.stop();
+}
+
+#[tokio::test]
 async fn synthetic_ping_is_valid_but_never_alerts() {
     let (monitor, mut alerted, tasks) = monitor();
     monitor.assume_alive(peer(2), Span::from_secs(30));

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use base::task::Tasks;
 use cluster_api::Result;
 use cluster_config as config;
-use cluster_types::go::time::Time;
 use cluster_types::{Multiaddr, PeerId, multiaddr_peer};
 use net::SharedNetwork;
 use net::monitor::{Monitor, PING};
@@ -184,12 +183,7 @@ impl Joiner {
             .request(peer, Call::PeerAdd, &own, Some(JOIN_TIMEOUT))
             .await
             .map_err(internal_error)?;
-
-        // A real ping says more than the placeholder, for example that the cluster is private.
-        let ping = self.monitor.latest_of(PING, &peer);
-        if ping.is_none_or(|ping| ping.is_discarded_at(Time::now())) {
-            self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);
-        }
+        self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);
 
         if self.consensus.can_remove() {
             // A member that joined just before this peer may be needed for the quorum at any
