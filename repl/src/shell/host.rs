@@ -70,15 +70,23 @@ impl Host {
 
     /// Fails if the peer has not asked every member.
     pub(crate) fn require_all_members(&self) -> CommandResult {
+        match self.describe_offline_members() {
+            Some(omission) => Err(CommandError::Message(omission)),
+            None => Ok(()),
+        }
+    }
+
+    /// Names the members that the peer has not asked, if there are any.
+    pub(crate) fn describe_offline_members(&self) -> Option<String> {
         let omitted = self.client.omissions();
         if omitted.n_offline == 0 {
-            return Ok(());
+            return None;
         }
 
-        Err(CommandError::Message(format!(
+        Some(format!(
             "the result leaves out the members that are offline or not connected yet: {}",
             cluster_types::text::one_line(&omitted.offline_names())
-        )))
+        ))
     }
 
     /// Updates whether the peer is reachable, based on a request's result. Converts an API error to

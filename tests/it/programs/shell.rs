@@ -142,6 +142,16 @@ async fn silent_peers_neither_agree_nor_are_free_of_errors() {
     eventually("the peers count as offline", is_incomplete)
         .await
         .unwrap();
+
+    let output = run(
+        repl,
+        &["--host", &host, "-c", "pins where status=error"],
+        "",
+    );
+    assert!(
+        text(&output).contains("leaves out the members"),
+        "{output:?}"
+    );
 }
 
 /// Checks every non-interactive way to run the shell, and its exit codes.

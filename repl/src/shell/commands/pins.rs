@@ -156,7 +156,13 @@ async fn print_filtered(
 ) -> CommandResult {
     let client = host.client.clone();
     if filter.needs_status() {
-        return print_by_status(host, &client, filter, names, now, pipe).await;
+        print_by_status(host, &client, filter, names, now, pipe).await?;
+
+        // An error would stop the pipelines that repair the pins of an offline member.
+        if let Some(omission) = host.describe_offline_members() {
+            pipe.warn(&omission);
+        }
+        return Ok(());
     }
 
     let matches = |FilePin { pin, file }: &FilePin| {
