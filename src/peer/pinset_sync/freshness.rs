@@ -198,6 +198,19 @@ impl PinsetSync {
         )))
     }
 
+    /// Returns the trusted peers that a CRDT peer was told of at its start, unless they have been
+    /// removed. A database that is new or comes from a Go peer has no record of them.
+    pub(crate) fn expected_members(&self) -> Vec<PeerId> {
+        if self.consensus.dag_heads().is_none() {
+            return Vec::new();
+        }
+
+        let told_of = self.told_of.iter().copied();
+        told_of
+            .filter(|peer| self.consensus.is_trusted(peer) && !self.is_retired(peer))
+            .collect()
+    }
+
     /// Returns whether the operator has removed a peer, whose address may still be configured.
     fn is_retired(&self, peer: &PeerId) -> bool {
         kv::read(&*self.db, |view| members::is_retired(view, peer)).unwrap_or(false)

@@ -135,7 +135,7 @@ impl Membership {
     }
 
     /// Returns whether the operator has removed a peer.
-    pub(super) fn is_removed(&self, peer: &PeerId) -> bool {
+    pub(crate) fn is_removed(&self, peer: &PeerId) -> bool {
         self.registry.is_removed(peer)
     }
 

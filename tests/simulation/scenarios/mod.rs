@@ -6,6 +6,7 @@ mod custody;
 mod daemon_links;
 mod drains;
 mod evidence;
+mod expiry;
 mod file_info;
 mod first_sync;
 mod go_peers;

@@ -17,6 +17,7 @@ use cluster_types::{
 use futures::{StreamExt as _, TryStreamExt as _};
 use net::monitor::Monitor;
 use state::consensus::Consensus;
+use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use crate::cluster::handles::Handles;
@@ -24,6 +25,7 @@ use crate::cluster::membership::PING;
 use crate::cluster::membership::members::REQUEST_TIMEOUT;
 use crate::cluster::pins::reader::PinReader;
 use crate::cluster::writes::{Change, PinWriter, Request};
+use crate::pinset_sync::PinsetSync;
 use crate::placement::{Placement, n_closer};
 
 /// A member that has been offline for this long is left out when computing the majority that is
@@ -47,6 +49,8 @@ pub(crate) struct Expiry {
     placement: Placement,
     reader: Arc<PinReader>,
     writer: Arc<PinWriter>,
+    sync: Arc<PinsetSync>,
+    started_at: Instant,
 }
 
 impl Expiry {
@@ -63,6 +67,8 @@ impl Expiry {
             placement: handles.placement.clone(),
             reader: Arc::clone(reader),
             writer: Arc::clone(writer),
+            sync: Arc::clone(&handles.sync),
+            started_at: Instant::now(),
         })
     }
 
@@ -119,6 +125,34 @@ impl Expiry {
         Ok(())
     }
 
+    /// Counts the expected peers that are not among the `members`. They count as offline since this
+    /// peer's start.
+    fn n_unmet(&self, members: &[PeerId]) -> usize {
+        if self.started_at.elapsed() >= COUNTED_WHILE_OFFLINE {
+            return 0;
+        }
+
+        let mut unmet = self.sync.expected_members();
+        unmet.retain(|peer| {
+            !members.contains(peer)
+                && !self.placement.membership().is_removed(peer)
+                && !self.placement.peers().is_drained(peer)
+        });
+        unmet.len()
+    }
+
+    /// Fails if the pinset may lack a change of an expiry that the quorum knows or has lost.
+    async fn require_pinset(&self, others: &[PeerId]) -> cluster_api::Result<()> {
+        // The members that no longer count must not delay the last one forever.
+        if others.is_empty() {
+            self.sync.require()?;
+            return self.sync.require_no_loss();
+        }
+
+        Box::pin(self.sync.compare_now()).await;
+        Box::pin(self.sync.require_current(others)).await
+    }
+
     /// Returns whether a member is online, or has neither been offline for long nor been drained.
     fn counts_for_quorum(&self, peer: &PeerId) -> bool {
         let membership = self.placement.membership();
@@ -145,18 +179,22 @@ impl Quorum {
         membership.refresh().await;
 
         let mut others = membership.members();
+        let n_unmet = expiry.n_unmet(&others);
         others.retain(|peer| *peer != expiry.peer && expiry.counts_for_quorum(peer));
-        let n_members = others.len() + 1;
+        let n_members = others.len() + n_unmet + 1;
         others.retain(|peer| expiry.has_agreeing_clock(peer, now));
         let n_agreeing = others.len() + 1;
         if n_agreeing * 2 <= n_members {
             return Err(format!(
                 "only {n_agreeing} of {n_members} members are online with a clock that agrees with \
                  this one; check the clocks, and remove members that are gone for good with \
-                 `ipfs-cluster-ctl peers rm <peer>`"
+                 `ipfs-cluster-ctl peers rm <peer>`, and from `peer_addresses` and the peerstore \
+                 file"
             ));
         }
 
+        let required = expiry.require_pinset(&others).await;
+        required.map_err(|cause| cause.message)?;
         if !expiry.consensus.is_caught_up().await {
             return Err("this peer has not caught up with the pinset".into());
         }

@@ -1,0 +1,81 @@
+//! A peer that has missed the lifting of an expiry must not act on it, whatever it remembers.
+
+use cluster_compat::api::ClusterApi as _;
+use cluster_compat::go::time::{Duration, Time};
+use cluster_compat::types::PinOptions;
+use store::{kv, members, sync_state};
+use tokio::time::sleep;
+
+use crate::harness::{Content, Sim, mins, on, secs, simulate};
+
+const ALL: [usize; 5] = [0, 1, 2, 3, 4];
+
+async fn store_expiring(sim: &Sim) -> Vec<Content> {
+    let options = PinOptions {
+        expire_at: Time::now().add(Duration::from_mins(2)),
+        ..on(&[0])
+    };
+    sim.store(0, 0..2, options).await
+}
+
+fn is_held(sim: &Sim, content: &Content) -> bool {
+    !sim.ipfs.holders(content).is_empty()
+}
+
+/// Restarts a minority that has missed an edit. Like a migrated peer, it has no record of members.
+async fn restart_minority(n_outdated: usize) {
+    let mut sim = Sim::new(ALL.len());
+    for at in ALL {
+        sim.tell(at, &ALL);
+    }
+    sim.start_all(&ALL).await;
+    let contents = store_expiring(&sim).await;
+    sleep(secs(5)).await;
+
+    let (minority, majority) = ALL.split_at(n_outdated);
+    for at in minority {
+        sim.kill_peer(*at).await;
+        kv::write(sim.disk(*at), members::clean).unwrap();
+    }
+
+    let mut lifted = sim.disk(4).pinset().get(&contents[0].cid).unwrap().unwrap();
+    lifted.options.expire_at = PinOptions::default().expire_at;
+    sim.write_to_pinset(4, lifted).await;
+    sleep(secs(5)).await;
+    for at in majority {
+        sim.kill_peer(*at).await;
+    }
+
+    sim.start_all(minority).await;
+    sleep(mins(12)).await;
+    assert!(contents.iter().all(|content| is_held(&sim, content)));
+
+    sim.start_all(majority).await;
+    let has_expired = async || !is_held(&sim, &contents[1]);
+    sim.until("the other pin expires", mins(20), has_expired)
+        .await;
+    assert!(is_held(&sim, &contents[0]));
+}
+
+#[test]
+fn minority_expires_nothing_even_without_a_record_of_the_members() {
+    for n_outdated in [1, 2] {
+        simulate(0, restart_minority(n_outdated));
+    }
+}
+
+#[test]
+fn pins_expire_only_after_a_lost_database_is_settled() {
+    simulate(0, async {
+        let sim = Sim::started(1).await;
+        let contents = store_expiring(&sim).await;
+        kv::write(sim.disk(0), sync_state::record_loss).unwrap();
+
+        sleep(mins(12)).await;
+        assert!(is_held(&sim, &contents[0]));
+
+        sim.peer(0).assume_synced().await.unwrap();
+        let has_expired = async || !is_held(&sim, &contents[0]);
+        sim.until("the pin expires", mins(20), has_expired).await;
+    });
+}
