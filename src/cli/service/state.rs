@@ -34,6 +34,8 @@ const DAMAGED: &str = "the database has damaged pins";
 
 const LOST: &str = "a database was missing or incomplete at a start";
 
+const STALE: &str = "the database is missing, and the files of the Go peer are older";
+
 const NEVER_SYNCED: &str =
     "this peer has not received the pinset since its state was created or cleaned";
 
@@ -124,6 +126,8 @@ fn protect_earlier_export(
             && peer.has_loss().map_err(failed(EXPORTING))?
         {
             tracing::warn!(target: "service", "{LOST}, so the empty export may be incomplete");
+        } else if let Exported::StaleGo(_) = source {
+            tracing::warn!(target: "service", "{STALE}, so the empty export may be incomplete");
         }
         return Ok(());
     }
@@ -132,6 +136,7 @@ fn protect_earlier_export(
         Exported::Own(peer, _) if !peer.is_synced().map_err(failed(EXPORTING))? => NEVER_SYNCED,
         Exported::Own(peer, _) if peer.has_loss().map_err(failed(EXPORTING))? => LOST,
         Exported::Damaged(..) => DAMAGED,
+        Exported::StaleGo(_) => STALE,
         Exported::Own(..) | Exported::Go(_) => return Ok(()),
     };
 
@@ -149,12 +154,18 @@ enum Exported {
     Damaged(DamagedPinset, UnappliedPins),
     /// The files of a Go peer that have not been taken over.
     Go(Box<Peekable<GoPins>>),
+    /// The files of a Go peer that a database had replaced, before that was lost.
+    StaleGo(Box<Peekable<GoPins>>),
 }
 
 impl Exported {
     fn open(config: &Config) -> Result<Self, Failure> {
         if let Some(pins) = takeover::pending_pins(config).map_err(failed("opening datastore"))? {
-            return Ok(Self::Go(Box::new(pins.peekable())));
+            let pins = Box::new(pins.peekable());
+            if takeover::are_pending_pins_stale(config).map_err(failed("opening datastore"))? {
+                return Ok(Self::StaleGo(pins));
+            }
+            return Ok(Self::Go(pins));
         }
 
         database_marker::require_database(config).map_err(failed("opening datastore"))?;
@@ -171,7 +182,7 @@ impl Exported {
         match self {
             Self::Own(peer, unapplied) => Ok(peer.is_empty()? && unapplied.is_empty()),
             Self::Damaged(..) => Ok(false),
-            Self::Go(pins) => Ok(pins.peek().is_none()),
+            Self::Go(pins) | Self::StaleGo(pins) => Ok(pins.peek().is_none()),
         }
     }
 
@@ -179,7 +190,7 @@ impl Exported {
         match self {
             Self::Own(peer, unapplied) => peer.export_with(&unapplied, out),
             Self::Damaged(pins, unapplied) => pins.export(&unapplied, out),
-            Self::Go(pins) => state::export_pins(
+            Self::Go(pins) | Self::StaleGo(pins) => state::export_pins(
                 pins.map(|pin| pin.map_err(|e| state::Error::Export(e.to_string()))),
                 out,
             ),

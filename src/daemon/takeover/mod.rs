@@ -170,19 +170,22 @@ impl<'a> GoDatastore<'a> {
         }
     }
 
-    fn create_database(&self, knows_peers: bool, progress: &dyn Fn(f64)) -> Result<(), Error> {
-        let mut was_taken_over = self.recorded_outcome();
-        // A Go peer that has run without a new write changes the files, but not the heads.
-        if was_taken_over.is_none()
-            && let Some(record) = &self.record
-            && record.has_heads(&self.heads(progress)?) == Some(true)
-        {
-            was_taken_over = Some(record.is_taken_over);
-        }
+    /// If the history has not changed since it was recorded, returns whether it was taken over.
+    fn earlier_outcome(&self, progress: &dyn Fn(f64)) -> Result<Option<bool>, Error> {
+        let Some(record) = &self.record else {
+            return Ok(None);
+        };
 
+        // A Go peer that has run without a new write changes the files, but not the heads.
+        let is_unchanged = record.has_fingerprint(&self.fingerprint)
+            || record.has_heads(&self.heads(progress)?) == Some(true);
+        Ok(is_unchanged.then_some(record.is_taken_over))
+    }
+
+    fn create_database(&self, knows_peers: bool, progress: &dyn Fn(f64)) -> Result<(), Error> {
         let path = self.path();
         let database = data::path(self.config);
-        match was_taken_over {
+        match self.earlier_outcome(progress)? {
             Some(false) if knows_peers => Ok(()),
             Some(false) => Err(Error::Other(format!(
                 "{} has no database, and the pins of the Go peer in {path} were replaced earlier \
@@ -305,12 +308,12 @@ impl<'a> GoDatastore<'a> {
         )
     }
 
-    /// Builds a new database from the datastore, and installs it atomically. A stale datastore does
-    /// not make the peer synchronised.
+    /// Builds a new database from the datastore, and installs it atomically. If it replaces a lost
+    /// one, it records that loss, because the datastore lacks all later changes.
     fn replace_database(
         &self,
         knows_peers: bool,
-        is_stale: bool,
+        replaces_lost: bool,
         progress: &dyn Fn(f64),
     ) -> Result<(), Error> {
         let path = self.path();
@@ -326,11 +329,14 @@ impl<'a> GoDatastore<'a> {
                 if is_stale {
                     store::kv::write(db, |t| sync_state::set(t, false))?;
                 }
+                if replaces_lost {
+                    store::kv::write(db, sync_state::record_loss)?;
+                }
                 Ok::<_, Error>((heads, db.len(Table::Values)?))
             })
         };
 
-        let (heads, n_pins) = match build(takeover::copy, is_stale) {
+        let (heads, n_pins) = match build(takeover::copy, replaces_lost) {
             Err(Error::Compacted) => {
                 let problem = format!(
                     "{path} has a history that ipfs-cluster-rs has compacted, so only a Rust \
@@ -389,6 +395,14 @@ pub(crate) fn pending_pins(config: &Config) -> Result<Option<GoPins>, Error> {
     match GoDatastore::find(config)? {
         Some(found) if !offline::has_database(config) => Ok(Some(Box::new(found.pins()?))),
         _ => Ok(None),
+    }
+}
+
+/// Returns whether the [`pending_pins`] are older than a database that this peer once had.
+pub(crate) fn are_pending_pins_stale(config: &Config) -> Result<bool, Error> {
+    match GoDatastore::find(config)? {
+        Some(found) => Ok(found.earlier_outcome(&drop)?.is_some()),
+        None => Ok(false),
     }
 }
 

@@ -129,6 +129,29 @@ async fn second_swap_merges_what_the_go_peer_did_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn go_directory_does_not_hide_a_lost_database() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let (mut peer, pins) = unpack(&daemon, "1.1.6-leveldb-stopped");
+    peer.start().await;
+    change(&peer, "POST", &cid(7777).to_string()).await;
+    assert!(peer.stop().await.success());
+
+    let file = peer.path("export.json");
+    let export = ["state", "export", "-f", file.to_str().unwrap()];
+    stdout(&peer, &export);
+    std::fs::remove_dir_all(peer.path("lmdb")).unwrap();
+    assert!(!peer.service(&export).status.success());
+    let kept = parse(&std::fs::read_to_string(&file).unwrap());
+    assert_eq!(kept.len(), pins.len() + 1);
+
+    peer.start().await;
+    assert_eq!(peer.pins().await, pins);
+    let summary = peer.rest("GET", "/health/summary").await.documents();
+    let summary = summary[0].to_string();
+    assert!(summary.contains("a database was missing"), "{summary}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn stale_go_directory_brings_no_pins_back() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let (mut peer, _) = unpack(&daemon, "1.1.6-leveldb-stopped");
