@@ -167,7 +167,7 @@ fn check_free(target: &Path, may_replace: bool) -> Result<(), Failure> {
     match fs::symlink_metadata(target) {
         Ok(existing) if existing.is_dir() || !may_replace => {
             let cause = format!(
-                "{} exists; give another target, or replace a file with --force",
+                "{} exists; give another target, or use --force if both are files",
                 target.display()
             );
             Err(Failure::new(ERROR_CONTEXT, cause))

@@ -77,7 +77,10 @@ same command again to resume it.
                 "the target, in place of the second argument",
                 "",
             ),
-            Flag::bool("force", "replace an existing file, but never a directory"),
+            Flag::bool(
+                "force",
+                "let a file replace an existing file; does not apply to directories",
+            ),
         ],
     )
 }

@@ -53,7 +53,11 @@ pub(crate) fn flags() -> Vec<Flag> {
             "sort by cid, name, created or expires; a leading - reverses the order",
             "",
         ),
-        Flag::int("limit", "maximum number of pins to show", 0),
+        Flag::int(
+            "limit",
+            "maximum number of pins to show, from 1 to 10000; omit it to show all",
+            0,
+        ),
         Flag::string(
             "cursor",
             "show the next page; a list with --limit prints the value",
