@@ -46,11 +46,11 @@ pub mod adder {
 }
 
 pub mod allocator {
-    pub use ::peer::allocator::{AllocateArgs, Error, allocate, candidates};
+    pub use ::placement::allocator::{AllocateArgs, Error, allocate, candidates};
 }
 
 pub mod cluster {
-    pub use ::peer::cluster::{Cluster, ClusterArgs, DaemonSeen, End, Stage, VERSION};
+    pub use ::peer::{Cluster, ClusterArgs, DaemonSeen, End, Stage, VERSION};
 }
 
 pub mod consensus {

@@ -80,11 +80,7 @@ pub(super) fn store_report(status: StoreStatus) -> StoreReport {
 }
 
 /// Makes the health summary show the parts of the denylists that are not in force.
-pub(super) fn report_denylists(
-    config: &Config,
-    cluster: &peer::cluster::Cluster,
-    node: Option<&Node>,
-) {
+pub(super) fn report_denylists(config: &Config, cluster: &peer::Cluster, node: Option<&Node>) {
     const IGNORED: &str = "ipfs_connector.network.denylists has no effect, because only the \
         embedded IPFS node applies it; give the lists to the IPFS daemon, and remove the key";
 
@@ -120,7 +116,7 @@ fn warn_of_other_daemons(config: &Config) {
 }
 
 /// Returns the embedded node's view of the pinset and the members.
-pub(super) fn cluster_view(cluster: &peer::cluster::Cluster) -> node::ClusterView {
+pub(super) fn cluster_view(cluster: &peer::Cluster) -> node::ClusterView {
     let daemons = cluster.daemons_by_member();
     let member = |(peer, daemon, is_trusted)| node::Member::new(peer, daemon, is_trusted);
     node::ClusterView::new(cluster.peer(), cluster.pin_lookup(), move || {

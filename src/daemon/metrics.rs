@@ -15,7 +15,7 @@ use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use net::{Network, rpc};
 use node::{ConnectivityMonitor, ConnectivityStatus, DhtState, StoreMonitor, StoreStatus};
-use peer::cluster::{Cluster, VERSION};
+use peer::{Cluster, VERSION};
 use state::consensus::Consensus;
 use store::{Db, Table};
 use tokio_util::sync::CancellationToken;

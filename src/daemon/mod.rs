@@ -47,7 +47,7 @@ use cluster_compat::api::ClusterApi;
 use cluster_compat::config::{Config, Identity};
 use cluster_compat::types::Multiaddr;
 use node::{Node, NodeArgs, NodeOptions};
-use peer::cluster::End;
+use peer::End;
 use tracing::error;
 
 pub(crate) use self::data::path as database_path;

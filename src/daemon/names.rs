@@ -4,7 +4,7 @@ use cluster_compat::config::Config;
 use cluster_compat::types::Cid;
 use futures::future::BoxFuture;
 use node::{CurrentVersions, Node};
-use peer::cluster::{Cluster, PublishedNames};
+use peer::{Cluster, PublishedNames};
 use tracing::{info, warn};
 
 struct Versions(PublishedNames);

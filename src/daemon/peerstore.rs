@@ -8,7 +8,7 @@ use base::task::Tasks;
 use cluster_compat::config::{Consensus, peerstore};
 use net::Network;
 use parking_lot::Mutex;
-use peer::cluster::Cluster;
+use peer::Cluster;
 use tracing::error;
 
 use super::RunArgs;

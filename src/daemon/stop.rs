@@ -1,7 +1,7 @@
 //! The shutdown sequence of a peer.
 
 use base::task::GRACE;
-use peer::cluster::End;
+use peer::End;
 use tracing::{error, info, warn};
 
 use super::build::RunningPeer;

@@ -1,15 +1,528 @@
-//! The cluster peer, which implements `ClusterApi` on top of a consensus, a pin tracker and the
-//! network.
+//! The cluster peer: a facade over the components that serve requests and run background jobs.
 //!
-//! This crate uses the consensus only through the `Consensus` trait, and the IPFS daemon only
-//! through Kubo's RPC API. The header of [`cluster`] lists the components of a peer.
-//! `docs/design/placement.md` describes the design of [`placement`].
+//! [`Cluster`] implements `ClusterApi` for the HTTP APIs and the other clients in this process. It
+//! stores no pins itself: the consensus owns the pinset, the tracker owns the pin operations, and
+//! the monitor owns the metrics. This crate uses the consensus only through the `Consensus` trait,
+//! and the IPFS daemon only through Kubo's RPC API. The crates [`members`] and [`placement`] know
+//! who is a member, and which members hold a pin.
+//!
+//! `wiring.rs` builds the components in dependency order. Each holds only the handles that it
+//! needs, and none refers back to [`Cluster`].
+//!
+//! | Module | Subject |
+//! | --- | --- |
+//! | `api`, `rpc_handler` | The entrances: requests of clients, and calls of other peers. |
+//! | `own` | The view of a token with the scope `own`: only its own claims. |
+//! | `writes` | The one path by which a request changes a pin. |
+//! | `pins` | Reading and allocating pins; shards, replica counts and backups. |
+//! | `jobs` | Pinset events, conflicts, expiry, shard upkeep, successors and undo. |
+//! | `names` | Published names: their versions, switches and rollbacks. |
+//! | `files` | The sizes, kinds and file names of pins. |
+//! | `archive` | The record of archive runs, and the settings that an archive cannot restore. |
+//! | `uploads` | Importing content, and sending its blocks to the daemons. |
+//! | `ipfs` | The members' daemons: queries, connections, repositories, orphans, GC locks, temporary pins and MFS. |
+//! | `membership` | Joining, removing and calling members; pings, metrics and alerts. |
+//! | `reports`, `health` | Statuses, audits, diagnostics and the health summary. |
+//! | `transfers` | The limits on the streams to other peers that clients keep open. |
+//! | [`tokens`] | Scoped tokens, and their exchange between the members. |
+//! | [`informer`], [`memory`] | The metrics that this peer publishes, and its memory budget. |
+//! | `feed` | The event log. |
+//! | `lifecycle`, `readiness` | Startup, self-initiated shutdown and the readiness probe. |
+//! | `wiring`, `handles` | Building the components, and the settings and handles that they share. |
+//!
+//! The main request paths are:
+//!
+//! ```text
+//!   pin    ─► PinWriter ─► PinAllocator ─► Consensus::log_pin ─► PinsetEvent ─► EventDispatcher ─► Tracker
+//!   status ─► StatusQueries ─► Tracker (this peer) and MemberClient (other members) ─► merge
+//!   add    ─► Uploads ─► adder::import ─► BlockSender ─► IPFS daemon and other peers, then PinWriter
+//! ```
+//!
+//! Invariants:
+//! - No blocking lock is held across an await. The asynchronous lock of a CID is held for a whole
+//!   write.
+//! - A slow, offline or malicious member affects only its own row of a response. The data collected
+//!   from other members is bounded, and a response does not wait for a member whose pings have
+//!   stopped.
+//! - Error messages that a client can see match those of the Go implementation.
 
-pub mod allocator;
-pub mod cluster;
+mod api;
+mod archive;
+mod feed;
+mod files;
+mod handles;
+mod health;
 pub mod informer;
+mod ipfs;
+mod jobs;
+mod lifecycle;
+mod membership;
 pub mod memory;
-pub mod pinset_sync;
-pub mod placement;
+mod names;
+mod own;
+mod pins;
+mod readiness;
+mod reports;
+mod rpc_handler;
+mod storage_probe;
 pub mod tokens;
-pub mod trust;
+mod transfers;
+mod uploads;
+mod wiring;
+mod writes;
+
+use std::sync::Arc;
+
+use base::task::Tasks;
+use cluster_api::{Error, Items};
+use cluster_config as config;
+use cluster_http::admission::Admission;
+use cluster_types::{Alert, Cid, Multiaddr, Party, PeerId, Pin, Privacy, Token};
+use members::{Contacts, TrustMonitor};
+use net::monitor::Monitor;
+use net::rpc::RpcStream;
+use net::{Network, SharedNetwork, rpc};
+use parking_lot::Mutex;
+use state::consensus::{Consensus, PinsetEvent};
+use store::{Db, Storage};
+use tokio::sync::mpsc;
+use tracker::Tracker;
+
+pub use self::names::PublishedNames;
+use self::wiring::Components;
+use crate::informer::Informer;
+use crate::memory::Memory;
+use crate::tokens::Tokens;
+
+/// The version reported by `/version`, `id` and the `Server` header. Clients and other peers
+/// compare it with their own.
+pub const VERSION: &str = "1.1.6";
+
+/// The error that a follower returns for every write. Go: `cluster.go`.
+const FOLLOWER: &str =
+    "this peer is configured to be in follower mode. Write operations are disabled";
+
+/// Memory reserved for one streamed list response, regardless of its length.
+const LIST_BYTES: u64 = 8 << 20;
+
+/// The memory for list responses if no `memory_limit` is set.
+const DEFAULT_LIST_MEMORY_BYTES: u64 = 64 * LIST_BYTES;
+
+/// The reason why a peer shuts itself down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum End {
+    /// The peer did not join its cluster in time.
+    NotReady,
+    /// The peer was removed from the cluster.
+    Removed,
+}
+
+/// The startup stage of a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// The peer is waiting for its consensus to become ready.
+    Joining,
+    /// The peer is waiting for its IPFS daemon.
+    Daemon,
+    /// The peer has started and runs its periodic jobs.
+    Ready,
+}
+
+/// The arguments of a peer with any kind of database and network, whose RPC streams have the type
+/// `S`.
+pub type PeerArgs<S> = ClusterArgs<Arc<dyn Storage>, SharedNetwork, S>;
+
+/// The configuration and dependencies of a peer.
+pub struct ClusterArgs<D = Db, N = Network, S = net::Stream> {
+    /// The `cluster` section of the configuration.
+    pub config: config::Cluster,
+    /// Names of the metrics used for allocation, from `allocator.balanced.allocate_by`.
+    pub allocate_by: Vec<String>,
+    /// Delay after startup before the IPFS daemon is connected to the members' daemons. Zero
+    /// disables this.
+    pub connect_swarms_delay: std::time::Duration,
+    /// The peer's database, which stores the known members and the event log.
+    pub db: D,
+    /// The consensus that replicates the pinset.
+    pub consensus: Arc<dyn Consensus>,
+    /// Changes of the pinset, in the order they were applied.
+    pub events: mpsc::Receiver<PinsetEvent>,
+    /// The libp2p network that connects the cluster peers.
+    pub network: N,
+    /// The client of this peer's IPFS daemon.
+    pub ipfs: kubo::Client,
+    /// The tracker that applies the pinset to this peer's IPFS daemon.
+    pub tracker: Tracker,
+    /// The monitor that holds the metrics of all peers.
+    pub monitor: Monitor,
+    /// The monitor's alerts about expired metrics.
+    pub alerts: mpsc::Receiver<Alert>,
+    /// The sources of the metrics that this peer publishes.
+    pub informers: Vec<Informer>,
+    /// The last known identity of the IPFS daemon, which is refreshed whenever this peer sends a
+    /// ping.
+    pub daemon_seen: DaemonSeen,
+    /// The memory budget for uploads and list responses.
+    pub memory: Memory,
+    /// Incoming RPC streams from other peers.
+    pub calls: mpsc::Receiver<(PeerId, S)>,
+    /// RPC methods that no other peer may call, even a trusted one, in addition to the methods that
+    /// are never served.
+    pub closed: &'static [rpc::Call],
+    /// The task group in which the peer's background tasks run.
+    pub tasks: Tasks,
+}
+
+/// The last known identity of this peer's IPFS daemon. It is shared with the tracker, which
+/// includes it in pin statuses.
+#[derive(Clone, Default)]
+pub struct DaemonSeen {
+    /// The daemon's id and addresses. The ping job writes them, and the lock is held only to copy
+    /// them.
+    seen: Arc<Mutex<(Option<PeerId>, Vec<Multiaddr>)>>,
+    privacy: Privacy,
+}
+
+impl DaemonSeen {
+    /// Creates the record of a daemon whose privacy is known from the configuration.
+    pub fn with_privacy(privacy: Privacy) -> Self {
+        Self {
+            privacy,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the daemon's id and announced addresses. Both are empty until the daemon has
+    /// responded once.
+    pub fn get(&self) -> (Option<PeerId>, Vec<Multiaddr>) {
+        self.seen.lock().clone()
+    }
+
+    fn set(&self, id: PeerId, addresses: Vec<Multiaddr>) {
+        *self.seen.lock() = (Some(id), addresses);
+    }
+}
+
+/// A handle to a running peer. Clones refer to the same peer.
+#[derive(Clone)]
+pub struct Cluster {
+    inner: Arc<Components>,
+    /// The scoped token on whose behalf this handle makes requests, if any.
+    caller: Option<Arc<Token>>,
+    /// The party whose claims these requests change.
+    party: Party,
+    /// The names that the caller's token is limited to publishing.
+    publishable: Vec<String>,
+    /// Whether the caller's token has the scope `own`.
+    is_own_only: bool,
+}
+
+impl Cluster {
+    /// Starts a peer. It serves calls immediately and becomes ready in the background.
+    pub fn start(args: ClusterArgs) -> Self {
+        let args = PeerArgs {
+            db: Arc::new(args.db),
+            network: Arc::new(args.network),
+            config: args.config,
+            allocate_by: args.allocate_by,
+            connect_swarms_delay: args.connect_swarms_delay,
+            consensus: args.consensus,
+            events: args.events,
+            ipfs: args.ipfs,
+            tracker: args.tracker,
+            monitor: args.monitor,
+            alerts: args.alerts,
+            informers: args.informers,
+            daemon_seen: args.daemon_seen,
+            memory: args.memory,
+            calls: args.calls,
+            closed: args.closed,
+            tasks: args.tasks,
+        };
+        Self::start_with(args, Contacts::default(), config::Undo::default())
+    }
+
+    /// Like [`Cluster::start`], with any kind of database and network.
+    pub fn start_with<S: Into<Box<dyn RpcStream>> + Send + 'static>(
+        args: PeerArgs<S>,
+        contacts: Contacts,
+        undo: config::Undo,
+    ) -> Self {
+        Self {
+            inner: Arc::new(Components::start(args, contacts, undo)),
+            caller: None,
+            party: Party::users(),
+            publishable: Vec::new(),
+            is_own_only: false,
+        }
+    }
+
+    /// Joins a cluster through each of the addresses in turn, in the background. Failures are
+    /// logged. They are retried only while this peer is not a member of any cluster.
+    pub fn join_in_background(&self, addrs: Vec<Multiaddr>) {
+        self.inner.joiner.join_in_background(addrs);
+    }
+
+    /// Ends all event streams, so that the HTTP servers do not wait for them during shutdown.
+    pub fn end_feeds(&self) {
+        self.inner.feed.close();
+    }
+
+    /// Waits until the peer is ready. This never resolves if the IPFS daemon never responds.
+    pub async fn ready(&self) {
+        let mut stage = self.inner.lifecycle.stage();
+        // The wait cannot fail, because `self` keeps the sender alive.
+        let _ = stage.wait_for(|stage| *stage == Stage::Ready).await;
+    }
+
+    /// Whether the peer has become ready.
+    pub fn is_ready(&self) -> bool {
+        self.stage() == Stage::Ready
+    }
+
+    /// Returns the peer's startup stage.
+    pub fn stage(&self) -> Stage {
+        *self.inner.lifecycle.stage().borrow()
+    }
+
+    /// Waits until the peer must shut itself down, and returns the reason.
+    pub async fn ended(&self) -> End {
+        let mut end = self.inner.lifecycle.end();
+        // The wait cannot fail, because `self` keeps the sender alive.
+        let ended = end.wait_for(Option::is_some).await;
+        ended.ok().and_then(|end| *end).unwrap_or(End::Removed)
+    }
+
+    /// Returns the reason why the peer must shut itself down, if there is one.
+    pub fn end(&self) -> Option<End> {
+        *self.inner.lifecycle.end().borrow()
+    }
+
+    /// Sets the source of the warning that this peer is untrusted. Only the first call has an effect.
+    pub fn set_trust_monitor(&self, monitor: Arc<TrustMonitor>) {
+        let _ = self.inner.trust.set(monitor);
+    }
+
+    /// Sets the admission control of the HTTP APIs. Only the first call has an effect.
+    pub fn set_admission(&self, admission: Admission) {
+        let _ = self.inner.admission.set(Arc::new(admission));
+    }
+
+    /// Gives the REST API the stored blocks and the denylists of the embedded IPFS node. Only the
+    /// first call has an effect.
+    pub fn set_embedded_content(
+        &self,
+        blocks: Box<dyn ipld::read::BlockSource>,
+        denylist: Option<ipld::read::NewFilter>,
+    ) {
+        self.inner.content.set_embedded_node(blocks, denylist);
+    }
+
+    /// Has the embedded node serve the reads that the proxy would pass to another member, so that
+    /// its denylists apply. Returns the supplier of the members' blocks for those reads, which does
+    /// not keep the peer alive. Only the first call has an effect.
+    pub fn relay_reads_through(&self, node: kubo::Client) -> ipld::read::NewBlockSource {
+        self.inner.content.relay_through(node)
+    }
+
+    /// Fails if a drain or a maintenance of `peer` would have no effect, because nobody trusts this
+    /// peer. The members still believe what it says about itself.
+    async fn refuse_ignored_directive(&self, peer: &str) -> cluster_api::Result<()> {
+        let own = self.inner.peer;
+        let membership = self.inner.placement.membership();
+        if !cluster_api::ClusterApi::is_untrusted(self)
+            || membership.member_named(peer).await? == own
+        {
+            return Ok(());
+        }
+
+        Err(cluster_api::Error::forbidden(format!(
+            "no connected member trusts this peer, so they ignore its changes; use a trusted \
+             peer, or add {own} to their consensus.crdt.trusted_peers"
+        )))
+    }
+
+    /// Lists the pins outside the pinset that a member has adopted. An unknown member has none.
+    fn adopted_pins_at_risk(&self, peer: String) -> cluster_api::Items<cluster_types::PinAtRisk> {
+        let inner = Arc::clone(&self.inner);
+        let listed = async move {
+            let rows = match inner.placement.peers().known_member(&peer).await {
+                Ok(peer) => inner.health.adopted_by(peer).await,
+                Err(_) => Vec::new(),
+            };
+            futures::stream::iter(rows.into_iter().map(Ok))
+        };
+        Box::pin(futures::FutureExt::flatten_stream(listed))
+    }
+
+    /// Makes the health summary warn while pins of a list that `adopt` has written are not in the
+    /// pinset.
+    pub fn watch_adopted_pins(&self, list: std::path::PathBuf) {
+        self.inner.health.watch_adopted_pins(list);
+    }
+
+    /// Sets the settings of this peer's configuration that an archive names. Only the first call
+    /// has an effect.
+    pub fn set_settings(&self, settings: cluster_types::ClusterSettings) {
+        let _ = self.inner.archives.configured.set(settings);
+    }
+
+    /// Sets the host names under which the embedded IPFS node serves content. Only the first call
+    /// has an effect.
+    pub fn set_public_hosts(&self, hosts: cluster_api::PublicHosts) {
+        let _ = self.inner.files.public_hosts.set(hosts);
+    }
+
+    /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.
+    pub fn set_gateways(&self, gateways: &[Multiaddr]) {
+        let _ = self.inner.gateways.set(gateways.to_vec());
+    }
+
+    /// Sets the function that describes the embedded IPFS node's block store for the health
+    /// summary. It must not block. Only the first call has an effect.
+    pub fn set_store_report(
+        &self,
+        report: impl Fn() -> wire::health::StoreReport + Send + Sync + 'static,
+    ) {
+        self.inner.health.set_store(Box::new(report));
+    }
+
+    /// Sets the function that checks whether the embedded IPFS node's disks can store blocks. It
+    /// may block. Only the first call has an effect.
+    pub fn set_store_probe(&self, probe: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
+        let _ = self.inner.storage_probe.node.set(Arc::new(probe));
+    }
+
+    /// Sets the function that tells the health summary why the embedded IPFS node is cut off from
+    /// the IPFS network. It returns nothing if the node is not, and must not block. Only the first
+    /// call has an effect.
+    pub fn set_network_fault(&self, fault: impl Fn() -> String + Send + Sync + 'static) {
+        self.inner.health.set_network_fault(Box::new(fault));
+    }
+
+    /// Like [`Self::set_network_fault`], for the parts of the denylists that are not in force.
+    pub fn set_denylist_fault(&self, fault: impl Fn() -> String + Send + Sync + 'static) {
+        self.inner.health.set_denylist_fault(Box::new(fault));
+    }
+
+    /// Returns a function that names the IPFS nodes of the other members to which a pin is
+    /// allocated. The function does not keep the peer alive.
+    pub fn holders(&self) -> impl Fn(&Cid) -> Vec<PeerId> + Send + Sync + use<> {
+        let members = Arc::downgrade(&self.inner.members);
+        move |cid| {
+            members
+                .upgrade()
+                .map(|members| members.daemons_holding(cid))
+                .unwrap_or_default()
+        }
+    }
+
+    /// Returns a function that lists each other online member with its daemon, and whether it is
+    /// trusted. It does not keep the peer alive.
+    pub fn daemons_by_member(
+        &self,
+    ) -> impl Fn() -> Vec<(PeerId, net::Contact, bool)> + Send + Sync + use<> {
+        let members = Arc::downgrade(&self.inner.members);
+        move || {
+            members
+                .upgrade()
+                .map(|members| members.daemons_by_member())
+                .unwrap_or_default()
+        }
+    }
+
+    /// Returns a function that looks a CID up in the local pinset. It does not keep the peer alive.
+    pub fn pin_lookup(&self) -> impl Fn(&Cid) -> Result<Option<Pin>, String> + Send + Sync + use<> {
+        let consensus = Arc::downgrade(&self.inner.consensus);
+        move |cid| {
+            let consensus = consensus.upgrade().ok_or("the cluster peer has stopped")?;
+            consensus
+                .pinset()
+                .get(cid)
+                .map_err(|cause| cause.to_string())
+        }
+    }
+
+    /// Returns a function that prepares a garbage collection of the embedded node, or says why it
+    /// is not safe. Its argument is how long it may wait. It does not keep the peer alive.
+    pub fn collection_check(
+        &self,
+    ) -> impl Fn(std::time::Duration) -> futures::future::BoxFuture<'static, Result<(), String>>
+    + Send
+    + Sync
+    + use<> {
+        let gate = Arc::downgrade(&self.inner.repos.gate);
+        move |timeout| {
+            let gate = gate.upgrade();
+            Box::pin(async move {
+                let gate = gate.ok_or_else(|| "the cluster peer has stopped".to_owned())?;
+                let passed = gate.pass_for_node(timeout).await;
+                passed.map_err(|cause| cause.message)
+            })
+        }
+    }
+
+    /// Sets the scoped tokens that the APIs accept. Only the first call has an effect.
+    pub fn set_tokens(&self, tokens: Tokens) {
+        let _ = self.inner.tokens.set(tokens);
+    }
+
+    fn token_registry(&self) -> Result<&Tokens, Error> {
+        self.inner
+            .tokens
+            .get()
+            .ok_or_else(|| Error::internal("scoped tokens are not offered by this peer"))
+    }
+
+    /// Switches to the proxy's `kubo` mode, in which the root of the daemon's MFS is kept pinned in
+    /// the cluster.
+    pub fn replicate_mfs(&self) {
+        self.inner
+            .writer
+            .protector
+            .is_kubo_mode
+            .store(true, std::sync::atomic::Ordering::Relaxed);
+        let cluster = self.clone();
+        self.inner.mfs.start(async move { cluster.ready().await });
+    }
+
+    /// Keeps the IPNS records of the configured keys pointing at the current versions of their
+    /// names.
+    pub fn publish_ipns(&self, config: &config::Names) {
+        if !config.ipns_keys.is_empty() {
+            self.inner
+                .ipns
+                .start(config, &self.published_names().subscribe());
+        }
+    }
+
+    /// Returns the id of this peer.
+    pub fn peer(&self) -> PeerId {
+        self.inner.peer
+    }
+}
+
+/// Returns an error if this peer is a follower, which must not write.
+fn refuse_follower(config: &config::Cluster) -> Result<(), Error> {
+    if config.follower_mode {
+        Err(Error::internal(FOLLOWER))
+    } else {
+        Ok(())
+    }
+}
+
+/// Builds a stream once `n_bytes` of `memory` are available, and keeps them reserved until the
+/// stream ends.
+fn with_memory<T: Send + 'static>(
+    memory: &Memory,
+    n_bytes: u64,
+    make: impl FnOnce() -> Items<T> + Send + 'static,
+) -> Items<T> {
+    let memory = memory.clone();
+    transfers::with_share(async move { memory.take(n_bytes).await }, make)
+}
+
+/// Converts an error of a lower layer into an internal API error with the same message.
+pub(crate) fn internal_error(error: impl std::fmt::Display) -> Error {
+    Error::internal(error.to_string())
+}

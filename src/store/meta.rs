@@ -209,7 +209,7 @@ pub const CRDT_RECONCILE_PREFIX: &[u8] = b"crdt/reconcile/";
 pub const MFS_INCARNATION: &[u8] = b"mfs/incarnation";
 
 /// MFS replication: JSON with the roots that this peer has pinned and seen; see
-/// `peer::cluster::ipfs::mfs::history`.
+/// `peer::ipfs::mfs::history`.
 pub const MFS_HISTORY: &[u8] = b"mfs/history";
 
 /// Undo: key prefix, followed by the pinset key of a removed pin. Value: when it was removed

@@ -1,6 +1,6 @@
 //! Informers measure this peer's metrics, such as free space, which all peers use to allocate pins.
 //!
-//! An [`Informer`] measures one property. [`crate::cluster`] adds the peer id to its metrics and
+//! An [`Informer`] measures one property. The peer adds the peer id to its metrics and
 //! publishes them at intervals of half their TTL. A metric that could not be measured is invalid
 //! and is not published. A peer whose IPFS daemon is down or full therefore gets no new pins once
 //! its last valid metric has expired.

@@ -20,7 +20,7 @@ use base::task::wake_order::{Ordered, SeededWakeOrder, set_machine};
 use cluster_compat::config::{self, Config};
 use cluster_compat::types::{Multiaddr, PeerId, Pin};
 use futures::FutureExt as _;
-use peer::cluster::Cluster;
+use peer::Cluster;
 use tokio::time::{Instant, sleep};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_compat::api::{ClusterApi as _, PinRequest, Requester};
 use cluster_compat::types::{Party, Pin};
 use futures::StreamExt as _;
-use peer::placement::n_closer;
+use placement::n_closer;
 use tokio::time::sleep;
 
 use crate::harness::{Content, Sim, mins, replicas, secs, simulate};

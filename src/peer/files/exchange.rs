@@ -1,0 +1,196 @@
+//! Exchanges records with the trusted members through `Cluster.Files`.
+//!
+//! The caller sends what it knows about some CIDs. The callee merges that, and replies with the
+//! records in which it knows more. The same call therefore pushes new records, pulls missing ones,
+//! and repairs differences.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use cluster_api::Result;
+use cluster_types::{Cid, PeerId};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use net::SharedNetwork;
+use net::rpc::{self, Call};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::debug;
+use wire::crdt_pb::SNAPSHOT_PROTOCOL;
+use wire::files::{FileRecord, MAX_RECORDS};
+
+use super::records::{Records, Update};
+use crate::handles::Handles;
+use crate::internal_error;
+use crate::ipfs::daemons::Daemons;
+use crate::membership::members::MemberClient;
+
+/// Timeout of one call. It is short, because the next batch waits for the slowest member.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a member is left out after a failed call.
+const FAILURE_PAUSE: Duration = Duration::from_secs(10);
+
+/// How long a member is left out if it lacks the call. It may be upgraded meanwhile.
+const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(300);
+
+/// The caller and the callee of `Cluster.Files`.
+pub(crate) struct Exchange {
+    peer: PeerId,
+    is_crdt: bool,
+    network: SharedNetwork,
+    records: Arc<Records>,
+    members: Arc<MemberClient>,
+    daemons: Arc<Daemons>,
+    /// The members that are left out, and until when. The lock is never held across an await.
+    paused: Mutex<BTreeMap<PeerId, Instant>>,
+    /// Rotates the order of the members.
+    turn: AtomicUsize,
+}
+
+impl Exchange {
+    pub(super) fn start(
+        handles: &Handles,
+        records: &Arc<Records>,
+        members: &Arc<MemberClient>,
+        daemons: &Arc<Daemons>,
+    ) -> Arc<Self> {
+        let this = Arc::new(Self {
+            peer: handles.peer,
+            is_crdt: handles.consensus.kind() == "crdt",
+            network: handles.network.clone(),
+            records: Arc::clone(records),
+            members: Arc::clone(members),
+            daemons: Arc::clone(daemons),
+            paused: Mutex::default(),
+            turn: AtomicUsize::new(0),
+        });
+
+        let exchange = Arc::clone(&this);
+        let changes = records.changes.lock().take();
+        handles
+            .tasks
+            .spawn_until_stopped("sending file names", async move {
+                let Some(mut changes) = changes else { return };
+                let mut cids = Vec::new();
+                while changes.recv_many(&mut cids, MAX_RECORDS).await > 0 {
+                    exchange
+                        .exchange(&exchange.partners(), std::mem::take(&mut cids))
+                        .await;
+                }
+            });
+
+        this
+    }
+
+    /// Returns the trusted Rust members that are online, starting with another one each time.
+    pub(super) fn partners(&self) -> Vec<PeerId> {
+        let is_go = |peer: &PeerId| {
+            self.is_crdt
+                && self.network.speaks(peer, rpc::PROTOCOL)
+                && !self.network.speaks(peer, SNAPSHOT_PROTOCOL)
+        };
+
+        let mut peers = self.daemons.peers();
+        let now = Instant::now();
+        peers.retain(|peer| *peer != self.peer && !is_go(peer));
+
+        let mut paused = self.paused.lock();
+        paused.retain(|_, until| *until > now);
+        peers.retain(|peer| !paused.contains_key(peer));
+
+        let first = self
+            .turn
+            .fetch_add(1, Ordering::Relaxed)
+            .checked_rem(peers.len())
+            .unwrap_or(0);
+        peers.rotate_left(first);
+        peers
+    }
+
+    /// Exchanges the records of at most [`MAX_RECORDS`] CIDs with each of `peers`. Returns whether
+    /// any of them replied.
+    pub(super) async fn exchange(&self, peers: &[PeerId], cids: Vec<Cid>) -> bool {
+        if peers.is_empty() || cids.is_empty() {
+            return false;
+        }
+        let Ok(known) = self.records.get_committed(cids).await else {
+            return false;
+        };
+
+        let argument = wire::files::encode(&known);
+        let mut calls: FuturesUnordered<_> = peers
+            .iter()
+            .map(|peer| self.call(*peer, &argument))
+            .collect();
+        let mut has_reply = false;
+        while let Some(is_done) = calls.next().await {
+            has_reply |= is_done;
+        }
+        has_reply
+    }
+
+    async fn call(&self, peer: PeerId, argument: &[u8]) -> bool {
+        let reply = self
+            .members
+            .request(peer, Call::Files, argument, Some(CALL_TIMEOUT))
+            .await;
+        let is_unsupported = reply.as_ref().is_err_and(rpc::Error::is_unknown_method);
+
+        let merged = async {
+            let reply = reply.map_err(internal_error)?;
+            let records = wire::files::decode(&reply).map_err(internal_error)?;
+            self.merge(records).await
+        };
+        let Err(cause) = merged.await else {
+            return true;
+        };
+
+        debug!(target: "cluster", "cannot exchange sizes and file names with {peer}: {cause}");
+        let pause = if is_unsupported {
+            UNSUPPORTED_PAUSE
+        } else {
+            FAILURE_PAUSE
+        };
+        self.paused.lock().insert(peer, Instant::now() + pause);
+        false
+    }
+
+    /// Stores what a member's records add to those of this peer. Returns the records in which this
+    /// peer knows more.
+    pub(crate) async fn merge(
+        &self,
+        received: Vec<(Cid, FileRecord)>,
+    ) -> Result<Vec<(Cid, FileRecord)>> {
+        let known = self
+            .records
+            .get_committed(received.iter().map(|(cid, _)| *cid).collect())
+            .await?;
+
+        let mut updates = Vec::new();
+        let mut reply = Vec::new();
+        for ((cid, learned), (_, before)) in received.into_iter().zip(known) {
+            let mut merged = before.clone();
+            merged.merge(&learned);
+            let is_new = merged != before;
+
+            if merged != learned {
+                reply.push((cid, merged));
+            }
+            if is_new {
+                updates.push(Update {
+                    learned,
+                    is_shared: false,
+                    ..Update::new(cid)
+                });
+            }
+        }
+
+        if !updates.is_empty() {
+            self.records.write(updates).await?;
+        }
+        Ok(reply)
+    }
+}

@@ -1,0 +1,165 @@
+//! The facts about a cluster and its members, from which the summary is computed.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use cluster_types::go::time::{self, Time};
+use cluster_types::{Cid, Drain, PeerId, Replica};
+use placement::RepairState;
+use wire::health::{FaultKind, Report};
+
+use super::census::Counts;
+use super::reports::Outcome;
+
+/// Everything that the summary is computed from.
+#[derive(Debug, Default)]
+pub(super) struct Facts {
+    pub(super) now: Time,
+    pub(super) n_pins: u64,
+    pub(super) counts: Counts,
+    /// How far the counts lag behind the pinset.
+    pub(super) counts_age: Duration,
+    pub(super) members: Vec<Member>,
+    /// Whether this peer has run long enough to count a peer that it has never heard from as
+    /// offline.
+    pub(super) has_waited_for_pings: bool,
+    /// The reason why this peer has not finished starting.
+    pub(super) not_ready: Option<&'static str>,
+    /// Set if this peer does not know the pinset, to a sentence that says what to do.
+    pub(super) never_synced: Option<String>,
+    pub(super) lacks_leader: bool,
+    /// Whether the operator relies on the replicas of untrusted peers.
+    pub(super) counts_untrusted: bool,
+    /// The sharded pins whose shards are not known to contain their DAG.
+    pub(super) broken_roots: Vec<Cid>,
+    /// The pending pins that a member may have stored before its database was lost.
+    pub(super) maybe_forgotten: HashSet<Cid>,
+    pub(super) repair: RepairState,
+    pub(super) n_moves: u64,
+}
+
+/// What is known about one member.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) id: PeerId,
+    pub(super) name: String,
+    pub(super) is_trusted: bool,
+    pub(super) is_online: bool,
+    /// Whether the failure detector has found the member's IPFS daemon to be down.
+    pub(super) has_failed_daemon_check: bool,
+    /// Whether the member has announced that one of its disks has failed.
+    pub(super) has_failed_disk: bool,
+    pub(super) is_in_maintenance: bool,
+    /// Whether the member's daemon is public although the cluster is private.
+    pub(super) is_exposed: bool,
+    /// Whether the member's daemon is private although the cluster is not.
+    pub(super) is_isolated: bool,
+    pub(super) drain: Option<Drain>,
+    /// Identifies the storage behind the member: its IPFS daemon, or its lower cluster.
+    pub(super) daemon: Option<PeerId>,
+    pub(super) has_lower_cluster: bool,
+    /// How far the member's clock is ahead, if the difference matters.
+    pub(super) clock_skew: Option<time::Duration>,
+    pub(super) report: Outcome,
+}
+
+impl Member {
+    pub(super) fn report(&self) -> Option<&Report> {
+        match &self.report {
+            Ok(member) if self.is_online => Some(&member.report),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_daemon_up(&self) -> Option<bool> {
+        match self.report() {
+            Some(report) => Some(report.daemon_error.is_empty()),
+            None if self.is_online && self.has_failed_daemon_check => Some(false),
+            None => None,
+        }
+    }
+
+    /// Returns whether the member's replicas can be read, as far as is known.
+    pub(super) fn works(&self) -> bool {
+        self.is_online && !self.has_failed_disk && self.is_daemon_up() != Some(false)
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        self.drain
+            .as_ref()
+            .is_some_and(|drain| drain.left == Some(0))
+    }
+
+    /// Returns whether the member cannot be asked, and may have content that is allocated to
+    /// others.
+    pub(super) fn may_hide_content(&self) -> bool {
+        self.is_trusted && !self.works() && !self.is_drained()
+    }
+
+    /// Returns whether the member has not reported, and may have content that is allocated to
+    /// others. It may count as online, because a failure takes two ping intervals to show.
+    pub(super) fn is_unaccounted_for(&self) -> bool {
+        self.is_trusted && self.report().is_none() && !self.is_drained()
+    }
+
+    /// Returns the first other member that uses the same daemon or lower cluster.
+    pub(super) fn twin<'a>(&self, members: &'a [Self]) -> Option<&'a Self> {
+        let is_twin = |other: &&Self| other.id != self.id && other.daemon == self.daemon;
+        members
+            .iter()
+            .find(is_twin)
+            .filter(|_| self.daemon.is_some())
+    }
+
+    /// Returns the state of the member's replicas that its report does not list.
+    pub(super) fn unlisted_replicas(&self) -> Replica {
+        if !self.works() {
+            return Replica::Lost;
+        }
+
+        match self.report() {
+            Some(report) if report.gap.is_empty() => Replica::Confirmed,
+            _ => Replica::Unknown,
+        }
+    }
+
+    pub(super) fn label(&self) -> String {
+        if self.name.is_empty() {
+            self.id.to_string()
+        } else {
+            self.name.clone()
+        }
+    }
+
+    /// Returns the used bytes of the member's repository, and its limit if it has one. Both are
+    /// unknown while a fault makes the node report that nothing is free.
+    pub(super) fn disk(&self) -> (Option<u64>, Option<u64>) {
+        let Some(report) = self.report() else {
+            return (None, None);
+        };
+        if !report.daemon_error.is_empty() || is_closed_by_fault(report) {
+            return (None, None);
+        }
+
+        // A node without free space reports its size as its limit, so an empty one reports a limit
+        // of zero.
+        let repo = report.repo;
+        let has_limit = match repo.storage_max {
+            0 => repo.repo_size == 0,
+            limit => limit < u64::MAX,
+        };
+        (Some(repo.repo_size), has_limit.then_some(repo.storage_max))
+    }
+}
+
+/// Returns whether an embedded node offers no space because it cannot write, and not because it is
+/// full.
+fn is_closed_by_fault(report: &Report) -> bool {
+    let offers_no_space = report.repo.repo_size >= report.repo.storage_max;
+    let cannot_write = report
+        .store
+        .faults
+        .iter()
+        .any(|fault| matches!(fault.kind, FaultKind::Offline | FaultKind::WriteFailed));
+    offers_no_space && cannot_write
+}

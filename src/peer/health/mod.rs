@@ -1,0 +1,333 @@
+//! The health summary: one model of the cluster's health, which the REST API, the metrics and all
+//! clients show.
+//!
+//! ```text
+//!   pinset events ─► counter ─► census (pins per allocation) ─┐
+//!   members ───────► reports (daemons, disks, confirmations) ─┼─► replicas ─► assess ─► summary
+//!   placement, consensus, monitor (who is online, quorum) ────┘
+//! ```
+//!
+//! `census`, `replicas` and `assess` are pure. Apart from `sources`, nothing is counted or
+//! requested until somebody asks for the summary. `docs/reference/health.md` and
+//! `docs/design/placement.md` describe the rules.
+
+mod adopted;
+mod assess;
+mod census;
+mod confirmations;
+mod counter;
+mod facts;
+mod go_losses;
+mod replicas;
+mod reports;
+mod sources;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use cluster_api::Result;
+use cluster_api::listing::Confirmations;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, HealthSummary, PeerId, PinAtRisk, Replica};
+use members::PinsetSync;
+use net::monitor::Monitor;
+use placement::Placement;
+use state::consensus::Consensus;
+use store::Storage;
+use wire::health::Report;
+
+use self::assess::assess;
+use self::counter::PinCounter;
+use self::facts::{Facts, Member};
+use self::replicas::{CouldSpread, Replicas};
+use self::reports::{FaultReporter, Outcome, Reports, StoreReporter};
+use self::sources::SourceWatch;
+use super::handles::Handles;
+use super::internal_error;
+use super::readiness::Readiness;
+use crate::ipfs::daemon_connector::DaemonConnector;
+use crate::ipfs::mfs::MfsReplicator;
+use crate::jobs::shard_keeper::ShardKeeper;
+use crate::membership::members::MemberClient;
+
+/// How long a request waits for a count or a report if there is no recent one.
+const COLD_WAIT: Duration = Duration::from_millis(500);
+
+/// How long a request waits for an update of a recent count or report.
+const WARM_WAIT: Duration = Duration::from_millis(15);
+
+/// Maximum number of untrusted peers that are asked for a report.
+const MAX_UNTRUSTED_REPORTS: usize = 32;
+
+/// Computes the health summary.
+pub(crate) struct Health {
+    peer: PeerId,
+    is_follower: bool,
+    consensus: Arc<dyn Consensus>,
+    monitor: Monitor,
+    placement: Placement,
+    sync: Arc<PinsetSync>,
+    readiness: Arc<Readiness>,
+    counter: Arc<PinCounter>,
+    reports: Arc<Reports>,
+    sources: Arc<SourceWatch>,
+    n_changes: AtomicU64,
+    pub(super) shard_keeper: Arc<ShardKeeper>,
+}
+
+impl Health {
+    pub(super) fn new(
+        handles: &Handles,
+        db: Arc<dyn Storage>,
+        members: &Arc<MemberClient>,
+        readiness: &Arc<Readiness>,
+        mfs: &Arc<MfsReplicator>,
+        daemon_connector: &Arc<DaemonConnector>,
+        shard_keeper: &Arc<ShardKeeper>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            is_follower: handles.config.follower_mode,
+            consensus: Arc::clone(&handles.consensus),
+            monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
+            sync: Arc::clone(&handles.sync),
+            readiness: Arc::clone(readiness),
+            counter: PinCounter::new(handles.consensus.pinset(), handles.tasks.clone()),
+            reports: Reports::new(handles, db, members, mfs, daemon_connector),
+            sources: SourceWatch::start(handles),
+            n_changes: AtomicU64::new(0),
+            shard_keeper: Arc::clone(shard_keeper),
+        })
+    }
+
+    /// Records that a pin was written or removed. `None` means that any pin may have changed.
+    pub(super) fn on_change(&self, cid: Option<&Cid>) {
+        self.counter.on_change(cid);
+        self.reports.on_change();
+        self.sources.on_change();
+        self.n_changes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns how many changes of the pinset have been recorded.
+    pub(super) fn n_changes(&self) -> u64 {
+        self.n_changes.load(Ordering::Relaxed)
+    }
+
+    /// Returns what the members confirm, or `None` if the report of a working member is incomplete.
+    pub(super) async fn confirmations(self: &Arc<Self>) -> Result<Option<Confirmations>> {
+        let asked = self.peers_to_ask();
+        tokio::join!(self.counter.refresh(), self.reports.wait_for(&asked));
+
+        let this = Arc::clone(self);
+        let evaluate = move || this.evaluate(&asked, false, |facts, _| confirmations::of(facts));
+        base::task::spawn_blocking(evaluate)
+            .await
+            .map_err(internal_error)?
+    }
+
+    /// Sets the source of the IPFS node's network fault. Only the first call has an effect.
+    pub(super) fn set_network_fault(&self, fault: FaultReporter) {
+        let _ = self.reports.network_fault.set(fault);
+    }
+
+    /// Sets the source of the denylists' fault. Only the first call has an effect.
+    pub(super) fn set_denylist_fault(&self, fault: FaultReporter) {
+        let _ = self.reports.denylist_fault.set(fault);
+    }
+
+    /// Sets the source of the block store's state. Only the first call has an effect.
+    pub(super) fn set_store(&self, store: StoreReporter) {
+        let _ = self.reports.store.set(store);
+    }
+
+    pub(super) fn watch_adopted_pins(&self, list: std::path::PathBuf) {
+        self.reports.adopted.watch(list);
+    }
+
+    /// Lists the first pins that a member has adopted from a Kubo, and that are not in the pinset.
+    /// Only a member that responds can tell.
+    pub(super) async fn adopted_by(&self, peer: PeerId) -> Vec<PinAtRisk> {
+        if !self.peers_to_ask().contains(&peer) {
+            return Vec::new();
+        }
+
+        let at_risk = |cid| PinAtRisk {
+            cid,
+            name: "adopted from Kubo, but not in the pinset".to_owned(),
+            min: 1,
+            remaining: 0,
+        };
+        let adopted = self.reports.adopted_by(peer).await;
+        adopted.examples.into_iter().map(at_risk).collect()
+    }
+
+    /// Returns this peer's report for another member's summary, whose pinset has the given heads.
+    pub(super) async fn report_after(&self, heads: &[Cid]) -> Report {
+        self.reports.own(heads).await
+    }
+
+    /// Returns the cluster's health. Waits at most [`COLD_WAIT`] for counts and for other members.
+    pub(super) async fn summary(self: &Arc<Self>) -> Result<HealthSummary> {
+        self.placement.membership().refresh().await;
+        let asked = self.peers_to_ask();
+        let (_, _, raft) = tokio::join!(
+            self.counter.refresh(),
+            self.reports.refresh(&asked),
+            self.consensus.health(false)
+        );
+        let lacks_leader = raft.is_some_and(|raft| raft.leader.is_none());
+
+        let this = Arc::clone(self);
+        let summary =
+            base::task::spawn_blocking(move || this.evaluate(&asked, lacks_leader, assess));
+        summary.await.map_err(internal_error)?
+    }
+
+    /// Returns the pins whose content has not arrived on any peer yet. An archive run leaves them
+    /// out, so every member that may have content must respond now. Otherwise the list is empty.
+    pub(super) async fn never_stored(self: &Arc<Self>) -> Result<Vec<Cid>> {
+        let asked = self.peers_to_ask();
+        let this = Arc::clone(self);
+        self.reports.renew(&asked).await;
+
+        let list = |facts: &Facts, spread: CouldSpread<'_>| {
+            if facts.members.iter().any(Member::is_unaccounted_for) {
+                return Vec::new();
+            }
+            Replicas::of(facts, spread).first_downloads
+        };
+        base::task::spawn_blocking(move || this.evaluate(&asked, false, list))
+            .await
+            .map_err(internal_error)?
+    }
+
+    /// Returns the online peers whose reports are wanted. A follower asks only itself, because the
+    /// others refuse it.
+    fn peers_to_ask(&self) -> BTreeSet<PeerId> {
+        let mut peers = BTreeSet::from([self.peer]);
+        if self.is_follower {
+            return peers;
+        }
+
+        let membership = self.placement.membership();
+        let online = self
+            .placement
+            .conditions()
+            .peers
+            .into_iter()
+            .filter(|peer| !membership.is_missing(peer));
+        let (trusted, untrusted): (Vec<PeerId>, Vec<PeerId>) =
+            online.partition(|peer| self.consensus.is_trusted(peer));
+
+        peers.extend(trusted);
+        peers.extend(untrusted.into_iter().take(MAX_UNTRUSTED_REPORTS));
+        peers
+    }
+
+    /// Gathers the facts and assesses them. Performs blocking I/O.
+    fn evaluate<T>(
+        &self,
+        asked: &BTreeSet<PeerId>,
+        lacks_leader: bool,
+        assess: impl FnOnce(&Facts, CouldSpread<'_>) -> T,
+    ) -> Result<T> {
+        let membership = self.placement.membership();
+        let conditions = self.placement.conditions();
+        let view = self.placement.view();
+        let drains = self.placement.peers().drains();
+        let (counts, counts_age) = self.counter.counts();
+
+        let member = |id: PeerId| {
+            let report = self.report_of(&id, asked);
+            let mut name = membership.name_of(&id);
+            if name.is_empty()
+                && let Ok(reported) = &report
+            {
+                name.clone_from(&reported.report.name);
+            }
+
+            Member {
+                id,
+                name,
+                is_trusted: id == self.peer || self.consensus.is_trusted(&id),
+                is_online: id == self.peer || !membership.is_missing(&id),
+                has_failed_daemon_check: !membership.is_online(&id) && !membership.is_missing(&id),
+                has_failed_disk: membership.has_failed_disk(&id),
+                is_in_maintenance: conditions.is_in_maintenance(&id),
+                is_exposed: self.placement.privacy().is_exposed(&id),
+                is_isolated: self.placement.privacy().is_isolated(&id),
+                drain: drains.iter().find(|drain| drain.id == id).cloned(),
+                daemon: view.daemon_of(&id),
+                has_lower_cluster: view.has_lower_cluster(&id),
+                clock_skew: self.monitor.clock_skew(&id),
+                report,
+            }
+        };
+
+        let mut ids = conditions.peers.clone();
+        if !ids.contains(&self.peer) {
+            ids.push(self.peer);
+        }
+
+        let members: Vec<Member> = ids.into_iter().map(member).collect();
+        let facts = Facts {
+            now: Time::now(),
+            n_pins: self.consensus.pinset().len().map_err(internal_error)?,
+            counts_age,
+            counts,
+            maybe_forgotten: self.maybe_forgotten(&members)?,
+            members,
+            has_waited_for_pings: conditions.has_waited_for_pings,
+            not_ready: self.readiness.check_startup().err(),
+            never_synced: self.sync.require().err().map(|cause| cause.message),
+            lacks_leader,
+            counts_untrusted: conditions.counts_untrusted,
+            broken_roots: self.shard_keeper.broken_roots(),
+            repair: conditions.repair,
+            n_moves: conditions.n_moves,
+        };
+
+        Ok(assess(&facts, &|peers| conditions.could_spread(peers)))
+    }
+
+    /// Returns [`Facts::maybe_forgotten`]. Performs blocking I/O.
+    fn maybe_forgotten(&self, members: &[Member]) -> Result<HashSet<Cid>> {
+        let Some(lost_at) = self.placement.membership().database_lost_at() else {
+            return Ok(HashSet::new());
+        };
+
+        let pending: HashSet<Cid> = members
+            .iter()
+            .filter_map(|member| member.report.as_ref().ok())
+            .flat_map(|report| &report.unconfirmed)
+            .filter(|(pin, _)| pin.replica == Replica::Pending)
+            .map(|(pin, _)| pin.cid)
+            .collect();
+
+        let pinset = self.consensus.pinset();
+        let mut older = HashSet::new();
+        for cid in pending {
+            let pin = pinset.get(&cid).map_err(internal_error)?;
+            if pin.is_some_and(|pin| pin.timestamp.unix() <= lost_at) {
+                older.insert(cid);
+            }
+        }
+        Ok(older)
+    }
+
+    /// Returns the recent report of a member, or the reason why there is none.
+    fn report_of(&self, peer: &PeerId, asked: &BTreeSet<PeerId>) -> Outcome {
+        if asked.contains(peer) {
+            self.reports.latest(peer)
+        } else if self.is_follower {
+            Err("a follower does not ask other peers".to_owned())
+        } else {
+            Err("it was not asked".to_owned())
+        }
+    }
+}

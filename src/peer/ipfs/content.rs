@@ -1,0 +1,206 @@
+//! Serves stored content to clients of the REST API. A [`Reader`] assembles it from the blocks that
+//! [`Holders`] finds.
+
+use std::sync::{Arc, OnceLock};
+
+use base::task::Tasks;
+use bytes::Bytes;
+use cluster_api::{DaemonResponse, Error, Items, Result};
+use cluster_types::{ContentEntry, ContentFormat, ContentPath, PeerId, Pin, PinType, Scope, Token};
+use ipld::read::{BlockSource, NewBlockSource, NewFilter};
+
+use super::daemons::{Daemons, returns_content, run_on};
+use super::holders::{Fetchable, Holders};
+use super::reader::Reader;
+use crate::handles::Handles;
+use crate::memory::{Memory, Share};
+use crate::pins::reader::PinReader;
+use crate::transfers::holding;
+
+/// Memory reserved for one request: the blocks that are read ahead, and the buffers towards the
+/// client.
+const READ_BYTES: u64 = 8 << 20;
+
+/// The content of the cluster's daemons.
+pub(crate) struct Content {
+    /// The denylists of the embedded IPFS node.
+    denylist: OnceLock<NewFilter>,
+    /// The client with which that node serves the reads of the proxy's clients.
+    relay: OnceLock<kubo::Client>,
+    is_follower: bool,
+    pins: Arc<PinReader>,
+    daemons: Arc<Daemons>,
+    memory: Memory,
+    tasks: Tasks,
+}
+
+impl Content {
+    pub(crate) fn new(handles: &Handles, pins: &Arc<PinReader>, daemons: &Arc<Daemons>) -> Self {
+        Self {
+            denylist: OnceLock::new(),
+            relay: OnceLock::new(),
+            is_follower: handles.config.follower_mode,
+            pins: Arc::clone(pins),
+            daemons: Arc::clone(daemons),
+            memory: handles.memory.clone(),
+            tasks: handles.tasks.clone(),
+        }
+    }
+
+    pub(crate) fn set_embedded_node(
+        &self,
+        blocks: Box<dyn BlockSource>,
+        denylist: Option<NewFilter>,
+    ) {
+        let _ = self.daemons.embedded_blocks.set(blocks);
+        if let Some(denylist) = denylist {
+            let _ = self.denylist.set(denylist);
+        }
+    }
+
+    pub(crate) fn relay_through(&self, node: kubo::Client) -> NewBlockSource {
+        let _ = self.relay.set(node);
+
+        let daemons = Arc::downgrade(&self.daemons);
+        let tasks = self.tasks.clone();
+        Box::new(move || {
+            let daemons = daemons.upgrade()?;
+            let peers = daemons.peers();
+            let holders = Holders::new(Arc::new(daemons), peers, Fetchable::Nothing, tasks.clone());
+            Some(Arc::new(holders))
+        })
+    }
+
+    /// Runs a command on the daemon of `peer` for a client. That daemon does not know this peer's
+    /// denylists. So while they have rules, the embedded node serves content in its place.
+    pub(crate) async fn query_for_client(
+        &self,
+        peer: PeerId,
+        command: &str,
+    ) -> Result<DaemonResponse> {
+        let has_rules = || {
+            self.denylist
+                .get()
+                .is_some_and(|filter| filter().has_rules())
+        };
+        let Some(node) = self
+            .relay
+            .get()
+            .filter(|_| returns_content(command) && has_rules())
+        else {
+            return self.daemons.query(peer, command).await;
+        };
+
+        let memory = self.memory.take(READ_BYTES).await;
+        Ok(match run_on(node, command).await? {
+            DaemonResponse::Output { headers, body } => DaemonResponse::Output {
+                headers,
+                body: holding(memory, body),
+            },
+            failure @ DaemonResponse::Failure(_) => failure,
+        })
+    }
+
+    pub(crate) async fn stat(
+        &self,
+        caller: Option<&Token>,
+        path: &ContentPath,
+    ) -> Result<ContentEntry> {
+        let _memory = self.admit(caller).await?;
+        self.reader(path, self.pins.get_local(&path.root)?, false)
+            .stat()
+            .await
+    }
+
+    pub(crate) async fn list(
+        &self,
+        caller: Option<&Token>,
+        path: &ContentPath,
+    ) -> Result<Items<ContentEntry>> {
+        let memory = self.admit(caller).await?;
+        let reader = self.reader(path, self.pins.get_local(&path.root)?, false);
+        Ok(holding(memory, reader.list().await?))
+    }
+
+    pub(crate) async fn read(
+        &self,
+        caller: Option<&Token>,
+        path: &ContentPath,
+        mut format: ContentFormat,
+    ) -> Result<Items<Bytes>> {
+        let memory = self.admit(caller).await?;
+        let pin = self.pins.get_local(&path.root)?;
+
+        let is_root = path.segments.is_empty();
+        if format == ContentFormat::Car && is_root && pin.as_ref().is_some_and(is_direct) {
+            format = ContentFormat::Blocks(vec![path.root]);
+        }
+        let mut reader = self.reader(path, pin, matches!(format, ContentFormat::Blocks(_)));
+
+        // Denied content stays pinned, so the operators must be able to archive it. An archive
+        // names no paths.
+        let is_admin = caller.is_none_or(|token| token.scope == Scope::Admin);
+        let is_archive_format = matches!(
+            format,
+            ContentFormat::Car | ContentFormat::Blocks(_) | ContentFormat::Raw
+        );
+        if is_admin && is_root && is_archive_format {
+            reader.filter = None;
+        }
+
+        Ok(holding(memory, reader.read(format).await?))
+    }
+
+    pub(crate) async fn tree(
+        &self,
+        caller: Option<&Token>,
+        path: &ContentPath,
+        from: &[u32],
+    ) -> Result<Items<Bytes>> {
+        let memory = self.admit(caller).await?;
+        let reader = self.reader(path, self.pins.get_local(&path.root)?, false);
+        Ok(holding(memory, reader.tree(from).await?))
+    }
+
+    /// Checks that the caller may read content, and waits for the memory of its request.
+    async fn admit(&self, caller: Option<&Token>) -> Result<Share> {
+        if self.is_follower && caller.is_some() {
+            return Err(Error::forbidden(
+                "the daemon of a follower has content of its owner, which a token may not read",
+            ));
+        }
+        Ok(self.memory.take(READ_BYTES).await)
+    }
+
+    /// `names_blocks` says that the client names blocks, which need not belong to the pin.
+    fn reader(&self, path: &ContentPath, pin: Option<Pin>, names_blocks: bool) -> Reader {
+        let mut peers = self.daemons.peers();
+        let fetchable = match &pin {
+            None => Fetchable::Nothing,
+            Some(pin) if names_blocks || is_direct(pin) => Fetchable::Block(pin.cid),
+            Some(pin) => Fetchable::Dag(pin.cid),
+        };
+
+        if let Some(pin) = &pin {
+            peers.sort_by_key(|peer| pin.is_remote(peer));
+        }
+
+        let holders = Holders::new(
+            Arc::new(Arc::clone(&self.daemons)),
+            peers,
+            fetchable,
+            self.tasks.clone(),
+        );
+        let filter = self.denylist.get().map(|new_filter| new_filter());
+        Reader {
+            blocks: Arc::new(holders),
+            path: path.clone(),
+            filter,
+        }
+    }
+}
+
+/// Returns whether a pin keeps only its root block. The shards of a meta pin keep its whole DAG.
+fn is_direct(pin: &Pin) -> bool {
+    pin.max_depth == 0 && pin.pin_type != PinType::Meta
+}

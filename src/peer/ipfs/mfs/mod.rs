@@ -1,0 +1,773 @@
+//! Replicates the MFS of this peer's daemon by pinning its root in the cluster, and restores it on
+//! another peer.
+//!
+//! The previous root stays pinned until the new one is replicated, and for good if the new one may
+//! be older (`history`). While some entries are unavailable, a second root without them is pinned
+//! too (`directories`).
+
+mod directories;
+mod history;
+mod links;
+mod restore;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_api::{Error, ErrorKind, MfsWrite, Result};
+use cluster_config as config;
+use cluster_types::api::phrases::MFS_GAPS_KEY;
+use cluster_types::backoff::Policy;
+use cluster_types::{CLAIM_PREFIX, Cid, Party, Pin, PinOptions};
+use custody::Intent;
+use futures::TryStreamExt as _;
+use parking_lot::Mutex;
+use placement::{Placement, read_mfs_root};
+use store::{Kv, Table, meta};
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, warn};
+use tracker::Tracker;
+
+use self::directories::Pruner;
+use self::history::History;
+use super::daemons::Daemons;
+use crate::handles::Handles;
+use crate::internal_error;
+use crate::writes::{Change, Options, PinWriter, Request, Source};
+
+/// The root is pinned once there has been no write for this long, but at the latest after
+/// [`MAX_DEBOUNCE`].
+const DEBOUNCE: Duration = Duration::from_secs(1);
+const MAX_DEBOUNCE: Duration = Duration::from_secs(10);
+
+/// Interval between checks for writes that bypassed the proxy, and the longest backoff while a root
+/// is not replicated.
+const CHECK_EVERY: Duration = Duration::from_secs(60);
+
+/// The pauses between checks while a root is not replicated. After a failure, they are at least
+/// those of [`FAILURE_BACKOFF`].
+const PENDING_BACKOFF: Policy = Policy::new(Duration::from_millis(50), CHECK_EVERY);
+const FAILURE_BACKOFF: Policy = Policy::new(DEBOUNCE, CHECK_EVERY);
+
+/// How long a garbage collection waits for all replicas of the current root, and how long for its
+/// first replica.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
+const FIRST_REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a root may have no replica before it is searched for unavailable entries.
+const PRUNE_AFTER: Duration = Duration::from_secs(2);
+
+/// The metadata key of a root that may be older than the root that its value names.
+const RIVAL_KEY: &str = "mfs-may-precede";
+
+/// Maximum number of unavailable paths that are named.
+const MAX_NAMED_GAPS: usize = 3;
+
+/// Keeps the MFS root pinned in the cluster.
+pub(crate) struct MfsReplicator {
+    config: Arc<config::Cluster>,
+    db: Arc<dyn Kv>,
+    ipfs: kubo::Client,
+    placement: Placement,
+    tracker: Tracker,
+    tasks: Tasks,
+    connect_daemons: Arc<Notify>,
+    daemons: Arc<Daemons>,
+    writer: Arc<PinWriter>,
+    /// The incarnation number that is taken if the database has none.
+    new_incarnation: u32,
+    is_started: AtomicBool,
+    /// Whether a client has written to MFS since the root was last read.
+    has_writes: AtomicBool,
+    written: Notify,
+    /// Allows one synchronisation at a time.
+    turn: Semaphore,
+    /// The lock is never held across an await.
+    progress: Mutex<Progress>,
+}
+
+/// What one synchronisation leaves for the next.
+#[derive(Default)]
+struct Progress {
+    /// Whether the previous attempt to read the root has succeeded.
+    is_watching: bool,
+    /// Whether a write has begun since the last reading, on a root that could not be read.
+    has_unchecked_write: bool,
+    /// The latest attempt that has succeeded.
+    last_reading: Option<Reading>,
+    /// Since when the current root has had no replica.
+    stalled_since: Option<Instant>,
+    /// The DAGs that were found to be complete since then.
+    complete: HashSet<Cid>,
+    /// The unavailable paths, in words.
+    gaps: String,
+    /// Why the last attempt to pin a root has failed, until a synchronisation succeeds.
+    fault: String,
+    /// A pinned root of another history, which may have files that the current root lacks.
+    rival: Option<Cid>,
+    /// When a client's write last began or ended.
+    written_at: Option<Instant>,
+}
+
+/// One reading of the daemon's root.
+#[derive(Clone, Copy)]
+struct Reading {
+    root: Option<Cid>,
+    /// The value of [`Tracker::n_loss_signs`] just before.
+    n_loss_signs: u64,
+}
+
+/// What is known about the daemon since the last reading.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Continuity {
+    Watched,
+    /// A reading has failed in between, or there was none.
+    Unwatched,
+    /// The daemon may have lost data, so no write explains its root.
+    Broken,
+}
+
+impl Progress {
+    const fn on_read(&mut self, reading: Reading) {
+        self.is_watching = true;
+        self.has_unchecked_write = false;
+        self.last_reading = Some(reading);
+    }
+
+    /// Discards what was learned while the root had no replica.
+    fn forget_stall(&mut self) {
+        self.stalled_since = None;
+        self.complete = HashSet::new();
+        self.gaps = String::new();
+    }
+}
+
+impl MfsReplicator {
+    pub(crate) fn new(
+        handles: &Handles,
+        db: Arc<dyn Kv>,
+        daemons: &Arc<Daemons>,
+        writer: &Arc<PinWriter>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&handles.config),
+            db,
+            ipfs: handles.ipfs.clone(),
+            placement: handles.placement.clone(),
+            tracker: handles.tracker.clone(),
+            tasks: handles.tasks.clone(),
+            connect_daemons: Arc::clone(&handles.connect_daemons),
+            daemons: Arc::clone(daemons),
+            writer: Arc::clone(writer),
+            new_incarnation: rand::random(),
+            is_started: AtomicBool::new(false),
+            has_writes: AtomicBool::new(false),
+            written: Notify::new(),
+            turn: Semaphore::new(1),
+            progress: Mutex::default(),
+        })
+    }
+
+    /// Returns whether the release rule lets a root take the place of older ones.
+    async fn is_replicated(&self, pin: &Pin) -> bool {
+        self.writer
+            .replicas
+            .suffice(pin, Intent::Advance, None)
+            .await
+    }
+
+    async fn is_stored(&self, pin: &Pin) -> bool {
+        self.writer.replicas.is_stored(pin).await
+    }
+
+    /// Names the paths that are not replicated because no daemon has all of their blocks. Empty if
+    /// there are none.
+    pub(crate) fn gaps(&self) -> String {
+        self.progress.lock().gaps.clone()
+    }
+
+    /// Says why the current root could not be pinned. Empty if it could.
+    pub(crate) fn fault(&self) -> String {
+        self.progress.lock().fault.clone()
+    }
+
+    /// Starts the replication once `ready` has resolved. A follower cannot pin, so its MFS is not
+    /// replicated.
+    pub(crate) fn start(self: &Arc<Self>, ready: impl Future<Output = ()> + Send + 'static) {
+        if self.config.follower_mode || self.is_started.swap(true, Ordering::Relaxed) {
+            return;
+        }
+
+        self.placement.protect_mfs();
+        let this = Arc::clone(self);
+        self.tasks
+            .spawn_until_stopped("mfs replication", async move {
+                ready.await;
+                this.run().await;
+            });
+    }
+
+    async fn run(&self) {
+        let mut backoff = PENDING_BACKOFF.start();
+        loop {
+            let pause = match self.sync().await {
+                Ok(None) => {
+                    // This check counts as the first one of the next series.
+                    backoff = PENDING_BACKOFF.start();
+                    backoff.next_delay();
+                    CHECK_EVERY
+                }
+                Ok(Some(_)) => backoff.next_delay(),
+                Err(cause) => {
+                    warn!(target: "cluster", "the MFS root is not replicated yet: {cause}");
+                    let mut pause = backoff.next_delay();
+                    if pause < FAILURE_BACKOFF.first() {
+                        backoff = FAILURE_BACKOFF.start();
+                        pause = backoff.next_delay();
+                    }
+                    pause
+                }
+            };
+
+            if timeout(pause, self.written.notified()).await.is_ok() {
+                let until = Instant::now() + MAX_DEBOUNCE;
+                while Instant::now() < until
+                    && timeout(DEBOUNCE, self.written.notified()).await.is_ok()
+                {}
+                backoff = PENDING_BACKOFF.start();
+            }
+        }
+    }
+
+    /// Handles a client's write to MFS.
+    pub(crate) async fn on_write(&self, write: MfsWrite) {
+        if !self.is_started.load(Ordering::Relaxed) {
+            return;
+        }
+
+        // A drain can end during a long write, so this is repeated after it.
+        let _acceptance = self.placement.accept_content().await;
+        self.progress.lock().written_at = Some(Instant::now());
+        self.placement.set_has_mfs(true).await;
+
+        match write {
+            MfsWrite::Starting if self.has_writes.load(Ordering::Relaxed) => {}
+            MfsWrite::Starting => {
+                if let Err(cause) = self.prepare_write().await {
+                    debug!(target: "cluster", "cannot check the MFS root: {cause}");
+                }
+            }
+            MfsWrite::Finished => {
+                self.has_writes.store(true, Ordering::Relaxed);
+                self.written.notify_one();
+            }
+        }
+    }
+
+    /// Checks for a loss of data, which a write would hide.
+    async fn prepare_write(&self) -> Result<()> {
+        let root = read_mfs_root(&self.ipfs).await;
+        let root = root.inspect_err(|_| self.progress.lock().has_unchecked_write = true)?;
+        if !self
+            .history()?
+            .is_some_and(|history| history.is_current(root))
+        {
+            self.sync().await?;
+        }
+        Ok(())
+    }
+
+    /// Asks for a check soon, because a user may have removed the pin of the root.
+    pub(crate) fn on_unpinned(&self, pin: &Pin) {
+        if pin.options.mfs_owners().next().is_some() {
+            self.written.notify_one();
+        }
+    }
+
+    /// Gives recent writes a moment to be replicated before a pin is removed, because MFS may link
+    /// to its content.
+    pub(crate) async fn before_unpin(&self) {
+        let until = Instant::now() + REPLICATION_TIMEOUT;
+        if self.has_writes.load(Ordering::Relaxed) {
+            while matches!(self.sync().await, Ok(Some(_))) && Instant::now() < until {
+                sleep(PENDING_BACKOFF.first()).await;
+            }
+        }
+    }
+
+    /// Waits until the current root is replicated. A daemon protects only those blocks of its MFS
+    /// that it has itself, so a garbage collection on the other daemons could otherwise remove the
+    /// rest.
+    pub(crate) async fn flush(&self) -> Result<()> {
+        let started_at = Instant::now();
+        while self.is_started.load(Ordering::Relaxed) {
+            let pending = match self.sync().await {
+                Ok(Some(pin)) => pin,
+                Ok(None) => break,
+                // Pinning also fails if the disks are full, and then a garbage collection is the
+                // remedy.
+                Err(cause) => {
+                    warn!(
+                        target: "cluster",
+                        "collecting garbage although the MFS root is not replicated: {cause}"
+                    );
+                    break;
+                }
+            };
+
+            if started_at.elapsed() < REPLICATION_TIMEOUT {
+                sleep(PENDING_BACKOFF.first()).await;
+                continue;
+            }
+
+            // From now on, one complete replica is enough.
+            let has_replica =
+                self.is_stored(&pending).await || self.ipfs.has_pin(&pending.cid).await == Ok(true);
+            if has_replica {
+                break;
+            }
+
+            if started_at.elapsed() >= FIRST_REPLICA_TIMEOUT {
+                return Err(Error::internal(format!(
+                    "no daemon has all of the MFS root {} yet, so a garbage collection could \
+                     remove files from MFS; try again later, or remove unavailable files from MFS",
+                    pending.cid
+                )));
+            }
+            sleep(DEBOUNCE).await;
+        }
+        Ok(())
+    }
+
+    /// Pins the current root and releases older ones. Returns the pin that is still waiting for
+    /// replicas, if any. If some entries are unavailable, that is the root without them, even once
+    /// it is replicated.
+    async fn sync(&self) -> Result<Option<Pin>> {
+        let _turn = self.turn.acquire().await;
+        // If the daemon is down, it may return without its data, so earlier writes no longer
+        // explain a change.
+        let has_writes = self.has_writes.swap(false, Ordering::Relaxed);
+        let was_watching = std::mem::take(&mut self.progress.lock().is_watching);
+        let last_reading = self.progress.lock().last_reading;
+
+        let (party, link_party) = self.parties().await?;
+        // These links were made before the root is read, so the root includes them.
+        let links = self.claimed_by(&link_party).await?;
+        let n_loss_signs = self.tracker.n_loss_signs();
+        let root = read_mfs_root(&self.ipfs).await?;
+        let has_unchecked_write = self.progress.lock().has_unchecked_write;
+        self.announce(root).await;
+
+        let synced = async {
+            let continuity = match last_reading {
+                _ if has_unchecked_write => Continuity::Broken,
+                Some(last) if last.root != root && !self.has_kept_data(last).await? => {
+                    Continuity::Broken
+                }
+                _ if was_watching => Continuity::Watched,
+                _ => Continuity::Unwatched,
+            };
+            let mut history = self
+                .update_history(&party, root, has_writes, continuity)
+                .await?;
+            self.progress.lock().on_read(Reading { root, n_loss_signs });
+            let (pending, is_complete) = self.replicate(&party, root, &mut history).await?;
+
+            let is_covered = match &pending {
+                Some(pin) => !is_complete && self.is_replicated(pin).await,
+                None => true,
+            };
+            if is_covered {
+                for link in &links {
+                    if is_complete || self.is_settled(link).await {
+                        self.apply(link.cid, &link_party, Change::Release).await?;
+                    }
+                }
+            }
+            Ok(pending)
+        };
+
+        let synced: Result<Option<Pin>> = synced.await;
+        if synced.is_ok() {
+            self.progress.lock().fault.clear();
+        } else if has_writes {
+            self.has_writes.store(true, Ordering::Relaxed);
+        }
+        synced
+    }
+
+    /// Returns whether the daemon still has what it had at a reading. It can be restored from an
+    /// older image between two readings, and then lacks the block of that root.
+    async fn has_kept_data(&self, reading: Reading) -> Result<bool> {
+        // The embedded node runs for as long as this peer does.
+        if self.ipfs.is_embedded() {
+            return Ok(true);
+        }
+
+        let has_root = match reading.root {
+            Some(root) => self.ipfs.has_block(&root).await.map_err(internal_error)?,
+            None => true,
+        };
+        // The tracker fetches that block again if it notices the loss first.
+        Ok(has_root && self.tracker.n_loss_signs() == reading.n_loss_signs)
+    }
+
+    /// Tells the members whether this MFS has files. It stays announced for a while after a write,
+    /// which may not have taken effect yet.
+    async fn announce(&self, root: Option<Cid>) {
+        let written_at = self.progress.lock().written_at;
+        let is_being_written = written_at.is_some_and(|at| at.elapsed() < CHECK_EVERY);
+        self.placement
+            .set_has_mfs(root.is_some() || is_being_written)
+            .await;
+    }
+
+    /// Records the current root, and gives up the pinned roots if they may be newer.
+    async fn update_history(
+        &self,
+        party: &Party,
+        root: Option<Cid>,
+        has_writes: bool,
+        continuity: Continuity,
+    ) -> Result<History> {
+        let mut claimed = self.claimed_by(party).await?;
+        claimed.sort_by_key(|pin| pin.timestamp);
+        let stored = self.history()?;
+        let mut history = stored.clone().unwrap_or_default();
+
+        if stored.is_none()
+            && let Some(current) = claimed.iter().find(|pin| Some(pin.cid) == root)
+        {
+            // The last release kept no history.
+            for pin in claimed
+                .iter()
+                .filter(|pin| pin.timestamp <= current.timestamp)
+            {
+                history.add(pin.cid);
+            }
+        } else if history.may_be_rollback(root, continuity != Continuity::Watched) {
+            let is_explained =
+                continuity != Continuity::Broken && (has_writes || self.is_written_soon().await);
+            if !is_explained {
+                history.abandon();
+            }
+        }
+
+        history.observe(root);
+        if let Some(root) = root {
+            history.add(root);
+        }
+        if stored.as_ref() != Some(&history) {
+            self.save(&history).await?;
+        }
+
+        let own = history.pinned();
+        let newest_other = claimed.iter().rfind(|pin| !own.contains(&pin.cid));
+        let rival = newest_other.map(|pin| pin.cid);
+        let reported = std::mem::replace(&mut self.progress.lock().rival, rival);
+        if let Some(other) = rival
+            && reported != rival
+        {
+            warn!(
+                target: "cluster",
+                "the daemon's MFS has become empty or may be older than its replicated root \
+                 {other}, which stays pinned; get the files back with `ipfs-cluster-ctl ipfs \
+                 restore-mfs {other}`, and then remove that pin"
+            );
+        }
+
+        Ok(history)
+    }
+
+    /// Pins the root, and releases the older ones that are no longer needed. Returns what
+    /// [`Self::sync`] does, and whether no entries are unavailable.
+    async fn replicate(
+        &self,
+        party: &Party,
+        root: Option<Cid>,
+        history: &mut History,
+    ) -> Result<(Option<Pin>, bool)> {
+        let before = history.clone();
+        let older = self.older_roots(root, history).await?;
+        let fallback = self.newest_with_replica(&older).await;
+        let mut pending = match root {
+            Some(root) => self.pin_root(party, root, fallback).await?,
+            None => None,
+        };
+
+        let mut kept = Vec::new();
+        let mut pruned_root = None;
+        if let Some(pin) = &pending {
+            kept = self.roots_to_keep(&older, fallback, history).await;
+            if let Some((pruned, gaps)) = self.prune(pin, fallback).await? {
+                history.add(pruned);
+                self.save(history).await?;
+
+                let options = PinOptions {
+                    metadata: Some([(MFS_GAPS_KEY.to_owned(), gaps)].into()),
+                    ..PinOptions::default()
+                };
+                let pin = self.pin(party, pruned, options, Source::LocalBlock).await?;
+                kept.push(pruned);
+                pruned_root = Some(pin.cid);
+                pending = Some(pin);
+            }
+        } else {
+            history.set_complete(root);
+            self.progress.lock().forget_stall();
+        }
+
+        let is_complete = pruned_root.is_none();
+        self.placement.set_pruned_mfs_root(root.zip(pruned_root));
+        if !is_complete && let Some(root) = root {
+            // MFS protects the root block itself. A temporary pin for it would count as a retained
+            // replica forever.
+            self.ipfs.on_replicated(&root);
+        }
+
+        for pin in older.iter().filter(|pin| !kept.contains(&pin.cid)) {
+            self.apply(pin.cid, party, Change::Release).await?;
+            history.remove(pin.cid);
+        }
+        if *history != before {
+            self.save(history).await?;
+        }
+        Ok((pending, is_complete))
+    }
+
+    /// Returns the pins of the roots in `history` other than `root`, the newest first. Roots that
+    /// are no longer pinned are removed from `history`.
+    async fn older_roots(&self, root: Option<Cid>, history: &mut History) -> Result<Vec<Pin>> {
+        let mut older = Vec::new();
+        for cid in history.pinned() {
+            if Some(cid) == root {
+                continue;
+            }
+            match self.writer.reader.get_submitted(&cid).await? {
+                Some(pin) => older.push(pin),
+                None => history.remove(cid),
+            }
+        }
+        Ok(older)
+    }
+
+    /// Pins the current root, if possible as an update of the older root `fallback`. Returns the
+    /// pin if it does not have enough replicas yet.
+    async fn pin_root(
+        &self,
+        party: &Party,
+        root: Cid,
+        fallback: Option<&Pin>,
+    ) -> Result<Option<Pin>> {
+        let options = PinOptions {
+            pin_update: fallback
+                .filter(|pin| pin.is_only_mfs_root())
+                .map(|pin| pin.cid),
+            ..PinOptions::default()
+        };
+        let pin = self.pin(party, root, options, Source::Network).await?;
+
+        if self.is_replicated(&pin).await {
+            return Ok(None);
+        }
+        Ok(Some(pin))
+    }
+
+    /// Chooses the `older` roots that stay pinned while the current one is not replicated.
+    /// `fallback` is the newest of them that has a replica.
+    async fn roots_to_keep(
+        &self,
+        older: &[Pin],
+        fallback: Option<&Pin>,
+        history: &History,
+    ) -> Vec<Cid> {
+        let oldest = older.last();
+        let mut kept = Vec::new();
+        kept.extend(fallback.or(oldest).map(|pin| pin.cid));
+
+        // The newest root with a replica may be only on this peer, so the newest replicated one is
+        // kept too.
+        for pin in older {
+            if self.is_replicated(pin).await {
+                kept.push(pin.cid);
+                break;
+            }
+        }
+        if kept.len() < 2 {
+            kept.extend(oldest.map(|pin| pin.cid));
+        }
+
+        kept.extend(history.complete());
+        kept
+    }
+
+    /// If a root has had no replica for a while because entries are unavailable, returns a root
+    /// without them, and their paths.
+    async fn prune(&self, root: &Pin, replicated: Option<&Pin>) -> Result<Option<(Cid, String)>> {
+        if self.is_stored(root).await {
+            let progress = &mut *self.progress.lock();
+            progress.stalled_since = None;
+            progress.gaps = String::new();
+            return Ok(None);
+        }
+
+        let stalled_since = *self
+            .progress
+            .lock()
+            .stalled_since
+            .get_or_insert_with(Instant::now);
+        if stalled_since.elapsed() < PRUNE_AFTER {
+            return Ok(None);
+        }
+
+        let complete = std::mem::take(&mut self.progress.lock().complete);
+        let mut pruner = Pruner {
+            ipfs: &self.ipfs,
+            daemons: &self.daemons,
+            complete,
+            gaps: Vec::new(),
+        };
+        let pruned = pruner
+            .prune(root.cid, replicated.map(|pin| pin.cid), String::new())
+            .await?;
+        let gaps = describe_gaps(&pruner.gaps);
+
+        let progress = &mut *self.progress.lock();
+        progress.complete = pruner.complete;
+        progress.gaps = gaps.clone();
+        Ok(pruned
+            .filter(|pruned| *pruned != root.cid)
+            .map(|pruned| (pruned, gaps)))
+    }
+
+    /// Claims a root, unless this MFS has a claim on it already.
+    async fn pin(
+        &self,
+        party: &Party,
+        root: Cid,
+        mut options: PinOptions,
+        source: Source,
+    ) -> Result<Pin> {
+        let reader = &self.writer.reader;
+        if let Some(pin) = reader.get_submitted(&root).await?
+            && pin.claims().iter().any(|claim| claim.party == *party)
+        {
+            return Ok(pin);
+        }
+
+        if let Some(rival) = self.progress.lock().rival {
+            let metadata = options.metadata.get_or_insert_default();
+            metadata.insert(RIVAL_KEY.to_owned(), rival.to_string());
+        }
+
+        let request = Request::claim(
+            party.clone(),
+            Pin::with_options(root, options),
+            Options::Merge,
+        );
+        let written = self.writer.apply(Request { source, ..request }).await;
+        let pin = written.inspect_err(|cause| self.progress.lock().fault = cause.to_string())?;
+        // Reading commits the write if it waits in a batch.
+        reader.get_submitted(&root).await?;
+        Ok(pin)
+    }
+
+    async fn apply(&self, cid: Cid, party: &Party, change: Change) -> Result<()> {
+        let request = Request::new(cid, party.clone(), change);
+        match self.writer.apply(request).await {
+            Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
+            _ => Ok(()),
+        }
+    }
+
+    async fn claimed_by(&self, party: &Party) -> Result<Vec<Pin>> {
+        self.writer
+            .reader
+            .with_metadata(&format!("{CLAIM_PREFIX}{party}"), &self.config.peername)
+            .try_collect()
+            .await
+    }
+
+    /// Returns whether a client's write is reported now or within a moment. The report follows the
+    /// daemon's response, so the effect of a write can be seen before it.
+    async fn is_written_soon(&self) -> bool {
+        if !self.has_writes.load(Ordering::Relaxed) {
+            sleep(DEBOUNCE).await;
+        }
+        self.has_writes.load(Ordering::Relaxed)
+    }
+
+    fn read(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let row = store::kv::read(&*self.db, |view| {
+            Ok::<_, store::Error>(view.get(Table::Meta, key)?.map(<[u8]>::to_vec))
+        });
+        row.map_err(internal_error)
+    }
+
+    async fn write(&self, key: &'static [u8], value: Vec<u8>) -> Result<()> {
+        let db = Arc::clone(&self.db);
+        let written = base::task::spawn_blocking(move || {
+            store::kv::write(&*db, |t| t.put(Table::Meta, key, &value))
+        });
+        written
+            .await
+            .map_err(internal_error)?
+            .map_err(|cause: store::Error| internal_error(cause))
+    }
+
+    fn history(&self) -> Result<Option<History>> {
+        self.read(meta::MFS_HISTORY)?
+            .map(|row| serde_json::from_slice(&row).map_err(internal_error))
+            .transpose()
+    }
+
+    async fn save(&self, history: &History) -> Result<()> {
+        let row = serde_json::to_vec(history).map_err(internal_error)?;
+        self.write(meta::MFS_HISTORY, row).await
+    }
+
+    /// Returns the parties of this MFS's roots and of its links.
+    async fn parties(&self) -> Result<(Party, Party)> {
+        let daemon = self.ipfs.id().await.map_err(internal_error)?.id;
+        let daemon = daemon.ok_or_else(|| Error::internal("the IPFS daemon reports no ID"))?;
+
+        let stored = self
+            .read(meta::MFS_INCARNATION)?
+            .and_then(|bytes| bytes.try_into().ok())
+            .map(u32::from_be_bytes);
+        let incarnation = stored.unwrap_or(self.new_incarnation);
+        if stored.is_none() {
+            self.write(meta::MFS_INCARNATION, incarnation.to_be_bytes().to_vec())
+                .await?;
+        }
+
+        Ok((Party::mfs(daemon, incarnation), Party::mfs_link(daemon)))
+    }
+
+    /// Returns the first of `pins` that some peer has pinned completely.
+    async fn newest_with_replica<'a>(&self, pins: &'a [Pin]) -> Option<&'a Pin> {
+        for pin in pins {
+            if self.is_stored(pin).await {
+                return Some(pin);
+            }
+        }
+        None
+    }
+}
+
+/// Names the first few unavailable paths, and counts the rest.
+fn describe_gaps(paths: &[String]) -> String {
+    let quoted = paths
+        .iter()
+        .take(MAX_NAMED_GAPS)
+        .map(|path| format!("{path:?}"));
+    let named = quoted.collect::<Vec<_>>().join(", ");
+    if paths.len() > MAX_NAMED_GAPS {
+        format!("{named} and {} more", paths.len() - MAX_NAMED_GAPS)
+    } else {
+        named
+    }
+}

@@ -1,0 +1,164 @@
+//! Orphans: pins on a member's IPFS daemon that the pinset does not allocate to that member.
+
+use std::sync::Arc;
+
+use cluster_api::{Error, Items};
+use cluster_config as config;
+use cluster_types::api::phrases::UNSUPPORTED_BY_GO_PEER;
+use cluster_types::{Orphan, PeerId};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use members::{ABSENT, PinsetSync, Roster};
+use net::rpc;
+use net::rpc::Call;
+use placement::Placement;
+use tracker::Tracker;
+use wire::orphan::Wanted;
+
+use crate::handles::Handles;
+use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
+use crate::pins::reader::PinReader;
+use crate::refuse_follower;
+
+/// Lists and removes orphans (daemon pins that the pinset does not allocate to their peer) on this
+/// peer and on other members.
+pub(crate) struct Orphans {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    tracker: Tracker,
+    placement: Placement,
+    sync: Arc<PinsetSync>,
+    members: Arc<MemberClient>,
+    reader: Arc<PinReader>,
+}
+
+impl Orphans {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        reader: &Arc<PinReader>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
+            sync: Arc::clone(&handles.sync),
+            members: Arc::clone(members),
+            reader: Arc::clone(reader),
+        })
+    }
+
+    /// Lists the orphans (daemon pins that are not allocated to their peer) of all members, or of
+    /// this peer if `local` is set. If `wanted` asks for removal, those that the cluster itself
+    /// pinned are unpinned.
+    pub(crate) fn orphans_of_members(
+        self: &Arc<Self>,
+        wanted: Wanted,
+        local: bool,
+    ) -> Items<Orphan> {
+        let is_allowed = if wanted.removes {
+            refuse_follower(&self.config)
+        } else {
+            Ok(())
+        };
+        if let Err(cause) = is_allowed.and_then(|()| self.sync.require()) {
+            return stream::iter([Err(cause)]).boxed();
+        }
+
+        let this = Arc::clone(self);
+        let rows = async move {
+            let Roster { present, absent } = if local {
+                Roster::of(vec![this.peer])
+            } else {
+                this.members.roster().await?
+            };
+
+            let absent_rows: Vec<Orphan> = absent
+                .into_iter()
+                .map(|peer| this.error_row(peer, ABSENT.to_owned()))
+                .collect();
+            let rows = stream::iter(present)
+                .map(move |peer| this.orphans_of(peer, wanted))
+                .flatten_unordered(MAX_CONCURRENT_REQUESTS)
+                .chain(stream::iter(absent_rows));
+            Ok::<_, Error>(rows.map(Ok).boxed())
+        };
+
+        stream::once(rows).try_flatten().boxed()
+    }
+
+    /// Lists or removes the daemon pins that are not allocated to this peer. Removal first waits
+    /// for all acknowledged writes, because an outdated pinset could lack a CID that the cluster
+    /// has pinned again.
+    pub(crate) fn own_orphans(
+        self: &Arc<Self>,
+        wanted: Wanted,
+    ) -> BoxStream<'static, Result<Orphan, String>> {
+        let this = Arc::clone(self);
+        let rows = async move {
+            this.sync.require().map_err(|cause| cause.message)?;
+            if wanted.removes {
+                this.sync.require_no_loss().map_err(|cause| cause.message)?;
+                this.reader
+                    .read_barrier()
+                    .await
+                    .map_err(|cause| cause.message)?;
+                this.sync.catch_up().await.map_err(|cause| cause.message)?;
+            }
+
+            let orphans = this.tracker.orphans(wanted);
+            Ok::<_, String>(orphans.map_err(|cause| cause.to_string()))
+        };
+
+        stream::once(rows).try_flatten().boxed()
+    }
+
+    /// Lists or removes the daemon pins of one member that are not allocated to it. A failure is
+    /// returned as a row with an error.
+    fn orphans_of(self: &Arc<Self>, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
+        let rows = if peer == self.peer {
+            self.own_orphans(wanted)
+        } else {
+            self.request_orphans(peer, self.placement.membership().name_of(&peer), wanted)
+        };
+
+        let this = Arc::clone(self);
+        rows.map(move |row| row.unwrap_or_else(|error| this.error_row(peer, error)))
+            .boxed()
+    }
+
+    fn error_row(&self, peer: PeerId, error: String) -> Orphan {
+        Orphan {
+            cid: None,
+            name: String::new(),
+            peer,
+            peername: self.placement.membership().name_of(&peer),
+            from_cluster: false,
+            error,
+        }
+    }
+
+    /// Calls another member. One that refuses the call, as followers do, contributes no rows.
+    fn request_orphans(
+        &self,
+        peer: PeerId,
+        peername: String,
+        wanted: Wanted,
+    ) -> BoxStream<'static, Result<Orphan, String>> {
+        let argument = wire::orphan::encode_wanted(&wanted);
+        let replies = self
+            .members
+            .request_list(peer, Call::Orphans, vec![argument])
+            .filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));
+
+        let rows = replies.map(move |reply| match reply {
+            Ok(reply) => {
+                wire::orphan::decode(&reply, peer, &peername).map_err(|cause| cause.to_string())
+            }
+            Err(rpc::Error::Server(_)) => Err(UNSUPPORTED_BY_GO_PEER.to_owned()),
+            Err(cause) => Err(cause.to_string()),
+        });
+        rows.boxed()
+    }
+}

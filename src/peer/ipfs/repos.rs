@@ -1,0 +1,201 @@
+//! Garbage collection and repository sizes of the members' IPFS daemons. Go: `cluster.go`,
+//! `RepoGC`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::Result;
+use cluster_config as config;
+use cluster_types::{GlobalRepoGc, IpfsRepoStat, PeerId, RepoGc, TrackerStatus};
+use futures::{StreamExt as _, future, stream};
+use net::rpc::{self, Call, NOTHING};
+use state::consensus::Consensus;
+use tracing::{debug, error};
+
+use super::collection_gate::CollectionGate;
+use super::daemons::Daemons;
+use crate::handles::Handles;
+use crate::internal_error;
+use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
+
+/// How long a garbage collection waits to become safe before it is refused.
+const GATE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Operations on the repositories of the members' IPFS daemons.
+pub(crate) struct Repos {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    ipfs: kubo::Client,
+    members: Arc<MemberClient>,
+    /// Shared with the embedded node, which also starts collections by itself.
+    pub(crate) gate: Arc<CollectionGate>,
+}
+
+impl Repos {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        daemons: &Arc<Daemons>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            ipfs: handles.ipfs.clone(),
+            members: Arc::clone(members),
+            gate: CollectionGate::new(handles, daemons),
+        })
+    }
+
+    /// Runs garbage collection on the daemons of the trusted members one at a time, and on those of
+    /// untrusted members in parallel. A member's failure is reported in its row of the response.
+    pub(crate) async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
+        let own = self.peer;
+        if local {
+            return Ok(GlobalRepoGc {
+                peer_map: [(own.to_string(), self.gc_local().await?)].into(),
+            });
+        }
+
+        let members = self.members.whole_roster().await?.present;
+        let (trusted, untrusted): (Vec<_>, Vec<_>) = members
+            .into_iter()
+            .partition(|peer| self.consensus.is_trusted(peer));
+
+        let in_turn = async {
+            let mut collected = Vec::new();
+            for peer in trusted {
+                collected.push(self.gc_member(peer).await);
+            }
+            collected
+        };
+        let at_once: Vec<_> = untrusted
+            .into_iter()
+            .map(|peer| self.gc_member(peer))
+            .collect();
+        let (trusted, untrusted) = tokio::join!(in_turn, future::join_all(at_once));
+
+        let mut all = GlobalRepoGc::default();
+        for (peer, collected) in trusted.into_iter().chain(untrusted).flatten() {
+            let row = collected.unwrap_or_else(|error| self.failed_gc_row(peer, error));
+            all.peer_map.insert(peer.to_string(), row);
+        }
+        Ok(all)
+    }
+
+    /// Logs that a member's garbage collection has failed, and returns its row of the response.
+    fn failed_gc_row(&self, peer: PeerId, error: String) -> RepoGc {
+        let own = self.peer;
+        error!(target: "cluster", "{own}: error in broadcast response from {peer}: {error}");
+
+        let peername = if peer == own {
+            self.config.peername.clone()
+        } else {
+            self.members
+                .status_from_ping(&peer, TrackerStatus::UNDEFINED, String::new())
+                .peername
+        };
+        RepoGc {
+            peer,
+            peername,
+            keys: Some(Vec::new()),
+            error,
+        }
+    }
+
+    /// Runs garbage collection on one member's IPFS daemon. Returns `None` if the member refuses
+    /// the call.
+    async fn gc_member(&self, peer: PeerId) -> Option<(PeerId, Result<RepoGc, String>)> {
+        if peer == self.peer {
+            return Some((peer, self.gc_local().await.map_err(|cause| cause.message)));
+        }
+
+        match self.gc_remote(peer).await {
+            Err(cause) if cause.is_refusal() => {
+                debug!(target: "cluster", %peer, "{cause}");
+                None
+            }
+            collected => Some((peer, collected.map_err(|cause| cause.to_string()))),
+        }
+    }
+
+    /// Runs garbage collection on this peer's IPFS daemon, once that is safe.
+    pub(crate) async fn gc_local(&self) -> Result<RepoGc> {
+        let _permit = self.gate.pass(GATE_TIMEOUT).await?;
+        let (keys, failure) = self.ipfs.repo_gc().await;
+        match failure {
+            Some(cause) => Err(internal_error(cause)),
+            None => Ok(RepoGc {
+                peer: self.peer,
+                peername: self.config.peername.clone(),
+                keys: Some(keys),
+                error: String::new(),
+            }),
+        }
+    }
+
+    async fn gc_remote(&self, peer: PeerId) -> Result<RepoGc, rpc::Error> {
+        let reply = self
+            .members
+            .request(peer, Call::RepoGcLocal, NOTHING, None)
+            .await?;
+        Ok(wire::gc::decode(&reply, peer)?)
+    }
+
+    /// Sums the repository sizes of all members. Members that fail are skipped, and the call fails
+    /// only if all of them do.
+    pub(crate) async fn repo_stat(&self) -> Result<IpfsRepoStat> {
+        let members = self.members.whole_roster().await?.present;
+        let requests = members
+            .into_iter()
+            .map(|peer| async move { (peer, self.stat_of(peer).await) });
+        let responses: Vec<_> = stream::iter(requests)
+            .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+            .collect()
+            .await;
+
+        let mut sum = None::<IpfsRepoStat>;
+        let mut last_failure = None;
+        for (peer, response) in responses {
+            match response {
+                Ok(stat) => {
+                    let sum = sum.get_or_insert_default();
+                    // An unlimited repository reports the maximum value, so the sum must saturate.
+                    sum.repo_size = sum.repo_size.saturating_add(stat.repo_size);
+                    sum.storage_max = sum.storage_max.saturating_add(stat.storage_max);
+                }
+                Err(failure) => {
+                    error!(target: "ipfsproxy", "{peer} repo/stat errored: {failure}");
+                    last_failure = Some(failure);
+                }
+            }
+        }
+
+        match (sum, last_failure) {
+            (None, Some(failure)) => Err(internal_error(failure)),
+            (sum, _) => Ok(sum.unwrap_or_default()),
+        }
+    }
+
+    async fn stat_of(&self, peer: PeerId) -> Result<IpfsRepoStat, String> {
+        if peer == self.peer {
+            return self
+                .ipfs
+                .repo_stat()
+                .await
+                .map_err(|cause| cause.to_string());
+        }
+
+        let requests = async {
+            let reply = self
+                .members
+                .request(peer, Call::RepoStat, NOTHING, None)
+                .await?;
+            Ok(wire::gc::decode_stat(&reply)?)
+        };
+        requests
+            .await
+            .map_err(|cause: rpc::Error| cause.to_string())
+    }
+}

@@ -1,0 +1,143 @@
+//! Releases the temporary pins in this peer's IPFS daemon when they are no longer needed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_types::{PeerId, Pin, PinType};
+use kubo::DueTempPin;
+use members::PinsetSync;
+use placement::Placement;
+use state::consensus::Consensus;
+use tracker::Tracker;
+
+use crate::handles::Handles;
+use crate::pins::reader::PinReader;
+use crate::writes::pending::PendingWrites;
+
+/// Minimum time between two checks. Each finished pin makes its temporary pin due, and a check is a
+/// request to the daemon.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+
+/// Releases temporary pins that are no longer needed.
+pub(crate) struct TempPinReleaser {
+    peer: PeerId,
+    ipfs: kubo::Client,
+    tracker: Tracker,
+    sync: Arc<PinsetSync>,
+    consensus: Arc<dyn Consensus>,
+    placement: Placement,
+    tasks: Tasks,
+    reader: Arc<PinReader>,
+    pending: Arc<PendingWrites>,
+}
+
+impl TempPinReleaser {
+    pub(crate) fn new(handles: &Handles, reader: &Arc<PinReader>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
+            sync: Arc::clone(&handles.sync),
+            consensus: Arc::clone(&handles.consensus),
+            placement: handles.placement.clone(),
+            tasks: handles.tasks.clone(),
+            reader: Arc::clone(reader),
+            pending: Arc::clone(&handles.pending),
+        })
+    }
+
+    /// Starts the task that releases temporary pins: those of abandoned uploads, those whose
+    /// content the IPFS daemon has pinned, and at startup those left behind by a crash.
+    pub(crate) fn spawn_releases(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        let stop = self.tasks.token();
+        self.tasks.spawn("keepers", async move {
+            stop.run_until_cancelled(this.release_due()).await;
+        });
+    }
+
+    async fn release_due(&self) {
+        loop {
+            let mut overdue = Vec::new();
+            for temp_pin in self.ipfs.take_due_temp_pins(false) {
+                if self.is_needed(&temp_pin).await {
+                    continue;
+                }
+                if self.ipfs.awaits_other_peer(&temp_pin.root) {
+                    overdue.push(temp_pin);
+                } else {
+                    self.ipfs.release_temp_pin(&temp_pin.root).await;
+                }
+            }
+            self.release_abandoned(overdue).await;
+
+            tokio::time::sleep(MIN_PAUSE).await;
+            self.ipfs.temp_pin_due().await;
+        }
+    }
+
+    /// Releases the blocks of other peers' uploads whose pins have not arrived in time. The client
+    /// may have got its acknowledgement from a peer that is cut off, so waiting alone proves nothing.
+    async fn release_abandoned(&self, overdue: Vec<DueTempPin>) {
+        if overdue.is_empty() || !self.has_all_writes().await {
+            return;
+        }
+
+        for temp_pin in overdue {
+            if !self.is_needed(&temp_pin).await {
+                self.ipfs.release_temp_pin(&temp_pin.root).await;
+            }
+        }
+    }
+
+    /// Catches up, and returns whether the pinset now has what any member has acknowledged.
+    async fn has_all_writes(&self) -> bool {
+        if self.consensus.dag_heads().is_none() {
+            return self.consensus.read_barrier().await.is_ok();
+        }
+
+        let membership = self.placement.membership();
+        let is_offline = |peer: &PeerId| membership.is_missing(peer);
+        !membership.members().iter().any(is_offline) && self.sync.catch_up().await.is_ok()
+    }
+
+    /// Whether a temporary pin is still needed, because one of the pins that it protects is not
+    /// safely stored yet.
+    async fn is_needed(&self, temp_pin: &DueTempPin) -> bool {
+        let mut has_absent_pins = false;
+        for cid in &temp_pin.pins {
+            match self.reader.get_local(cid) {
+                _ if self.pending.is_expected(cid) => return true,
+                Ok(Some(pin)) if !self.needs_protection(&pin).await => {}
+                Ok(None) if !self.ipfs.is_temp_pin(cid) => has_absent_pins = true,
+                _ => return true,
+            }
+        }
+
+        // A peer that does not know the pinset cannot tell an abandoned upload from a pin that it
+        // has yet to hear of.
+        has_absent_pins && (temp_pin.is_submitted || !self.sync.is_complete())
+    }
+
+    async fn needs_protection(&self, pin: &Pin) -> bool {
+        if pin.pin_type == PinType::Meta {
+            return false;
+        }
+
+        let is_safe = if pin.is_remote(&self.peer) {
+            // The temporary pin may protect the only replica, so it stays until the allocated peers
+            // confirm that they have the content.
+            self.tracker.retention_of(pin).await.is_none()
+        } else {
+            let depth = if pin.max_depth == 0 { 0 } else { -1 };
+            let status = self.ipfs.pin_ls_cid(&pin.cid, depth).await;
+            status.is_ok_and(|status| status.is_pinned(depth))
+        };
+
+        if is_safe {
+            self.ipfs.on_replicated(&pin.cid);
+        }
+        !is_safe
+    }
+}

@@ -1,0 +1,228 @@
+//! Releases a replaced pin once the pin that replaces it is replicated, and ends the handover of a
+//! shared pin once the peers of its claims have the content.
+//!
+//! The wait is a claim in the pinset, so it survives restarts, and any member can end it. The peer
+//! that made the claim acts first. The others follow in the order of their distance to the CID.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::Result;
+use cluster_types::backoff::Policy;
+use cluster_types::{Cid, Claim, Party, PeerId, Pin, REVIEW_KEY, REVIEW_SUCCESSOR, peers_of};
+use custody::Intent;
+use futures::TryStreamExt as _;
+use members::PinsetSync;
+use parking_lot::Mutex;
+use placement::{Placement, n_closer};
+use state::consensus::Consensus;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::warn;
+
+use crate::handles::Handles;
+use crate::writes::{Change, PinWriter, Request};
+
+/// The pauses between the checks of a successor.
+const CHECK_BACKOFF: Policy = Policy::new(Duration::from_millis(50), Duration::from_secs(10));
+
+/// Interval between searches if no pin is waiting and no event says that one is.
+const IDLE_EVERY: Duration = Duration::from_secs(3600);
+
+/// Maximum number of pins that are read to find out whether they wait for each other.
+const MAX_CIRCLE: usize = 64;
+
+/// When a replaced pin is checked next, and the number of pauses so far.
+type Schedule = HashMap<Cid, (Instant, u32)>;
+
+/// Ends the claims of successors.
+pub(crate) struct Successors {
+    peer: PeerId,
+    consensus: Arc<dyn Consensus>,
+    placement: Placement,
+    sync: Arc<PinsetSync>,
+    writer: Arc<PinWriter>,
+    /// The pins that were replaced through this peer since the last search. The lock is never held
+    /// across an await.
+    own: Mutex<Vec<Cid>>,
+    changed: Notify,
+}
+
+impl Successors {
+    pub(crate) fn start(handles: &Handles, writer: &Arc<PinWriter>) -> Arc<Self> {
+        let this = Arc::new(Self {
+            peer: handles.peer,
+            consensus: Arc::clone(&handles.consensus),
+            placement: handles.placement.clone(),
+            sync: Arc::clone(&handles.sync),
+            writer: Arc::clone(writer),
+            own: Mutex::default(),
+            changed: Notify::new(),
+        });
+
+        if !handles.config.follower_mode {
+            handles
+                .tasks
+                .spawn_until_stopped("successors", Arc::clone(&this).run());
+        }
+        this
+    }
+
+    /// Records that a pin was replaced through this peer.
+    pub(crate) fn on_replaced(&self, cid: Cid) {
+        self.own.lock().push(cid);
+        self.changed.notify_one();
+    }
+
+    /// Records that any member has written a pin. `None` means that many pins may have changed.
+    pub(crate) fn on_pinned(&self, pin: Option<&Pin>) {
+        let is_waiting = |pin: &Pin| {
+            pin.options
+                .metadata
+                .as_ref()
+                .and_then(|all| all.get(REVIEW_KEY))
+                .is_some_and(|value| value == REVIEW_SUCCESSOR)
+        };
+        if pin.is_none_or(is_waiting) {
+            self.changed.notify_one();
+        }
+    }
+
+    async fn run(self: Arc<Self>) {
+        let mut schedule = Schedule::new();
+        // A search at startup would compete with the first requests.
+        let mut next_at = Instant::now() + CHECK_BACKOFF.max();
+
+        loop {
+            let _ = timeout_at(next_at, self.changed.notified()).await;
+            let searched = self.search(&mut schedule).await;
+
+            next_at = schedule
+                .values()
+                .map(|(at, _)| *at)
+                .min()
+                .unwrap_or_else(|| Instant::now() + IDLE_EVERY);
+            if let Err(cause) = searched {
+                warn!(target: "cluster", "replaced pins are kept for now: {cause}");
+                next_at = Instant::now() + CHECK_BACKOFF.max();
+            }
+
+            sleep(CHECK_BACKOFF.first()).await;
+        }
+    }
+
+    /// Checks the replaced pins that are due.
+    async fn search(&self, schedule: &mut Schedule) -> Result<()> {
+        let membership = self.placement.membership();
+        let now = Instant::now();
+        schedule.extend(self.own.lock().drain(..).map(|cid| (cid, (now, 0))));
+
+        let mut pins = self
+            .writer
+            .reader
+            .with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR);
+        let mut next = Schedule::new();
+        while let Some(pin) = pins.try_next().await? {
+            let (mut at, mut n_pauses) = schedule.get(&pin.cid).copied().unwrap_or_else(|| {
+                let n_closer = n_closer(&pin.cid, &self.peer, &membership.live_members());
+                let at = now + CHECK_BACKOFF.max() + membership.turn() * n_closer;
+                // A pin that was replaced through another peer gets the longest pause at once.
+                (at, u32::MAX)
+            });
+
+            if at <= now {
+                self.check_claims(&pin).await?;
+                at = Instant::now() + CHECK_BACKOFF.delay(n_pauses);
+                n_pauses = n_pauses.saturating_add(1);
+            }
+            next.insert(pin.cid, (at, n_pauses));
+        }
+
+        *schedule = next;
+        Ok(())
+    }
+
+    async fn check_claims(&self, pin: &Pin) -> Result<()> {
+        let (handovers, others): (Vec<Claim>, Vec<Claim>) = pin
+            .claims()
+            .into_iter()
+            .partition(|claim| claim.party.is_handover());
+
+        // A peer that is offline confirms nothing, so it is not worth a write.
+        let membership = self.placement.membership();
+        let is_blocked = peers_of(&others)
+            .iter()
+            .any(|peer| membership.is_missing(peer));
+        if !handovers.is_empty() && !is_blocked {
+            self.apply(pin.cid, Party::users(), Change::Refill).await?;
+        }
+
+        for claim in others {
+            self.check(pin.cid, claim.party).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends the claim of a party if it is a successor that is replicated or has been removed.
+    async fn check(&self, cid: Cid, party: Party) -> Result<()> {
+        let Some(successor) = party.successor_cid() else {
+            return Ok(());
+        };
+
+        let PinWriter {
+            reader, replicas, ..
+        } = &*self.writer;
+        let change = if let Some(pin) = reader.get_submitted(&successor).await? {
+            if replicas.suffice(&pin, Intent::Supersede, None).await {
+                Change::Succeed
+            } else if self.is_abandoned(successor).await? {
+                Change::Release
+            } else {
+                return Ok(());
+            }
+        } else {
+            // The successor was written before the claim, but can arrive after it.
+            let is_removed = self.sync.is_complete()
+                && self.consensus.is_caught_up().await
+                && reader.get_fresh(&successor).await?.is_none();
+            if !is_removed {
+                return Ok(());
+            }
+            Change::Release
+        };
+
+        self.apply(cid, party, change).await
+    }
+
+    /// Returns whether a pin only waits for pins that wait in a circle, so that no party needs any
+    /// of them.
+    async fn is_abandoned(&self, cid: Cid) -> Result<bool> {
+        let mut found = vec![cid];
+        let mut n_read = 0;
+
+        while let Some(cid) = found.get(n_read) {
+            let pin = self.writer.reader.get_submitted(cid).await?;
+            let Some(pin) = pin.filter(|_| n_read < MAX_CIRCLE) else {
+                return Ok(false);
+            };
+            n_read += 1;
+
+            for claim in pin.claims() {
+                match claim.party.successor_cid() {
+                    Some(next) if !found.contains(&next) => found.push(next),
+                    None if !claim.party.is_handover() => return Ok(false),
+                    _ => {}
+                }
+            }
+        }
+        Ok(self.sync.is_complete() && self.consensus.is_caught_up().await)
+    }
+
+    async fn apply(&self, cid: Cid, party: Party, change: Change) -> Result<()> {
+        match self.writer.apply(Request::new(cid, party, change)).await {
+            Err(cause) if cause.kind != cluster_api::ErrorKind::NotFound => Err(cause),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! The members: joining and removing them, staying connected to them, and exchanging pings and
+//! metrics.
+
+pub(super) mod alerts;
+pub(super) mod connector;
+pub(super) mod go_recovery;
+pub(super) mod join;
+mod lower_cluster;
+pub(super) mod members;
+pub(super) mod peers;
+pub(super) mod publisher;
+pub(super) mod removal;
+
+pub(super) use net::monitor::PING;

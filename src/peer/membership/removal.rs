@@ -1,0 +1,199 @@
+//! Permanent removal of members. If the consensus has an explicit membership, as Raft does, the
+//! member's pins are moved to other peers first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_api::{Error, Items, Result};
+use cluster_config as config;
+use cluster_types::{Cid, PeerId, PinAtRisk};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use net::SharedNetwork;
+use net::monitor::Monitor;
+use net::rpc::Call;
+use placement::Placement;
+use state::consensus::Consensus;
+use tokio::sync::oneshot;
+use tracing::{debug, info, warn};
+use wire::msgpack::Writer;
+
+use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
+use crate::handles::Handles;
+use crate::{internal_error, refuse_follower};
+
+/// How long a removal waits for the count of last replicas, which then continues in the background.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Removes members from the cluster.
+pub(crate) struct PeerRemoval {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    network: SharedNetwork,
+    monitor: Monitor,
+    placement: Placement,
+    tasks: Tasks,
+    members: Arc<MemberClient>,
+}
+
+impl PeerRemoval {
+    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            network: handles.network.clone(),
+            monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
+            tasks: handles.tasks.clone(),
+            members: Arc::clone(members),
+        })
+    }
+
+    /// Removes a member. If the consensus manages membership, as Raft does, the consensus removes
+    /// it. Otherwise only an offline member can be removed, and all peers are told to forget it.
+    pub(crate) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
+        if self.consensus.can_remove() || !self.placement.membership().is_missing(&peer) {
+            return self.remove_local(peer).await;
+        }
+
+        self.check_last_replicas(peer).await?;
+        self.forget_member(&peer).await;
+
+        // Notify all connected peers, not only the known members, because a member whose ping is
+        // late must also forget the removed peer.
+        let mut others: std::collections::BTreeSet<PeerId> =
+            self.network.connected_peers().into_iter().collect();
+        others.extend(self.consensus.peers().await.map_err(internal_error)?);
+        others.remove(&self.peer);
+        stream::iter(others)
+            .map(|other| self.notify_removal(other, peer))
+            .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+            .collect::<()>()
+            .await;
+        Ok(())
+    }
+
+    /// Tells `other` to forget the member `peer`.
+    async fn notify_removal(&self, other: PeerId, peer: PeerId) {
+        let argument = Writer::one(|out| out.peer(&peer));
+        let reply = self
+            .members
+            .request(other, Call::RmPeer, &argument, Some(REQUEST_TIMEOUT))
+            .await;
+        if let Err(cause) = reply {
+            // Go peers reject the call, but they do not remember offline members anyway.
+            debug!(
+                target: "cluster",
+                "cannot remove {peer} from the member list of {other}: {cause}"
+            );
+        }
+    }
+
+    /// Removes a member like [`Self::peer_rm`], but without notifying other peers. This method also
+    /// handles incoming `RmPeer` calls.
+    pub(crate) async fn remove_local(&self, peer: PeerId) -> Result<()> {
+        if self.consensus.can_remove() {
+            if self.config.disable_repinning {
+                warn!(
+                    target: "cluster",
+                    "repinning is disabled. Will not re-allocate cids from {peer}"
+                );
+            } else {
+                info!(target: "cluster", "re-allocating all CIDs directly associated to {peer}");
+                self.placement.peers().evacuate(peer).await;
+            }
+            self.check_last_replicas(peer).await?;
+        } else if self.placement.membership().is_missing(&peer) {
+            self.forget_member(&peer).await;
+            return Ok(());
+        }
+
+        self.consensus.rm_peer(peer).await.map_err(internal_error)?;
+        self.placement.peers().forget(peer).await;
+        Ok(())
+    }
+
+    async fn forget_member(&self, peer: &PeerId) {
+        info!(target: "cluster", "{peer} is no longer a member");
+        self.monitor.forget_peer(peer);
+        self.network.forget(peer);
+        self.placement.peers().forget(*peer).await;
+    }
+
+    /// Lists the pins of which the member with this name or id may have the last whole copy, for a
+    /// client that is about to remove it.
+    pub(crate) fn last_replicas(self: &Arc<Self>, peer: String) -> Items<PinAtRisk> {
+        let this = Arc::clone(self);
+        let pins = async move {
+            refuse_follower(&this.config)?;
+            let peer = this.placement.peers().known_member(&peer).await?;
+            if !this.consensus.can_remove() && !this.placement.membership().is_missing(&peer) {
+                return Err(Error::internal(format!(
+                    "{peer} is running, so it cannot be removed in CRDT mode"
+                )));
+            }
+            Ok(this.placement.last_whole_replicas(peer))
+        };
+        stream::once(pins).try_flatten().boxed()
+    }
+
+    /// Applies the release rule to a member that is about to be removed. A member that works is
+    /// refused if it may have the last copy of a pin. Any other is removed with a warning, because
+    /// that is the operator's way to give it up.
+    async fn check_last_replicas(&self, peer: PeerId) -> Result<()> {
+        let membership = self.placement.membership();
+        if membership.members() == [peer] {
+            return Ok(());
+        }
+
+        let mut pins = self.placement.last_replicas(peer);
+        if self.placement.is_down(peer).await {
+            self.warn_about(peer, pins).await;
+            return Ok(());
+        }
+
+        match pins.try_next().await? {
+            None => Ok(()),
+            Some(pin) => Err(Error::internal(format!(
+                "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain \
+                 {peer}` and remove the peer when no pin is left",
+                pin.cid
+            ))),
+        }
+    }
+
+    /// Logs how many `pins` may have their last replica on `peer`.
+    async fn warn_about(&self, peer: PeerId, pins: Items<PinAtRisk>) {
+        let counted = pins.try_fold((0_u64, None), |(n_pins, example), pin| {
+            future::ok((n_pins + 1, example.or(Some(pin.cid))))
+        });
+
+        let (done, finished) = oneshot::channel();
+        self.tasks
+            .spawn_until_stopped("count last replicas", async move {
+                log_last_replicas(peer, counted.await);
+                let _ = done.send(());
+            });
+        let _ = tokio::time::timeout(COUNT_TIMEOUT, finished).await;
+    }
+}
+
+/// Logs how many pins may have their last replica on a removed peer. `counted` has their number
+/// and one example.
+fn log_last_replicas(peer: PeerId, counted: Result<(u64, Option<Cid>)>) {
+    match counted {
+        Ok((_, None)) => {}
+        Ok((n_pins, Some(example))) => warn!(
+            target: "cluster",
+            "the removed peer {peer} may have the last replica of {n_pins} {}, for example \
+             {example}; keep its IPFS repository",
+            if n_pins == 1 { "pin" } else { "pins" }
+        ),
+        Err(cause) => warn!(
+            target: "cluster",
+            "cannot check whether the removed peer {peer} has the last replica of a pin: {cause}"
+        ),
+    }
+}

@@ -1,0 +1,115 @@
+//! A publication from its start until its content is known and claimed.
+
+use std::sync::{Arc, OnceLock};
+
+use cluster_api::{Error, Result};
+use cluster_types::{DEFAULT_KEEP, MAX_KEEP, NameVersion, Pin, PinMode, PinOptions, VersionClaim};
+use state::consensus::operation;
+
+use super::publisher::{Publisher, now_micros};
+use crate::writes::{Change, Request};
+
+/// Maximum number of names. Each peer keeps all versions in memory.
+const MAX_NAMES: usize = 1000;
+
+/// Maximum number of versions of a name, including those that are pending or about to be released.
+const MAX_VERSIONS: usize = 2 * MAX_KEEP as usize;
+
+/// A version whose content may still be uploading.
+pub(crate) struct Draft {
+    publisher: Arc<Publisher>,
+    /// The claim without its number and ID. Its stamp is taken first, so a slow upload overrides no
+    /// later request.
+    claim: VersionClaim,
+    pub(super) written: OnceLock<NameVersion>,
+}
+
+impl Draft {
+    /// Checks a request before any content is sent.
+    pub(super) async fn begin(
+        publisher: &Arc<Publisher>,
+        name: &str,
+        keep: Option<u32>,
+        options: &PinOptions,
+    ) -> Result<Arc<Self>> {
+        if let Some(keep) = keep.filter(|keep| !(1..=MAX_KEEP).contains(keep)) {
+            return Err(Error::bad_request(format!(
+                "keep must be from 1 to {MAX_KEEP}, not {keep}"
+            )));
+        }
+        refuse(&[
+            ("an expiry", !options.expire_at.is_zero()),
+            ("a pin name", !options.name.is_empty()),
+            ("the direct mode", options.mode == PinMode::Direct),
+            ("pin-update", options.pin_update.is_some()),
+        ])?;
+
+        let found = operation(publisher.read(name)).await?;
+        match &found {
+            None if publisher.directory.all.borrow().len() >= MAX_NAMES => {
+                return Err(Error::bad_request(format!(
+                    "the cluster has {MAX_NAMES} published names, which is the limit; remove one \
+                     with `names rm`"
+                )));
+            }
+            Some(found) if found.versions.len() >= MAX_VERSIONS => {
+                return Err(Error::bad_request(format!(
+                    "{name} has {MAX_VERSIONS} versions, which is the limit; remove one with \
+                     `names rm {name} VERSION`"
+                )));
+            }
+            _ => {}
+        }
+
+        let mut claim = VersionClaim::default();
+        name.clone_into(&mut claim.name);
+        claim.keep = keep
+            .or(found.as_ref().map(|found| found.keep))
+            .unwrap_or(DEFAULT_KEEP);
+        claim.stamp = publisher.stamp_after(found.as_ref());
+        Ok(Arc::new(Self {
+            publisher: Arc::clone(publisher),
+            claim,
+            written: OnceLock::new(),
+        }))
+    }
+
+    /// Applies a client's request for a pin as the claim of the next version.
+    pub(crate) async fn write(&self, mut request: Request) -> Result<Pin> {
+        let publisher = &self.publisher;
+        // Without a quorum, the requests must time out together, and not one after the other.
+        publisher.writer.reader.read_barrier().await?;
+        let _turn = publisher.numbering.lock().await;
+
+        let found = publisher.directory.get(&self.claim.name).await?;
+        let claims = found
+            .iter()
+            .flat_map(|found| &found.versions)
+            .flat_map(|version| &version.claims);
+        let (last_number, last_id) = claims
+            .map(|claim| (claim.number, claim.id))
+            .max()
+            .unwrap_or_default();
+
+        let mut claim = self.claim.clone();
+        claim.number = last_number.saturating_add(1);
+        claim.id = now_micros().max(last_id.saturating_add(1));
+        if let Change::Claim(pin, _) = &mut request.change {
+            pin.options.name = format!("{}@{}", claim.name, claim.number);
+        }
+
+        let (pin, version) = operation(publisher.write(claim, request)).await?;
+        let _ = self.written.set(version);
+        Ok(pin)
+    }
+}
+
+/// Fails if a request has one of the options that are marked `true`.
+pub(super) fn refuse(options: &[(&str, bool)]) -> Result<()> {
+    match options.iter().find(|(_, is_set)| *is_set) {
+        Some((what, _)) => Err(Error::bad_request(format!(
+            "a version cannot be published with {what}"
+        ))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,256 @@
+//! Writes the claims of published names: new versions, rollbacks, activations and releases.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::{Error, ErrorKind, Result};
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{
+    NameVersion, Pin, PinOptions, PublishedName, VersionClaim, VersionState, check_published_name,
+};
+use members::PinsetSync;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use super::directory::NameDirectory;
+use super::switcher::Switcher;
+use crate::handles::Handles;
+use crate::refuse_follower;
+use crate::writes::{Change, Options, PinWriter, Request};
+
+/// How long a request waits for a peer that has just started to know the pinset.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Number of times that a removal is repeated, because an activation has replaced a claim
+/// meanwhile.
+const MAX_REMOVALS: usize = 4;
+
+/// Changes published names.
+pub(crate) struct Publisher {
+    config: Arc<config::Cluster>,
+    sync: Arc<PinsetSync>,
+    pub(crate) directory: Arc<NameDirectory>,
+    pub(super) writer: Arc<PinWriter>,
+    /// The last stamp of this peer. The lock is never held across an await.
+    clock: Mutex<u64>,
+    /// Held from choosing the number of a version until it is written, so that this peer never
+    /// repeats a number.
+    pub(super) numbering: tokio::sync::Mutex<()>,
+    /// The requests through this peer that the [`Switcher`] has not seen yet. The lock is never
+    /// held across an await.
+    pub(super) own: Mutex<Vec<VersionClaim>>,
+}
+
+impl Publisher {
+    pub(crate) fn start(
+        handles: &Handles,
+        directory: &Arc<NameDirectory>,
+        writer: &Arc<PinWriter>,
+    ) -> Arc<Self> {
+        let this = Arc::new(Self {
+            config: Arc::clone(&handles.config),
+            sync: Arc::clone(&handles.sync),
+            directory: Arc::clone(directory),
+            writer: Arc::clone(writer),
+            clock: Mutex::new(0),
+            numbering: tokio::sync::Mutex::new(()),
+            own: Mutex::default(),
+        });
+
+        if !handles.config.follower_mode {
+            handles
+                .tasks
+                .spawn_until_stopped("switching names", Switcher::new(handles, &this).run());
+        }
+        this
+    }
+
+    /// Reads a name for a write, with all the changes that the other members have acknowledged.
+    pub(super) async fn read(&self, name: &str) -> Result<Option<PublishedName>> {
+        refuse_follower(&self.config)?;
+        check_published_name(name).map_err(Error::bad_request)?;
+
+        let _ = timeout(SYNC_TIMEOUT, self.sync.synced()).await;
+        self.sync.catch_up().await?;
+        self.writer.reader.read_barrier().await?;
+        self.directory.get(name).await
+    }
+
+    /// Returns a stamp that is higher than those of a name and of this peer's earlier requests.
+    pub(super) fn stamp_after(&self, name: Option<&PublishedName>) -> u64 {
+        let claims = name
+            .iter()
+            .flat_map(|name| &name.versions)
+            .flat_map(|version| &version.claims);
+        let mut clock = self.clock.lock();
+        *clock = claims
+            .map(|claim| claim.stamp)
+            .fold(*clock, u64::max)
+            .saturating_add(1)
+            .max(now_micros());
+        *clock
+    }
+
+    /// Applies a request that makes `claim`, and returns the pin and the version.
+    pub(super) async fn write(
+        &self,
+        claim: VersionClaim,
+        request: Request,
+    ) -> Result<(Pin, NameVersion)> {
+        let cid = request.cid;
+        let party = claim.party(&request.cid);
+        let pin = self
+            .writer
+            .apply(Request {
+                party: party.clone(),
+                ..request
+            })
+            .await?;
+
+        // The next request must see this one, even if writes are batched.
+        self.writer.reader.get_submitted(&cid).await?;
+        self.own.lock().push(claim.clone());
+        self.directory.on_change(cid, Some(&pin));
+
+        let factors = pin
+            .claims()
+            .iter()
+            .find(|own| own.party == party)
+            .map(|own| own.factors());
+        let version = NameVersion::new(claim, cid, factors.unwrap_or(pin.options.factors()));
+        Ok((pin, version))
+    }
+
+    /// Claims an existing version again with a new stamp.
+    pub(super) async fn rollback(
+        &self,
+        name: &str,
+        wanted: Option<&str>,
+        author: String,
+    ) -> Result<NameVersion> {
+        let found = self.read(name).await?.ok_or_else(|| unknown_name(name))?;
+        let version = match wanted {
+            Some(wanted) => found.version(wanted).map_err(Error::bad_request)?,
+            None => found.previous().ok_or_else(|| {
+                Error::bad_request(format!(
+                    "{name} keeps no version before the current one; `names ls {name}` lists the \
+                     versions"
+                ))
+            })?,
+        };
+
+        let (mut claim, options) = self.stored_claim(version)?;
+        claim.stamp = self.stamp_after(Some(&found));
+        claim.keep = found.keep;
+        claim.is_active = false;
+
+        let pin = Pin::with_options(
+            version.cid,
+            PinOptions {
+                pin_update: None,
+                ..options
+            },
+        );
+        let request = Request::claim(claim.party(&pin.cid), pin, Options::Replace);
+        let (_, version) = self.write(claim, Request { author, ..request }).await?;
+        Ok(version)
+    }
+
+    /// Reads the claim of a version from its pin, with the options that it was published with.
+    fn stored_claim(&self, version: &NameVersion) -> Result<(VersionClaim, PinOptions)> {
+        let pin = self.writer.reader.get_local(&version.cid)?;
+        for stored in pin.as_ref().map(Pin::claims).unwrap_or_default() {
+            if let Some(claim) = VersionClaim::of(&stored.party, &version.cid)
+                && version.claims.iter().any(|own| own.is_same_version(&claim))
+            {
+                return Ok((claim, stored.options));
+            }
+        }
+
+        Err(Error::bad_request(format!(
+            "version {} has just been released",
+            version.version
+        )))
+    }
+
+    /// Releases all versions of a name, or one that is not current.
+    pub(super) async fn remove(
+        &self,
+        name: &str,
+        wanted: Option<&str>,
+        author: &str,
+    ) -> Result<Vec<NameVersion>> {
+        let found = self.read(name).await?.ok_or_else(|| unknown_name(name))?;
+        let removed = match wanted {
+            None => found.versions.clone(),
+            Some(wanted) => {
+                let version = found.version(wanted).map_err(Error::bad_request)?;
+                if version.state == VersionState::Current {
+                    return Err(Error::bad_request(format!(
+                        "version {} of {name} is current; roll back first, or remove the whole \
+                         name",
+                        version.version
+                    )));
+                }
+                vec![version.clone()]
+            }
+        };
+
+        let mut left = found.versions;
+        for _ in 0..MAX_REMOVALS {
+            left.retain(|version| removed.iter().any(|other| other.is_same(version)));
+            if left.is_empty() {
+                return Ok(removed);
+            }
+
+            // The current version goes last, or the name would point to older ones meanwhile.
+            left.sort_by_key(|version| (version.state == VersionState::Current, version.stamp));
+            for version in &left {
+                self.release(version, author).await?;
+            }
+
+            let found = self.directory.get(name).await?;
+            left = found.map(|name| name.versions).unwrap_or_default();
+        }
+
+        Err(Error::internal(format!(
+            "{name} kept changing during its removal; try again"
+        )))
+    }
+
+    /// Ends the claims that a version had when it was read. A rollback since then keeps it.
+    pub(super) async fn release(&self, version: &NameVersion, author: &str) -> Result<()> {
+        for claim in &version.claims {
+            let request = Request::new(version.cid, claim.party(&version.cid), Change::Release);
+            self.change(Request {
+                author: author.to_owned(),
+                ..request
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Changes a claim, unless its pin is gone.
+    pub(super) async fn change(&self, request: Request) -> Result<()> {
+        let cid = request.cid;
+        match self.writer.apply(request).await {
+            Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
+            _ => self.writer.reader.get_submitted(&cid).await.map(drop),
+        }
+    }
+}
+
+pub(super) fn now_micros() -> u64 {
+    u64::try_from(Time::now().unix_nanos() / 1000).unwrap_or(0)
+}
+
+pub(super) fn unknown_name(name: &str) -> Error {
+    let message =
+        format!("nothing is published under the name {name:?}; `names ls` lists the names");
+    Error {
+        kind: ErrorKind::NotFound,
+        message,
+    }
+}

@@ -1,0 +1,269 @@
+//! Activates a pending version once it has its replicas, and releases the versions that a name no
+//! longer keeps.
+//!
+//! Both steps follow from the pinset and can be repeated, so any member takes them. The peer that
+//! received a request acts first, and the others follow in the order of their distance to the CID.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::Result;
+use cluster_types::{NameVersion, Party, PeerId, PublishedName, VersionClaim, VersionState};
+use custody::Intent;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use placement::{Placement, n_closer};
+use tokio::time::{Instant, sleep_until};
+use tracing::{info, warn};
+
+use super::publisher::Publisher;
+use crate::handles::Handles;
+use crate::writes::{Change, Request};
+
+/// How long a version stays pinned after its name has stopped keeping it, so that its readers can
+/// finish.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// How long a member waits for the contacted peer, and for each member that is closer to the CID.
+const TURN: Duration = Duration::from_secs(2);
+
+/// The delay between two checks of a version is a quarter of the time that it has waited, within
+/// these limits.
+const MIN_DELAY: Duration = Duration::from_millis(25);
+const MAX_DELAY: Duration = Duration::from_secs(10);
+
+/// Maximum number of steps that run concurrently.
+const MAX_RUNNING: usize = 16;
+
+/// What a step does to its version.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Action {
+    Activate,
+    Release,
+}
+
+/// Identifies a step by a version's latest claim and by what must happen to the version.
+type Key = (Party, Action);
+
+struct Step {
+    version: NameVersion,
+    since: Instant,
+    /// `None` while the step is running.
+    due: Option<Instant>,
+}
+
+impl Step {
+    /// Schedules the next check after a run, unless the step has been planned anew meanwhile.
+    fn schedule_retry(&mut self) {
+        if self.due.is_none() {
+            let delay = (self.since.elapsed() / 4).clamp(MIN_DELAY, MAX_DELAY);
+            self.due = Some(Instant::now() + delay);
+        }
+    }
+}
+
+/// Returns the waiting step that is due first.
+fn earliest(steps: &BTreeMap<Key, Step>) -> Option<(Instant, Key)> {
+    let waiting = steps
+        .iter()
+        .filter_map(|(key, step)| Some((step.due?, key)));
+    waiting.min().map(|(due, key)| (due, key.clone()))
+}
+
+pub(super) struct Switcher {
+    peer: PeerId,
+    placement: Placement,
+    publisher: Arc<Publisher>,
+}
+
+impl Switcher {
+    pub(super) fn new(handles: &Handles, publisher: &Arc<Publisher>) -> Self {
+        Self {
+            peer: handles.peer,
+            placement: handles.placement.clone(),
+            publisher: Arc::clone(publisher),
+        }
+    }
+
+    pub(super) async fn run(self) {
+        let mut changes = self.publisher.directory.all.subscribe();
+        changes.mark_changed();
+        let mut steps = BTreeMap::<Key, Step>::new();
+        let mut running = FuturesUnordered::new();
+
+        loop {
+            let next = if running.len() < MAX_RUNNING {
+                earliest(&steps)
+            } else {
+                None
+            };
+            let due = next.as_ref().map_or_else(Instant::now, |(due, _)| *due);
+
+            tokio::select! {
+                biased;
+                Some(key) = running.next() => {
+                    if let Some(step) = steps.get_mut(&key) {
+                        step.schedule_retry();
+                    }
+                }
+                Ok(()) = changes.changed() => {
+                    steps = self.plan(&changes.borrow_and_update(), steps);
+                }
+                () = sleep_until(due), if next.is_some() => {
+                    if let Some((_, key)) = next && let Some(step) = steps.get_mut(&key) {
+                        step.due = None;
+                        running.push(self.take(key, step.version.clone()));
+                    }
+                }
+                else => return,
+            }
+        }
+    }
+
+    /// Returns the steps that the names need. Those that were planned before keep their times.
+    fn plan(
+        &self,
+        names: &BTreeMap<String, PublishedName>,
+        mut before: BTreeMap<Key, Step>,
+    ) -> BTreeMap<Key, Step> {
+        let members = self.placement.membership().live_members();
+        let now = Instant::now();
+        let mut steps = BTreeMap::new();
+
+        let mut own = self.publisher.own.lock();
+        for version in names.values().flat_map(|name| &name.versions) {
+            let n_requests = own
+                .extract_if(.., |claim| version.claims.contains(claim))
+                .count();
+            let Some(key) = key_of(version) else { continue };
+            let (_, action) = key;
+
+            let mut step = before.remove(&key).unwrap_or_else(|| {
+                let first = match action {
+                    Action::Activate => TURN,
+                    Action::Release => GRACE,
+                };
+                let delay = first + TURN * n_closer(&version.cid, &self.peer, &members);
+                Step {
+                    version: version.clone(),
+                    since: now,
+                    due: Some(now + delay),
+                }
+            });
+
+            // The peer that has received the request does not wait for its turn.
+            if n_requests > 0
+                && action == Action::Activate
+                && let Some(due) = &mut step.due
+            {
+                *due = now;
+            }
+            steps.insert(key, step);
+        }
+
+        // A claim that another member has already changed never appears.
+        let n_stale = own.len().saturating_sub(MAX_RUNNING);
+        own.drain(..n_stale);
+        steps
+    }
+
+    async fn take(&self, key: Key, version: NameVersion) -> Key {
+        if let Err(cause) = self.try_take(&key, &version).await {
+            warn!(
+                target: "cluster",
+                "version {} of {} stays as it is for now: {cause}",
+                version.version,
+                version.name
+            );
+        }
+        key
+    }
+
+    async fn try_take(&self, key: &Key, planned: &NameVersion) -> Result<()> {
+        let (party, action) = key;
+        if *action == Action::Activate && !self.is_replicated(planned).await? {
+            return Ok(());
+        }
+
+        // Another member may have taken the step, or a client may have rolled back or removed the
+        // name.
+        let name = self.publisher.read(&planned.name).await?;
+        let versions = name.map(|name| name.versions).unwrap_or_default();
+        let Some(version) = versions
+            .iter()
+            .find(|version| key_of(version).as_ref() == Some(key))
+        else {
+            return Ok(());
+        };
+
+        if *action == Action::Release {
+            let NameVersion {
+                name,
+                version: number,
+                cid,
+                ..
+            } = version;
+            info!(target: "cluster", "releasing version {number} of {name}, which is {cid}");
+            return self.publisher.release(version, "").await;
+        }
+
+        let later = self.latest_replicated_after(version, &versions).await?;
+        let (version, party) = later.unwrap_or_else(|| (version, party.clone()));
+        let NameVersion {
+            name,
+            version: number,
+            cid,
+            ..
+        } = version;
+        info!(target: "cluster", "switching {name} to version {number}, which is {cid}");
+        self.publisher
+            .change(Request::new(*cid, party, Change::Activate))
+            .await
+    }
+
+    /// Returns the last version that was requested after `version` and has its replicas, with the
+    /// party to activate. A restore makes all versions of a name pending at once, and the older
+    /// ones must not be served on the way.
+    async fn latest_replicated_after<'a>(
+        &self,
+        version: &NameVersion,
+        versions: &'a [NameVersion],
+    ) -> Result<Option<(&'a NameVersion, Party)>> {
+        let own = version.awaited().map_or(0, |claim| claim.stamp);
+        let mut later: Vec<(&NameVersion, &VersionClaim)> = versions
+            .iter()
+            .filter_map(|other| Some((other, other.awaited().filter(|claim| claim.stamp > own)?)))
+            .collect();
+        later.sort_unstable_by_key(|(_, claim)| Reverse(claim.stamp));
+
+        for (other, claim) in later {
+            if self.is_replicated(other).await? {
+                return Ok(Some((other, claim.party(&other.cid))));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether a version has its own minimum of replicas.
+    async fn is_replicated(&self, version: &NameVersion) -> Result<bool> {
+        let writer = &self.publisher.writer;
+        let Some(pin) = writer.reader.get_local(&version.cid)? else {
+            return Ok(false);
+        };
+
+        let min = usize::try_from(version.replication_factor_min).ok();
+        let min = min.filter(|min| *min > 0);
+        Ok(writer.replicas.suffice(&pin, Intent::Supersede, min).await)
+    }
+}
+
+/// Returns the step that a version needs, if any.
+fn key_of(version: &NameVersion) -> Option<Key> {
+    let (claim, action) = if version.state == VersionState::Releasing {
+        (version.claims.first()?, Action::Release)
+    } else {
+        (version.awaited()?, Action::Activate)
+    };
+    Some((claim.party(&version.cid), action))
+}

@@ -1,0 +1,514 @@
+//! Sends the blocks of an upload to their destinations: directly to the local IPFS daemon, and by
+//! one RPC stream to each other peer.
+
+use std::collections::BTreeSet;
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::observe::metrics;
+use base::task::Tasks;
+use bytes::Bytes;
+use cluster_config as config;
+use cluster_types::PeerId;
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _, stream};
+use ipld::adder::{Batch, Error, Hold};
+use net::rpc;
+use net::rpc::Call;
+use placement::Placement;
+use state::consensus::Consensus;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
+use tracing::error;
+
+use crate::handles::Handles;
+use crate::membership::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
+use crate::transfers::{Transfer, Transfers};
+
+/// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
+const QUEUE_BATCHES: usize = 2;
+
+/// How long a peer that receives an upload may take to accept the next batch of blocks. It is also
+/// how long that peer may take to finish once another receiving peer has finished.
+const DESTINATION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// If a trusted peer receives an upload, the untrusted peers that also receive it have a time
+/// budget. Each batch of blocks adds this much to the budget. A peer that runs out of time fetches
+/// the content through IPFS later.
+const TIME_PER_BATCH: Duration = Duration::from_millis(100);
+
+/// Maximum number of failed destinations that are named in the error of an upload.
+const MAX_REASONS: usize = 3;
+
+/// Why a destination did not store the blocks of an upload.
+#[derive(Debug, thiserror::Error)]
+enum DestinationError {
+    #[error("takes no more blocks")]
+    TooSlow,
+    /// This peer's IPFS daemon has failed.
+    #[error(transparent)]
+    Daemon(#[from] kubo::Error),
+    /// The same, while the blocks were protected. [`Hold::store`] returns only a message.
+    #[error("{0}")]
+    Hold(String),
+    /// The call of another peer has failed, or that peer has reported the failure of its daemon.
+    #[error(transparent)]
+    Peer(#[from] rpc::Error),
+}
+
+/// What a destination has said at the end of a transfer that has not failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// Another peer has confirmed that it stores and protects the blocks.
+    Receipt,
+    Silence,
+}
+
+/// The result of a transfer that has not failed everywhere.
+pub(crate) struct Delivery {
+    /// The destinations that have reported no failure.
+    pub(crate) stored_by: Vec<PeerId>,
+    /// Whether another peer has confirmed that it protects the blocks from garbage collection.
+    pub(crate) has_receipt: bool,
+}
+
+/// The queue of block batches for one peer that receives an upload.
+enum Queue {
+    Own(mpsc::Sender<Batch>),
+    Other(mpsc::Sender<Vec<Bytes>>),
+}
+
+/// A peer that has accepted every batch of an upload so far.
+struct Destination {
+    peer: PeerId,
+    queue: Queue,
+    /// Cancels the stream of blocks to the peer.
+    cut: CancellationToken,
+    budget: WaitBudget,
+}
+
+/// Collects the results of the destinations after the last batch has been queued.
+#[derive(Default)]
+struct Tally {
+    /// The destinations that accepted every batch. Only these can succeed.
+    fully_fed: Vec<PeerId>,
+    n_trusted_running: usize,
+    stored_by: Vec<PeerId>,
+    has_receipt: bool,
+    failures: Vec<(PeerId, DestinationError)>,
+    untrusted_deadline: Option<Instant>,
+}
+
+impl Tally {
+    fn record(&mut self, peer: PeerId, is_trusted: bool, ended: Result<Ending, DestinationError>) {
+        if is_trusted {
+            self.n_trusted_running = self.n_trusted_running.saturating_sub(1);
+        }
+
+        match ended {
+            Ok(ending) if self.fully_fed.contains(&peer) => {
+                self.stored_by.push(peer);
+                self.has_receipt |= ending == Ending::Receipt;
+            }
+            Ok(_) => self.failures.push((peer, DestinationError::TooSlow)),
+            Err(cause) => self.failures.push((peer, cause)),
+        }
+    }
+
+    /// Returns the time by which the next destination must finish. There is no limit while a
+    /// trusted destination may be the first to succeed.
+    fn deadline(&mut self) -> Option<Instant> {
+        let is_stored = !self.stored_by.is_empty();
+        if self.n_trusted_running > 0 {
+            return is_stored.then(|| Instant::now() + DESTINATION_TIMEOUT);
+        }
+
+        // All untrusted destinations share one deadline, which starts when the last trusted
+        // destination has finished.
+        let limit = if is_stored {
+            REQUEST_TIMEOUT
+        } else {
+            DESTINATION_TIMEOUT
+        };
+        Some(
+            *self
+                .untrusted_deadline
+                .get_or_insert_with(|| Instant::now() + limit),
+        )
+    }
+}
+
+/// Streams the blocks of uploads to their destinations.
+pub(crate) struct BlockSender {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    rpc: rpc::Client,
+    ipfs: kubo::Client,
+    tasks: Tasks,
+    members: Arc<MemberClient>,
+    placement: Placement,
+    transfers: Arc<Transfers>,
+}
+
+impl BlockSender {
+    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            rpc: handles.rpc.clone(),
+            ipfs: handles.ipfs.clone(),
+            tasks: handles.tasks.clone(),
+            members: Arc::clone(members),
+            placement: handles.placement.clone(),
+            transfers: Arc::clone(&handles.transfers),
+        })
+    }
+
+    /// Sends all blocks to all destinations, and returns those that have stored them. Fails if
+    /// none has. The work runs in its own task so that it can use another core. Dropping the future
+    /// cancels it.
+    pub(crate) async fn stream_blocks(
+        self: &Arc<Self>,
+        destinations: Vec<PeerId>,
+        hold: Option<Arc<dyn Hold>>,
+        blocks: mpsc::Receiver<Batch>,
+    ) -> Result<Delivery, Error> {
+        let others: BTreeSet<PeerId> = destinations
+            .iter()
+            .copied()
+            .filter(|peer| *peer != self.peer)
+            .collect();
+        let mut slots = Vec::new();
+        for peer in others {
+            slots.push(self.transfers.take(peer, Transfer::Upload).await);
+        }
+
+        let (respond_to, response) = oneshot::channel();
+        let this = Arc::clone(self);
+        let stop = CancellationToken::new();
+        let _stop_when_dropped = stop.clone().drop_guard();
+        self.tasks.spawn("blocks of an add", async move {
+            // A panic must fail only this upload, not the process.
+            let work =
+                AssertUnwindSafe(this.send_blocks(&destinations, hold, blocks)).catch_unwind();
+            if let Some(ended) = stop.run_until_cancelled_owned(work).await {
+                // A send error is ignored, because the caller may no longer be waiting for the
+                // transfer's result.
+                let _ = respond_to.send(ended.unwrap_or(Err(Error::Interrupted)));
+            }
+        });
+
+        response.await.unwrap_or(Err(Error::Interrupted))
+    }
+
+    async fn send_blocks(
+        &self,
+        destinations: &[PeerId],
+        hold: Option<Arc<dyn Hold>>,
+        mut blocks: mpsc::Receiver<Batch>,
+    ) -> Result<Delivery, Error> {
+        if destinations == [self.peer] {
+            if let Some(hold) = &hold {
+                hold.on_only_replica();
+            }
+            let ended = self.send_to_own(hold, blocks).await;
+            ended.map_err(|cause| self.all_failed_error(&[(self.peer, cause)]))?;
+            return Ok(Delivery {
+                stored_by: vec![self.peer],
+                has_receipt: false,
+            });
+        }
+
+        let mut open = Vec::new();
+        let mut ends = FuturesUnordered::new();
+        for &peer in destinations {
+            let (queue, end) = if peer == self.peer {
+                let (tx, rx) = mpsc::channel(QUEUE_BATCHES);
+                (
+                    Queue::Own(tx),
+                    self.send_to_own(hold.clone(), rx).left_future(),
+                )
+            } else {
+                let (tx, rx) = mpsc::channel(QUEUE_BATCHES);
+                (Queue::Other(tx), self.send_to(peer, rx).right_future())
+            };
+
+            let cut = CancellationToken::new();
+            open.push(Destination {
+                peer,
+                queue,
+                cut: cut.clone(),
+                budget: WaitBudget::new(TIME_PER_BATCH),
+            });
+            ends.push(async move {
+                let ended = cut.run_until_cancelled_owned(end).await;
+                (peer, ended.unwrap_or(Err(DestinationError::TooSlow)))
+            });
+        }
+
+        let mut feed = pin!(self.feed(open, &mut blocks));
+        let mut ended_early = Vec::new();
+        let fully_fed = loop {
+            tokio::select! {
+                fully_fed = &mut feed => break fully_fed,
+                Some(end) = ends.next() => ended_early.push(end),
+            }
+        };
+
+        let is_trusted = |peer: &PeerId| self.consensus.is_trusted(peer);
+        let mut tally = Tally {
+            fully_fed,
+            n_trusted_running: destinations.iter().filter(|peer| is_trusted(peer)).count(),
+            ..Tally::default()
+        };
+        for (peer, ended) in ended_early {
+            tally.record(peer, is_trusted(&peer), ended);
+        }
+
+        loop {
+            let next = match tally.deadline() {
+                Some(deadline) => timeout_at(deadline, ends.next()).await,
+                None => Ok(ends.next().await),
+            };
+            match next {
+                Ok(Some((peer, ended))) => tally.record(peer, is_trusted(&peer), ended),
+                Ok(None) => break,
+                Err(_elapsed) => {
+                    error!(
+                        target: "adder",
+                        "{} block transfers did not finish and were cancelled",
+                        ends.len()
+                    );
+                    break;
+                }
+            }
+        }
+
+        if tally.stored_by.is_empty() {
+            return Err(self.all_failed_error(&tally.failures));
+        }
+        let is_only_here = tally.stored_by.iter().all(|peer| *peer == self.peer);
+        if is_only_here && let Some(hold) = &hold {
+            hold.on_only_replica();
+        }
+        metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - tally.stored_by.len()) as u64);
+        Ok(Delivery {
+            stored_by: tally.stored_by,
+            has_receipt: tally.has_receipt,
+        })
+    }
+
+    /// Pushes each batch to the `open` destinations, and returns those that accepted every batch.
+    /// If all have failed, the remaining blocks are discarded so that the upload ends normally.
+    async fn feed(
+        &self,
+        mut open: Vec<Destination>,
+        blocks: &mut mpsc::Receiver<Batch>,
+    ) -> Vec<PeerId> {
+        while let Some(batch) = blocks.recv().await {
+            let mut outcomes = self.push_to_all(&mut open, &batch).await.into_iter();
+            open.retain(|destination| match outcomes.next() {
+                Some(PushOutcome::Accepted) => true,
+                Some(PushOutcome::TimedOut) => {
+                    error!(target: "adder", "{} {}", destination.peer, DestinationError::TooSlow);
+                    // Cancel the block stream, or the destination peer would mistake its closed
+                    // queue for the normal end of the upload.
+                    destination.cut.cancel();
+                    false
+                }
+                // No error is recorded here, because the future that sends to this destination
+                // returns the reason for the failure.
+                Some(PushOutcome::Closed) | None => false,
+            });
+        }
+
+        open.into_iter()
+            .map(|destination| destination.peer)
+            .collect()
+    }
+
+    /// Pushes one batch to all destinations concurrently, and returns the outcomes in their order.
+    async fn push_to_all(&self, open: &mut [Destination], batch: &Batch) -> Vec<PushOutcome> {
+        let needs_bytes = open
+            .iter()
+            .any(|destination| matches!(destination.queue, Queue::Other(_)));
+        let encoded: Vec<Bytes> = if needs_bytes {
+            batch
+                .iter()
+                .map(|block| wire::add::encode(block).into())
+                .collect()
+        } else {
+            Vec::new()
+        };
+
+        let is_alone = open.len() == 1;
+        let has_trusted = open
+            .iter()
+            .any(|destination| self.consensus.is_trusted(&destination.peer));
+
+        let mut pushes = Vec::new();
+        for Destination {
+            peer,
+            queue,
+            budget,
+            ..
+        } in open
+        {
+            let pushed = queue.push(batch, &encoded, is_alone);
+            let is_optional = has_trusted && !self.consensus.is_trusted(peer);
+            pushes.push(async move {
+                if is_optional {
+                    budget.wait(pushed).await.unwrap_or(PushOutcome::TimedOut)
+                } else {
+                    pushed.await
+                }
+            });
+        }
+        join_all(pushes).await
+    }
+
+    /// Builds the error for an upload that no destination stored, including the destinations'
+    /// reasons.
+    fn all_failed_error(&self, failures: &[(PeerId, DestinationError)]) -> Error {
+        let mut reasons: Vec<String> = failures
+            .iter()
+            .take(MAX_REASONS)
+            .map(|(peer, cause)| format!("{}: {cause}", self.name_or_id(peer)))
+            .collect();
+        if failures.len() > MAX_REASONS {
+            reasons.push(format!("{} more", failures.len() - MAX_REASONS));
+        }
+        Error::AllDestinationsFailed(reasons.join("; "))
+    }
+
+    fn name_or_id(&self, peer: &PeerId) -> String {
+        let name = if *peer == self.peer {
+            self.config.peername.clone()
+        } else {
+            self.members.last_ping(peer).peer_name
+        };
+
+        if name.is_empty() {
+            peer.to_string()
+        } else {
+            name
+        }
+    }
+
+    async fn send_to_own(
+        &self,
+        hold: Option<Arc<dyn Hold>>,
+        blocks: mpsc::Receiver<Batch>,
+    ) -> Result<Ending, DestinationError> {
+        let stored = match hold {
+            Some(hold) => hold.store(blocks).await.map_err(DestinationError::Hold),
+            None => self.ipfs.block_stream(blocks).await.map_err(Into::into),
+        };
+        stored.inspect_err(|cause| log_failure(&self.peer, cause))?;
+        Ok(Ending::Silence)
+    }
+
+    async fn send_to(
+        &self,
+        peer: PeerId,
+        blocks: mpsc::Receiver<Vec<Bytes>>,
+    ) -> Result<Ending, DestinationError> {
+        let checked = self.placement.privacy().check_destination(peer).await;
+        checked
+            .map_err(DestinationError::Peer)
+            .inspect_err(|cause| log_failure(&peer, cause))?;
+
+        let batches = stream::unfold(blocks, |mut blocks| async move {
+            Some((blocks.recv().await?, blocks))
+        });
+        let blocks = batches.flat_map(stream::iter);
+        let mut replies = self.rpc.stream(peer, Call::BlockStream, blocks.boxed());
+
+        // The block stream needs no timeout: an offline peer is detected by its expired pings, and
+        // a slow peer by its full send queue.
+        let ended = async {
+            let mut ending = Ending::Silence;
+            while let Some(reply) = replies.next().await {
+                reply?;
+                ending = Ending::Receipt;
+            }
+            Ok(ending)
+        };
+
+        let ended = tokio::select! {
+            ended = ended => ended,
+            () = self.members.wait_until_offline(&peer) => Err(rpc::Error::Gone),
+        };
+        ended
+            .map_err(DestinationError::Peer)
+            .inspect_err(|cause| log_failure(&peer, cause))
+    }
+}
+
+/// The result of pushing a batch into a destination's queue.
+enum PushOutcome {
+    Accepted,
+    Closed,
+    TimedOut,
+}
+
+impl Queue {
+    async fn push(&self, batch: &Batch, encoded: &[Bytes], is_alone: bool) -> PushOutcome {
+        let pushed = async {
+            match self {
+                Self::Own(tx) => tx.send(batch.clone()).await.is_ok(),
+                Self::Other(tx) => tx.send(encoded.to_vec()).await.is_ok(),
+            }
+        };
+
+        let outcome = match self {
+            // If the local daemon is the only destination, no timeout is needed here, because the
+            // IPFS client has its own.
+            Self::Own(_) if is_alone => Ok(pushed.await),
+            Self::Own(_) | Self::Other(_) => {
+                tokio::time::timeout(DESTINATION_TIMEOUT, pushed).await
+            }
+        };
+
+        match outcome {
+            Ok(true) => PushOutcome::Accepted,
+            Ok(false) => PushOutcome::Closed,
+            Err(_) => PushOutcome::TimedOut,
+        }
+    }
+}
+
+fn log_failure(peer: &PeerId, cause: &DestinationError) {
+    error!(target: "adder", "error streaming blocks to {peer}: {cause}");
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_api::is_no_space;
+
+    use super::*;
+
+    #[test]
+    fn clients_recognise_a_full_disk_in_the_message_of_every_destination() {
+        let full = "write blocks/x.data: no space left on device";
+        let daemon = kubo::Error::Reply(full.to_owned());
+        let peer = rpc::Error::Method(full.to_owned());
+        let failures = [
+            (daemon.to_string(), DestinationError::Daemon(daemon)),
+            (peer.to_string(), DestinationError::Peer(peer)),
+            (full.to_owned(), DestinationError::Hold(full.to_owned())),
+        ];
+
+        for (message, failure) in failures {
+            assert_eq!(failure.to_string(), message);
+            assert!(is_no_space(&message), "{message}");
+        }
+        assert!(!is_no_space(&DestinationError::TooSlow.to_string()));
+    }
+}

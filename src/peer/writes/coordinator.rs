@@ -1,0 +1,231 @@
+//! Forwards edits and the requests of upper clusters to the *coordinator* of their CID: the
+//! reachable Rust peer that is closest to it. Connected peers choose the same coordinator, which
+//! serialises these requests.
+//!
+//! In CRDT mode, the condition of an edit is checked on one peer only. And an upper cluster that
+//! moves a pin claims and releases it at the same time through different peers, which must not
+//! unpin it in between.
+//!
+//! Peers can disagree about the coordinator while connections change. So the coordinator first
+//! catches up with the sender's version of the pin, and the sender then with the coordinator's. A
+//! request therefore sees the result of each earlier request through the same peer, wherever that
+//! was applied.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::{Error, PIN_NOT_FOUND, Result};
+use cluster_types::{Cid, PeerId, Pin};
+use futures::future;
+use net::rpc::Call;
+use net::{SharedNetwork, rpc};
+use placement::{DepthChange, Placement, n_closer};
+use state::consensus::Consensus;
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+use wire::edit::{EditRequest, PinVersion, UpperRequest};
+
+use super::request::{Change, Request};
+use crate::handles::Handles;
+use crate::internal_error;
+use crate::membership::members::{MemberClient, REQUEST_TIMEOUT};
+
+/// How long a peer waits to receive a version of a pin that another peer already has.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
+const VERSION_POLL_EVERY: Duration = Duration::from_millis(10);
+
+pub(super) struct Coordinators {
+    peer: PeerId,
+    consensus: Arc<dyn Consensus>,
+    network: SharedNetwork,
+    placement: Placement,
+    members: Arc<MemberClient>,
+}
+
+impl Coordinators {
+    pub(super) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Self {
+        Self {
+            peer: handles.peer,
+            consensus: Arc::clone(&handles.consensus),
+            network: handles.network.clone(),
+            placement: handles.placement.clone(),
+            members: Arc::clone(members),
+        }
+    }
+
+    /// Returns the peers to which a request should go instead of this one, the closest first.
+    pub(super) async fn of(&self, request: &Request) -> Vec<PeerId> {
+        let cid = &request.cid;
+        let needs_coordinator = match request.change {
+            Change::Edit(_) => self.consensus.version_of(cid).is_some(),
+            Change::Claim(..) | Change::Release => request.party.upper_peer().is_some(),
+            _ => false,
+        };
+        if request.is_forwarded || !needs_coordinator {
+            return Vec::new();
+        }
+
+        let membership = self.placement.membership();
+        // Until their next periodic refresh, the peers would disagree about a member that has just
+        // joined.
+        Box::pin(membership.refresh()).await;
+        let mut members = membership.live_members();
+        let connected = self.network.connected_peers();
+        members.retain(|peer| *peer == self.peer || connected.contains(peer));
+
+        let all = members.clone();
+        members.sort_by_cached_key(|peer| n_closer(cid, peer, &all));
+        let closer = members.into_iter().take_while(|peer| *peer != self.peer);
+
+        let mut peers = Vec::new();
+        for peer in closer {
+            if !Box::pin(self.would_lose_fields(request, peer)).await {
+                peers.push(peer);
+            }
+        }
+        peers
+    }
+
+    /// Returns whether a peer is of a release that would drop fields of the marks on the pin.
+    async fn would_lose_fields(&self, request: &Request, peer: PeerId) -> bool {
+        let pin = self.consensus.pinset().get(&request.cid).ok().flatten();
+        // Upper clusters rely on one coordinator, whatever its release.
+        let is_edit = matches!(request.change, Change::Edit(_));
+        let Some(pin) = pin.filter(|pin| is_edit && pin.options.has_marks()) else {
+            return false;
+        };
+
+        // The same release has added the fields and the lowering of depths.
+        self.placement.depth_change(&pin, &[peer]).await == DepthChange::Impossible
+    }
+
+    /// Sends a request to the first of `peers` that accepts it, and waits until its result is
+    /// visible on this peer. Returns `None` if none does.
+    pub(super) async fn forward(&self, request: &Request, peers: &[PeerId]) -> Result<Option<Pin>> {
+        let cid = request.cid;
+        let version = self.version_of(&request.cid)?;
+        let sent_height = version.height;
+        let Some((call, argument)) = encode_call(request, version) else {
+            return Ok(None);
+        };
+
+        for peer in peers {
+            let response = async {
+                let reply = self
+                    .members
+                    .request(*peer, call, &argument, Some(REQUEST_TIMEOUT))
+                    .await?;
+                Ok::<_, rpc::Error>(wire::edit::decode_response(&reply)?)
+            };
+
+            match response.await {
+                Ok(Some((pin, new))) => {
+                    self.consensus.refresh().await;
+                    // The pin may have been written again since the coordinator has removed it.
+                    let is_reached = |own| match new.height {
+                        0 => own == 0 || own != sent_height,
+                        height => own >= height,
+                    };
+                    self.catch_up(&cid, &new, Some(*peer), is_reached).await;
+                    return Ok(Some(pin));
+                }
+                Ok(None) => {
+                    debug!(target: "cluster", "{peer} declines to coordinate a write of {cid}");
+                }
+                Err(rpc::Error::Method(cause)) if cause == PIN_NOT_FOUND => {
+                    return Err(Error::not_found());
+                }
+                Err(rpc::Error::Method(cause)) => return Err(internal_error(cause)),
+                // These requests are idempotent, so it does not matter whether the failed peer has
+                // applied it.
+                Err(cause) => {
+                    debug!(
+                        target: "cluster",
+                        "{peer} does not coordinate a write of {cid}: {cause}"
+                    );
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn version_of(&self, cid: &Cid) -> Result<PinVersion> {
+        self.consensus.pin_version(cid).map_err(internal_error)
+    }
+
+    /// Waits for the version of the pin that the sender of a request has. Returns whether this peer
+    /// may coordinate it.
+    pub(super) async fn catch_up_with_sender(
+        &self,
+        request: &Request,
+        version: &PinVersion,
+    ) -> bool {
+        // An older peer sends only a height, which never arrives if this peer has just removed the
+        // pin.
+        let is_required = matches!(request.change, Change::Edit(_)) || !version.nodes.is_empty();
+        let is_height_reached = |own| own >= version.height;
+        let is_caught_up = self
+            .catch_up(&request.cid, version, None, is_height_reached)
+            .await;
+
+        // The heads that stand for an absent pin depend on all other writes, so a busy peer can
+        // miss the time limit.
+        is_caught_up || !is_required || version.height == 0
+    }
+
+    /// Waits until this peer has seen the writes of a pin that another peer has seen. Returns
+    /// `false` on timeout. If the version names no DAG nodes, `is_height_reached` judges the local
+    /// pin's height instead.
+    async fn catch_up(
+        &self,
+        cid: &Cid,
+        version: &PinVersion,
+        source: Option<PeerId>,
+        is_height_reached: impl Fn(u64) -> bool,
+    ) -> bool {
+        let is_reached = || match self.consensus.version_of(cid) {
+            None => true,
+            Some(own) if version.nodes.is_empty() => is_height_reached(own),
+            Some(own) if version.height == 0 => own == 0,
+            Some(_) => self.consensus.has_merged(&version.nodes),
+        };
+
+        let polled = pin!(async {
+            while !is_reached() {
+                sleep(VERSION_POLL_EVERY).await;
+            }
+        });
+        let fetched = pin!(async {
+            if version.nodes.is_empty() {
+                future::pending::<()>().await;
+            } else {
+                self.consensus.merge_heads(source, &version.nodes).await;
+            }
+        });
+
+        timeout(VERSION_TIMEOUT, future::select(polled, fetched))
+            .await
+            .is_ok()
+    }
+}
+
+/// Returns the method and the argument that forward a request, or `None` if it is neither an edit
+/// nor the request of an upper cluster.
+fn encode_call(request: &Request, version: PinVersion) -> Option<(Call, Vec<u8>)> {
+    let cid = request.cid;
+    if let Change::Edit(edit) = &request.change {
+        let edit = edit.clone();
+        let argument = wire::edit::encode_request(&EditRequest { cid, edit, version });
+        return Some((Call::Edit, argument));
+    }
+
+    let through = request.party.upper_peer()?;
+    let upper = UpperRequest {
+        pin: request.wanted().cloned().unwrap_or_else(|| Pin::new(cid)),
+        through,
+        is_release: request.wanted().is_none(),
+        version,
+    };
+    Some((Call::PinForUpper, wire::edit::encode_upper(&upper)))
+}
