@@ -13,7 +13,6 @@ pub mod hosts;
 pub mod kubo;
 mod members;
 mod peer;
-pub mod replay;
 
 pub use cluster_compat::testing::wait::{eventually, eventually_within};
 pub use test_recipes as recipes;

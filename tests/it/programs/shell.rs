@@ -12,9 +12,9 @@ use cluster_compat::types::{TrackerStatus, parse_cid};
 use futures::FutureExt as _;
 use ipfs_cluster::daemon::demo::Demo;
 use portable_pty::CommandBuilder;
-use test_support::replay::{Head, difference, replay};
 use test_support::{Peer, eventually};
 
+use crate::drivers::replay::{Head, difference, replay};
 use crate::drivers::terminal::Terminal;
 use crate::replicas::repair::start_connected;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_types::AddParams;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use test_support::recipes::Data;
+use test_recipes::Data;
 
 use super::vectors::case;
 use super::{FakeHost, Item, MemoryUpload, add, file, params, pinned};

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use cluster_types::api::{self, EntryKind, ErrorKind};
 use cluster_types::{AddParams, Cid, Format};
 use serde_json::Value;
-use test_support::recipes::Data;
+use test_recipes::Data;
 
 use super::{FakeHost, Item, MemoryUpload, add, entry, params, pinned};
 use crate::adder::Error;

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use cluster_types::api::{self, Entry, EntryKind, Upload};
 use cluster_types::{AddParams, AddedOutput, Cid, PinOptions};
 use futures::StreamExt;
-use test_support::recipes::entry;
+use test_recipes::entry;
 
 use super::fake_host::FakeHost;
 use super::{Error, import};

@@ -11,7 +11,7 @@ use cluster_types::go::query::Query;
 use cluster_types::{AddParams, PinType};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
-use test_support::recipes::names;
+use test_recipes::names;
 
 use super::random_uploads::BOUNDARY;
 use super::{FakeHost, pinned};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster_types::AddParams;
 use cluster_types::api::EntryKind;
-use test_support::recipes::{ChaCha, GoRand, entry};
+use test_recipes::{ChaCha, GoRand, entry};
 
 use super::{FakeHost, MemoryUpload, add, params};
 

@@ -142,8 +142,7 @@ async fn every_block_of_a_tree_is_in_one_shard() {
     let vectors = include_str!("../../../../fixtures/add/vectors.jsonl").lines();
     let mut vectors = vectors.map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
     let tree = vectors.find(|vector| vector["id"] == "D01").unwrap();
-    let (params, tree) =
-        super::vectors::case(&tree, &mut test_support::recipes::Data::default()).unwrap();
+    let (params, tree) = super::vectors::case(&tree, &mut test_recipes::Data::default()).unwrap();
     let mut params = AddParams {
         shard: true,
         ..params

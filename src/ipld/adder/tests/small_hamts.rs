@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster_types::AddParams;
 use cluster_types::api::EntryKind;
-use test_support::recipes::{entry, names};
+use test_recipes::{entry, names};
 
 use super::{FakeHost, MemoryUpload, add, params};
 use crate::builder::Link;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_types::{AddParams, Block, Cid};
 use serde_json::Value;
-use test_support::recipes::{self, ChaCha, Data};
+use test_recipes::{self as recipes, ChaCha, Data};
 
 use super::{FakeHost, MemoryUpload, add, entry, pinned};
 use crate::DAG_PB;

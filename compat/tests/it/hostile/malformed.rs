@@ -1,6 +1,6 @@
 //! Tests with oversized request headers and with invalid UTF-8.
 
-use crate::support::*;
+use super::support::*;
 
 #[tokio::test]
 async fn oversized_headers_are_refused() {

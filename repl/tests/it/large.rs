@@ -1,13 +1,8 @@
 //! Checks that the shell streams a large pinset: its memory use is bounded and the first rows
 //! appear immediately.
 //!
-//! `PINS=1000000 cargo test --release -p cluster_repl --test large -- --nocapture` prints the
+//! `PINS=1000000 cargo test --release -p cluster_repl --test it large -- --nocapture` prints the
 //! measurements.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
 
 use std::io::{BufRead as _, BufReader, Read as _, Write};
 use std::net::{TcpListener, TcpStream};
@@ -85,7 +80,7 @@ fn large_list_is_streamed_in_bounded_memory() {
     let mut shell = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "large_list_is_streamed_in_bounded_memory",
+            "large::large_list_is_streamed_in_bounded_memory",
             "--nocapture",
             "--quiet",
         ])

@@ -7,7 +7,7 @@ use cluster_compat::rpc::signature::{GLOBAL, Signature};
 use cluster_compat::testing::kubo_commands;
 use cluster_compat::types::parse_multiaddr;
 
-use crate::harness::{ALPHA, Served, header, kubo, post, text};
+use super::harness::{ALPHA, Served, header, kubo, post, text};
 
 /// The commands that the proxy runs itself. In the default mode, it forwards `pin/verify`.
 const INTERCEPTED: [Signature; 8] = [

@@ -6,7 +6,7 @@ use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use cluster_compat::types::parse_multiaddr;
 use serde_json::{Value, json};
 
-use crate::harness::*;
+use super::harness::*;
 
 /// Starts a proxy whose `ipfsproxy` configuration section consists of `keys`.
 async fn configured(kubo: &FakeKubo, keys: Value) -> Served {

@@ -1,10 +1,5 @@
 //! Tests of filtering, sorting and pagination in `GET /allocations` and `GET /pins`, against a fake
 //! cluster.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
 
 use std::collections::BTreeMap;
 

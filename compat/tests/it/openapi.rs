@@ -1,10 +1,5 @@
 //! Checks that the OpenAPI documents at `/openapi.json` are consistent and match the route tables
 //! and query parsers.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
 
 use std::collections::BTreeSet;
 use std::fs;

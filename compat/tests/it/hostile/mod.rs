@@ -2,12 +2,6 @@
 //! clients, truncated connections and many idle connections. Other clients must still be served,
 //! memory must stay bounded, and no partial operation may take effect.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
-
 mod disconnects;
 mod malformed;
 mod many_connections;

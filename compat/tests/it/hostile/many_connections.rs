@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::*;
+use super::support::*;
 
 /// Asserts that `n_idle` idle connections, half of which have sent a request, do not block other
 /// clients of any API.

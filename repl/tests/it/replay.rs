@@ -1,5 +1,7 @@
 //! Replays shell transcripts. A transcript has a header, then input lines (`> `), each followed by
 //! its output.
+//!
+//! The tests of the root package include this file too, and replay against real peers.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -11,18 +13,18 @@ use cluster_repl::{Connector, Screen, Session, SessionArgs, contents};
 use regex::Regex;
 
 /// The settings in a transcript's header.
-pub struct Head {
+pub(crate) struct Head {
     /// Name of the test cluster that the shell connects to.
-    pub cluster: String,
+    pub(crate) cluster: String,
     /// Width of the terminal; `None` means that the output is a pipe.
-    pub columns: Option<usize>,
+    pub(crate) columns: Option<usize>,
     /// Whether confirmation prompts are answered with yes.
-    pub yes: bool,
+    pub(crate) yes: bool,
 }
 
 impl Head {
     /// Parses the lines before the first input line.
-    pub fn of(transcript: &str) -> Self {
+    pub(crate) fn of(transcript: &str) -> Self {
         let mut head = Self {
             cluster: "three".into(),
             columns: Some(80),
@@ -69,7 +71,7 @@ fn masked(text: &str, dir: &Path) -> String {
 }
 
 /// Runs the input lines of a transcript and returns a new transcript with the actual output.
-pub async fn replay(
+pub(crate) async fn replay(
     transcript: &str,
     head: &Head,
     client: RestClient,
@@ -125,7 +127,7 @@ pub async fn replay(
 }
 
 /// Formats the first line at which two transcripts differ, with six lines of each from that point.
-pub fn difference(expected: &str, actual: &str) -> String {
+pub(crate) fn difference(expected: &str, actual: &str) -> String {
     let first = expected
         .lines()
         .zip(actual.lines())

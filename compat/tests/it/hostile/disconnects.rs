@@ -4,7 +4,7 @@ use cluster_compat::testing::kubo::{Part, Rule};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::*;
+use super::support::*;
 
 fn multipart(path: &str) -> String {
     let body = "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\nsome content\r\n--b--\r\n";

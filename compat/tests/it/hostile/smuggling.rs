@@ -1,6 +1,6 @@
 //! Request smuggling tests: requests with ambiguous framing, followed by a hidden second request.
 
-use crate::support::*;
+use super::support::*;
 
 /// The smuggled request that is appended to each request with ambiguous framing. No server may
 /// execute it.

@@ -4,11 +4,6 @@
 //! Each test names a recording and sets up the cluster state that the recording assumes;
 //! `testing::golden` does the replay. Recorded requests that need a real peer are marked with a
 //! `whole` field in the file and are skipped.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
 
 mod proxy;
 mod recorder;

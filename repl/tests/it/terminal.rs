@@ -3,11 +3,6 @@
 //!
 //! Each test starts its own executable in the terminal, with an environment variable that makes the
 //! child run the shell.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
 
 use std::io::{Read, Write};
 use std::num::NonZero;
@@ -35,7 +30,7 @@ const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
 /// Name of the test through which a child process enters the shell. That test calls
 /// [`run_shell_if_child`] first.
-const CHILD_ENTRY_TEST: &str = "shell_works_on_a_dumb_terminal";
+const CHILD_ENTRY_TEST: &str = "terminal::shell_works_on_a_dumb_terminal";
 
 /// In a child process started by [`Terminal::start`], runs the shell and exits. Otherwise returns
 /// immediately.

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::harness::*;
+use super::harness::*;
 
 #[tokio::test]
 async fn other_requests_are_forwarded_with_headers_bodies_and_trailers() {

@@ -1,13 +1,6 @@
 //! Tests of the Pinning Service API against a fake cluster, including recordings of ipfs-cluster
 //! 1.1.6.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
-
-#[path = "pinsvc/specification.rs"]
 mod specification;
 
 use std::collections::BTreeSet;

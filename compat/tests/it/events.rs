@@ -1,9 +1,4 @@
 //! Tests of `GET /events` and of serving the web UI, against a fake cluster.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
 
 use std::collections::BTreeMap;
 

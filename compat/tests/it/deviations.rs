@@ -3,11 +3,6 @@
 //!
 //! These tests only read files. The replay tests check that the servers actually behave as the
 //! fixtures say.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

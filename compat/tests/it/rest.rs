@@ -1,10 +1,4 @@
-//! Tests of the REST API against a fake cluster. The `replay` test target covers the recordings.
-
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
+//! Tests of the REST API against a fake cluster. The module `replay` covers the recordings.
 
 use std::collections::BTreeMap;
 

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::*;
+use super::support::*;
 
 /// The timeout that the tests configure and expect to expire.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(400);

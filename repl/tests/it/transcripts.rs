@@ -3,11 +3,6 @@
 //!
 //! `BLESS=1` rewrites the transcripts with the current output. Review the diff before you commit
 //! it.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a failed test may panic"
-)]
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,7 +17,8 @@ use cluster_types::{
 };
 use futures::FutureExt as _;
 use serde_json::json;
-use test_support::replay::{Head, difference, replay};
+
+use crate::replay::{Head, difference, replay};
 
 /// The CIDs used in the test clusters.
 const CIDS: [&str; 5] = [

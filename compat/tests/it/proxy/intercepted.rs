@@ -6,7 +6,7 @@ use cluster_compat::config;
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use cluster_compat::types::{PinMode, parse_multiaddr};
 
-use crate::harness::*;
+use super::harness::*;
 
 #[tokio::test]
 async fn pin_add_uses_all_arguments_and_honors_recursive_false() {

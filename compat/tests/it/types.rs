@@ -1,8 +1,6 @@
 //! Fuzz tests: the parsers of the API types never panic, and printed values parse back to the same
 //! value.
 
-#![allow(clippy::unwrap_used, reason = "a failed test may panic")]
-
 use cluster_compat::go::json;
 use cluster_compat::go::query::Query;
 use cluster_compat::go::time::{Duration, Time};
