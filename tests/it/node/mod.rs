@@ -2,7 +2,6 @@
 
 mod admin;
 mod basics;
-mod bitswap;
 pub(crate) mod cluster;
 mod collection;
 mod content;
