@@ -184,30 +184,42 @@ fn consensus_and_placement_have_no_errors_as_text() {
     assert!(found.is_empty(), "use an error type in {found:#?}");
 }
 
+/// Otherwise `cargo test -p NAME` would build a crate again, and everything that depends on it.
 #[test]
-fn workspace_hack_lists_every_third_party_crate() {
-    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
-    let hack = fs::read_to_string(root().join("tests/workspace_hack/Cargo.toml")).unwrap();
-    let is_own = |name: &str| {
-        manifest
-            .lines()
-            .any(|line| declares(line, name) && line.contains("path = "))
-    };
-    let mut missing = manifest_keys(".", "[workspace.dependencies]");
-    assert!(
-        missing.contains("tokio"),
-        "the workspace's dependencies cannot be read"
-    );
-    missing.retain(|name| !is_own(name) && !hack.lines().any(|line| declares(line, name)));
-    assert!(
-        missing.is_empty(),
-        "add {missing:?} to tests/workspace_hack/Cargo.toml"
-    );
+fn every_package_is_tested_with_the_features_of_the_workspace() {
+    let in_workspace = crates_with_features(&["--workspace"]);
+    let mut packages = vec!["repl".to_owned(), "tests/simulation".to_owned()];
+    packages.extend(COMPAT_CRATES.map(str::to_owned));
+    packages.extend(internal_crates().iter().map(|name| format!("src/{name}")));
+
+    for package in packages {
+        let manifest = format!("{package}/Cargo.toml");
+        let alone = crates_with_features(&["--manifest-path", &manifest]);
+        let differing: Vec<&String> = alone.difference(&in_workspace).collect();
+        assert!(
+            differing.is_empty(),
+            "the tests of {package} have other features than the workspace: {differing:#?}
+\
+             Add a third-party crate to tests/workspace_hack, or a feature of our own to the \
+             development dependencies."
+        );
+    }
 }
 
-fn declares(line: &str, key: &str) -> bool {
-    line.strip_prefix(key)
-        .is_some_and(|rest| rest.starts_with([' ', '.']))
+/// Returns the crates that the tests of the selected packages need, each with its features.
+fn crates_with_features(selection: &[&str]) -> BTreeSet<String> {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--frozen", "--edges=normal,dev,build"])
+        .args(["--prefix=none", "--format={p} {f}"])
+        .args(selection)
+        .current_dir(root())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+
+    let tree = String::from_utf8(output.stdout).unwrap();
+    let lines = tree.lines().map(|line| line.trim_end_matches(" (*)"));
+    lines.map(str::to_owned).collect()
 }
 
 #[test]
