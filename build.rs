@@ -1,8 +1,7 @@
 //! Finds the commit that the programs are built from, and passes it to the compiler as
 //! `IPFS_CLUSTER_COMMIT`.
 //!
-//! This script belongs to the root crate, on which no other crate depends, so a new commit
-//! recompiles only this crate.
+//! A new commit recompiles the root crate and its tests, so only release builds ask git.
 
 use std::path::Path;
 use std::process::Command;
@@ -27,6 +26,10 @@ fn main() {
 
 /// Returns the commit of the git checkout, and makes Cargo run this script again when it changes.
 fn checked_out_commit() -> Option<String> {
+    if std::env::var("PROFILE").as_deref() != Ok("release") {
+        return None;
+    }
+
     // Without this check, sources that are unpacked inside another repository would get that
     // repository's commit.
     if !Path::new(".git").exists() {
