@@ -47,7 +47,7 @@ has() { grep -qF -- "$2" "$dir/out/$1" || fail "$1 lacks: $2"; }
 identities() { sed -n 's/^  identities: //p' "$dir/out/Secret-ipfs-cluster" | base64 -d; }
 
 invalid_values_are_refused() {
-    refused "docker push" helm install ipfs-cluster "$chart" --dry-run=client
+    refused "docker push" helm template ipfs-cluster "$chart"
     refused consensus render consensus=paxos
     refused replication.min render replicas=1
     refused 'no quorum' render consensus=raft,scaleDown.from=6
