@@ -14,6 +14,9 @@ env:
   LAST_RELEASE: 46f559611e19e6c2796d45e8ea67b2725605b8ae
   GO_IMAGE: ipfs/ipfs-cluster:v1.1.6
   KUBO_IMAGE: ipfs/kubo:v0.42.0
+  # Incremental compilation and debug information would only take disk space.
+  CARGO_INCREMENTAL: "0"
+  CARGO_PROFILE_DEV_DEBUG: "false"
 
 jobs:
   compatibility:
@@ -24,26 +27,8 @@ jobs:
       matrix:
         suite: [all, "chaos::crdt_cluster", "chaos::raft_cluster"]
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: tests/interop/go.mod
-          cache-dependency-path: tests/interop/go.sum
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 22
-      # .ci/run installs SeaweedFS with it.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - name: Install Rust
-        run: |
-          rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt
-          rustup default 1.95.0
-      - name: Install the tools and shells of the tests
-        run: |
-          sudo apt-get update -qq
-          sudo apt-get install -qq -y --no-install-recommends iproute2 nftables zsh fish
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/test-machine
       - name: Copy the Go programs and Kubo from their images
         run: |
           mkdir "$RUNNER_TEMP/go"
@@ -55,13 +40,13 @@ jobs:
           "$RUNNER_TEMP/go/ipfs-cluster-service" --version
           "$RUNNER_TEMP/go/ipfs" --version
       - name: Install MinIO
-        run: micromamba create -qy -p "$RUNNER_TEMP/minio" --override-channels -c conda-forge minio-server
+        run: micromamba create -qy -p "$RUNNER_TEMP/minio" --override-channels -c conda-forge minio-server=2025.01.20.14.49.07
       - name: Install Helia
         run: |
           mkdir "$RUNNER_TEMP/helia"
           cp tests/helia/package.json "$RUNNER_TEMP/helia/"
           npm install --ignore-scripts --prefix "$RUNNER_TEMP/helia"
-      - uses: actions/cache/restore@v4
+      - uses: actions/cache/restore@v5
         id: release
         with:
           path: ${{ runner.temp }}/release
@@ -73,7 +58,7 @@ jobs:
           git worktree add --detach "$RUNNER_TEMP/source" "$LAST_RELEASE"
           cargo install --locked --path "$RUNNER_TEMP/source" --root "$RUNNER_TEMP/release"
           git worktree remove --force "$RUNNER_TEMP/source"
-      - uses: actions/cache/save@v4
+      - uses: actions/cache/save@v5
         if: steps.release.outputs.cache-hit != 'true'
         with:
           path: ${{ runner.temp }}/release
@@ -110,7 +95,7 @@ jobs:
       - name: Make the logs of the chaos test readable
         if: failure() && matrix.suite != 'all'
         run: sudo chmod -R a+rX /mnt/chaos-*
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: failure() && matrix.suite != 'all'
         with:
           name: logs-${{ strategy.job-index }}

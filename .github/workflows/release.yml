@@ -14,7 +14,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 5
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - name: Check that the tag matches Cargo.toml
         if: github.ref_type == 'tag'
         run: packaging/release/version "$GITHUB_REF_NAME"
@@ -30,14 +30,14 @@ jobs:
     container: rust:1.95.0-bookworm
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       # In a container, git refuses the checkout of another user, so the build cannot look up the commit itself.
       - name: Build
         shell: bash
         run: IPFS_CLUSTER_COMMIT="${GITHUB_SHA:0:8}" cargo build --release --locked
       - run: packaging/release/archive target/release target/dist
       - run: packaging/debian/build target/release target/dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: part-programs-${{ matrix.runner }}
           path: target/dist/
@@ -52,14 +52,11 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
-      - name: Install Rust
-        run: |
-          rustup toolchain install 1.95.0 --profile minimal
-          rustup default 1.95.0
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/rust
       - run: cargo build --release --locked
       - run: packaging/release/archive target/release target/dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: part-programs-${{ matrix.runner }}
           path: target/dist/
@@ -74,9 +71,9 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: packaging/release/image target/dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: part-image-${{ matrix.runner }}
           path: target/dist/
@@ -91,14 +88,14 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v8
         with:
           pattern: part-*
           merge-multiple: true
           path: target/dist
       - run: packaging/release/checksums target/dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: checksums
           path: target/dist/SHA256SUMS

@@ -38,7 +38,7 @@ jobs:
           - name: raft
             command: RAFT_SEED=$SEED RAFT_HISTORIES=1000 cargo test --release -p cluster_raft --lib sim
           - name: placement
-            command: PLACEMENT_FROM=$SEED PLACEMENT_HISTORIES=5000 cargo test --release -p cluster_peer --lib placement
+            command: PLACEMENT_FROM=$SEED PLACEMENT_HISTORIES=5000 cargo test --release -p cluster_placement --lib plan
           - name: store
             command: STORE_FROM=$SEED STORE_HISTORIES=200 cargo test --release -p cluster_store --lib bursts
           - name: row damage
@@ -66,11 +66,8 @@ jobs:
       CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS: "true"
       CARGO_PROFILE_RELEASE_OVERFLOW_CHECKS: "true"
     steps:
-      - uses: actions/checkout@v4
-      - name: Install Rust
-        run: |
-          rustup toolchain install 1.95.0 --profile minimal
-          rustup default 1.95.0
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/rust
       - name: Run with fresh seeds
         env:
           COMMAND: ${{ matrix.command }}

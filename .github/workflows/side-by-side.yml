@@ -11,6 +11,9 @@ permissions:
 
 env:
   KUBO_IMAGE: ipfs/kubo:v0.42.0
+  # Incremental compilation and debug information would only take disk space.
+  CARGO_INCREMENTAL: "0"
+  CARGO_PROFILE_DEV_DEBUG: "false"
 
 jobs:
   side-by-side:
@@ -21,19 +24,10 @@ jobs:
         # Naming the shell turns on pipefail.
         shell: bash
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: tests/interop/go.mod
-          cache-dependency-path: tests/interop/go.sum
-      - name: Install Rust
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/test-machine
+      - name: Download the Go modules and Kubo
         run: |
-          rustup toolchain install 1.95.0 --profile minimal
-          rustup default 1.95.0
-      - name: Install the tools of the test
-        run: |
-          sudo apt-get update -qq
-          sudo apt-get install -qq -y --no-install-recommends iproute2 nftables
           go -C tests/interop mod download
           docker cp "$(docker create "$KUBO_IMAGE"):/usr/local/bin/ipfs" "$RUNNER_TEMP/"
       # The times are compared with an optimised Kubo.
@@ -53,7 +47,7 @@ jobs:
       - name: Make the daemons' logs readable
         if: failure()
         run: sudo chmod -R a+rX "$RUNNER_TEMP"/internet-logs-*
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: logs
