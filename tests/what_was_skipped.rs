@@ -1,7 +1,13 @@
 //! Prints the tests that were skipped during a test run, with the reasons. This target runs last
-//! because Cargo runs the root package last and orders its test targets by name.
+//! because Cargo runs the root package last and orders its test targets by name. After
+//! nextest, `.ci/run` starts it.
 
 fn main() -> std::io::Result<()> {
+    // nextest asks every target for its tests, and this one has none.
+    if std::env::args().any(|argument| argument == "--list") {
+        return Ok(());
+    }
+
     let skipped = cluster_compat::testing::take_skipped()?;
     if skipped.is_empty() {
         println!("\nno test was skipped");

@@ -8,7 +8,6 @@ mod output;
 mod page;
 
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
@@ -20,6 +19,8 @@ use crate::page::{Action, Mode, Program};
 
 /// How long the output of a `retry` or `background` block may take to appear.
 const TIMEOUT: Duration = Duration::from_secs(90);
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 const PROGRAMS: [&str; 4] = [
     env!("CARGO_BIN_EXE_ipfs-cluster-service"),
@@ -206,46 +207,67 @@ fn pages(root: &Path) -> Vec<String> {
     pages
 }
 
-#[test]
-fn examples_print_what_the_manual_shows() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let filter = env::var("MANUAL_PAGE").unwrap_or_default();
+/// Follows a page, and fails if a command does not print what the page shows.
+fn check_page(page: &str) {
     let timeout = env::var("MANUAL_TIMEOUT")
         .map_or(TIMEOUT, |text| Duration::from_secs(text.parse().unwrap()));
-    let mut pages = pages(root);
-    pages.retain(|page| page.contains(&filter));
-    assert!(!pages.is_empty(), "MANUAL_PAGE={filter} matches no page");
-
-    let follow = |page: &str| {
-        let mut reader = Reader::new(timeout)?;
-        let start = Instant::now();
-        let failure = reader
-            .follow(&fs::read_to_string(root.join(page)).unwrap())
-            .err();
-        eprintln!("{page}: {:.0?}", start.elapsed());
-        failure.map(|failure| format!("{}=== {page}:{failure}", reader.lab.logs()))
+    let Some(mut reader) = Reader::new(timeout) else {
+        return;
     };
-    let queue = Mutex::new(pages.iter());
-    let failures = Mutex::new(Vec::new());
-    let next_page = || queue.lock().unwrap().next();
-    thread::scope(|scope| {
-        for _ in 0..thread::available_parallelism().unwrap().get() {
-            scope.spawn(|| {
-                while let Some(page) = next_page() {
-                    // A skipped test is recorded under the name of its thread.
-                    let named = thread::Builder::new().name(page.clone());
-                    let failure = named
-                        .spawn_scoped(scope, || follow(page))
-                        .unwrap()
-                        .join()
-                        .unwrap();
-                    failures.lock().unwrap().extend(failure);
-                }
-            });
-        }
-    });
-    let failures = failures.into_inner().unwrap();
-    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+
+    let text = fs::read_to_string(Path::new(ROOT).join(page)).unwrap();
+    if let Err(failure) = reader.follow(&text) {
+        eprintln!("{}", reader.lab.logs());
+        panic!("{page}:{failure}");
+    }
+}
+
+/// Declares a test for each page, and the list of those pages.
+macro_rules! tested_pages {
+    ($($test:ident: $page:literal,)*) => {
+        const TESTED_PAGES: &[&str] = &[$($page),*];
+
+        $(
+            #[test]
+            fn $test() {
+                check_page($page);
+            }
+        )*
+    };
+}
+
+tested_pages! {
+    readme: "README.md",
+    troubleshooting: "docs/troubleshooting.md",
+    concepts: "docs/getting-started/concepts.md",
+    first_week: "docs/getting-started/first-week.md",
+    tutorial: "docs/getting-started/tutorial.md",
+    backup: "docs/how-to/backup.md",
+    collaborative: "docs/how-to/collaborative.md",
+    deploy: "docs/how-to/deploy.md",
+    files: "docs/how-to/files.md",
+    form_a_cluster: "docs/how-to/form-a-cluster.md",
+    import_pins: "docs/how-to/import-pins.md",
+    kubernetes_upgrade: "docs/how-to/kubernetes-upgrade.md",
+    kubernetes: "docs/how-to/kubernetes.md",
+    migrate: "docs/how-to/migrate.md",
+    monitor: "docs/how-to/monitor.md",
+    publish: "docs/how-to/publish.md",
+    replace_a_gateway: "docs/how-to/replace-a-gateway.md",
+    replace_peers: "docs/how-to/replace-peers.md",
+    reverse_proxy: "docs/how-to/reverse-proxy.md",
+    secure: "docs/how-to/secure.md",
+    serve_publicly: "docs/how-to/serve-publicly.md",
+    stack_clusters: "docs/how-to/stack-clusters.md",
+    upgrade: "docs/how-to/upgrade.md",
+    use_kubo_tools: "docs/how-to/use-kubo-tools.md",
+}
+
+#[test]
+fn every_page_with_examples_has_a_test() {
+    let mut untested = pages(Path::new(ROOT));
+    untested.retain(|page| !TESTED_PAGES.contains(&page.as_str()));
+    assert!(untested.is_empty(), "add {untested:?} to `tested_pages!`");
 }
 
 #[test]

@@ -13,15 +13,17 @@ pub mod hosts;
 pub mod kubo;
 mod members;
 mod peer;
+mod ports;
 
 pub use cluster_compat::testing::wait::{eventually, eventually_within};
 pub use test_recipes as recipes;
 
 pub use self::members::Members;
 pub use self::peer::{
-    ON_LOOPBACK, Peer, Reply, SECRET, cid, free_port, keep_requesting, program, send, service,
+    ON_LOOPBACK, Peer, Reply, SECRET, cid, keep_requesting, program, send, service,
     set_member, spawn_quiet, tolerate_stalls, with_file, write_script,
 };
+pub use self::ports::free_port;
 
 /// Returns the number in an environment variable, if that is set.
 pub fn setting(name: &str) -> Option<u64> {

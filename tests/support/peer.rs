@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use multihash_codetable::{Code, MultihashDigest as _};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::free_port;
 use crate::hosts::Host;
 
 /// Environment variables that restrict a peer with an embedded IPFS node to loopback ports chosen
@@ -87,20 +88,6 @@ pub fn spawn_quiet(command: &mut Command) -> Child {
 
 /// The cluster secret used by the tests.
 pub const SECRET: &str = "5f0a3c9d1e7b24680f1e2d3c4b5a69788796a5b4c3d2e1f00123456789abcdef";
-
-/// Returns a free TCP port for a peer that must keep its address across restarts. The port is below
-/// the system's range of ephemeral ports, and successive calls return different ports.
-pub fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let n = NEXT.fetch_add(1, Ordering::Relaxed);
-        let port = 20_000 + (std::process::id() % 60 * 200 + n) % 12_000;
-        let port = u16::try_from(port).unwrap();
-        if std::net::TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
-}
 
 /// Configures a peer for a multi-peer cluster: sets the secret and shortens the gossip heartbeat.
 pub fn set_member(config: &mut Value, secret: &str) {

@@ -1,9 +1,9 @@
 //! Reporting of tests that are skipped because a program, an environment variable or a permission
 //! is missing.
 //!
-//! Cargo runs each test target as a separate process. Each process appends its skipped tests to a
-//! file in the target directory. The file is named after the parent process id, which all targets
-//! of one run share. The last target, `what_was_skipped`, prints the list.
+//! Each test process appends its skipped tests to a file in the target directory, and
+//! `what_was_skipped` prints the list. The file is named after the process that owns the run: the
+//! parent of the test programs, or the one in `TEST_RUN_PID` if a run has several commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -45,7 +45,7 @@ fn record_skip(why: &str) -> io::Result<()> {
     let line = format!("{why}\t{target}: {}\n", thread.name().unwrap_or("a test"));
     let dir = records_dir(&program);
     fs::create_dir_all(&dir)?;
-    let path = dir.join(parent_id().to_string());
+    let path = dir.join(run_pid());
     // Each line is appended with a single write, so that lines from different threads do not
     // interleave.
     OpenOptions::new()
@@ -53,6 +53,11 @@ fn record_skip(why: &str) -> io::Result<()> {
         .append(true)
         .open(path)?
         .write_all(line.as_bytes())
+}
+
+/// Returns the ID of the process that owns this test run.
+fn run_pid() -> String {
+    std::env::var("TEST_RUN_PID").unwrap_or_else(|_| parent_id().to_string())
 }
 
 /// Returns the directory in which skipped tests are recorded. It is next to the directory of the
@@ -75,7 +80,7 @@ pub fn take_skipped() -> io::Result<BTreeMap<String, BTreeSet<String>>> {
     for entry in entries {
         let entry = entry?;
         let run = entry.file_name();
-        let is_own = run.to_str() == Some(&parent_id().to_string());
+        let is_own = run.to_str() == Some(&run_pid());
         if is_own {
             for (why, test) in fs::read_to_string(entry.path())?
                 .lines()

@@ -36,6 +36,7 @@ use self::judge::Judge;
 use self::plan::{Consensus, Plan};
 
 /// Held during a run. Two runs at once overload a small machine, so that peers seem to be offline.
+/// Under nextest, the test group in `.config/nextest.toml` has this job.
 static TURN: Mutex<()> = Mutex::new(());
 
 #[test]
