@@ -191,6 +191,8 @@ fn every_package_is_tested_with_the_features_of_the_workspace() {
     let mut packages = vec!["repl".to_owned(), "tests/simulation".to_owned()];
     packages.extend(COMPAT_CRATES.map(str::to_owned));
     packages.extend(internal_crates().iter().map(|name| format!("src/{name}")));
+    // It has no tests, and its dependencies run inside the compiler.
+    packages.retain(|package| package != "src/macros");
 
     for package in packages {
         let manifest = format!("{package}/Cargo.toml");

@@ -21,6 +21,7 @@ use cluster_types::{
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _};
+use macros::outline_futures;
 use state::consensus::operation;
 use tracing::error;
 use wire::daemon::FetchRequest;
@@ -115,6 +116,7 @@ impl Cluster {
 }
 
 #[async_trait]
+#[outline_futures]
 impl ClusterApi for Cluster {
     async fn id(&self) -> Result<Id> {
         Ok(self.inner.directory.id().await)

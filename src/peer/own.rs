@@ -19,6 +19,7 @@ use cluster_types::{
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use macros::outline_futures;
 use state::Cursor;
 
 use super::Cluster;
@@ -212,6 +213,7 @@ fn with_options(
 }
 
 #[async_trait]
+#[outline_futures]
 impl ClusterApi for OwnView {
     fn is_limited_to_own_pins(&self) -> bool {
         true
@@ -499,6 +501,7 @@ impl ClusterApi for OwnView {
 }
 
 #[async_trait]
+#[outline_futures]
 impl FileInfoApi for OwnView {
     async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>> {
         if query.sort.is_some() {

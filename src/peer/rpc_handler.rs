@@ -10,6 +10,7 @@ use cluster_config as config;
 use cluster_types::{Cid, Party, PeerId, Pin, PinInfo, TrackerStatus, Version};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream};
+use macros::outline_futures;
 use members::PinsetSync;
 use net::rpc::{Arguments, Call, Failure, Handler, Outcome, Outcomes};
 use placement::Placement;
@@ -65,6 +66,7 @@ pub(super) struct RpcHandler {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Handler for RpcHandler {
     fn is_trusted(&self, peer: &PeerId) -> bool {
         self.consensus.is_trusted(peer)

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use cluster_types::{Cid, PeerId, Pin, Retention};
 use custody::{Intent, Need, Permit, Possession, Shortfall, Verdict};
 use futures::future::join_all;
+use macros::outline_futures;
 use state::consensus;
 use tokio::time::timeout;
 use tracing::debug;
@@ -23,6 +24,7 @@ use super::sizes::query_json;
 pub(super) struct HandoverCheck(pub(super) Weak<Context>);
 
 #[async_trait]
+#[outline_futures]
 impl ReplicaCheck for HandoverCheck {
     async fn judge(&self, pin: &Pin) -> Handover {
         match self.0.upgrade() {

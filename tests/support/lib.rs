@@ -20,8 +20,8 @@ pub use test_recipes as recipes;
 
 pub use self::members::Members;
 pub use self::peer::{
-    ON_LOOPBACK, Peer, Reply, SECRET, cid, keep_requesting, program, send, service,
-    set_member, spawn_quiet, tolerate_stalls, with_file, write_script,
+    ON_LOOPBACK, Peer, Reply, SECRET, cid, keep_requesting, program, send, service, set_member,
+    spawn_quiet, tolerate_stalls, with_file, write_script,
 };
 pub use self::ports::free_port;
 

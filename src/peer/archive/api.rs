@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use cluster_api::{ArchiveApi, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{ArchiveState, Scope};
+use macros::outline_futures;
 use tracing::warn;
 
 use super::record::Record;
@@ -11,6 +12,7 @@ use crate::Cluster;
 use crate::tokens::Tokens;
 
 #[async_trait]
+#[outline_futures]
 impl ArchiveApi for Cluster {
     async fn state(&self) -> Result<ArchiveState> {
         let archives = &self.inner.archives;

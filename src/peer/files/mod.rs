@@ -19,6 +19,7 @@ use async_trait::async_trait;
 use cluster_api::{Error, FileInfoApi, Result};
 use cluster_config as config;
 use cluster_types::{Capacity, Cid, FetchPercentage, FileInfo, FilePin, FileQuery, Page, Pin};
+use macros::outline_futures;
 use state::consensus::{Consensus, operation};
 use store::Kv;
 
@@ -99,6 +100,7 @@ impl Files {
 }
 
 #[async_trait]
+#[outline_futures]
 impl FileInfoApi for Files {
     fn public_hosts(&self) -> cluster_api::PublicHosts {
         self.public_hosts.get().cloned().unwrap_or_default()

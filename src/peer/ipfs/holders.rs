@@ -24,6 +24,7 @@ use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use ipld::read::{self, BlockSource};
+use macros::outline_futures;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -150,6 +151,7 @@ impl Holders {
 }
 
 #[async_trait]
+#[outline_futures]
 impl BlockSource for Holders {
     async fn block(&self, cid: Cid) -> Result<Bytes, read::Error> {
         self.read(cid).await

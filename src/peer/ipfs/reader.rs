@@ -20,6 +20,7 @@ use ipld::read::directory::Entries;
 use ipld::read::path::{self, Namespace, Path};
 use ipld::read::walk::MAX_VISITED;
 use ipld::read::{BlockSource, Error, Filter, Source, tar, tree, unixfs};
+use macros::outline_futures;
 
 /// Number of entries of a directory, or of listed blocks, that are read at a time.
 const CONCURRENT_READS: usize = 8;
@@ -194,6 +195,7 @@ impl Blocks {
 }
 
 #[async_trait]
+#[outline_futures]
 impl BlockSource for Blocks {
     async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
         let data = match self.inlined(&cid) {

@@ -10,6 +10,7 @@ use cluster_types::{
     check_published_name, check_token_name,
 };
 use futures::{TryStreamExt as _, future};
+use macros::outline_futures;
 use state::consensus::operation;
 
 use super::draft::{Draft, refuse};
@@ -38,6 +39,7 @@ impl Cluster {
 }
 
 #[async_trait]
+#[outline_futures]
 impl NameApi for Cluster {
     async fn list(&self) -> Result<Vec<PublishedName>> {
         let names = self.inner.names.directory.list().await?;

@@ -19,6 +19,7 @@ use futures::{StreamExt as _, stream};
 use ipld::adder;
 use ipld::adder::{Batch, Error, Host, import_with};
 use kubo::AwaitedPins;
+use macros::outline_futures;
 use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
 use placement::Placement;
@@ -299,6 +300,7 @@ impl adder::Guard for TempPinGuard {
 }
 
 #[async_trait]
+#[outline_futures]
 impl adder::Hold for LocalDestination {
     async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String> {
         self.ingest
@@ -519,6 +521,7 @@ impl Drop for UploadHost {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Host for UploadHost {
     fn local_peer(&self) -> PeerId {
         self.uploads.peer
