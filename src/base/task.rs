@@ -5,6 +5,7 @@
 //! the tasks that outlast the grace period. [`Tasks::panicked`] reports a panic in any task
 //! immediately.
 
+mod blocking;
 pub mod wake_order;
 
 use std::collections::BTreeMap;
@@ -13,30 +14,17 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use futures::future::{self, Either, Ready};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
+pub use self::blocking::{Blocking, spawn_blocking};
+
 /// How long tasks may take to stop before they are logged and aborted.
 pub const GRACE: Duration = Duration::from_secs(30);
-
-/// The result of [`spawn_blocking`].
-pub type Blocking<R> = Either<JoinHandle<R>, Ready<Result<R, JoinError>>>;
-
-/// Starts `job` on a blocking thread. A simulation runs it in place instead, because another thread
-/// would make the order of events depend on more than the seed. So the job must not wait for a
-/// task.
-pub fn spawn_blocking<R: Send + 'static>(job: impl FnOnce() -> R + Send + 'static) -> Blocking<R> {
-    if wake_order::is_seeded() {
-        Either::Right(future::ready(Ok(job())))
-    } else {
-        Either::Left(tokio::task::spawn_blocking(job))
-    }
-}
 
 /// Returns a random number that is at least 0 and less than 1. In a simulation, the seed determines
 /// it.

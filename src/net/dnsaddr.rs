@@ -152,7 +152,13 @@ async fn resolve_host(addr: Multiaddr) -> Vec<Multiaddr> {
 
 /// Replaces a `/dnsaddr` address with those that its TXT records list. Any other address is
 /// returned as it is.
-async fn expand(name: &Multiaddr) -> Vec<Multiaddr> {
+///
+/// The future is boxed, or every crate that awaits it would compile the resolver again.
+fn expand(name: &Multiaddr) -> BoxFuture<'_, Vec<Multiaddr>> {
+    Box::pin(expand_with_system_resolver(name))
+}
+
+async fn expand_with_system_resolver(name: &Multiaddr) -> Vec<Multiaddr> {
     if !addrs::is_dnsaddr(name) {
         return vec![name.clone()];
     }

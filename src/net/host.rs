@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use base::task::Tasks;
 use cluster_types::{Multiaddr, PeerId};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use libp2p::connection_limits::ConnectionLimits;
 use libp2p::core::transport::ListenerId;
 use libp2p::identity::Keypair;
@@ -150,7 +151,16 @@ impl Host {
         Ok((Self::run(args, role, Arc::new(streams)).await?, accepted))
     }
 
-    async fn run(args: HostArgs, role: Role, streams: Arc<Streams>) -> Result<Self, Error> {
+    /// The future is boxed, or every crate that starts a host would compile its swarm again.
+    fn run(
+        args: HostArgs,
+        role: Role,
+        streams: Arc<Streams>,
+    ) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::assemble(args, role, streams))
+    }
+
+    async fn assemble(args: HostArgs, role: Role, streams: Arc<Streams>) -> Result<Self, Error> {
         let HostArgs {
             keypair,
             secret,

@@ -757,7 +757,7 @@ fn origins(addr: &Multiaddr) -> Vec<String> {
 async fn blocking<R: Send + 'static>(
     job: impl FnOnce() -> Result<R, error::Error> + Send + 'static,
 ) -> Result<R, error::Error> {
-    tokio::task::spawn_blocking(job)
+    base::task::spawn_blocking(job)
         .await
         .map_err(|_| error::Error::Stopped)?
 }

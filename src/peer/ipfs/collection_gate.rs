@@ -21,6 +21,7 @@ use cluster_types::api::phrases::GC_REFUSED;
 use cluster_types::backoff::Policy;
 use cluster_types::{Cid, PeerId, Pin};
 use custody::Intent;
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use members::PinsetSync;
 use net::rpc::{self, Call};
@@ -113,11 +114,15 @@ impl CollectionGate {
 
     /// Like [`Self::pass`], for the embedded node. It also asks about a collection that this peer
     /// has requested, which has passed already.
-    pub(crate) async fn pass_for_node(&self, timeout: Duration) -> Result<()> {
-        if self.n_permits.load(Ordering::Relaxed) > 0 {
-            return Ok(());
-        }
-        self.pass(timeout).await.map(drop)
+    ///
+    /// The future is boxed, or the root crate would compile every check again.
+    pub(crate) fn pass_for_node(&self, timeout: Duration) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if self.n_permits.load(Ordering::Relaxed) > 0 {
+                return Ok(());
+            }
+            self.pass(timeout).await.map(drop)
+        })
     }
 
     async fn prepare(&self) -> Result<(), Obstacle> {

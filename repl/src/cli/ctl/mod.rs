@@ -52,6 +52,7 @@ use std::time::Duration;
 use cluster_client::{ApiUrl, Dialer, Host, Options, RestClient};
 use cluster_http::tls;
 use cluster_types::{Multiaddr, multiaddr_peer, parse_multiaddr};
+use futures::future::LocalBoxFuture;
 use tokio::time::timeout;
 
 pub use self::app::app;
@@ -81,7 +82,7 @@ pub async fn run_command(
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
     let client = client.without_earlier_writes().without_earlier_omissions();
-    let result = Box::pin(dispatch(client.clone(), run, output)).await;
+    let result = boxed_dispatch(client.clone(), run, output).await;
 
     if client.has_untrusted_writes() {
         output.note(
@@ -94,6 +95,15 @@ pub async fn run_command(
     let has_arguments = !run.args.is_empty();
     let completeness = omissions::report(&run.path, has_arguments, &client.omissions(), output);
     result.and(completeness)
+}
+
+/// Erases the type of the future, or every crate that runs a command would compile them all again.
+fn boxed_dispatch<'a>(
+    client: RestClient,
+    run: &'a Run,
+    output: &'a mut Output<'_>,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(dispatch(client, run, output))
 }
 
 async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -160,13 +170,7 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
         ["backup"] => backup::backup(&request, output).await,
         // A listing holds no lock, so it can be dropped at any point.
         ["archive", "ls"] => {
-            Box::pin(archive::run::execute(
-                Some(&request.client),
-                run,
-                Default::default(),
-                output,
-            ))
-            .await
+            archive::run::execute(Some(&request.client), run, Default::default(), output).await
         }
         ["archive", _] => {
             let command =

@@ -9,6 +9,7 @@ use archive::{
 };
 use cluster_client::RestClient;
 use cluster_types::values::format_size;
+use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -49,14 +50,25 @@ pub async fn run_archive(
 
     let stop = CancellationToken::new();
     tokio::select! {
-        result = Box::pin(execute(client.as_ref(), run, stop.clone(), output)) => result,
+        result = execute(client.as_ref(), run, stop.clone(), output) => result,
         // A listing holds no lock, so a signal may end it at once.
         failure = handle_signals(stop.clone()), if run.path != ["archive", "ls"] => Err(failure),
     }
 }
 
 /// Runs one of the `archive` commands until it ends or `stop` is cancelled.
-pub(crate) async fn execute(
+///
+/// The future is boxed, or every caller would compile the archive again.
+pub(crate) fn execute<'a>(
+    client: Option<&'a RestClient>,
+    run: &'a Run,
+    stop: CancellationToken,
+    output: &'a mut Output<'_>,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(dispatch(client, run, stop, output))
+}
+
+async fn dispatch(
     client: Option<&RestClient>,
     run: &Run,
     stop: CancellationToken,
