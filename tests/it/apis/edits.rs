@@ -6,7 +6,7 @@ use serde_json::Value;
 use test_support::{Peer, cid, eventually};
 
 use crate::replicas::moves::pin;
-use crate::replicas::repair::{init, start_connected};
+use crate::replicas::repair::start_connected;
 use crate::uploads::sharded;
 
 async fn edit(peer: &Peer, cid: &str, query: &str) -> Value {
@@ -38,43 +38,6 @@ async fn concurrent_edits_through_two_peers_both_apply() {
     let has_both = |pin: &Value| pin["metadata"]["a"] == "1" && pin["metadata"]["b"] == "2";
     eventually("every pin has both keys", async || {
         members.pins(2).await.iter().all(has_both)
-    })
-    .await
-    .unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn isolated_peer_expires_no_pins_so_a_removed_expiry_wins() {
-    let mut members = init(2, true).await;
-    members.exchange_addresses();
-    members.peers[1]
-        .reconfigure(|config| config["cluster"]["state_sync_interval"] = "500ms".into());
-    members.start_and_wait_for_metrics(&[0, 1]).await;
-    for n in 0..2 {
-        pin(&members.peers[0], n, "expire-in=20s").await;
-    }
-    eventually("both members have the pins", async || {
-        members.pins(1).await.len() == 2
-    })
-    .await
-    .unwrap();
-    members.peers[1].stop().await;
-    edit(&members.peers[0], &cid(0).to_string(), "expire-in=").await;
-    members.peers[0].stop().await;
-    members.peers[1].start().await;
-    eventually("the peer keeps the pins", async || {
-        !members.peers[1].logged("expired pins are kept").is_empty()
-    })
-    .await
-    .unwrap();
-    assert_eq!(members.pins(1).await.len(), 2);
-    members.peers[0].start().await;
-    eventually("the other pin expires", async || {
-        members.peers[1]
-            .pins()
-            .await
-            .into_keys()
-            .eq([cid(0).to_string()])
     })
     .await
     .unwrap();

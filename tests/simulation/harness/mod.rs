@@ -6,6 +6,7 @@ mod consensus;
 mod daemon;
 mod disk;
 mod go_peer;
+mod log;
 mod machine;
 mod network;
 mod operator;
@@ -22,12 +23,11 @@ use cluster_compat::types::{Multiaddr, PeerId, Pin};
 use futures::FutureExt as _;
 use peer::Cluster;
 use tokio::time::{Instant, sleep};
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt::format::Writer;
 
 use self::consensus::Roster;
 pub(crate) use self::daemon::{Blocks, Content, DiskFault, Ipfs, LinkFault, NO_SPACE, Repo, Shape};
 pub(crate) use self::disk::Disk;
+pub(crate) use self::log::has_warned;
 use self::machine::{Machine, Process};
 use self::network::Switch;
 pub(crate) use self::operator::{Removal, on, replicas};
@@ -46,26 +46,17 @@ pub(crate) const fn mins(n: u64) -> Duration {
 /// Runs a simulation on this thread. The same seed gives the same order of events. `SIM_LOG` is a
 /// filter for the peers' log, such as `info`.
 pub(crate) fn simulate<T>(seed: u64, scenario: impl Future<Output = T>) -> T {
-    let clock: fn(&mut Writer<'_>) -> std::fmt::Result =
-        |out| write!(out, "{}", clocks::true_time());
-    let log = std::env::var("SIM_LOG").map(|filter| {
-        let log = tracing_subscriber::fmt()
-            .with_env_filter(EnvFilter::new(filter))
-            .with_timer(clock);
-        tracing::subscriber::set_default(log.with_ansi(false).with_test_writer().finish())
-    });
+    log::start();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
         .build()
         .unwrap();
     let _order = SeededWakeOrder::new(seed);
-    let result = runtime.block_on(async {
+    runtime.block_on(async {
         let _clock = clocks::start();
         Ordered::new(scenario).await
-    });
-    drop(log);
-    result
+    })
 }
 
 /// Returns a peer id that depends only on its arguments.

@@ -2,11 +2,11 @@
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::PinOptions;
+use cluster_compat::types::{PinEdit, PinOptions};
 use store::{kv, members, sync_state};
 use tokio::time::sleep;
 
-use crate::harness::{Content, Sim, mins, on, secs, simulate};
+use crate::harness::{Content, Sim, has_warned, mins, on, secs, simulate};
 
 const ALL: [usize; 5] = [0, 1, 2, 3, 4];
 
@@ -62,6 +62,41 @@ fn minority_expires_nothing_even_without_a_record_of_the_members() {
     for n_outdated in [1, 2] {
         simulate(0, restart_minority(n_outdated));
     }
+}
+
+#[test]
+fn isolated_peer_expires_no_pins_so_a_removed_expiry_wins() {
+    simulate(0, async {
+        let mut sim = Sim::started(2).await;
+        let contents = store_expiring(&sim).await;
+        let is_listed = |sim: &Sim, n: usize| {
+            let pin = sim.disk(1).pinset().get(&contents[n].cid);
+            pin.unwrap().is_some()
+        };
+        let has_both = async || is_listed(&sim, 0) && is_listed(&sim, 1);
+        sim.until("both members have the pins", secs(30), has_both)
+            .await;
+
+        sim.kill_peer(1).await;
+        let no_expiry = PinEdit {
+            expire_at: Some(Time::ZERO),
+            ..PinEdit::default()
+        };
+        sim.peer(0).edit(contents[0].cid, no_expiry).await.unwrap();
+        sim.kill_peer(0).await;
+
+        sim.start_all(&[1]).await;
+        let has_kept_them = async || has_warned("expired pins are kept");
+        sim.until("the peer keeps the pins", mins(20), has_kept_them)
+            .await;
+        assert!(is_listed(&sim, 0) && is_listed(&sim, 1));
+
+        sim.start_all(&[0]).await;
+        let has_expired = async || !is_listed(&sim, 1);
+        sim.until("the other pin expires", mins(20), has_expired)
+            .await;
+        assert!(is_listed(&sim, 0));
+    });
 }
 
 #[test]
