@@ -9,7 +9,7 @@
 //! | [`PinsetSync`] | Is this peer's pinset complete and current? |
 //! | [`TrustMonitor`] | Do the other members trust this peer? |
 //!
-//! This crate knows nothing about allocations or replicas, and writes no pin.
+//! This crate does not decide which peers hold a pin. The crate `placement` does.
 
 mod failure_detector;
 mod lost_databases;
