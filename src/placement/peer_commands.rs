@@ -44,8 +44,7 @@ impl PeerCommands {
         foreign.iter().any(|drain| drain.id == *peer)
     }
 
-    /// Like [`Membership::member_named`](super::Membership::member_named), but a peer id must
-    /// belong to a known peer.
+    /// Like [`members::Membership::member_named`], but a peer id must belong to a known peer.
     pub async fn known_member(&self, text: &str) -> Result<PeerId> {
         self.context.membership.refresh().await;
         let peer = self.context.membership.member_named(text).await?;
