@@ -200,8 +200,7 @@ fn every_package_is_tested_with_the_features_of_the_workspace() {
         let differing: Vec<&String> = alone.difference(&in_workspace).collect();
         assert!(
             differing.is_empty(),
-            "the tests of {package} have other features than the workspace: {differing:#?}
-\
+            "the tests of {package} have other features than the workspace: {differing:#?}\n\
              Add a third-party crate to tests/workspace_hack, or a feature of our own to the \
              development dependencies."
         );

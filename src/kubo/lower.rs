@@ -131,12 +131,11 @@ impl GoCluster {
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
     ) -> Result<(), Error> {
-        let Some(db) = self.ledger.get().cloned() else {
+        let Some(db) = self.ledger.get() else {
             return Ok(());
         };
 
-        let written = base::task::spawn_blocking(move || kv::write(&*db, job)).await;
-        written.map_err(ledger_error)?.map_err(ledger_error)
+        kv::write_async(db, job).await.map_err(ledger_error)
     }
 }
 

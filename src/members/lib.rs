@@ -19,24 +19,12 @@ mod registry;
 mod roster;
 mod trust;
 
-use std::sync::Arc;
-
 pub use self::failure_detector::{FailureDetector, MassFailure, Uptime};
 pub use self::lost_databases::LostDatabases;
 pub use self::membership::{EventSink, Membership, Ping};
 pub use self::pinset_sync::{Contacts, PinsetSync};
 pub use self::roster::{ABSENT, Roster};
 pub use self::trust::TrustMonitor;
-
-/// Runs a write transaction on a blocking thread.
-pub async fn write_store<R: Send + 'static>(
-    db: &Arc<dyn store::Kv>,
-    job: impl FnOnce(&mut dyn store::KvWrite) -> Result<R, store::Error> + Send + 'static,
-) -> Result<R, store::Error> {
-    let db = db.clone();
-    let written = base::task::spawn_blocking(move || store::kv::write(&*db, job)).await;
-    written.unwrap_or_else(|cause| Err(store::Error::Database(cause.to_string())))
-}
 
 /// Converts an error of a lower layer into an internal API error with the same message.
 fn internal_error(error: impl std::fmt::Display) -> cluster_api::Error {

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tracing::{debug, error};
 use wire::directives::Exchange;
 
-use crate::{Membership, write_store};
+use crate::Membership;
 
 /// The ID of a database that its member has not named, as a Go peer never does.
 const UNKNOWN: i64 = 0;
@@ -134,7 +134,7 @@ impl LostDatabases {
         }
 
         let row = cluster_types::go::json::to_vec(&record);
-        let written = write_store(&self.db, move |t| {
+        let written = kv::write_async(&self.db, move |t| {
             t.put(Table::Meta, meta::MEMBER_DATABASES, &row)
         });
         match written.await {

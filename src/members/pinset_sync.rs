@@ -37,6 +37,7 @@ use tracing::{error, info, warn};
 use wire::replicas::{Position, decode_position};
 
 use self::freshness::Freshness;
+use crate::internal_error;
 
 /// Timeout for a peer to send its heads.
 const HEADS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -274,10 +275,7 @@ impl PinsetSync {
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
     ) -> Result<()> {
-        let db = Arc::clone(&self.db);
-        let written = base::task::spawn_blocking(move || kv::write(&*db, job)).await;
-        let written = written.map_err(|cause| Error::internal(cause.to_string()))?;
-        written.map_err(|cause| Error::internal(cause.to_string()))
+        kv::write_async(&self.db, job).await.map_err(internal_error)
     }
 
     /// Fails unless this peer knows the pinset and has the latest changes of the trusted peers that

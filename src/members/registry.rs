@@ -148,7 +148,7 @@ impl MemberRegistry {
 
         let _writing = self.writing.acquire().await;
         let records: Vec<MemberRecord> = peers.iter().filter_map(|peer| self.get(peer)).collect();
-        let written = super::write_store(&self.db, move |t| {
+        let written = kv::write_async(&self.db, move |t| {
             records.iter().try_for_each(|record| put_record(t, record))
         });
         if let Err(cause) = written.await {

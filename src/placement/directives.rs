@@ -10,7 +10,6 @@ use std::sync::Arc;
 use blake2::digest::consts::U8;
 use blake2::{Blake2b, Digest as _};
 use cluster_types::PeerId;
-use members::write_store;
 use parking_lot::Mutex;
 use store::{Kv, KvRead, kv, move_requests};
 use tokio::sync::{Semaphore, watch};
@@ -123,7 +122,7 @@ impl Directives {
             .values()
             .map(|directive| (key(directive), messages::encode(directive)))
             .collect();
-        write_store(&self.db, move |t| {
+        kv::write_async(&self.db, move |t| {
             move_requests::replace_directives(t, &rows)
         })
         .await?;

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use cluster_types::Cid;
-use members::write_store;
 use parking_lot::Mutex;
 use store::move_requests::Move;
 use store::{Kv, kv, move_requests};
@@ -94,7 +93,7 @@ impl Moves {
         let n_moves = moves.len() as u64;
         self.counts.lock().left += n_moves;
 
-        let written = write_store(&self.db, move |t| {
+        let written = kv::write_async(&self.db, move |t| {
             moves.iter().try_fold(0, |n, move_request| {
                 Ok(n + u64::from(move_requests::put_move(t, move_request)?))
             })
@@ -113,7 +112,7 @@ impl Moves {
         failure: Option<String>,
     ) -> Result<(), store::Error> {
         let Move { cid, from, to, .. } = move_request;
-        let removed = write_store(&self.db, move |t| {
+        let removed = kv::write_async(&self.db, move |t| {
             move_requests::remove_move(t, &move_request)
         });
         if !removed.await? {
@@ -156,7 +155,7 @@ impl Moves {
     }
 
     async fn remove(&self, moves: Vec<Move>) -> Result<u64, store::Error> {
-        let removed = write_store(&self.db, move |t| {
+        let removed = kv::write_async(&self.db, move |t| {
             moves.iter().try_fold(0, |n, move_request| {
                 Ok(n + u64::from(move_requests::remove_move(t, move_request)?))
             })

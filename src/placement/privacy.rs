@@ -24,7 +24,7 @@ use cluster_types::go::time::Time;
 use cluster_types::{PeerId, Privacy};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use members::{Membership, Ping, write_store};
+use members::{Membership, Ping};
 use net::monitor::{Monitor, PING};
 use net::rpc::Call;
 use net::{SharedNetwork, rpc};
@@ -143,7 +143,7 @@ impl MemberPrivacy {
 
     /// A failed write is repeated with the next ping.
     async fn store_verdict(&self, is_private: bool) {
-        let written = write_store(&self.db, move |tables| {
+        let written = kv::write_async(&self.db, move |tables| {
             if is_private {
                 tables.put(Table::Meta, meta::PRIVATE_CLUSTER, &[])
             } else {

@@ -11,7 +11,6 @@ use blake2::digest::consts::U8;
 use blake2::{Blake2b, Digest as _};
 use cluster_types::{PeerId, Pin};
 use custody::Possession;
-use members::write_store;
 use parking_lot::Mutex;
 use store::{Kv, kv, move_requests};
 use tokio::sync::Semaphore;
@@ -218,7 +217,7 @@ impl Statements {
             return;
         };
 
-        let written = write_store(&self.db, move |t| {
+        let written = kv::write_async(&self.db, move |t| {
             move_requests::put_statement(t, &peer, &row)
         });
         if let Err(cause) = written.await {

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::Arc;
 
 use super::Error;
 
@@ -220,6 +221,16 @@ pub fn write<R, E: From<Error>>(
         }
     })?;
     result.unwrap_or_else(|| Err(not_run().into()))
+}
+
+/// Like [`write()`], on a blocking thread.
+pub async fn write_async<R: Send + 'static>(
+    kv: &Arc<impl Kv + ?Sized + 'static>,
+    job: impl FnOnce(&mut dyn KvWrite) -> Result<R, Error> + Send + 'static,
+) -> Result<R, Error> {
+    let kv = Arc::clone(kv);
+    let written = base::task::spawn_blocking(move || write(&*kv, job)).await;
+    written.unwrap_or_else(|cause| Err(Error::Database(cause.to_string())))
 }
 
 fn not_run() -> Error {

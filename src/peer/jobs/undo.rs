@@ -114,11 +114,7 @@ impl Undo {
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
     ) -> Result<()> {
-        let db = Arc::clone(&self.db);
-        base::task::spawn_blocking(move || kv::write(&*db, job))
-            .await
-            .map_err(internal_error)?
-            .map_err(internal_error)
+        kv::write_async(&self.db, job).await.map_err(internal_error)
     }
 
     /// Returns the time before which removals are older than `age` or than the retention.

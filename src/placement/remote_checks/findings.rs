@@ -8,7 +8,6 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use cluster_types::{Cid, PeerId};
-use members::write_store;
 use parking_lot::Mutex;
 use store::meta::REMOTE_FAULT_PREFIX;
 use store::{Kv, Table, kv};
@@ -124,7 +123,7 @@ impl Findings {
         // After a failure, the next read of the replica repeats the write.
         let key = key_of(peer, cid);
         let value = [&[kind][..], text.as_bytes()].concat();
-        let written = write_store(&self.db, move |t| t.put(Table::Meta, &key, &value));
+        let written = kv::write_async(&self.db, move |t| t.put(Table::Meta, &key, &value));
         if let Err(cause) = written.await {
             error!(target: "cluster", %cid, %peer, "storing the fault of a replica: {cause}");
         }
@@ -136,7 +135,7 @@ impl Findings {
         }
 
         let key = key_of(peer, cid);
-        let deleted = write_store(&self.db, move |t| t.delete(Table::Meta, &key));
+        let deleted = kv::write_async(&self.db, move |t| t.delete(Table::Meta, &key));
         if let Err(cause) = deleted.await {
             error!(target: "cluster", %cid, %peer, "forgetting the fault of a replica: {cause}");
         }
