@@ -25,6 +25,11 @@ jobs:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/test-machine
       - run: .ci/run
+      # .ci/run uses Helm 4.
+      - name: Check the chart with Helm 3
+        run: |
+          micromamba create -qy -p "$RUNNER_TEMP/helm3" --override-channels -c conda-forge kubernetes-helm=3.19.0
+          PATH=$RUNNER_TEMP/helm3/bin:$PATH packaging/helm/check
       - name: Check the client without the servers
         run: cargo check --locked -p cluster_compat --no-default-features
       # Network namespaces need root, and Ubuntu restricts user namespaces, so .ci/run has skipped these tests.
