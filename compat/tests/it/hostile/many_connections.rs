@@ -18,6 +18,7 @@ use super::support::*;
 /// Asserts that `n_idle` idle connections, half of which have sent a request, do not block other
 /// clients of any API.
 async fn check_idle_connections(n_idle: usize) {
+    crate::allow_open_files();
     let apis = apis().await;
     for (name, addr, line) in apis.all() {
         let mut idle = Vec::new();

@@ -51,6 +51,7 @@ async fn version(addr: std::net::SocketAddr) -> io::Result<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_tls_handshakes_time_out_without_blocking_clients() {
+    crate::allow_open_files();
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls");
     let mut config = Config::defaults(Consensus::Crdt, Engine::Lmdb, &dir);
     let section = &mut config.restapi.value;
