@@ -6,8 +6,7 @@ use cluster_client::TransportFailure;
 use cluster_types::parse_cid;
 
 use super::pins::show;
-use crate::cli::ctl::lookup::labels;
-use crate::cli::ctl::pinset::why::{Report, lines, page, progress};
+use crate::cli::ctl::pinset::why::{Report, lines, page, progress, with_labels};
 use crate::render::view::{View, excerpt};
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
 use crate::shell::host::Host;
@@ -49,7 +48,7 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
     let why = if matches!(pipe.format(), Format::Json | Format::Csv) {
         why
     } else {
-        labels::name(&client, why).await
+        with_labels(&client, why).await
     };
     let progress = progress(&client, &why).await;
 

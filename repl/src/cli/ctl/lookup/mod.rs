@@ -7,5 +7,6 @@
 pub(crate) mod arguments;
 pub(crate) mod labels;
 pub(crate) mod names;
+pub(crate) mod namesakes;
 pub(crate) mod ownership;
 pub(crate) mod peer_names;

@@ -67,7 +67,13 @@ impl<'a> PeerResolver<'a> {
                 none.insert(fetched.map_err(Unresolved::Lookup)?)
             }
         };
-        find_peer(text, names).map_err(Unresolved::Name)
+        match find_peer(text, names) {
+            Err(PeerError::Ambiguous { text, ids }) => {
+                let ids = Box::pin(with_states(self.client, ids)).await;
+                Err(Unresolved::Name(PeerError::Ambiguous { text, ids }))
+            }
+            found => found.map_err(Unresolved::Name),
+        }
     }
 
     /// Returns the command with IDs in place of the peers in its flags and arguments. Commands that
@@ -136,6 +142,19 @@ pub(crate) async fn resolve_peers(
         }
         other => Ok(other?),
     }
+}
+
+/// Adds to each ID whether its peer is online. A Go peer cannot tell.
+async fn with_states(client: &RestClient, ids: Vec<String>) -> Vec<String> {
+    let Ok(offline) = client.missing_peers().await else {
+        return ids;
+    };
+
+    let with_state = |id: String| {
+        let is_offline = offline.iter().any(|peer| peer.id.to_string() == id);
+        format!("{id} ({})", if is_offline { "offline" } else { "online" })
+    };
+    ids.into_iter().map(with_state).collect()
 }
 
 fn entries(list: &str) -> impl Iterator<Item = &str> {

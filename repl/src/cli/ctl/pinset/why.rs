@@ -18,6 +18,7 @@ use serde::{Serialize, Serializer};
 
 use crate::answer::{Cell, Rows, essence};
 use crate::cli::ctl::lookup::labels;
+use crate::cli::ctl::lookup::namesakes::Namesakes;
 use crate::cli::ctl::output::format::{Lines, Text};
 use crate::cli::ctl::output::rows::{factors, replication_factor};
 use crate::cli::ctl::output::{Failure, Output};
@@ -47,7 +48,7 @@ pub(crate) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let why = if output.is_data() {
         why
     } else {
-        labels::name(&request.client, why).await
+        with_labels(&request.client, why).await
     };
 
     let progress = progress(&request.client, &why).await;
@@ -56,6 +57,15 @@ pub(crate) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         progress,
         view: None,
     })
+}
+
+/// Gives the pin and its peers the names that people read.
+pub(crate) async fn with_labels(client: &RestClient, why: Why) -> Why {
+    let (mut why, namesakes) = tokio::join!(labels::name(client, why), Namesakes::fetch(client));
+    for peer in &mut why.peers {
+        namesakes.tell_apart(&peer.peer, &mut peer.peername);
+    }
+    why
 }
 
 /// Requests the progress of the peers that are fetching the content. The report does without it if

@@ -2,9 +2,10 @@
 
 use cluster_types::go::time::Time;
 use cluster_types::{AuditPeer, AuditRow, PeerId};
-use futures::StreamExt as _;
+use futures::TryStreamExt as _;
 
 use crate::answer::{Cell, Rows};
+use crate::cli::ctl::lookup::namesakes::Namesakes;
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
@@ -66,10 +67,18 @@ impl Totals {
 pub(crate) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let lists_all = request.flags.bool("all");
     let mut totals = Totals::default();
-    let rows = request.client.audit(lists_all).inspect(|row| {
-        if let Ok(row) = row {
-            totals.add(row);
+    let namesakes = if output.is_data() {
+        Namesakes::default()
+    } else {
+        Namesakes::fetch(&request.client).await
+    };
+
+    let rows = request.client.audit(lists_all).map_ok(|mut row| {
+        totals.add(&row);
+        for peer in &mut row.peers {
+            namesakes.tell_apart(&peer.peer, &mut peer.peername);
         }
+        row
     });
     output.stream(rows).await?;
     output.print_summary(&totals.line(lists_all))?;
