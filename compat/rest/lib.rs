@@ -318,7 +318,9 @@ impl Endpoint {
     fn omits_offline_members(self, call: &Call) -> bool {
         match self {
             Self::Peers => true,
-            Self::StatusAll | Self::RecoverAll | Self::RepoGc => !call.is_local(),
+            Self::Status | Self::StatusAll | Self::Recover | Self::RecoverAll | Self::RepoGc => {
+                !call.is_local()
+            }
             _ => false,
         }
     }

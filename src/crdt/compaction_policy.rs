@@ -3,7 +3,7 @@
 //! Go peers, and Rust releases without snapshot transfer, can only synchronize from DAG nodes. No
 //! node is deleted while such a peer is a member. If nodes have already been deleted, one Rust peer
 //! writes a checkpoint that contains the whole set. An offline member that was never identified as
-//! a Rust peer counts as a Go peer until it is removed (`DELETE /peers/{peer}`).
+//! a Rust peer counts as a Go peer until it is removed or long gone.
 //!
 //! Each periodic check may also remove the older versions of rewritten pins ([`core::prune`]), or
 //! correct the outdated pins of Go peers that were offline during a compaction.
@@ -18,7 +18,7 @@ use cluster_types::{Cid, PeerId};
 use net::Network;
 use parking_lot::Mutex;
 use store::{Db, Table, kv, members};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tracing::{debug, error, info};
 
@@ -59,6 +59,7 @@ pub(super) struct CompactionPolicy {
     pub(super) db: Db,
     /// Returns the online cluster members: the peers whose last ping has not expired.
     pub(super) members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
+    pub(super) long_gone: watch::Receiver<Vec<PeerId>>,
     pub(super) commands: mpsc::Sender<Cmd>,
     pub(super) config: Compaction,
     pub(super) trust: Arc<Trust>,
@@ -237,7 +238,8 @@ impl CompactionPolicy {
         go_peers.retain(|peer| round.without_protocol.contains(peer));
         round.without_protocol = without_protocol;
 
-        let offline = update_rust_members(&self.db, &self.me, &rust_peers, &live)?;
+        let mut offline = update_rust_members(&self.db, &self.me, &rust_peers, &live)?;
+        offline.retain(|peer| !self.is_long_gone(peer));
         Ok(MemberKinds {
             live,
             rust_peers,
@@ -245,6 +247,10 @@ impl CompactionPolicy {
             go_peers,
             offline,
         })
+    }
+
+    fn is_long_gone(&self, peer: &PeerId) -> bool {
+        self.long_gone.borrow().contains(peer)
     }
 
     /// Has a checkpoint written for the Go members, or else corrections of their outdated pins.
@@ -309,7 +315,8 @@ impl CompactionPolicy {
             return Ok(None);
         };
 
-        peers.extend(members.into_iter().map(|member| member.peer));
+        let stored = members.into_iter().map(|member| member.peer);
+        peers.extend(stored.filter(|peer| !self.is_long_gone(peer)));
         peers.retain(|peer| *peer != self.me && self.trust.is_trusted(peer));
         peers.sort_unstable();
         peers.dedup();

@@ -143,6 +143,7 @@ pub struct Crdt {
     is_batching: bool,
     heads: watch::Receiver<Vec<Cid>>,
     members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
+    long_gone: watch::Sender<Vec<PeerId>>,
     trust: Arc<Trust>,
     unfetched: Arc<UnfetchedHeads>,
     network: Option<Network>,
@@ -192,7 +193,10 @@ impl Crdt {
 
         store::sync_state::init(&db)?;
         let trusted = config.trusted_peers.iter().copied().chain(trusted);
-        let trust = Arc::new(Trust::new(peer, config.trust_all, trusted));
+        let foreign = network.as_ref().map(Network::foreign_peers);
+        let foreign = foreign.cloned().unwrap_or_default();
+        foreign.set_own_topic(&topic(&config.cluster_name));
+        let trust = Arc::new(Trust::new(peer, config.trust_all, trusted).without(foreign));
         if let Some(network) = &network {
             reserve_for_trusted(network, Arc::clone(&trust));
         }
@@ -233,6 +237,7 @@ impl Crdt {
             is_batching: batching.is_some(),
             heads: worker.heads(),
             members,
+            long_gone: watch::Sender::default(),
             trust,
             unfetched,
             network: network.clone(),
@@ -330,6 +335,7 @@ impl Crdt {
             network: network.clone(),
             db: self.db.clone(),
             members: Arc::clone(&self.members),
+            long_gone: self.long_gone.subscribe(),
             commands: self.commands.clone(),
             config: config.compaction.clone(),
             trust: Arc::clone(&self.trust),
@@ -574,6 +580,14 @@ impl Consensus for Crdt {
 
     fn is_trusted(&self, peer: &PeerId) -> bool {
         self.trust.is_trusted(peer)
+    }
+
+    fn would_trust(&self, peer: &PeerId) -> bool {
+        self.trust.is_allowed(peer)
+    }
+
+    fn set_long_gone(&self, members: &[PeerId]) {
+        self.long_gone.send_replace(members.to_vec());
     }
 
     async fn differing(&self, peer: PeerId) -> Result<Option<Vec<Cid>>, Error> {

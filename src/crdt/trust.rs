@@ -4,12 +4,15 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use cluster_types::{Cid, PeerId};
+use net::ForeignPeers;
 use parking_lot::{Mutex, RwLock};
 use tracing::warn;
 
-/// The trusted peers: either all peers, or this peer and an allowlist. Changes are not persisted.
+/// The trusted peers: either all peers, or this peer and an allowlist. A peer of another cluster is
+/// never trusted. Changes are not persisted.
 pub(super) struct Trust {
     me: PeerId,
+    foreign: ForeignPeers,
     trusts_all: bool,
     /// The allowlist. Locked for one lookup or update; never held across an await.
     peers: RwLock<HashSet<PeerId>>,
@@ -46,13 +49,24 @@ impl Trust {
     ) -> Self {
         Self {
             me,
+            foreign: ForeignPeers::default(),
             trusts_all,
             peers: RwLock::new(peers.into_iter().collect()),
             untrusted: Mutex::default(),
         }
     }
 
+    /// Excludes the peers that a network finds to be in another cluster.
+    pub(super) fn without(self, foreign: ForeignPeers) -> Self {
+        Self { foreign, ..self }
+    }
+
     pub(super) fn is_trusted(&self, peer: &PeerId) -> bool {
+        self.is_allowed(peer) && !self.foreign.contains(peer)
+    }
+
+    /// Returns whether the configuration trusts a peer.
+    pub(super) fn is_allowed(&self, peer: &PeerId) -> bool {
         self.trusts_all || *peer == self.me || self.peers.read().contains(peer)
     }
 

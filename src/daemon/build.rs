@@ -30,7 +30,7 @@ use super::apis::{ApiSockets, bind};
 use super::consensus::{self, ConsensusDeps, StartedConsensus};
 use super::peerstore::PeerstoreWriter;
 use super::takeover::{self, GoDatastore};
-use super::{Error, OnReady, RunArgs, data, database_marker, metrics, notify, ports};
+use super::{Error, OnReady, RunArgs, data, database_marker, members_file, metrics, notify, ports};
 
 /// The pin tracker's queues may use `memory_limit` divided by this number. The rest is for the
 /// requests of clients.
@@ -190,6 +190,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let jobs = Tasks::new();
     let contacts = Contacts {
         bootstrap: args.bootstrap.clone(),
+        saved: members_file::read(&members_file::path(config)),
         rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
     };
     let memory = Memory::new(config.cluster.memory_limit - queue_bytes);
@@ -231,6 +232,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         directory: &config.folder,
         network: network.clone(),
         consensus: Arc::clone(&consensus),
+        membership: Arc::clone(cluster.membership()),
         cluster: token_domain(config, &*consensus),
         knows_peers: args.knows_peers(),
         streams: token_streams,

@@ -23,6 +23,7 @@ pub mod demo;
 mod embedded;
 pub(crate) mod exposure;
 pub mod lock;
+mod members_file;
 mod metrics;
 mod names;
 pub(crate) mod observe_http;

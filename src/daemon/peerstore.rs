@@ -1,4 +1,4 @@
-//! Saves the addresses of other peers to the peerstore file, for the next start.
+//! Saves the list of members and the addresses of other peers, for the next start.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_compat::config::{Consensus, peerstore};
+use members::SavedMember;
 use net::Network;
 use parking_lot::Mutex;
 use peer::Cluster;
 use tracing::error;
 
-use super::RunArgs;
+use super::{RunArgs, members_file};
 
 /// Interval between saves. The file is saved while the peer runs, so that a killed peer can find
 /// the others again.
@@ -25,7 +26,7 @@ const RAFT_SAVE_EVERY: Duration = Duration::from_millis(500);
 /// peers that it needs, and a Go follower writes the file only at shutdown.
 const FOLLOWER_DELAY: Duration = Duration::from_mins(5);
 
-/// Writes the peerstore file. Clones share their state.
+/// Writes the peerstore file and the list of members. Clones share their state.
 #[derive(Clone)]
 pub(super) struct PeerstoreWriter {
     cluster: Cluster,
@@ -34,6 +35,9 @@ pub(super) struct PeerstoreWriter {
     /// The lines that were last written to the peerstore file. The lock is held while the file is
     /// written.
     written: Arc<Mutex<Vec<String>>>,
+    members_file: PathBuf,
+    /// Like `written`, for the list of members.
+    written_members: Arc<Mutex<Vec<SavedMember>>>,
 }
 
 impl PeerstoreWriter {
@@ -55,6 +59,8 @@ impl PeerstoreWriter {
             network: network.clone(),
             file,
             written: Arc::default(),
+            members_file: members_file::path(&args.config),
+            written_members: Arc::default(),
         };
 
         let saving = writer.clone();
@@ -77,14 +83,33 @@ impl PeerstoreWriter {
         writer
     }
 
-    /// Writes the peerstore file if it is missing or outdated, even if there are no addresses. Does
-    /// nothing if the peer never became ready, because it has then learned no addresses. Performs
-    /// blocking I/O.
+    /// Writes the files that are outdated. Does nothing if the peer never became ready, because it
+    /// has then learned no addresses. Performs blocking I/O.
     pub(super) fn save(&self) {
-        if !self.cluster.is_ready() {
+        if self.cluster.is_ready() {
+            self.save_addresses();
+            self.save_members();
+        }
+    }
+
+    /// A peer that has always been alone needs no list.
+    fn save_members(&self) {
+        let members = self.cluster.membership().to_save();
+        let mut written = self.written_members.lock();
+        if members == *written || members.len() < 2 && !self.members_file.exists() {
             return;
         }
 
+        match members_file::write(&self.members_file, &members) {
+            Ok(()) => *written = members,
+            Err(cause) => {
+                error!(target: "pstoremgr", "saving {}: {cause}", self.members_file.display());
+            }
+        }
+    }
+
+    /// Writes a missing peerstore file too, even if there are no addresses.
+    fn save_addresses(&self) {
         let lines = self.network.peerstore_lines();
         let mut written = self.written.lock();
         if lines == *written && self.file.exists() {

@@ -126,6 +126,13 @@ impl FailureDetector {
         self.peers.entry(peer).or_default().is_member = true;
     }
 
+    /// Marks a member as offline without waiting for its pings.
+    pub(crate) fn assume_missing(&mut self, peer: &PeerId) {
+        if let Some(liveness) = self.peers.get_mut(peer) {
+            liveness.is_missing = true;
+        }
+    }
+
     /// Registers a member of which another has told. Its silence counts from now.
     pub(crate) fn learn_member(&mut self, peer: PeerId, now: Uptime) {
         self.peers.entry(peer).or_insert(Liveness {
@@ -399,6 +406,12 @@ impl FailureDetector {
         self.peers
             .get(peer)
             .is_some_and(|liveness| liveness.is_missing)
+    }
+
+    /// Returns the members, whether they are online or not.
+    pub(crate) fn members(&self) -> Vec<PeerId> {
+        let members = self.peers.iter().filter(|(_, liveness)| liveness.is_member);
+        members.map(|(peer, _)| *peer).collect()
     }
 
     /// Returns the members that are sending pings.

@@ -2,28 +2,34 @@
 //!
 //! | Item | Question |
 //! | --- | --- |
-//! | [`Membership`] | Who is a member, under which name? It combines the stored registry with the detector. |
+//! | [`Membership`] | Who is a member, in which [state](MemberState), and under which name? |
 //! | [`FailureDetector`] | Who is offline, and since when? |
 //! | [`Roster`] | Whom does a request to all members ask, and whom does it leave out? |
 //! | [`LostDatabases`] | When did the cluster last lose the database of a member? |
-//! | [`PinsetSync`] | Is this peer's pinset complete and current? |
+//! | [`PinsetSync`] | May this peer rely on its pinset for a [`PinsetUse`]? |
 //! | [`TrustMonitor`] | Do the other members trust this peer? |
 //!
 //! This crate does not decide which peers hold a pin. The crate `placement` does.
 
 mod failure_detector;
 mod lost_databases;
+mod member_state;
 mod membership;
 mod pinset_sync;
 mod registry;
+mod reliance;
 mod roster;
+mod saved;
 mod trust;
 
 pub use self::failure_detector::{FailureDetector, MassFailure, Uptime};
 pub use self::lost_databases::LostDatabases;
-pub use self::membership::{EventSink, Membership, Ping};
-pub use self::pinset_sync::{Contacts, PinsetSync};
+pub use self::member_state::MemberState;
+pub use self::membership::{Contacts, EventSink, Membership, MembershipArgs, Ping};
+pub use self::pinset_sync::PinsetSync;
+pub use self::reliance::PinsetUse;
 pub use self::roster::{ABSENT, Roster};
+pub use self::saved::SavedMember;
 pub use self::trust::TrustMonitor;
 
 /// Converts an error of a lower layer into an internal API error with the same message.

@@ -1,5 +1,7 @@
 //! Tracks which peers are members, which of them are online, and their names.
 
+mod roll;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +9,11 @@ use std::time::Duration;
 use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
-use cluster_types::{Event, EventKind, MissingPeer, PeerId, Privacy, excerpt, parse_peer_id};
+use cluster_types::{
+    Event, EventKind, MissingPeer, Multiaddr, PeerId, Privacy, excerpt, multiaddr_peer,
+    parse_multiaddr, parse_peer_id,
+};
+use net::SharedNetwork;
 use net::monitor::{Monitor, PING};
 use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
@@ -18,10 +24,11 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 use wire::members::MemberRecord;
 
-use super::failure_detector::{FailureDetector, Uptime};
+use self::roll::Roll;
+use super::failure_detector::FailureDetector;
 use super::lost_databases::LostDatabases;
-use super::registry::MemberRegistry;
-use crate::internal_error;
+use super::registry::{self, CONTACT_PRECISION_NANOS, MemberRegistry};
+use crate::{SavedMember, internal_error};
 
 /// Before a peer repairs a pin, it waits this many ping intervals for each peer that ranks before
 /// it.
@@ -41,6 +48,7 @@ pub struct Ping {
     storage_failed_ms: Option<u64>,
     ipfs_addresses: Option<Vec<String>>,
     privacy: Privacy,
+    follower: bool,
 }
 
 impl Ping {
@@ -62,6 +70,29 @@ impl Ping {
     }
 }
 
+/// What a starting peer has been told about its cluster, apart from its configuration and its
+/// peerstore.
+#[derive(Debug, Clone, Default)]
+pub struct Contacts {
+    /// The addresses of `--bootstrap`.
+    pub bootstrap: Vec<Multiaddr>,
+    /// The list of [`Membership::to_save`] from the last run.
+    pub saved: Vec<SavedMember>,
+    /// The interval at which Go peers repeat their announcements.
+    pub rebroadcast_interval: Duration,
+}
+
+/// Dependencies of [`Membership`].
+pub struct MembershipArgs<'a> {
+    pub config: &'a config::Cluster,
+    pub contacts: &'a Contacts,
+    pub db: Arc<dyn Kv>,
+    pub consensus: Arc<dyn Consensus>,
+    pub network: SharedNetwork,
+    pub monitor: Monitor,
+    pub events: EventSink,
+}
+
 /// This peer's view of the cluster membership.
 pub struct Membership {
     peer: PeerId,
@@ -69,53 +100,59 @@ pub struct Membership {
     started: Instant,
     ping_every: Duration,
     consensus: Arc<dyn Consensus>,
+    network: SharedNetwork,
     monitor: Monitor,
     events: EventSink,
+    /// The other peers whose addresses this one was given at its start.
+    pub(crate) named: BTreeSet<PeerId>,
+    /// Whether it was also given an address without a peer id, such as a `/dnsaddr`.
+    pub(crate) has_unnamed: bool,
     detector: Mutex<FailureDetector>,
+    /// The detector is never locked while this is.
+    roll: Mutex<Roll>,
     registry: MemberRegistry,
     pub databases: LostDatabases,
 }
 
 impl Membership {
-    /// Creates the membership from the members stored on disk.
-    pub fn new(
-        config: &config::Cluster,
-        peer: PeerId,
-        db: Arc<dyn Kv>,
-        consensus: Arc<dyn Consensus>,
-        monitor: Monitor,
-        events: EventSink,
-    ) -> Self {
-        let ping_every = config.monitor_ping_interval.to_std();
-        let registry = MemberRegistry::new(Arc::clone(&db));
-
-        let mut detector = FailureDetector::new(
-            ping_every,
-            config.repair.grace_period.to_std(),
-            Duration::ZERO,
-        );
-        detector.add_member(peer);
-        match registry.load() {
-            Ok(members) => {
-                for member in members {
-                    detector.add_member(member);
-                }
-            }
-            Err(cause) => error!(target: "cluster", "reading the known members: {cause}"),
+    /// Builds the list of members from the disk and the known addresses. Performs blocking I/O.
+    pub fn new(args: MembershipArgs<'_>) -> Arc<Self> {
+        let config = args.config;
+        let peer = args.network.local_peer();
+        let registry = MemberRegistry::new(Arc::clone(&args.db));
+        if let Err(cause) = registry.load() {
+            error!(target: "cluster", "reading the known members: {cause}");
         }
 
-        Self {
+        let ping_every = config.monitor_ping_interval.to_std();
+        let grace = config.repair.grace_period.to_std();
+        let mut detector = FailureDetector::new(ping_every, grace, Duration::ZERO);
+        detector.add_member(peer);
+
+        let lines = args.network.peerstore_lines();
+        let saved = lines.iter().filter_map(|line| parse_multiaddr(line).ok());
+        let configured = args.contacts.bootstrap.iter().chain(&config.peer_addresses);
+        let addrs = saved.chain(configured.cloned());
+        let ids: Vec<Option<PeerId>> = addrs.map(|addr| multiaddr_peer(&addr)).collect();
+
+        let membership = Self {
             peer,
             peername: config.peername.clone(),
             started: Instant::now(),
             ping_every,
-            consensus,
-            monitor,
-            events,
+            consensus: args.consensus,
+            network: args.network,
+            monitor: args.monitor,
+            events: args.events,
+            has_unnamed: ids.contains(&None),
+            named: ids.into_iter().flatten().filter(|id| *id != peer).collect(),
             detector: Mutex::new(detector),
+            roll: Mutex::default(),
             registry,
-            databases: LostDatabases::load(db),
-        }
+            databases: LostDatabases::load(args.db),
+        };
+        membership.restore(&args.contacts.saved);
+        Arc::new(membership)
     }
 
     /// Returns the time since this peer started.
@@ -148,12 +185,18 @@ impl Membership {
         self.detector().missing_since(peer).is_none()
     }
 
-    /// Returns how long a peer has been offline, counted from this peer's start at the earliest.
-    /// `None` if it is online.
-    pub fn offline_for(&self, peer: &PeerId) -> Option<Duration> {
-        self.detector()
-            .missing_since(peer)
-            .map(|since| self.uptime().saturating_sub(since))
+    /// Returns whether a member is offline, or has never been heard from. Only such a CRDT member
+    /// can be removed.
+    pub fn is_absent(&self, peer: &PeerId) -> bool {
+        self.is_missing(peer) || !self.is_met(peer)
+    }
+
+    /// Returns whether a member is online and its latest ping is valid. A ping's expiry time comes
+    /// from the sender's clock, so a peer whose clock is ahead sees all pings as expired.
+    pub fn agrees_on_time(&self, peer: &PeerId) -> bool {
+        let ping = self.monitor.latest_of(PING, peer);
+        !self.is_missing(peer)
+            && ping.is_some_and(|ping| !ping.value.is_empty() && !ping.is_discarded_at(Time::now()))
     }
 
     /// Returns whether a peer has said that one of its disks has failed.
@@ -173,17 +216,8 @@ impl Membership {
         let detector = self.detector();
         let mut members = detector.live_members();
         members.retain(|peer| *peer == self.peer || !detector.has_failed_disk(peer));
+        members.retain(|peer| self.is_met(peer));
         members
-    }
-
-    /// Returns the trusted members, including those that are offline.
-    pub fn members(&self) -> Vec<PeerId> {
-        let detector = self.detector();
-        detector
-            .live_members()
-            .into_iter()
-            .chain(detector.missing().into_iter().map(|(peer, _)| peer))
-            .collect()
     }
 
     /// Returns the last name that a peer announced, or an empty string if none is known.
@@ -197,11 +231,14 @@ impl Membership {
             .unwrap_or_default()
     }
 
-    /// Returns the name of a peer for a message, or its id if it has no name.
+    /// Returns the name of a peer for a message, or its id if it has no name. A short id and the
+    /// state tell it from another member with that name.
     pub fn label_of(&self, peer: &PeerId) -> String {
         let name = self.name_of(peer);
         if name.is_empty() {
             peer.to_string()
+        } else if self.registry.has_namesake(peer, &name) {
+            self.state_of(peer).label(&name, peer)
         } else {
             name
         }
@@ -215,7 +252,7 @@ impl Membership {
         }
 
         let mut members = self.consensus.peers().await.map_err(internal_error)?;
-        members.extend(self.members());
+        members.extend(self.listed());
         members.sort_unstable();
         members.dedup();
 
@@ -231,7 +268,10 @@ impl Membership {
                 excerpt(text)
             ))),
             _ => {
-                let ids: Vec<String> = members.iter().map(PeerId::to_string).collect();
+                let ids: Vec<String> = members
+                    .iter()
+                    .map(|peer| format!("{peer} ({})", self.state_of(peer)))
+                    .collect();
                 let text = format!(
                     "{} members have the name {text}, give an id: {}",
                     ids.len(),
@@ -253,6 +293,7 @@ impl Membership {
         let is_member = |peer: &PeerId| *peer == self.peer || self.consensus.is_trusted(peer);
         let explicit = self.explicit_members().await;
         self.apply_removals().await;
+        self.discard_foreign().await;
 
         let mut pings = self.monitor.last_received(PING);
         // The monitor keeps the last ping of a removed member, which must not make it a member
@@ -274,32 +315,67 @@ impl Membership {
             detector.tick(now, pings)
         };
 
-        self.note_disks();
+        let outdated = self.read_pings();
         self.announce(EventKind::PeerUp, &changes.came_online);
         self.announce(EventKind::PeerDown, &changes.went_offline);
 
         let changed = changes.came_online.iter().chain(&changes.went_offline);
         let seen = changed
+            .chain(&outdated)
             .filter(|peer| is_member(peer))
             .filter_map(|peer| self.as_last_seen(peer));
         self.registry.save(seen.collect()).await;
+        self.update_roll();
     }
 
-    /// Records what the latest pings say about the disks of their senders.
-    fn note_disks(&self) {
-        let peers: Vec<PeerId> = self.detector().peers().copied().collect();
-        for peer in peers {
-            let failed_ms = self
-                .last_ping(&peer)
-                .and_then(|ping| ping.storage_failed_ms);
-            let failed_for = failed_ms.map(Duration::from_millis);
-            let has_changed = self.detector().note_disk(&peer, failed_for, self.uptime());
+    /// Drops the peers that have turned out to belong to another cluster.
+    async fn discard_foreign(&self) {
+        for peer in self.network.foreign_peers().all().into_keys() {
+            self.monitor.forget_peer(&peer);
+            self.detector().forget(&peer);
+            self.registry.discard(peer).await;
+        }
+    }
 
-            if has_changed && failed_for.is_some() {
-                warn!(target: "cluster", "a disk of {peer} has failed, so it counts as offline");
-            } else if has_changed {
-                info!(target: "cluster", "the disks of {peer} work again");
+    /// Returns the connected peers that would be members if they had this peer's `cluster_name`.
+    pub fn foreign_neighbours(&self) -> Vec<PeerId> {
+        let mut peers = self.network.connected_peers();
+        peers.retain(|peer| self.is_foreign(peer) && self.consensus.would_trust(peer));
+        peers
+    }
+
+    /// Records what the latest pings say about the disks of their senders. Returns the senders
+    /// whose stored records are outdated.
+    fn read_pings(&self) -> Vec<PeerId> {
+        let peers: Vec<PeerId> = self.detector().peers().copied().collect();
+        let now = Time::now().unix_nanos();
+        let mut outdated = Vec::new();
+
+        for peer in peers {
+            let ping = self.last_ping(&peer);
+            self.note_disk(peer, ping.as_ref().and_then(|ping| ping.storage_failed_ms));
+
+            let Some((ping, record)) = ping.zip(self.registry.get(&peer)) else {
+                continue;
+            };
+            let is_old = now.abs_diff(record.seen_at) >= CONTACT_PRECISION_NANOS.unsigned_abs();
+            let is_renamed = ping.peer_name.is_some_and(|name| name != record.name);
+            let has_changed = is_renamed || ping.follower != record.is_follower;
+            if (is_old || has_changed) && !self.is_missing(&peer) {
+                outdated.push(peer);
             }
+        }
+        outdated
+    }
+
+    fn note_disk(&self, peer: PeerId, failed_ms: Option<u64>) {
+        let failed_for = failed_ms.map(Duration::from_millis);
+        let has_changed = self.detector().note_disk(&peer, failed_for, self.uptime());
+
+        if has_changed && failed_for.is_some() {
+            warn!(target: "cluster", "a disk of {peer} has failed, so it counts as offline");
+        } else if has_changed {
+            info!(target: "cluster", "the disks of {peer} work again");
         }
     }
 
@@ -373,6 +449,7 @@ impl Membership {
                 detector.learn_member(record.peer, self.uptime());
             }
         }
+        self.update_roll();
     }
 
     /// Emits an event for each of `peers` other than this peer.
@@ -383,13 +460,17 @@ impl Membership {
     }
 
     /// Returns the record to store for a member, or `None` if the monitor has no ping from it.
-    fn as_last_seen(&self, peer: &PeerId) -> Option<Member> {
-        let seen_at = self.monitor.latest_of(PING, peer)?.received_at;
-        Some(Member {
+    fn as_last_seen(&self, peer: &PeerId) -> Option<MemberRecord> {
+        let mut record = registry::seen(Member {
             peer: *peer,
             name: self.name_of(peer),
-            seen_at,
-        })
+            seen_at: self.monitor.latest_of(PING, peer)?.received_at,
+        });
+        record.is_follower = match self.last_ping(peer) {
+            Some(ping) => ping.follower,
+            None => self.registry.is_follower(peer),
+        };
+        Some(record)
     }
 
     /// Returns this peer and the members of a consensus with explicit membership, such as Raft, in
@@ -428,49 +509,31 @@ impl Membership {
     pub async fn forget(&self, peer: &PeerId) {
         self.detector().forget(peer);
         self.registry.forget(*peer).await;
+        self.update_roll();
     }
 
-    /// Describes a silent member that is not marked as offline yet.
+    /// Describes a silent member, with the time at which it was last heard.
     pub fn as_missing(&self, peer: PeerId) -> MissingPeer {
-        let seen_at = self
-            .as_last_seen(&peer)
-            .map(|member| member.seen_at)
-            .or_else(|| Some(self.registry.get(&peer)?.seen_at))
-            .filter(|at| *at > 0);
+        let pinged_at = self
+            .monitor
+            .latest_of(PING, &peer)
+            .map(|ping| ping.received_at);
+        let last_contact = pinged_at
+            .map(Time::from_unix_nanos)
+            .max(self.silent_since(&peer));
+        let uptime = i64::try_from(self.uptime().as_nanos()).unwrap_or(i64::MAX);
+        let started_at = || Time::from_unix_nanos(Time::now().unix_nanos().saturating_sub(uptime));
 
         MissingPeer {
             id: peer,
             peername: self.name_of(&peer),
-            missing_since: seen_at.map_or_else(Time::now, Time::from_unix_nanos),
+            missing_since: last_contact.unwrap_or_else(started_at),
         }
     }
 
-    /// Returns the members that have stopped sending pings, with their names and the time they were
-    /// last seen.
+    /// Returns the members that have stopped sending pings, including those that are long gone.
     pub fn missing_peers(&self) -> Vec<MissingPeer> {
-        let missing = self.detector().missing();
-        let now = Time::now();
-        let uptime = self.uptime();
-
-        let row = |(peer, since): (PeerId, Uptime)| {
-            let member = self.registry.get(&peer);
-            let silent = i64::try_from(uptime.saturating_sub(since).as_nanos()).unwrap_or(i64::MAX);
-            // The stored time is preferred, because the member may have been last seen before this
-            // peer started.
-            let seen_at = member
-                .as_ref()
-                .map(|member| member.seen_at)
-                .filter(|at| *at > 0);
-            let missing_since = seen_at.unwrap_or(now.unix_nanos().saturating_sub(silent));
-            let peername = member.map(|member| member.name).unwrap_or_default();
-
-            MissingPeer {
-                id: peer,
-                peername,
-                missing_since: Time::from_unix_nanos(missing_since),
-            }
-        };
-
-        missing.into_iter().map(row).collect()
+        let missing = self.detector().missing().into_iter();
+        missing.map(|(peer, _)| self.as_missing(peer)).collect()
     }
 }

@@ -11,6 +11,7 @@
 //! Go peers and older Rust peers cannot be asked for their heads. They list their pins instead.
 
 mod freshness;
+mod guard;
 mod lost_database;
 mod missed_pins;
 
@@ -22,9 +23,7 @@ use std::time::Duration;
 use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::text::enumerate_first;
-use cluster_types::{
-    Cid, Multiaddr, PeerId, Pin, PinInfo, Replica, TrackerStatus, multiaddr_peer, parse_multiaddr,
-};
+use cluster_types::{Cid, PeerId, Pin, PinInfo, Replica, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::SharedNetwork;
 use net::rpc::{self, Call, NOTHING};
@@ -36,8 +35,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 use wire::replicas::{Position, decode_position};
 
-use self::freshness::Freshness;
-use crate::internal_error;
+use crate::reliance::{Freshness, PinsetUse};
+use crate::{Contacts, MemberState, Membership, internal_error};
 
 /// Timeout for a peer to send its heads.
 const HEADS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,16 +59,6 @@ const MAX_AWAITED: usize = 4096;
 const WARN_AFTER: Duration = Duration::from_secs(20);
 /// Maximum number of peers that a message names.
 const MAX_NAMED: usize = 3;
-
-/// What a starting peer has been told about its cluster, apart from its configuration and its
-/// peerstore.
-#[derive(Debug, Clone, Default)]
-pub struct Contacts {
-    /// The addresses of `--bootstrap`.
-    pub bootstrap: Vec<Multiaddr>,
-    /// The interval at which Go peers repeat their announcements.
-    pub rebroadcast_interval: Duration,
-}
 
 /// What one peer's response means for this peer.
 #[derive(Debug, PartialEq, Eq)]
@@ -114,10 +103,8 @@ pub struct PinsetSync {
     network: SharedNetwork,
     rpc: rpc::Client,
     db: Arc<dyn Storage>,
-    /// The peers that this one was told of when it started.
-    told_of: BTreeSet<PeerId>,
-    /// Whether it was also given an address without a peer id, such as a `/dnsaddr`.
-    has_unnamed: bool,
+    membership: Arc<Membership>,
+    is_follower: bool,
     /// The peers that can supply the pins of a lost database. Those that join later cannot. The
     /// lock is never held across an await.
     suppliers: Mutex<BTreeSet<PeerId>>,
@@ -135,42 +122,29 @@ pub struct PinsetSync {
     listening_since: Mutex<BTreeMap<PeerId, Instant>>,
     /// The lock is never held across an await.
     freshness: Mutex<Freshness>,
+    /// The purposes that have been refused. The lock is never held across an await.
+    waiting: Mutex<BTreeSet<PinsetUse>>,
 }
 
 impl PinsetSync {
     /// Reads the stored state. Performs blocking I/O.
     pub fn new(
         config: &config::Cluster,
-        contacts: Contacts,
+        contacts: &Contacts,
+        membership: Arc<Membership>,
         consensus: Arc<dyn Consensus>,
         network: SharedNetwork,
         db: Arc<dyn Storage>,
     ) -> Arc<Self> {
         let peer = network.local_peer();
-        let cached = network
-            .peerstore_lines()
-            .into_iter()
-            .filter_map(|line| parse_multiaddr(&line).ok());
-        let addrs = cached
-            .chain(contacts.bootstrap)
-            .chain(config.peer_addresses.iter().cloned());
-        let ids: Vec<Option<PeerId>> = addrs.map(|addr| multiaddr_peer(&addr)).collect();
-
-        let told_of: BTreeSet<PeerId> = ids
-            .iter()
-            .flatten()
-            .copied()
-            .filter(|id| *id != peer)
-            .collect();
-        let has_unnamed = ids.contains(&None);
-
+        let is_alone = membership.named.is_empty() && !membership.has_unnamed;
         let is_synced = match consensus.dag_heads() {
             // A Raft member that has no pins knows that there are none once its consensus is ready.
             None => consensus
                 .pinset()
                 .is_empty()
                 .is_ok_and(|is_empty| !is_empty),
-            Some(_) => load(&*db, told_of.is_empty() && !has_unnamed).unwrap_or_else(|cause| {
+            Some(_) => load(&*db, is_alone).unwrap_or_else(|cause| {
                 error!(
                     target: "cluster",
                     "reading whether this peer has received the pinset: {cause}"
@@ -182,19 +156,20 @@ impl PinsetSync {
         Arc::new(Self {
             peer,
             rpc: rpc::Client::on(Arc::clone(&network)),
-            unanswered: Mutex::new(told_of.clone()),
+            unanswered: Mutex::new(membership.named.clone()),
             listening_since: Mutex::default(),
             freshness: Mutex::new(Freshness::Unknown),
             max_silence: contacts.rebroadcast_interval * REBROADCASTS_UNTIL_EMPTY,
             is_synced: watch::Sender::new(is_synced),
-            suppliers: Mutex::new(lost_database::peers_before_loss(&*db, &told_of)),
+            suppliers: Mutex::new(lost_database::peers_before_loss(&*db, &membership.named)),
             peers_with_loss: Mutex::default(),
             has_outdated_source: AtomicBool::new(false),
             consensus,
             network,
             db,
-            told_of,
-            has_unnamed,
+            membership,
+            is_follower: config.follower_mode,
+            waiting: Mutex::default(),
         })
     }
 
@@ -213,32 +188,39 @@ impl PinsetSync {
             .await;
     }
 
-    /// Fails if this peer does not know the pinset. The error says what to do.
-    pub fn require(&self) -> Result<()> {
-        if self.is_synced() {
-            return Ok(());
-        }
-        if self.consensus.dag_heads().is_none() {
-            return Err(Error::internal(
-                "this peer has not received the pinset, because it has not joined its cluster",
-            ));
-        }
+    /// Returns whether the members share one log, instead of merging their own.
+    fn is_raft(&self) -> bool {
+        self.consensus.dag_heads().is_none()
+    }
 
-        let awaited = name_peers(&self.unanswered.lock());
-        Err(Error::internal(format!(
-            "this peer has not received the pinset since its state was created or cleaned, and \
-             is waiting for {awaited}. Start a trusted member that has the pinset. If there is \
-             none, run `ipfs-cluster-ctl health assume-synced`"
-        )))
+    /// Returns whether the first synchronisation waits for a peer. A follower that cannot be
+    /// reached does not hold up a peer that can write.
+    fn awaits(&self, peer: &PeerId) -> bool {
+        let membership = &self.membership;
+        let is_absent_follower = !self.is_follower
+            && membership.is_follower(peer)
+            && !self.rpc.is_connected(peer)
+            && membership.uptime() >= membership.time_to_reach();
+
+        let has_left = matches!(
+            membership.state_of(peer),
+            MemberState::LongGone | MemberState::Removed | MemberState::Foreign
+        );
+        *peer != self.peer && !has_left && !is_absent_follower
+    }
+
+    fn awaited(&self) -> Vec<PeerId> {
+        let named = self.membership.named.iter().copied();
+        named.filter(|peer| self.awaits(peer)).collect()
     }
 
     /// Returns this peer's position for another peer.
     pub fn position(&self) -> Position {
-        let is_synced = self.is_complete();
+        let is_synced = self.check(PinsetUse::Vouch).is_ok();
         let awaited = if is_synced {
             Vec::new()
         } else {
-            self.told_of.iter().copied().collect()
+            self.awaited()
         };
         Position {
             is_synced,
@@ -251,8 +233,8 @@ impl PinsetSync {
 
     /// Takes the operator's word that this peer's pinset is complete.
     pub async fn assume_synced(&self) -> Result<()> {
-        if self.consensus.dag_heads().is_none() {
-            self.require()?;
+        if self.is_raft() {
+            self.check(PinsetUse::Read)?;
         }
 
         warn!(target: "cluster", "an operator has declared the pinset of this peer complete");
@@ -263,7 +245,7 @@ impl PinsetSync {
     }
 
     async fn mark_synced(&self) -> Result<()> {
-        if !self.is_synced() && self.consensus.dag_heads().is_some() {
+        if !self.is_synced() && !self.is_raft() {
             self.write(|t| sync_state::set(t, true)).await?;
         }
 
@@ -281,8 +263,8 @@ impl PinsetSync {
     /// Fails unless this peer knows the pinset and has the latest changes of the trusted peers that
     /// it is connected to. A Raft member needs a read barrier for the latter.
     pub async fn catch_up(&self) -> Result<()> {
-        self.require()?;
-        if self.consensus.dag_heads().is_none() {
+        self.check(PinsetUse::Read)?;
+        if self.is_raft() {
             return Ok(());
         }
 
@@ -304,7 +286,7 @@ impl PinsetSync {
     /// Fetches the changes of a trusted CRDT member for at most `limit`, and returns whether some
     /// are still missing. Announcements alone do not bring them if the member uses another topic.
     pub async fn lags_behind(&self, peer: PeerId, limit: Duration) -> bool {
-        if self.consensus.dag_heads().is_none() || !self.consensus.is_trusted(&peer) {
+        if self.is_raft() || !self.consensus.is_trusted(&peer) {
             return false;
         }
 
@@ -344,7 +326,7 @@ impl PinsetSync {
     /// Fails unless a majority of `members` confirms that this peer has all of their changes.
     /// Returns those that have not confirmed it. A Raft member needs a read barrier instead.
     pub async fn confirm_with_majority(&self, members: Vec<PeerId>) -> Result<Vec<PeerId>> {
-        if self.consensus.dag_heads().is_none() {
+        if self.is_raft() {
             return Ok(Vec::new());
         }
 
@@ -401,11 +383,11 @@ impl PinsetSync {
         let mut has_warned = false;
         let mut partial = BTreeSet::new();
 
-        while let Err(waiting) = self.require() {
-            let round = if self.consensus.dag_heads().is_some() {
-                self.round(&mut partial).await
-            } else {
+        while let Err(waiting) = self.check(PinsetUse::Read) {
+            let round = if self.is_raft() {
                 Box::pin(self.ask_raft_members()).await
+            } else {
+                self.round(&mut partial).await
             };
 
             if round != Round::Open {
@@ -447,12 +429,8 @@ impl PinsetSync {
     /// If such a peer responds again, it did not fail halfway, and nobody has the rest.
     async fn round(&self, partial: &mut BTreeSet<PeerId>) -> Round {
         let was_partial = std::mem::take(partial);
-        let mut asked: BTreeSet<PeerId> = self
-            .told_of
-            .iter()
-            .copied()
-            .chain(self.trusted_neighbours())
-            .collect();
+        let mut asked = BTreeSet::from_iter(self.awaited());
+        asked.extend(self.trusted_neighbours());
         let mut wave: Vec<PeerId> = asked.iter().copied().collect();
         let mut unanswered = BTreeSet::new();
         // Connected peers respond first, and one of them may be enough.
@@ -475,7 +453,7 @@ impl PinsetSync {
                     }
                     Answer::Exhausted(awaited) => {
                         for other in awaited {
-                            if other != self.peer
+                            if self.awaits(&other)
                                 && asked.len() < MAX_AWAITED
                                 && asked.insert(other)
                             {
@@ -487,7 +465,8 @@ impl PinsetSync {
             }
         }
 
-        let is_complete = unanswered.is_empty() && !(self.has_unnamed && asked.is_empty());
+        let is_complete =
+            unanswered.is_empty() && !(self.membership.has_unnamed && asked.is_empty());
         *self.unanswered.lock() = unanswered;
         if is_complete {
             Round::Exhausted

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster_types::PeerId;
+use cluster_types::go::time::Time;
 use parking_lot::Mutex;
 use store::members::{Counters, Member};
 use store::{Kv, KvRead, KvWrite, kv, members};
@@ -18,6 +19,9 @@ use wire::members::MemberRecord;
 
 /// Maximum number of records. Once it is reached, new members are not stored.
 const MAX_MEMBERS: usize = 10_000;
+
+/// The stored time of the last contact with an online member is renewed after this long: an hour.
+pub(super) const CONTACT_PRECISION_NANOS: i64 = 3600 * 1_000_000_000;
 
 /// The persistent list of present and former members.
 pub(super) struct MemberRegistry {
@@ -40,46 +44,72 @@ impl MemberRegistry {
         }
     }
 
-    /// Loads the records from disk, and returns the ids of the present members.
-    pub(super) fn load(&self) -> Result<Vec<PeerId>, store::Error> {
+    /// Loads the records from disk. Performs blocking I/O.
+    pub(super) fn load(&self) -> Result<(), store::Error> {
         let read = kv::read(&*self.db, read_records)?;
-        let present = read.iter().filter(|record| !record.is_removed);
-        let peers = present.map(|record| record.peer).collect();
-
         self.records
             .lock()
             .extend(read.into_iter().map(|record| (record.peer, record)));
-        Ok(peers)
+        Ok(())
     }
 
-    /// Stores the names and last-seen times of members that came online or went offline. A removed
-    /// member stays removed.
-    pub(super) async fn save(&self, seen: Vec<Member>) {
+    /// Adds the records that were saved outside the database. Performs blocking I/O.
+    pub(super) fn restore(&self, saved: Vec<MemberRecord>) {
         let mut changed = Vec::new();
-        for member in seen {
+        for record in saved {
+            if self.keep_later(&record) | self.keep_contact(&record) {
+                changed.extend(self.get(&record.peer));
+            }
+            // The database does not have this flag.
+            if let Some(known) = self.records.lock().get_mut(&record.peer) {
+                known.is_follower = record.is_follower;
+            }
+        }
+
+        if !changed.is_empty() {
+            log_failure(kv::write(&*self.db, |t| put_records(t, &changed)));
+        }
+    }
+
+    /// Stores what the last pings of some members have said. A removed member stays removed.
+    pub(super) async fn save(&self, seen: Vec<MemberRecord>) {
+        let mut changed = Vec::new();
+        for record in seen {
             let mut records = self.records.lock();
-            let known = records.get(&member.peer);
+            let known = records.get(&record.peer);
             if known.map_or(records.len() >= MAX_MEMBERS, |known| known.is_removed) {
                 continue;
             }
 
             let counters = known.map(counters_in).unwrap_or_default();
-            changed.push(member.peer);
-            records.insert(member.peer, present(member, counters));
+            changed.push(record.peer);
+            records.insert(record.peer, with_counters(record, counters));
         }
         self.write(changed).await;
     }
 
     /// Records that a removed member is running again.
-    pub(super) async fn readmit(&self, member: Member) {
-        let mut counters = self.counters_of(&member.peer);
+    pub(super) async fn readmit(&self, record: MemberRecord) {
+        let mut counters = self.counters_of(&record.peer);
         counters.n_returns = counters.n_returns.saturating_add(1);
-        self.merge(vec![present(member, counters)]).await;
+        self.merge(vec![with_counters(record, counters)]).await;
     }
 
     pub(super) async fn forget(&self, peer: PeerId) {
         let record = removed(peer, self.counters_of(&peer));
         self.merge(vec![record]).await;
+    }
+
+    /// Deletes the record of a peer that was taken for a member. Unlike a removal, this is not
+    /// replicated, because a peer with a mistyped `cluster_name` would remove all others.
+    pub(super) async fn discard(&self, peer: PeerId) {
+        if self.get(&peer).is_none_or(|record| record.is_removed) {
+            return;
+        }
+
+        let _writing = self.writing.acquire().await;
+        self.records.lock().remove(&peer);
+        log_failure(kv::write_async(&self.db, move |t| members::remove(t, &peer)).await);
     }
 
     /// Stores what is news in `theirs`. Returns the records of the peers that have joined, returned
@@ -90,7 +120,8 @@ impl MemberRegistry {
         for record in theirs {
             let has_advanced = self.keep_progress(&record);
             let is_later = self.keep_later(&record);
-            if has_advanced || is_later {
+            let has_contact = self.keep_contact(&record);
+            if has_advanced || is_later || has_contact {
                 changed.push(record.peer);
             }
             if is_later {
@@ -113,8 +144,23 @@ impl MemberRegistry {
         }
     }
 
-    /// Returns whether `record` has replaced the known one. A name and a time are taken from
-    /// others only for a member that is new to this peer.
+    /// Returns whether `record` has told of a much later contact with a known member. A time in the
+    /// future comes from a wrong clock.
+    fn keep_contact(&self, record: &MemberRecord) -> bool {
+        let mut records = self.records.lock();
+        let Some(known) = records.get_mut(&record.peer) else {
+            return false;
+        };
+
+        let is_later = record.seen_at.saturating_sub(known.seen_at) >= CONTACT_PRECISION_NANOS;
+        if known.is_removed || !is_later || record.seen_at > Time::now().unix_nanos() {
+            return false;
+        }
+        *known = with_counters(record.clone(), counters_in(known));
+        true
+    }
+
+    /// Returns whether `record` has replaced the known one, as a removal or a return does.
     fn keep_later(&self, record: &MemberRecord) -> bool {
         let order = |record: &MemberRecord| (record.n_returns, record.is_removed);
         let mut records = self.records.lock();
@@ -148,12 +194,7 @@ impl MemberRegistry {
 
         let _writing = self.writing.acquire().await;
         let records: Vec<MemberRecord> = peers.iter().filter_map(|peer| self.get(peer)).collect();
-        let written = kv::write_async(&self.db, move |t| {
-            records.iter().try_for_each(|record| put_record(t, record))
-        });
-        if let Err(cause) = written.await {
-            error!(target: "cluster", "noting the known members: {cause}");
-        }
+        log_failure(kv::write_async(&self.db, move |t| put_records(t, &records)).await);
     }
 
     fn counters_of(&self, peer: &PeerId) -> Counters {
@@ -169,6 +210,25 @@ impl MemberRegistry {
         records.get(peer).is_some_and(|record| record.is_removed)
     }
 
+    pub(super) fn is_follower(&self, peer: &PeerId) -> bool {
+        let records = self.records.lock();
+        records.get(peer).is_some_and(|record| record.is_follower)
+    }
+
+    /// Returns whether a member other than `peer` has this name.
+    pub(super) fn has_namesake(&self, peer: &PeerId, name: &str) -> bool {
+        let records = self.records.lock();
+        let mut others = records.values().filter(|record| record.peer != *peer);
+        others.any(|record| !record.is_removed && record.name == name)
+    }
+
+    /// Returns the members that have not been removed.
+    pub(super) fn present(&self) -> Vec<PeerId> {
+        let records = self.records.lock();
+        let present = records.values().filter(|record| !record.is_removed);
+        present.map(|record| record.peer).collect()
+    }
+
     pub(super) fn all(&self) -> Vec<MemberRecord> {
         self.records.lock().values().cloned().collect()
     }
@@ -181,12 +241,28 @@ const fn counters_in(record: &MemberRecord) -> Counters {
     }
 }
 
-fn present(member: Member, counters: Counters) -> MemberRecord {
+fn log_failure(written: Result<(), store::Error>) {
+    if let Err(cause) = written {
+        error!(target: "cluster", "noting the known members: {cause}");
+    }
+}
+
+fn with_counters(record: MemberRecord, counters: Counters) -> MemberRecord {
     MemberRecord {
-        peer: member.peer,
         n_returns: counters.n_returns,
         progress: counters.progress,
+        ..record
+    }
+}
+
+/// Returns the record of a member that has been seen, without counters.
+pub(super) fn seen(member: Member) -> MemberRecord {
+    MemberRecord {
+        peer: member.peer,
+        n_returns: 0,
+        progress: 0,
         is_removed: false,
+        is_follower: false,
         name: member.name,
         seen_at: member.seen_at,
     }
@@ -198,6 +274,7 @@ const fn removed(peer: PeerId, counters: Counters) -> MemberRecord {
         n_returns: counters.n_returns,
         progress: counters.progress,
         is_removed: true,
+        is_follower: false,
         name: String::new(),
         seen_at: 0,
     }
@@ -207,12 +284,16 @@ fn read_records(view: &dyn KvRead) -> Result<Vec<MemberRecord>, store::Error> {
     let mut records = Vec::new();
     for member in members::all(view)? {
         let counters = members::counters(view, &member.peer)?;
-        records.push(present(member, counters));
+        records.push(with_counters(seen(member), counters));
     }
     for peer in members::retired(view)? {
         records.push(removed(peer, members::counters(view, &peer)?));
     }
     Ok(records)
+}
+
+fn put_records(t: &mut dyn KvWrite, records: &[MemberRecord]) -> Result<(), store::Error> {
+    records.iter().try_for_each(|record| put_record(t, record))
 }
 
 fn put_record(transaction: &mut dyn KvWrite, record: &MemberRecord) -> Result<(), store::Error> {
@@ -233,12 +314,12 @@ fn put_record(transaction: &mut dyn KvWrite, record: &MemberRecord) -> Result<()
 mod tests {
     use super::*;
 
-    fn member(name: &str) -> Member {
-        Member {
+    fn member(name: &str) -> MemberRecord {
+        seen(Member {
             peer: PeerId::random(),
             name: name.into(),
             seen_at: 7,
-        }
+        })
     }
 
     #[tokio::test]
@@ -251,13 +332,16 @@ mod tests {
         registry.forget(one.peer).await;
 
         let again = MemberRegistry::new(db.clone());
-        assert_eq!(again.load().unwrap(), [other.peer]);
+        again.load().unwrap();
+        assert_eq!(again.present(), [other.peer]);
         assert_eq!(again.all(), registry.all());
         let is_retired = |peer| kv::read(&*db, |view| members::is_retired(view, peer)).unwrap();
         assert!(is_retired(&one.peer) && !is_retired(&other.peer));
 
         kv::write(&*db, members::clean).unwrap();
-        assert!(MemberRegistry::new(db).load().unwrap().is_empty());
+        let cleaned = MemberRegistry::new(db);
+        cleaned.load().unwrap();
+        assert_eq!(cleaned.present(), []);
     }
 
     #[tokio::test]

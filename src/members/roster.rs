@@ -25,26 +25,4 @@ impl Roster {
             absent: Vec::new(),
         }
     }
-
-    /// Completes the list of the consensus with the other `known` members. One that is running is
-    /// present even without a valid ping, for example because its clock is behind.
-    pub fn complete(
-        listed: Vec<PeerId>,
-        known: Vec<PeerId>,
-        is_running: impl Fn(&PeerId) -> bool,
-    ) -> Self {
-        let mut roster = Self::of(listed);
-        for peer in known {
-            if roster.present.contains(&peer) {
-                continue;
-            }
-
-            if is_running(&peer) {
-                roster.present.push(peer);
-            } else {
-                roster.absent.push(peer);
-            }
-        }
-        roster
-    }
 }

@@ -10,7 +10,7 @@ use cluster_types::{Bandwidths, Multiaddr, PeerId};
 use tokio::sync::{mpsc, watch};
 
 use super::rpc::{self, RpcStream};
-use super::{Error, Message, Network, Validator};
+use super::{Error, ForeignPeers, Message, Network, Validator};
 
 /// A shared handle to a peer's network.
 pub type SharedNetwork = Arc<dyn ClusterNetwork>;
@@ -26,7 +26,9 @@ pub trait ClusterNetwork: Send + Sync + 'static {
     fn peerstore_lines(&self) -> Vec<String>;
     fn learn_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error>;
     async fn import_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error>;
+    fn keep_addrs_of(&self, members: &[PeerId]);
     fn forget(&self, peer: &PeerId);
+    fn foreign_peers(&self) -> &ForeignPeers;
     fn connected_peers(&self) -> Vec<PeerId>;
     async fn bootstrap(&self, wanted: usize) -> Result<Vec<PeerId>, Error>;
     async fn dial(&self, peer: PeerId) -> Result<(), Error>;
@@ -77,6 +79,14 @@ impl ClusterNetwork for Network {
 
     fn forget(&self, peer: &PeerId) {
         Self::forget(self, peer);
+    }
+
+    fn keep_addrs_of(&self, members: &[PeerId]) {
+        Self::keep_addrs_of(self, members);
+    }
+
+    fn foreign_peers(&self) -> &ForeignPeers {
+        Self::foreign_peers(self)
     }
 
     fn connected_peers(&self) -> Vec<PeerId> {

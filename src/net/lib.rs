@@ -38,6 +38,7 @@ mod dialer;
 mod dnsaddr;
 mod error;
 mod filter;
+mod foreign;
 mod framing;
 mod gossip;
 mod hole_punch;
@@ -97,6 +98,7 @@ pub use self::dht::records::Judge;
 pub use self::dnsaddr::resolve;
 pub use self::error::Error;
 pub use self::filter::{AddressFilter, Exemptions, Filtered};
+pub use self::foreign::ForeignPeers;
 use self::mdns::Mdns;
 use self::peerstore::Peerstore;
 use self::plan::{InitialAddr, Plan};
@@ -235,6 +237,7 @@ struct Shared {
     listening: RwLock<BTreeSet<Multiaddr>>,
     connected: RwLock<BTreeSet<PeerId>>,
     topics: RwLock<HashMap<String, Arc<Topic>>>,
+    foreign: ForeignPeers,
     protected: Mutex<HashSet<PeerId>>,
     members: OnceLock<Members>,
     unbannable: OnceLock<Members>,
@@ -254,6 +257,7 @@ impl Shared {
             listening: RwLock::default(),
             connected: RwLock::default(),
             topics: RwLock::default(),
+            foreign: ForeignPeers::default(),
             protected: Mutex::default(),
             members: OnceLock::new(),
             unbannable: OnceLock::new(),
@@ -408,6 +412,16 @@ impl Network {
             .iter()
             .filter(|addr| !addrs::is_relayed(addr) && !addrs::is_loopback(addr));
         direct.filter_map(addrs::ip).collect()
+    }
+
+    /// Keeps the last addresses of exactly these peers, however long they are offline.
+    pub fn keep_addrs_of(&self, members: &[PeerId]) {
+        self.shared.peerstore().keep(members);
+    }
+
+    /// Returns the peers that are known to belong to another cluster.
+    pub fn foreign_peers(&self) -> &ForeignPeers {
+        &self.shared.foreign
     }
 
     /// Removes all addresses of a peer from the peerstore. Existing connections stay open.

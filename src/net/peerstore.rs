@@ -6,9 +6,9 @@
 //!
 //! mDNS also reports the peers of other clusters. A peer is therefore saved to the peerstore file
 //! only if it was configured or has completed a handshake. Discovery keeps its addresses valid, but
-//! does not keep it in the file.
+//! does not keep it in the file. The last addresses of a member never expire.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use cluster_types::{Multiaddr, PeerId};
@@ -36,6 +36,7 @@ pub(super) const UNREACHABLE: u32 = 9999;
 #[derive(Debug, Default)]
 pub(super) struct Peerstore {
     peers: HashMap<PeerId, PeerRecord>,
+    members: HashSet<PeerId>,
 }
 
 #[derive(Debug, Default)]
@@ -45,18 +46,20 @@ struct PeerRecord {
     /// Dial priority. Peers with lower values are dialled first.
     priority: u32,
     is_connected: bool,
+    is_member: bool,
     /// Until when the peer is saved to the peerstore file although it is not connected.
     saved_until: Option<Instant>,
 }
 
 impl PeerRecord {
     fn is_valid(&self, until: Option<Instant>, now: Instant) -> bool {
-        self.is_connected || until.is_none_or(|until| until > now)
+        self.is_connected || self.is_member || until.is_none_or(|until| until > now)
     }
 
     /// Whether the peer belongs in the peerstore file. Only configured addresses have no expiry.
     fn is_saved(&self, now: Instant) -> bool {
         self.is_connected
+            || self.is_member
             || self.saved_until.is_some_and(|until| until > now)
             || self.addrs.iter().any(|(_, until)| until.is_none())
     }
@@ -92,6 +95,7 @@ impl Peerstore {
 
         let until = ttl.map(|ttl| now + ttl);
         let known = self.peers.entry(peer).or_default();
+        known.is_member = self.members.contains(&peer);
         if let Some((_, old)) = known.addrs.iter_mut().find(|(known, _)| *known == addr) {
             *old = old.zip(until).map(|(old, until)| old.max(until));
         } else if known.addrs.len() < MAX_ADDRS_PER_PEER {
@@ -106,8 +110,6 @@ impl Peerstore {
 
     /// Like [`Peerstore::add`], for an address that was not discovered. If it comes from the
     /// configuration or the peerstore file, it has a `priority`, and its peer is saved for `ttl`.
-    /// Otherwise that time is only renewed for a peer that is saved already, such as an offline
-    /// member that is being dialled.
     pub(super) fn import(
         &mut self,
         peer: PeerId,
@@ -122,17 +124,25 @@ impl Peerstore {
         };
 
         known.priority = priority.unwrap_or(known.priority);
-        let is_saved = priority.is_some() || known.is_saved(now);
-        if is_saved && let Some(ttl) = ttl {
+        if let Some(ttl) = ttl.filter(|_| priority.is_some()) {
             known.save_until(now + ttl);
+        }
+    }
+
+    /// Sets the members, whose addresses stay valid and saved while they are disconnected.
+    pub(super) fn keep(&mut self, members: &[PeerId]) {
+        self.members = members.iter().copied().collect();
+        for (peer, known) in &mut self.peers {
+            known.is_member = self.members.contains(peer);
         }
     }
 
     /// Evicts the disconnected peer whose addresses expire first. Returns false if no peer can be
     /// evicted.
     fn evict_peer(&mut self) -> bool {
-        let disconnected = self.peers.iter().filter(|(_, known)| !known.is_connected);
-        let expiring = disconnected.filter_map(|(peer, known)| Some((known.expires_at()?, *peer)));
+        let peers = self.peers.iter();
+        let evictable = peers.filter(|(_, known)| !known.is_connected && !known.is_member);
+        let expiring = evictable.filter_map(|(peer, known)| Some((known.expires_at()?, *peer)));
         let Some((_, peer)) = expiring.min_by_key(|(until, _)| *until) else {
             return false;
         };
@@ -179,6 +189,10 @@ impl Peerstore {
     /// Removes expired addresses, and disconnected peers that have no address left.
     pub(super) fn expire(&mut self, now: Instant) {
         self.peers.retain(|_, known| {
+            if known.is_member && !known.is_connected {
+                return true;
+            }
+
             // A connected peer regularly repeats its current addresses, but not the names under
             // which it was found.
             let is_connected = known.is_connected;
@@ -282,6 +296,23 @@ mod tests {
         assert_eq!(store.addrs(&peer, later).len(), 2);
         store.expire(later + RECENT_TTL);
         assert_eq!(store.addrs(&peer, now).len(), 1);
+    }
+
+    #[test]
+    fn addresses_of_an_offline_member_stay_until_it_is_removed() {
+        let member = PeerId::random();
+        let now = Instant::now();
+        let mut store = Peerstore::default();
+        store.keep(&[member]);
+        store.add(member, addr("/ip4/10.0.0.1/tcp/1"), Some(FILE_TTL), now);
+
+        let later = now + 1000 * FILE_TTL;
+        store.expire(later);
+        assert_eq!(store.saved_addrs(later).len(), 1);
+
+        store.keep(&[]);
+        store.expire(later);
+        assert_eq!(store.addrs(&member, now), []);
     }
 
     #[test]
@@ -411,8 +442,8 @@ mod tests {
         assert_eq!(store.saved_addrs(now).len(), 3);
         let soon = now + (FILE_TTL - RECENT_TTL / 2);
         let later = now + FILE_TTL;
-        store.add(neighbour, address.clone(), Some(RECENT_TTL), soon);
-        store.import(member, address, Some(RECENT_TTL), None, soon);
+        store.add(neighbour, address, Some(RECENT_TTL), soon);
+        store.keep(&[member]);
         assert_eq!(store.by_priority(later).len(), 3);
         assert_eq!(
             store.saved_addrs(later),

@@ -256,7 +256,7 @@ impl ClusterApi for Cluster {
     async fn restore_archived(&self, mut pin: Pin, car: Option<Box<dyn Upload>>) -> Result<Pin> {
         refuse_follower(&self.inner.config)?;
         // Otherwise the pin could replace claims that this peer has not heard of.
-        self.inner.sync.require()?;
+        self.inner.sync.check(members::PinsetUse::Read)?;
 
         self.inner
             .names
@@ -291,9 +291,8 @@ impl ClusterApi for Cluster {
     }
 
     async fn check_privacy(&self) -> Result<Option<PeerId>> {
-        let privacy = self.inner.placement.privacy();
-        privacy.check_own_daemon().await?;
-        if !privacy.is_cluster_private() {
+        self.inner.placement.check_upload().await?;
+        if !self.inner.placement.privacy().is_cluster_private() {
             return Ok(None);
         }
 

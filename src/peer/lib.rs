@@ -263,6 +263,11 @@ impl Cluster {
         self.inner.joiner.join_in_background(addrs);
     }
 
+    /// Returns the list of members.
+    pub fn membership(&self) -> &Arc<members::Membership> {
+        self.inner.placement.membership()
+    }
+
     /// Ends all event streams, so that the HTTP servers do not wait for them during shutdown.
     pub fn end_feeds(&self) {
         self.inner.feed.close();

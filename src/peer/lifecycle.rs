@@ -123,11 +123,10 @@ impl Lifecycle {
         }
         let sync = Arc::clone(&self.sync);
         let ipfs = self.ipfs.clone();
-        let placement = self.placement.clone();
         self.tasks
             .spawn_until_stopped("first synchronisation", async move {
                 sync.run().await;
-                let compared = sync.compare_after_start(move || placement.membership().members());
+                let compared = sync.compare_after_start();
                 tokio::join!(compared, Box::pin(sync.recover_from_loss(&ipfs)));
             });
         self.log_members().await;

@@ -63,6 +63,7 @@ pub(super) struct RpcHandler {
     pub(super) removal: Arc<PeerRemoval>,
     pub(super) diagnostics: Arc<Diagnostics>,
     pub(super) health: Arc<Health>,
+    pub(super) foreign: net::ForeignPeers,
 }
 
 #[async_trait]
@@ -70,6 +71,10 @@ pub(super) struct RpcHandler {
 impl Handler for RpcHandler {
     fn is_trusted(&self, peer: &PeerId) -> bool {
         self.consensus.is_trusted(peer)
+    }
+
+    fn foreign_peers(&self) -> Option<&net::ForeignPeers> {
+        Some(&self.foreign)
     }
 
     fn is_closed(&self, call: Call) -> bool {

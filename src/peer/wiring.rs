@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use cluster_config as config;
 use cluster_http::admission::Admission;
 use cluster_types::{Multiaddr, PeerId};
-use members::{PinsetSync, TrustMonitor};
+use members::{Membership, MembershipArgs, PinsetSync, TrustMonitor};
 use net::monitor::Monitor;
 use net::rpc::RpcStream;
 use net::{SharedNetwork, rpc};
@@ -126,9 +126,19 @@ impl Components {
         let events = feed.clone();
         let scratch = args.db.scratch_directory().to_owned();
 
+        let membership = Membership::new(MembershipArgs {
+            config: &args.config,
+            contacts: &contacts,
+            db: args.db.clone(),
+            consensus: Arc::clone(&args.consensus),
+            network: args.network.clone(),
+            monitor: args.monitor.clone(),
+            events: Arc::new(move |event| events.record(event)),
+        });
         let sync = PinsetSync::new(
             &args.config,
-            contacts,
+            &contacts,
+            Arc::clone(&membership),
             Arc::clone(&args.consensus),
             Arc::clone(&args.network),
             args.db.clone(),
@@ -147,7 +157,7 @@ impl Components {
             ipfs: args.ipfs.clone(),
             tracker: args.tracker.clone(),
             privacy: args.daemon_seen.privacy,
-            events: Arc::new(move |event| events.record(event)),
+            membership,
             tasks: args.tasks.clone(),
         });
 
@@ -217,7 +227,7 @@ impl Components {
         GoRecovery::start(&handles, &members);
 
         let statuses = StatusQueries::new(&handles, &members, &reader, &shards, scratch.clone());
-        let orphans = Orphans::new(&handles, &members, &reader);
+        let orphans = Orphans::new(&handles, &members);
         let auditor = Auditor::new(
             &handles,
             &members,
@@ -299,6 +309,7 @@ impl Components {
 
         let rpc_handler = RpcHandler {
             closed: args.closed,
+            foreign: handles.network.foreign_peers().clone(),
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
             ipfs: handles.ipfs.clone(),

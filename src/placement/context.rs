@@ -150,8 +150,10 @@ impl Context {
         let due: Vec<_> = {
             let detector = self.membership.detector();
             view.refill_at = detector.refill_at();
-            view.mass_failure = detector
-                .mass_failure(|peer| leaving.contains_key(peer) || maintained.contains(peer));
+            view.mass_failure = detector.mass_failure(|peer| {
+                let is_stopped = leaving.contains_key(peer) || maintained.contains(peer);
+                is_stopped || self.membership.is_long_gone(peer)
+            });
             view.unknown_peer.repair_at = detector.unknown_due();
             let peers = detector.peers().chain(leaving.keys()).chain(&maintained);
             peers.map(|peer| (*peer, detector.due(peer))).collect()

@@ -72,8 +72,7 @@ fn list_refused(context: Arc<Context>, peer: PeerId, goal: Goal) -> Items<PinAtR
     let rows = async move {
         context.sync.catch_up().await?;
         context.consensus.refresh().await;
-        let members = context.membership.members();
-        let freshness = context.sync.require_pins_of(peer, &members).await;
+        let freshness = context.sync.require_pins_of(peer).await;
 
         let mfs = mfs_root::unprotected(&context, peer)
             .await

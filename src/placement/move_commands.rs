@@ -131,14 +131,8 @@ impl MoveCommands {
         }
     }
 
-    /// Returns the name of a peer, or its id if it has none.
     fn label(&self, peer: &PeerId) -> String {
-        let name = self.context.membership.name_of(peer);
-        if name.is_empty() {
-            peer.to_string()
-        } else {
-            name
-        }
+        self.context.membership.label_of(peer)
     }
 
     /// Streams the moves that spread replicas over failure domains and even out disk usage. Unless

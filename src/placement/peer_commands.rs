@@ -149,7 +149,12 @@ impl PeerCommands {
 
         // Ending a drain that is unknown here is an error only if all members are online, because
         // an offline member may know of a drain that the others have missed.
-        if !self.is_drained(&peer) && self.context.membership.missing_peers().is_empty() {
+        let membership = &self.context.membership;
+        let is_any_offline = membership
+            .members()
+            .iter()
+            .any(|peer| membership.is_missing(peer));
+        if !self.is_drained(&peer) && !is_any_offline {
             return Err(Error {
                 message: format!("{peer} is not drained"),
                 ..Error::not_found()

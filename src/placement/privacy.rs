@@ -258,11 +258,15 @@ impl MemberPrivacy {
             .collect();
 
         if self.was_private.load(Ordering::Relaxed) {
-            let mut silent = self.membership.members();
+            let mut silent = self.membership.met_members();
             silent.retain(|peer| *peer != self.peer && self.pinged_by(peer).is_none());
             census.extend(silent.into_iter().map(|peer| (peer, Privacy::Private)));
         }
         census
+    }
+
+    pub(crate) fn is_configured_private(&self) -> bool {
+        self.configured == Privacy::Private
     }
 
     /// Fails if this peer must not store an upload, because it is exposed.

@@ -15,7 +15,7 @@ use cluster_types::{
 use custody::{Intent, Possession};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
-use members::{EventSink, Membership, PinsetSync};
+use members::{Membership, PinsetSync, PinsetUse};
 use net::monitor::Monitor;
 use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
@@ -57,6 +57,9 @@ const MAX_TICK: Duration = Duration::from_secs(5);
 /// members write to their disks.
 const MIN_PROGRESS_PAUSE: Duration = Duration::from_millis(500);
 
+/// How long an upload to a new peer waits for its first contact with a member.
+const MEETING_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Dependencies of [`Placement`].
 pub struct PlacementArgs {
     /// The `cluster` section of the configuration.
@@ -83,8 +86,8 @@ pub struct PlacementArgs {
     pub tracker: Tracker,
     /// The privacy of this peer's IPFS daemon, as far as its configuration tells.
     pub privacy: cluster_types::Privacy,
-    /// Receives an event when a member comes online or goes offline.
-    pub events: EventSink,
+    /// The list of members.
+    pub membership: Arc<Membership>,
     /// The task group in which the placement service's background tasks run.
     pub tasks: Tasks,
 }
@@ -117,19 +120,10 @@ impl Placement {
             ipfs,
             tracker,
             privacy,
-            events,
+            membership,
             tasks,
         } = args;
 
-        let membership = Membership::new(
-            &config,
-            peer,
-            db.clone(),
-            Arc::clone(&consensus),
-            monitor.clone(),
-            events,
-        );
-        let membership = Arc::new(membership);
         let probe = Probe::new(rpc.clone(), Arc::clone(&membership), consensus.pinset());
 
         let context = Arc::new_cyclic(|context| Context {
@@ -221,6 +215,18 @@ impl Placement {
 
     pub fn privacy(&self) -> &MemberPrivacy {
         &self.context.privacy
+    }
+
+    /// Fails if an upload through this peer could publish the content of a private cluster. A new
+    /// peer first waits for a member, which tells it whether the cluster is private.
+    pub async fn check_upload(&self) -> cluster_api::Result<()> {
+        let sync = &self.context.sync;
+        if !self.privacy().is_configured_private() && sync.check(PinsetUse::Upload).is_err() {
+            let _ = tokio::time::timeout(MEETING_TIMEOUT, sync.synced()).await;
+            sync.check(PinsetUse::Upload)?;
+        }
+
+        self.privacy().check_own_daemon().await
     }
 
     /// Starts repair, drains and moves. Called once the peer is ready.
@@ -331,7 +337,7 @@ impl Placement {
     }
 
     /// Returns this peer's view of the membership.
-    pub fn membership(&self) -> &Membership {
+    pub fn membership(&self) -> &Arc<Membership> {
         &self.context.membership
     }
 
@@ -429,7 +435,7 @@ impl Placement {
 
     /// Returns the ID that all members give to an upper cluster: the lowest of their own.
     pub fn cluster_id(&self) -> Option<PeerId> {
-        self.context.membership.members().into_iter().min()
+        self.context.membership.met_members().into_iter().min()
     }
 
     /// Says why a pin keeps a peer from being drained, or from releasing the replica that it
@@ -495,7 +501,7 @@ impl Placement {
     /// Returns whether a pin has such a replica.
     pub fn has_known_damage(&self, pin: &Pin) -> bool {
         let findings = &self.context.remote_checks.findings;
-        let mut members = self.context.membership.members().into_iter();
+        let mut members = self.context.membership.listed().into_iter();
         members.any(|peer| findings.damage_of(peer, pin.cid).is_some())
     }
 

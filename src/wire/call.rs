@@ -4,6 +4,8 @@ use super::Error;
 use super::msgpack::{Reader, Writer};
 
 const SERVICE_KEYS: [&str; 2] = ["Name", "Method"];
+/// The key under which a Rust peer adds the gossip topic of its cluster to a request header.
+const TOPIC_KEY: &str = "Topic";
 const RESPONSE_KEYS: [&str; 3] = ["Service", "Error", "ErrType"];
 
 /// The header of an RPC request, which names the method to call.
@@ -28,18 +30,36 @@ pub struct Response {
 }
 
 impl ServiceId {
-    fn write(&self, out: &mut Writer) {
+    fn write(&self, out: &mut Writer, topic: Option<&str>) {
         let mut record = out.record();
         record.field(SERVICE_KEYS[0]).raw(self.service.as_bytes());
         record.field(SERVICE_KEYS[1]).raw(self.method.as_bytes());
+        record.text(TOPIC_KEY, topic.unwrap_or_default());
         record.end();
     }
 
     /// Encodes the request header.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::new();
-        self.write(&mut out);
-        out.into_bytes()
+        self.encode_with_topic(None)
+    }
+
+    /// Encodes the request header with the topic of the caller's cluster, which older peers skip.
+    pub fn encode_with_topic(&self, topic: Option<&str>) -> Vec<u8> {
+        Writer::one(|out| self.write(out, topic))
+    }
+
+    /// Returns the topic in a request header, if it has one.
+    pub fn topic_in(header: &[u8]) -> Option<String> {
+        let mut topic = None;
+        let keys = [SERVICE_KEYS[0], SERVICE_KEYS[1], TOPIC_KEY];
+        let read = Reader::new(header).record(&keys, |r, index| {
+            if keys[index] != TOPIC_KEY {
+                return r.skip();
+            }
+            topic = Some(r.text()?);
+            Ok(())
+        });
+        read.ok().and(topic)
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, Error> {
@@ -67,7 +87,7 @@ impl Response {
         let mut out = Writer::new();
         let mut record = out.record();
         if self.service != ServiceId::default() {
-            self.service.write(record.field(RESPONSE_KEYS[0]));
+            self.service.write(record.field(RESPONSE_KEYS[0]), None);
         }
         record.text(RESPONSE_KEYS[1], &self.error);
         record.int(RESPONSE_KEYS[2], self.error_type);
@@ -122,6 +142,19 @@ mod tests {
         for form in [&[1][..], &[0xff; 4], &[0xc1], b""] {
             assert!(ServiceId::decode(form).is_err(), "{form:?}");
         }
+    }
+
+    #[test]
+    fn topic_is_an_optional_key_of_the_header() {
+        let heads = ServiceId {
+            service: "Cluster".into(),
+            method: "Heads".into(),
+        };
+        let header = heads.encode_with_topic(Some("test"));
+
+        assert_eq!(ServiceId::topic_in(&header).as_deref(), Some("test"));
+        assert_eq!(ServiceId::topic_in(&heads.encode()), None);
+        assert_eq!(ServiceId::decode(&header), Ok(heads));
     }
 
     #[test]

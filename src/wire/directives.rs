@@ -210,6 +210,7 @@ mod tests {
                 peer: PeerId::random(),
                 n_returns: 2,
                 is_removed: true,
+                is_follower: true,
                 name: "zwei ü".into(),
                 seen_at: 7,
                 progress: 9,

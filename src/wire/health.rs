@@ -9,9 +9,9 @@ use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 use super::text::shorten;
 
-const KEYS: [&str; 20] = [
+const KEYS: [&str; 21] = [
     "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a", "r",
-    "o",
+    "o", "j",
 ];
 
 /// Maximum number of failing operations in a report.
@@ -70,6 +70,8 @@ pub struct Report {
     pub ipns_fault: String,
     /// Which parts of the peer's denylists are not in force, and why. Empty if all are.
     pub denylist_fault: String,
+    /// Which jobs of the peer wait because it cannot rely on its pinset, and why. Empty if none.
+    pub waits: String,
     pub adopted: Adopted,
     /// The members whose IPFS daemons run, but do not respond to the peer's daemon.
     pub unreachable: Vec<UnreachableDaemon>,
@@ -183,6 +185,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("w", &report.network_fault);
         record.text("i", &report.ipns_fault);
         record.text("l", &report.denylist_fault);
+        record.text("j", &report.waits);
 
         if report.store != StoreReport::default() {
             write_store(record.field("k"), &report.store);
@@ -225,6 +228,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "o" => report.mfs_fault = read_fault_text(r)?,
             "i" => report.ipns_fault = read_fault_text(r)?,
             "l" => report.denylist_fault = read_fault_text(r)?,
+            "j" => report.waits = read_fault_text(r)?,
             "a" => report.adopted = read_adopted(r)?,
             "r" => report.unreachable = read_unreachable(r)?,
             "k" => report.store = read_store(r)?,
@@ -464,6 +468,7 @@ mod tests {
                 cause: "the connection is refused".into(),
             }],
             ipns_fault: "docs: no key".into(),
+            waits: "garbage collection waits".into(),
             network_fault: "No bootstrap node responds.".into(),
             store: StoreReport {
                 n_corrupt_blocks: 1,

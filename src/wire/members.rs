@@ -8,7 +8,7 @@ use cluster_types::PeerId;
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-const KEYS: [&str; 6] = ["p", "c", "r", "n", "t", "g"];
+const KEYS: [&str; 7] = ["p", "c", "r", "f", "n", "t", "g"];
 
 /// What is known about the membership of one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub struct MemberRecord {
     pub n_returns: u64,
     /// Whether the operator has removed the member since its last return.
     pub is_removed: bool,
+    /// Whether the member runs in follower mode, and so never changes the pinset.
+    pub is_follower: bool,
     /// The name that the member has announced last.
     pub name: String,
     /// When the member was last seen, in Unix nanoseconds.
@@ -32,6 +34,7 @@ pub(crate) fn write(out: &mut Writer, member: &MemberRecord) {
     record.peer("p", Some(&member.peer));
     record.uint("c", member.n_returns);
     record.bool("r", member.is_removed);
+    record.bool("f", member.is_follower);
     record.text("n", &member.name);
     record.int("t", member.seen_at);
     record.uint("g", member.progress);
@@ -42,6 +45,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<MemberRecord, Error> {
     let mut peer = None;
     let mut n_returns = 0;
     let mut is_removed = false;
+    let mut is_follower = false;
     let mut name = String::new();
     let mut seen_at = 0;
     let mut progress = 0;
@@ -51,6 +55,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<MemberRecord, Error> {
             "p" => peer = r.peer()?,
             "c" => n_returns = r.uint()?,
             "r" => is_removed = r.bool()?,
+            "f" => is_follower = r.bool()?,
             "n" => name = r.text()?,
             "t" => seen_at = r.int()?,
             _ => progress = r.uint()?,
@@ -62,6 +67,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<MemberRecord, Error> {
         peer: peer.ok_or_else(|| reader.invalid("a member's record lacks its peer".into()))?,
         n_returns,
         is_removed,
+        is_follower,
         name,
         seen_at,
         progress,

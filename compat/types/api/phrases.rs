@@ -18,6 +18,9 @@ pub const NO_LINK: &str = "no link named";
 /// The reason why a peer is not ready before its first synchronisation.
 pub const NEVER_SYNCED: &str = "the peer has not received the pinset from another member yet";
 
+/// What is said of a peer that shares the secret, but belongs to another cluster.
+pub const OTHER_CLUSTER_NAME: &str = "has another cluster_name";
+
 /// The start of the error of a peer that does not let its IPFS daemon collect garbage yet.
 pub const GC_REFUSED: &str = "collecting garbage is not safe yet";
 

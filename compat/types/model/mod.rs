@@ -123,4 +123,4 @@ pub use self::token::{
     check_publishable_names, check_token_name, parse_span, token_id_of,
 };
 pub use self::version_claim::{VersionClaim, check_published_name};
-pub use self::why::{About, Choice, Fetching, MissingPeer, Summary, Why, WhyPeer};
+pub use self::why::{About, Choice, Fetching, LONG_GONE_AFTER, MissingPeer, Summary, Why, WhyPeer};

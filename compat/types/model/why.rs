@@ -32,6 +32,9 @@ pub struct Why {
     pub metrics: Vec<Metric>,
 }
 
+/// A CRDT member that has been silent for this long is long gone, and nothing waits for it.
+pub const LONG_GONE_AFTER: std::time::Duration = std::time::Duration::from_hours(7 * 24);
+
 /// A member that has stopped sending pings.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct MissingPeer {
@@ -47,6 +50,14 @@ pub struct MissingPeer {
     /// Time at which the peer's last ping arrived.
     #[serde(default, deserialize_with = "or_default")]
     pub missing_since: Time,
+}
+
+impl MissingPeer {
+    /// Returns whether the member has been silent for [`LONG_GONE_AFTER`].
+    pub fn is_long_gone(&self) -> bool {
+        let seconds = Time::now().unix().saturating_sub(self.missing_since.unix());
+        u64::try_from(seconds).is_ok_and(|seconds| seconds >= LONG_GONE_AFTER.as_secs())
+    }
 }
 
 /// The state of a CID on one peer, as part of a [`Why`].

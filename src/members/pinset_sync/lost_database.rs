@@ -31,7 +31,7 @@ const MAX_PAUSE: Duration = Duration::from_mins(1);
 /// The pin that `ipfs init` makes.
 const EMPTY_DIRECTORY: &str = "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
 
-const LOST: &str = "its pinset may lack earlier pins, because a database was missing or \
+pub(super) const LOST: &str = "its pinset may lack earlier pins, because a database was missing or \
     incomplete at a start. Put that database back, or restore the pins. Once none is missing, run \
     `ipfs-cluster-ctl health assume-synced`";
 
@@ -50,21 +50,6 @@ impl PinsetSync {
     pub fn database_loss(&self) -> Option<&'static str> {
         let has_loss = kv::read(&*self.db, sync_state::has_loss).unwrap_or(true);
         has_loss.then_some(LOST)
-    }
-
-    /// Returns whether the absence of a pin from this peer's pinset can mean anything.
-    pub fn is_complete(&self) -> bool {
-        self.is_synced() && self.database_loss().is_none()
-    }
-
-    /// Fails if the pinset may lack the pins of a lost database.
-    pub fn require_no_loss(&self) -> Result<()> {
-        match self.database_loss() {
-            Some(loss) => Err(Error::internal(format!(
-                "this peer cannot be relied on: {loss}"
-            ))),
-            None => Ok(()),
-        }
     }
 
     /// Fails if another peer has reported a lost database, whose pins its daemon may still hold.
@@ -129,7 +114,7 @@ impl PinsetSync {
             "the pinset of {} may lack the pins of a lost database, and no member has a better one",
             name_peers(&sources)
         );
-        let suppliers = &sources | &self.told_of;
+        let suppliers = &sources | &self.membership.named;
         self.suppliers.lock().clone_from(&suppliers);
         self.write(move |t| sync_state::put_loss(t, &suppliers))
             .await
@@ -210,7 +195,7 @@ impl PinsetSync {
     /// Fetches the pinset of a member, if that member vouches for it.
     async fn supply_of(&self, peer: PeerId) -> Supply {
         let position = self.position_of(peer).await;
-        if self.consensus.dag_heads().is_none() {
+        if self.is_raft() {
             return match position {
                 // An older member cannot be asked, and has the same log.
                 Ok(Position {

@@ -14,25 +14,26 @@ use net::rpc::Call;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::freshness::{Freshness, OVERRIDE};
+use super::guard::OVERRIDE;
 use super::{LISTING_TIMEOUT, PinsetSync, is_unpin, name_peers};
 use crate::internal_error;
+use crate::reliance::{Freshness, PinsetUse};
 
 /// Maximum number of missed pins that are kept in memory.
 const MAX_MISSED_PINS: usize = 250_000;
 
 impl PinsetSync {
     /// Returns the pins that a collection must spare although the local pinset lacks them. There
-    /// are none if this peer [is current](Self::require_current), which only a Raft member with a
+    /// are none if this peer [is current](Self::require), which only a Raft member with a
     /// full disk need not be.
-    pub async fn missed_pins(&self, members: &[PeerId]) -> Result<HashSet<Cid>> {
+    pub async fn missed_pins(&self) -> Result<HashSet<Cid>> {
         let mut missed = HashSet::new();
         let Some(voters) = self.voters_if_full().await else {
-            self.require_current(members).await?;
+            self.require(PinsetUse::Collect).await?;
             return Ok(missed);
         };
 
-        self.require_no_loss()?;
+        self.check(PinsetUse::Vouch)?;
 
         let connected = self.trusted_neighbours();
         let mut silent = BTreeSet::new();

@@ -12,7 +12,8 @@
 //! whose clock is skewed.
 //!
 //! The monitor stores nothing on disk and sends no requests. A metric about a peer other than its
-//! signer is dropped. Untrusted peers have separate quotas for stored metrics and for alerts.
+//! signer is dropped, and so are those of other clusters. Untrusted peers have separate quotas for
+//! stored metrics and for alerts.
 
 mod checker;
 mod clock;
@@ -259,6 +260,11 @@ impl Shared {
         let Some(peer) = metric.peer else {
             return warn!(target: "monitor", "a metric without a peer is dropped");
         };
+        let mut networks = self.network.iter();
+        if networks.any(|network| network.foreign_peers().contains(&peer)) {
+            return;
+        }
+
         let name = metric.name.clone();
         let expire = metric.expire;
         let is_good = !is_discarded(&metric, metric.received_at);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use base::observe::trace::Kind;
 use bytes::Bytes;
 use cluster_types::PeerId;
+use cluster_types::api::phrases::OTHER_CLUSTER_NAME;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
@@ -57,6 +58,13 @@ impl Client {
         call.method().limited_to(max_bytes)
     }
 
+    fn refuse_foreign(&self, peer: &PeerId) -> Result<(), Error> {
+        if self.network.foreign_peers().contains(peer) {
+            return Err(Error::Authorization(format!("{peer} {OTHER_CLUSTER_NAME}")));
+        }
+        Ok(())
+    }
+
     /// Makes a unary call, with `limit` as an optional timeout. Dropping the future cancels the
     /// call.
     pub async fn call(
@@ -69,7 +77,16 @@ impl Client {
         let mut span = traced::span(Kind::Client, call.method(), &peer);
         let called = async {
             let stream = open(&self.network, peer).await?;
-            unary(stream, &self.method_for(&peer, call), &argument).await
+            let method = self.method_for(&peer, call);
+            if !call.is_extension() {
+                return unary(stream, &method, None, &argument).await;
+            }
+
+            // An older peer ignores the topic. Its own may become known during the call.
+            self.refuse_foreign(&peer)?;
+            let topic = self.network.foreign_peers().own_topic();
+            let reply = unary(stream, &method, topic, &argument).await;
+            self.refuse_foreign(&peer).and(reply)
         };
 
         let reply = match limit {
@@ -145,10 +162,12 @@ async fn open(network: &SharedNetwork, peer: PeerId) -> Result<Box<dyn RpcStream
 pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
     stream: S,
     method: &Method,
+    topic: Option<String>,
     argument: &[u8],
 ) -> Result<Bytes, Error> {
     let (reader, mut writer) = tokio::io::split(stream);
-    let request = [&service_id(method).encode(), argument].concat();
+    let header = service_id(method).encode_with_topic(topic.as_deref());
+    let request = [&header, argument].concat();
 
     // A server that rejects the call may stop reading, which makes our write fail. If the server
     // sent a response, report that instead of the write error.

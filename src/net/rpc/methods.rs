@@ -66,6 +66,13 @@ pub enum Call {
     Archive,
 }
 
+impl Call {
+    /// Whether only Rust peers have the method. Those follow the methods of Go in this enum.
+    pub(super) const fn is_extension(self) -> bool {
+        self as usize >= Self::Why as usize
+    }
+}
+
 /// The description of one RPC method.
 #[derive(Debug, Clone, Copy)]
 pub struct Method {

@@ -23,6 +23,7 @@ use super::codec::{self, Incoming};
 use super::methods::{self, Call, Kind, Lookup, Method, Policy};
 use super::traced::Served;
 use super::{MAX_HEAD_BYTES, RpcStream, TYPE_AUTHORIZATION, TYPE_SERVER, UNFINISHED_HEADER};
+use crate::ForeignPeers;
 use crate::{Admission, Permit, Quota};
 
 /// Quotas of concurrent calls. Further calls wait, bounded by the network's stream limits. Control
@@ -88,6 +89,10 @@ pub type Arguments = BoxStream<'static, Result<Bytes, Failure>>;
 pub trait Handler: Send + Sync + 'static {
     /// Whether `peer` may call the methods that are restricted to trusted peers.
     fn is_trusted(&self, peer: &PeerId) -> bool;
+    /// The peers that get none of the methods that only Rust peers have.
+    fn foreign_peers(&self) -> Option<&ForeignPeers> {
+        None
+    }
     /// Whether the method is disabled for all remote callers.
     fn is_closed(&self, call: Call) -> bool;
     /// Runs a unary method. The future is dropped if the caller resets the stream or disconnects.
@@ -256,6 +261,12 @@ where
     };
 
     let named = with_request_timeout(incoming.value(MAX_HEAD_BYTES.min(max_bytes))).await?;
+    if let (Ok(Some(header)), Some(foreign)) = (&named, handler.foreign_peers())
+        && let Some(topic) = ServiceId::topic_in(header)
+    {
+        foreign.note(peer, &topic);
+    }
+
     let service = match named {
         Ok(Some(data)) => ServiceId::decode(&data).map_err(|e| e.to_string()),
         Ok(None) => Err("EOF".to_owned()),
@@ -352,6 +363,13 @@ fn authorize(
 }
 
 fn may_call(method: &Method, peer: &PeerId, handler: &dyn Handler) -> bool {
+    let is_foreign = handler
+        .foreign_peers()
+        .is_some_and(|foreign| foreign.contains(peer));
+    if is_foreign && method.call.is_extension() {
+        return false;
+    }
+
     !handler.is_closed(method.call) && (method.policy == Policy::Open || handler.is_trusted(peer))
 }
 

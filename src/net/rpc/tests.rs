@@ -301,7 +301,7 @@ async fn untrusted_peers_may_call_only_open_methods() {
         (Call::Status, false),
         (Call::LogPin, false),
     ] {
-        let reply = client::unary(serve(Arc::clone(&handler)), call.method(), &[0x80]).await;
+        let reply = client::unary(serve(Arc::clone(&handler)), call.method(), None, &[0x80]).await;
         match reply {
             Ok(_) => assert!(is_open, "{call:?}"),
             Err(error) => {
@@ -322,6 +322,7 @@ async fn closed_methods_are_refused_to_all_peers() {
     let reply = client::unary(
         serve(Arc::new(Fake::default())),
         Call::RepoGcLocal.method(),
+        None,
         &[0x80],
     )
     .await;
@@ -336,7 +337,7 @@ async fn closed_methods_are_refused_to_all_peers() {
 #[tokio::test]
 async fn a_unary_call_keeps_its_side_open_until_the_reply() {
     let (ours, mut theirs) = tokio::io::duplex(1 << 16);
-    let call = client::unary(ours, Call::Version.method(), &[0x80]);
+    let call = client::unary(ours, Call::Version.method(), None, &[0x80]);
     let peer = async move {
         let mut request = vec![0; 31];
         theirs.read_exact(&mut request[..30]).await.unwrap();
@@ -531,9 +532,12 @@ async fn call_flood_does_not_starve_other_callers() {
     }
     let (ours, theirs) = tokio::io::duplex(256);
     tx.send((modest, theirs)).await.unwrap();
-    let reply = tokio::time::timeout(LIMIT, client::unary(ours, Call::Version.method(), &[0x80]))
-        .await
-        .unwrap();
+    let reply = tokio::time::timeout(
+        LIMIT,
+        client::unary(ours, Call::Version.method(), None, &[0x80]),
+    )
+    .await
+    .unwrap();
     assert!(reply.is_ok());
     stop.cancel();
     tasks.join(LIMIT).await;
@@ -561,10 +565,13 @@ async fn transfers_leave_the_quota_of_control_calls_free() {
     }
     let (ours, theirs) = tokio::io::duplex(256);
     tx.send((peer, theirs)).await.unwrap();
-    tokio::time::timeout(LIMIT, client::unary(ours, Call::Version.method(), NOTHING))
-        .await
-        .unwrap()
-        .unwrap();
+    tokio::time::timeout(
+        LIMIT,
+        client::unary(ours, Call::Version.method(), None, NOTHING),
+    )
+    .await
+    .unwrap()
+    .unwrap();
     tasks.stop();
 }
 
@@ -584,7 +591,7 @@ async fn an_untrusted_caller_has_a_size_limit_and_a_deadline() {
     let call = async |call: Call, argument: &[u8]| {
         let (ours, theirs) = tokio::io::duplex(1 << 16);
         tx.send((PeerId::random(), theirs)).await.unwrap();
-        let called = client::unary(ours, call.method(), argument);
+        let called = client::unary(ours, call.method(), None, argument);
         tokio::time::timeout(Duration::from_secs(100), called)
             .await
             .unwrap()
@@ -675,7 +682,7 @@ async fn mutated_requests_and_responses_always_terminate() {
                 } else {
                     Call::Status
                 };
-                let _ = client::unary(of(reply.clone()), call.method(), &[0x80]).await;
+                let _ = client::unary(of(reply.clone()), call.method(), None, &[0x80]).await;
                 let stream = tokio::io::join(std::io::Cursor::new(reply), tokio::io::sink());
                 let replies = client::streaming(
                     stream,

@@ -82,6 +82,12 @@ impl Worker {
             error!(target: "pubsub", topic = %hash, "cannot subscribe: {e}");
         }
 
+        for (peer, topics) in gossip.all_peers() {
+            for topic in topics.into_iter().filter(|topic| !is_metrics(topic)) {
+                self.shared.foreign.note(*peer, topic.as_str());
+            }
+        }
+
         let is_subscribed = |topics: &[&TopicHash]| topics.contains(&&hash);
         let peers: HashSet<PeerId> = gossip
             .all_peers()
@@ -128,6 +134,8 @@ impl Worker {
                 if is_metrics(&topic) {
                     self.direct_delivery
                         .on_joined(peer_id, tokio::time::Instant::now());
+                } else {
+                    self.shared.foreign.note(peer_id, topic.as_str());
                 }
                 if let Some(subscription) = self.subscriptions.get_mut(&topic) {
                     subscription.joined(peer_id);

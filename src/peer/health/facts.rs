@@ -28,6 +28,8 @@ pub(super) struct Facts {
     /// Set if this peer does not know the pinset, to a sentence that says what to do.
     pub(super) never_synced: Option<String>,
     pub(super) lacks_leader: bool,
+    /// The connected peers that would be members if they had the same `cluster_name`.
+    pub(super) foreign: Vec<PeerId>,
     /// Whether the operator relies on the replicas of untrusted peers.
     pub(super) counts_untrusted: bool,
     /// The sharded pins whose shards are not known to contain their DAG.
@@ -43,8 +45,12 @@ pub(super) struct Facts {
 pub(super) struct Member {
     pub(super) id: PeerId,
     pub(super) name: String,
+    /// What messages call the member.
+    pub(super) label: String,
     pub(super) is_trusted: bool,
     pub(super) is_online: bool,
+    /// The time of the last contact with a member that is long gone.
+    pub(super) gone_since: Option<Time>,
     /// Whether the failure detector has found the member's IPFS daemon to be down.
     pub(super) has_failed_daemon_check: bool,
     /// Whether the member has announced that one of its disks has failed.
@@ -93,13 +99,17 @@ impl Member {
     /// Returns whether the member cannot be asked, and may have content that is allocated to
     /// others.
     pub(super) fn may_hide_content(&self) -> bool {
-        self.is_trusted && !self.works() && !self.is_drained()
+        self.counts() && !self.works()
     }
 
     /// Returns whether the member has not reported, and may have content that is allocated to
     /// others. It may count as online, because a failure takes two ping intervals to show.
     pub(super) fn is_unaccounted_for(&self) -> bool {
-        self.is_trusted && self.report().is_none() && !self.is_drained()
+        self.counts() && self.report().is_none()
+    }
+
+    fn counts(&self) -> bool {
+        self.is_trusted && !self.is_drained() && self.gone_since.is_none()
     }
 
     /// Returns the first other member that uses the same daemon or lower cluster.
@@ -124,11 +134,7 @@ impl Member {
     }
 
     pub(super) fn label(&self) -> String {
-        if self.name.is_empty() {
-            self.id.to_string()
-        } else {
-            self.name.clone()
-        }
+        self.label.clone()
     }
 
     /// Returns the used bytes of the member's repository, and its limit if it has one. Both are

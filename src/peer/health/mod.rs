@@ -33,7 +33,7 @@ use cluster_api::Result;
 use cluster_api::listing::Confirmations;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, HealthSummary, PeerId, PinAtRisk, Replica};
-use members::PinsetSync;
+use members::{PinsetSync, PinsetUse};
 use net::monitor::Monitor;
 use placement::Placement;
 use state::consensus::Consensus;
@@ -245,15 +245,22 @@ impl Health {
         let member = |id: PeerId| {
             let report = self.report_of(&id, asked);
             let mut name = membership.name_of(&id);
+            let mut label = membership.label_of(&id);
             if name.is_empty()
                 && let Ok(reported) = &report
+                && !reported.report.name.is_empty()
             {
                 name.clone_from(&reported.report.name);
+                label.clone_from(&name);
             }
+
+            let last_contact = membership.silent_since(&id);
 
             Member {
                 id,
                 name,
+                label,
+                gone_since: last_contact.filter(|_| membership.is_long_gone(&id)),
                 is_trusted: id == self.peer || self.consensus.is_trusted(&id),
                 is_online: id == self.peer || !membership.is_missing(&id),
                 has_failed_daemon_check: !membership.is_online(&id) && !membership.is_missing(&id),
@@ -284,8 +291,13 @@ impl Health {
             members,
             has_waited_for_pings: conditions.has_waited_for_pings,
             not_ready: self.readiness.check_startup().err(),
-            never_synced: self.sync.require().err().map(|cause| cause.message),
+            never_synced: self
+                .sync
+                .check(PinsetUse::Read)
+                .err()
+                .map(|cause| cause.message),
             lacks_leader,
+            foreign: membership.foreign_neighbours(),
             counts_untrusted: conditions.counts_untrusted,
             broken_roots: self.shard_keeper.broken_roots(),
             repair: conditions.repair,

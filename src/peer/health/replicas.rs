@@ -241,7 +241,7 @@ impl DefaultHolders {
                 daemon: member.daemon,
             };
             members.insert(member.id, holder);
-            if member.is_trusted {
+            if member.is_trusted && member.gone_since.is_none() {
                 trusted.push(member.id);
             }
         }

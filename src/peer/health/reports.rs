@@ -210,6 +210,7 @@ impl Reports {
             .get()
             .map(|fault| fault())
             .unwrap_or_default();
+        report.waits = self.sync.waits();
         report.mfs_gaps = self.mfs.gaps();
         report.mfs_fault = self.mfs.fault();
         report.ipns_fault = self.ipns.fault();

@@ -50,6 +50,8 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
     let member = |(n, id): (usize, &PeerId)| Member {
         id: *id,
         name: format!("n{n}"),
+        label: format!("n{n}"),
+        gone_since: None,
         is_trusted: true,
         is_online: true,
         has_failed_daemon_check: false,

@@ -131,11 +131,10 @@ impl CollectionGate {
             self.require_whole_replica(pin).await?;
         }
 
-        let members = self.placement.membership().members();
-        let missed = Box::pin(self.sync.missed_pins(&members)).await;
+        let missed = Box::pin(self.sync.missed_pins()).await;
         let missed = missed.map_err(|cause| Obstacle::Unsafe(cause.message))?;
 
-        let reported = self.reported_replicas(members).await;
+        let reported = self.reported_replicas().await;
         let mut unconfirmed = self.tracker.protect_all(&reported).await?;
         unconfirmed.extend(Box::pin(self.tracker.protect_missed(missed)).await?);
 
@@ -168,8 +167,9 @@ impl CollectionGate {
     }
 
     /// Asks the other trusted members which of their replicas they confirm.
-    async fn reported_replicas(&self, mut members: Vec<PeerId>) -> ReportedReplicas {
+    async fn reported_replicas(&self) -> ReportedReplicas {
         let membership = self.placement.membership();
+        let mut members = membership.live_members();
         members.retain(|peer| {
             *peer != self.peer && self.consensus.is_trusted(peer) && membership.is_online(peer)
         });

@@ -8,7 +8,7 @@ use cluster_types::api::phrases::UNSUPPORTED_BY_GO_PEER;
 use cluster_types::{Orphan, PeerId};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
-use members::{ABSENT, PinsetSync, Roster};
+use members::{ABSENT, PinsetSync, PinsetUse, Roster};
 use net::rpc;
 use net::rpc::Call;
 use placement::Placement;
@@ -17,7 +17,6 @@ use wire::orphan::Wanted;
 
 use crate::handles::Handles;
 use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
-use crate::pins::reader::PinReader;
 use crate::refuse_follower;
 
 /// Lists and removes orphans (daemon pins that the pinset does not allocate to their peer) on this
@@ -29,15 +28,10 @@ pub(crate) struct Orphans {
     placement: Placement,
     sync: Arc<PinsetSync>,
     members: Arc<MemberClient>,
-    reader: Arc<PinReader>,
 }
 
 impl Orphans {
-    pub(crate) fn new(
-        handles: &Handles,
-        members: &Arc<MemberClient>,
-        reader: &Arc<PinReader>,
-    ) -> Arc<Self> {
+    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
@@ -45,7 +39,6 @@ impl Orphans {
             placement: handles.placement.clone(),
             sync: Arc::clone(&handles.sync),
             members: Arc::clone(members),
-            reader: Arc::clone(reader),
         })
     }
 
@@ -62,7 +55,7 @@ impl Orphans {
         } else {
             Ok(())
         };
-        if let Err(cause) = is_allowed.and_then(|()| self.sync.require()) {
+        if let Err(cause) = is_allowed.and_then(|()| self.sync.check(PinsetUse::Read)) {
             return stream::iter([Err(cause)]).boxed();
         }
 
@@ -97,15 +90,15 @@ impl Orphans {
     ) -> BoxStream<'static, Result<Orphan, String>> {
         let this = Arc::clone(self);
         let rows = async move {
-            this.sync.require().map_err(|cause| cause.message)?;
-            if wanted.removes {
-                this.sync.require_no_loss().map_err(|cause| cause.message)?;
-                this.reader
-                    .read_barrier()
-                    .await
-                    .map_err(|cause| cause.message)?;
-                this.sync.catch_up().await.map_err(|cause| cause.message)?;
-            }
+            let purpose = if wanted.removes {
+                PinsetUse::Judge
+            } else {
+                PinsetUse::Read
+            };
+            this.sync
+                .require(purpose)
+                .await
+                .map_err(|cause| cause.message)?;
 
             let orphans = this.tracker.orphans(wanted);
             Ok::<_, String>(orphans.map_err(|cause| cause.to_string()))

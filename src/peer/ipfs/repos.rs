@@ -8,6 +8,7 @@ use cluster_api::Result;
 use cluster_config as config;
 use cluster_types::{GlobalRepoGc, IpfsRepoStat, PeerId, RepoGc, TrackerStatus};
 use futures::{StreamExt as _, future, stream};
+use members::Membership;
 use net::rpc::{self, Call, NOTHING};
 use state::consensus::Consensus;
 use tracing::{debug, error};
@@ -27,6 +28,7 @@ pub(crate) struct Repos {
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
+    membership: Arc<Membership>,
     members: Arc<MemberClient>,
     /// Shared with the embedded node, which also starts collections by itself.
     pub(crate) gate: Arc<CollectionGate>,
@@ -43,6 +45,7 @@ impl Repos {
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
             ipfs: handles.ipfs.clone(),
+            membership: Arc::clone(handles.placement.membership()),
             members: Arc::clone(members),
             gate: CollectionGate::new(handles, daemons),
         })
@@ -58,7 +61,7 @@ impl Repos {
             });
         }
 
-        let members = self.members.whole_roster().await?.present;
+        let members = self.membership.roster().await?.present;
         let (trusted, untrusted): (Vec<_>, Vec<_>) = members
             .into_iter()
             .partition(|peer| self.consensus.is_trusted(peer));
@@ -146,7 +149,7 @@ impl Repos {
     /// Sums the repository sizes of all members. Members that fail are skipped, and the call fails
     /// only if all of them do.
     pub(crate) async fn repo_stat(&self) -> Result<IpfsRepoStat> {
-        let members = self.members.whole_roster().await?.present;
+        let members = self.membership.roster().await?.present;
         let requests = members
             .into_iter()
             .map(|peer| async move { (peer, self.stat_of(peer).await) });

@@ -6,9 +6,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_types::{PeerId, Pin, PinType};
 use kubo::DueTempPin;
-use members::PinsetSync;
-use placement::Placement;
-use state::consensus::Consensus;
+use members::{PinsetSync, PinsetUse};
 use tracker::Tracker;
 
 use crate::handles::Handles;
@@ -25,8 +23,6 @@ pub(crate) struct TempPinReleaser {
     ipfs: kubo::Client,
     tracker: Tracker,
     sync: Arc<PinsetSync>,
-    consensus: Arc<dyn Consensus>,
-    placement: Placement,
     tasks: Tasks,
     reader: Arc<PinReader>,
     pending: Arc<PendingWrites>,
@@ -39,8 +35,6 @@ impl TempPinReleaser {
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             sync: Arc::clone(&handles.sync),
-            consensus: Arc::clone(&handles.consensus),
-            placement: handles.placement.clone(),
             tasks: handles.tasks.clone(),
             reader: Arc::clone(reader),
             pending: Arc::clone(&handles.pending),
@@ -80,7 +74,7 @@ impl TempPinReleaser {
     /// Releases the blocks of other peers' uploads whose pins have not arrived in time. The client
     /// may have got its acknowledgement from a peer that is cut off, so waiting alone proves nothing.
     async fn release_abandoned(&self, overdue: Vec<DueTempPin>) {
-        if overdue.is_empty() || !self.has_all_writes().await {
+        if overdue.is_empty() || self.sync.require(PinsetUse::Release).await.is_err() {
             return;
         }
 
@@ -89,17 +83,6 @@ impl TempPinReleaser {
                 self.ipfs.release_temp_pin(&temp_pin.root).await;
             }
         }
-    }
-
-    /// Catches up, and returns whether the pinset now has what any member has acknowledged.
-    async fn has_all_writes(&self) -> bool {
-        if self.consensus.dag_heads().is_none() {
-            return self.consensus.read_barrier().await.is_ok();
-        }
-
-        let membership = self.placement.membership();
-        let is_offline = |peer: &PeerId| membership.is_missing(peer);
-        !membership.members().iter().any(is_offline) && self.sync.catch_up().await.is_ok()
     }
 
     /// Whether a temporary pin is still needed, because one of the pins that it protects is not
@@ -117,7 +100,7 @@ impl TempPinReleaser {
 
         // A peer that does not know the pinset cannot tell an abandoned upload from a pin that it
         // has yet to hear of.
-        has_absent_pins && (temp_pin.is_submitted || !self.sync.is_complete())
+        has_absent_pins && (temp_pin.is_submitted || self.sync.check(PinsetUse::Vouch).is_err())
     }
 
     async fn needs_protection(&self, pin: &Pin) -> bool {

@@ -6,7 +6,6 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster_api::ErrorKind;
 use cluster_config as config;
@@ -15,22 +14,15 @@ use cluster_types::{
     Cid, Party, PeerId, Pin, PinType, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR,
 };
 use futures::{StreamExt as _, TryStreamExt as _};
-use members::PinsetSync;
-use net::monitor::Monitor;
+use members::{PinsetSync, PinsetUse};
 use placement::{Placement, n_closer};
 use state::consensus::Consensus;
-use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use crate::handles::Handles;
-use crate::membership::PING;
 use crate::membership::members::REQUEST_TIMEOUT;
 use crate::pins::reader::PinReader;
 use crate::writes::{Change, PinWriter, Request};
-
-/// A member that has been offline for this long is left out when computing the majority that is
-/// needed to expire pins.
-const COUNTED_WHILE_OFFLINE: Duration = Duration::from_secs(24 * 3600);
 
 /// Proof that this peer is in contact with a majority of the members and may expire pins.
 struct Quorum {
@@ -45,12 +37,10 @@ pub(crate) struct Expiry {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
-    monitor: Monitor,
     placement: Placement,
     reader: Arc<PinReader>,
     writer: Arc<PinWriter>,
     sync: Arc<PinsetSync>,
-    started_at: Instant,
 }
 
 impl Expiry {
@@ -63,12 +53,10 @@ impl Expiry {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
-            monitor: handles.monitor.clone(),
             placement: handles.placement.clone(),
             reader: Arc::clone(reader),
             writer: Arc::clone(writer),
             sync: Arc::clone(&handles.sync),
-            started_at: Instant::now(),
         })
     }
 
@@ -124,80 +112,21 @@ impl Expiry {
         }
         Ok(())
     }
-
-    /// Counts the expected peers that are not among the `members`. They count as offline since this
-    /// peer's start.
-    fn n_unmet(&self, members: &[PeerId]) -> usize {
-        if self.started_at.elapsed() >= COUNTED_WHILE_OFFLINE {
-            return 0;
-        }
-
-        let mut unmet = self.sync.expected_members();
-        unmet.retain(|peer| {
-            !members.contains(peer)
-                && !self.placement.membership().is_removed(peer)
-                && !self.placement.peers().is_drained(peer)
-        });
-        unmet.len()
-    }
-
-    /// Fails if the pinset may lack a change of an expiry that the quorum knows or has lost.
-    async fn require_pinset(&self, others: &[PeerId]) -> cluster_api::Result<()> {
-        // The members that no longer count must not delay the last one forever.
-        if others.is_empty() {
-            self.sync.require()?;
-            return self.sync.require_no_loss();
-        }
-
-        Box::pin(self.sync.compare_now()).await;
-        Box::pin(self.sync.require_current(others)).await
-    }
-
-    /// Returns whether a member is online, or has neither been offline for long nor been drained.
-    fn counts_for_quorum(&self, peer: &PeerId) -> bool {
-        let membership = self.placement.membership();
-        let is_retired = membership
-            .offline_for(peer)
-            .is_some_and(|span| span >= COUNTED_WHILE_OFFLINE);
-        !membership.is_missing(peer) || !is_retired && !self.placement.peers().is_drained(peer)
-    }
-
-    /// Returns whether a member is online and its latest ping is valid at `now`. A ping's expiry
-    /// time comes from the sender's clock, so a peer whose clock is ahead sees all pings as
-    /// expired.
-    fn has_agreeing_clock(&self, peer: &PeerId, now: Time) -> bool {
-        let ping = self.monitor.latest_of(PING, peer);
-        !self.placement.membership().is_missing(peer)
-            && ping.is_some_and(|ping| !ping.value.is_empty() && !ping.is_discarded_at(now))
-    }
 }
 
 impl Quorum {
     async fn gather(expiry: &Expiry) -> Result<Self, String> {
         let membership = expiry.placement.membership();
-        let now = Time::now();
         membership.refresh().await;
 
-        let mut others = membership.members();
-        let n_unmet = expiry.n_unmet(&others);
-        others.retain(|peer| *peer != expiry.peer && expiry.counts_for_quorum(peer));
-        let n_members = others.len() + n_unmet + 1;
-        others.retain(|peer| expiry.has_agreeing_clock(peer, now));
-        let n_agreeing = others.len() + 1;
-        if n_agreeing * 2 <= n_members {
-            return Err(format!(
-                "only {n_agreeing} of {n_members} members are online with a clock that agrees with \
-                 this one; check the clocks, and remove members that are gone for good with \
-                 `ipfs-cluster-ctl peers rm <peer>`, and from `peer_addresses` and the peerstore \
-                 file"
-            ));
-        }
-
-        let required = expiry.require_pinset(&others).await;
+        // A drained member that is offline was stopped on purpose.
+        let mut others = membership.other_writers();
+        others.retain(|peer| {
+            !membership.is_missing(peer) || !expiry.placement.peers().is_drained(peer)
+        });
+        let required = Box::pin(expiry.sync.require_among(PinsetUse::Expire, &others)).await;
         required.map_err(|cause| cause.message)?;
-        if !expiry.consensus.is_caught_up().await {
-            return Err("this peer has not caught up with the pinset".into());
-        }
+        others.retain(|peer| membership.agrees_on_time(peer));
 
         let mut differing = HashSet::new();
         for peer in &others {

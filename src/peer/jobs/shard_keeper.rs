@@ -18,7 +18,7 @@ use cluster_types::{Cid, Party, PartyKind, Pin, PinType, PinTypes};
 use custody::Intent;
 use futures::TryStreamExt as _;
 use ipld::adder::leaf_pin;
-use members::PinsetSync;
+use members::{PinsetSync, PinsetUse};
 use parking_lot::Mutex;
 use placement::Placement;
 use state::consensus::Consensus;
@@ -236,7 +236,7 @@ impl ShardKeeper {
     }
 
     async fn may_act(&self) -> bool {
-        self.may_write && self.sync.is_complete() && self.consensus.is_caught_up().await
+        self.may_write && self.sync.require(PinsetUse::Maintain).await.is_ok()
     }
 
     /// Gives the local daemon the leaves of a cluster DAG, unless each has a replica.

@@ -13,10 +13,9 @@ use cluster_types::backoff::Policy;
 use cluster_types::{Cid, Claim, Party, PeerId, Pin, REVIEW_KEY, REVIEW_SUCCESSOR, peers_of};
 use custody::Intent;
 use futures::TryStreamExt as _;
-use members::PinsetSync;
+use members::{PinsetSync, PinsetUse};
 use parking_lot::Mutex;
 use placement::{Placement, n_closer};
-use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
@@ -39,7 +38,6 @@ type Schedule = HashMap<Cid, (Instant, u32)>;
 /// Ends the claims of successors.
 pub(crate) struct Successors {
     peer: PeerId,
-    consensus: Arc<dyn Consensus>,
     placement: Placement,
     sync: Arc<PinsetSync>,
     writer: Arc<PinWriter>,
@@ -53,7 +51,6 @@ impl Successors {
     pub(crate) fn start(handles: &Handles, writer: &Arc<PinWriter>) -> Arc<Self> {
         let this = Arc::new(Self {
             peer: handles.peer,
-            consensus: Arc::clone(&handles.consensus),
             placement: handles.placement.clone(),
             sync: Arc::clone(&handles.sync),
             writer: Arc::clone(writer),
@@ -183,8 +180,7 @@ impl Successors {
             }
         } else {
             // The successor was written before the claim, but can arrive after it.
-            let is_removed = self.sync.is_complete()
-                && self.consensus.is_caught_up().await
+            let is_removed = self.sync.require(PinsetUse::Maintain).await.is_ok()
                 && reader.get_fresh(&successor).await?.is_none();
             if !is_removed {
                 return Ok(());
@@ -216,7 +212,7 @@ impl Successors {
                 }
             }
         }
-        Ok(self.sync.is_complete() && self.consensus.is_caught_up().await)
+        Ok(self.sync.require(PinsetUse::Maintain).await.is_ok())
     }
 
     async fn apply(&self, cid: Cid, party: Party, change: Change) -> Result<()> {

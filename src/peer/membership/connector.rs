@@ -12,13 +12,13 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_config as config;
 use cluster_types::backoff::Policy;
-use cluster_types::go::time::Time;
 use cluster_types::{Multiaddr, PeerId, multiaddr_peer};
 use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, stream};
+use members::Membership;
 use net::SharedNetwork;
-use net::monitor::{Monitor, PING};
+use net::monitor::Monitor;
 use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -58,9 +58,6 @@ const LONG_OFFLINE_BACKOFF: Duration = Duration::from_mins(1);
 /// How long a member must be unreachable before that is logged.
 const WARN_AFTER: Duration = Duration::from_secs(20);
 
-/// In CRDT mode, how long after its last ping a peer is still dialled, in nanoseconds (one week).
-const MAX_SILENCE_NANOS: i64 = 7 * 24 * 3600 * 1_000_000_000;
-
 /// Maximum number of members that are being dialled. Those that were heard last come first.
 const MAX_MISSING_MEMBERS: usize = 64;
 
@@ -71,6 +68,7 @@ pub(crate) struct Connector {
     consensus: Arc<dyn Consensus>,
     network: SharedNetwork,
     monitor: Monitor,
+    membership: Arc<Membership>,
     tasks: Tasks,
     connect_daemons: Arc<Notify>,
     members: Arc<MemberClient>,
@@ -84,6 +82,7 @@ impl Connector {
             consensus: Arc::clone(&handles.consensus),
             network: handles.network.clone(),
             monitor: handles.monitor.clone(),
+            membership: Arc::clone(handles.placement.membership()),
             tasks: handles.tasks.clone(),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             members: Arc::clone(members),
@@ -197,13 +196,8 @@ impl Connector {
                 return Vec::new();
             }
 
-            // A CRDT cluster has no list of members, and a peer that is cut off stops counting as
-            // one.
-            let mut heard = self.monitor.last_received(PING);
-            let oldest = Time::now().unix_nanos() - MAX_SILENCE_NANOS;
-            heard.retain(|(peer, at)| *at > oldest && !connected.contains(peer));
-            heard.sort_unstable_by_key(|(_, at)| Reverse(*at));
-            members = heard.into_iter().map(|(peer, _)| peer).collect();
+            members = self.membership.listed();
+            members.sort_by_cached_key(|peer| Reverse(self.membership.silent_since(peer)));
         }
 
         members.retain(|peer| {
@@ -216,18 +210,10 @@ impl Connector {
     /// Dials a member again and again, until the future is dropped.
     async fn keep_dialling(&self, peer: PeerId) {
         let began = Instant::now();
-        let last_known = self.network.addrs_of(&[peer]);
         let mut backoff = DIAL_BACKOFF.start();
-        let mut has_warned = false;
+        let mut has_warned = self.membership.is_long_gone(&peer);
 
         loop {
-            // The addresses must outlast a long partition. Each has a peer ID, so storing it cannot
-            // fail.
-            if !self.was_removed(peer).await {
-                for addr in &last_known {
-                    let _ = self.network.learn_addr(addr);
-                }
-            }
             self.ask_for_addresses_of(peer).await;
 
             if let Err(cause) = self.network.dial(peer).await
@@ -263,22 +249,6 @@ impl Connector {
         // The dial goes ahead even if the other member is slow.
         let learned = self.learn_addresses(source, |member| *member == peer);
         let _ = tokio::time::timeout(LEARN_TIMEOUT, learned).await;
-    }
-
-    /// Returns whether a peer that is being dialled has been removed. The loop notices that only at
-    /// its next tick.
-    async fn was_removed(&self, peer: PeerId) -> bool {
-        if self.consensus.can_remove() {
-            self.consensus
-                .peers()
-                .await
-                .is_ok_and(|members| !members.contains(&peer))
-        } else {
-            self.monitor
-                .last_received(PING)
-                .iter()
-                .all(|(heard, _)| *heard != peer)
-        }
     }
 
     /// Asks `source` for the addresses of its members, stores those of the `wanted` ones, and

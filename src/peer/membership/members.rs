@@ -23,7 +23,6 @@ use tokio::time::Instant;
 
 use super::PING;
 use crate::handles::Handles;
-use crate::internal_error;
 
 /// Timeout for a request to a member that returns a single value. Go: `cluster.go` uses 15 s in
 /// three places.
@@ -152,22 +151,7 @@ impl MemberClient {
         if self.config.follower_mode {
             return Ok(Roster::of(vec![self.peer]));
         }
-        self.whole_roster().await
-    }
-
-    /// Like [`Self::roster`], for the requests that even a follower sends to the others.
-    pub(crate) async fn whole_roster(&self) -> Result<Roster> {
-        let listed = self.consensus.peers().await.map_err(internal_error)?;
-        // Raft lists its offline members too.
-        if self.consensus.can_remove() {
-            return Ok(Roster::of(listed));
-        }
-
-        let membership = self.placement.membership();
-        let is_running = |peer: &PeerId| {
-            *peer == self.peer || self.rpc.is_connected(peer) && !membership.is_missing(peer)
-        };
-        Ok(Roster::complete(listed, membership.members(), is_running))
+        self.placement.membership().roster().await
     }
 
     /// Returns the names or IDs of the absent members.

@@ -107,6 +107,7 @@ impl MetricPublisher {
             ipfs_addresses: ipfs_addresses.iter().map(Multiaddr::to_string).collect(),
             lower_cluster,
             privacy,
+            follower: self.config.follower_mode,
             storage_failed_ms: self
                 .tracker
                 .storage_fault()
@@ -285,6 +286,8 @@ struct PingValue<'a> {
     lower_cluster: Announcement,
     #[serde(skip_serializing_if = "Privacy::is_unknown")]
     privacy: Privacy,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    follower: bool,
     /// How long ago the peer's disks were last known to work, while one of them has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     storage_failed_ms: Option<u64>,

@@ -54,7 +54,7 @@ impl PeerRemoval {
     /// Removes a member. If the consensus manages membership, as Raft does, the consensus removes
     /// it. Otherwise only an offline member can be removed, and all peers are told to forget it.
     pub(crate) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
-        if self.consensus.can_remove() || !self.placement.membership().is_missing(&peer) {
+        if self.consensus.can_remove() || !self.placement.membership().is_absent(&peer) {
             return self.remove_local(peer).await;
         }
 
@@ -105,7 +105,7 @@ impl PeerRemoval {
                 self.placement.peers().evacuate(peer).await;
             }
             self.check_last_replicas(peer).await?;
-        } else if self.placement.membership().is_missing(&peer) {
+        } else if self.placement.membership().is_absent(&peer) {
             self.forget_member(&peer).await;
             return Ok(());
         }
@@ -129,7 +129,7 @@ impl PeerRemoval {
         let pins = async move {
             refuse_follower(&this.config)?;
             let peer = this.placement.peers().known_member(&peer).await?;
-            if !this.consensus.can_remove() && !this.placement.membership().is_missing(&peer) {
+            if !this.consensus.can_remove() && !this.placement.membership().is_absent(&peer) {
                 return Err(Error::internal(format!(
                     "{peer} is running, so it cannot be removed in CRDT mode"
                 )));

@@ -9,7 +9,7 @@ use base::task::spawn_blocking;
 use cluster_api::Result;
 use cluster_types::{Cid, NameVersion, Party, Pin, PublishedName, VersionClaim, VersionState};
 use futures::TryStreamExt as _;
-use members::PinsetSync;
+use members::{PinsetSync, PinsetUse};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::{Notify, watch};
@@ -149,7 +149,7 @@ impl NameDirectory {
 
     /// Returns at least the pins that are versions of `name`, or of any name.
     async fn pins(&self, name: Option<&str>) -> Result<Vec<Pin>> {
-        self.sync.require()?;
+        self.sync.check(PinsetUse::Read)?;
 
         let pinset = self.consensus.pinset();
         let prefix = VersionClaim::key_prefix(name);

@@ -13,7 +13,7 @@ use cluster_types::go::time::Time;
 use cluster_types::{Omissions, PeerId, PinsetState};
 use futures::stream;
 use futures::stream::StreamExt as _;
-use members::PinsetSync;
+use members::{PinsetSync, PinsetUse};
 use placement::Placement;
 use state::consensus::Consensus;
 use tokio::sync::mpsc;
@@ -90,7 +90,7 @@ impl Backups {
     }
 
     async fn start_backup(self: Arc<Self>) -> Items<Line> {
-        if let Err(cause) = self.sync.require().and(self.sync.require_no_loss()) {
+        if let Err(cause) = self.sync.check(PinsetUse::Vouch) {
             return stream::iter([Err(cause)]).boxed();
         }
 
@@ -123,8 +123,9 @@ impl Backups {
     async fn confirm_current(&self) -> Confirmation {
         // A member in maintenance was stopped on purpose, after it had passed its changes on.
         let view = self.placement.view();
-        let mut members = self.placement.membership().members();
-        members.retain(|peer| *peer == self.peer || !view.is_in_maintenance(peer));
+        let mut members = self.placement.membership().other_writers();
+        members.retain(|peer| !view.is_in_maintenance(peer));
+        members.push(self.peer);
 
         let majority = self.sync.confirm_with_majority(members);
         let (caught_up, confirmed, untrusted) =

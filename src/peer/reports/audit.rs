@@ -11,7 +11,7 @@ use cluster_types::{
     AuditRow, GlobalPinInfo, MissingPeer, PeerId, Pin, PinAtRisk, PinType, Purpose, TrackerStatus,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
-use members::PinsetSync;
+use members::{PinsetSync, PinsetUse};
 use net::SharedNetwork;
 use parking_lot::Mutex;
 use placement::Placement;
@@ -55,9 +55,7 @@ struct Audit {
 
 impl Audit {
     async fn begin(auditor: Arc<Auditor>) -> Result<Self> {
-        Box::pin(auditor.sync.compare_now()).await;
-        let members = auditor.placement.membership().members();
-        let freshness = Box::pin(auditor.sync.require_current(&members)).await;
+        let freshness = auditor.sync.require(PinsetUse::Judge).await;
 
         let mut strays = HashMap::<PeerId, Vec<u64>>::new();
         let mut n_strays = 0;
@@ -82,7 +80,7 @@ impl Audit {
             cids.sort_unstable();
         }
 
-        let mut with_damage = members;
+        let mut with_damage = auditor.placement.membership().listed();
         with_damage.retain(|peer| !auditor.placement.damaged_on(*peer).is_empty());
 
         let doubts = auditor.doubts().await;
@@ -319,7 +317,7 @@ impl Auditor {
     /// Returns one audit row per pin. Pins that are correctly replicated are left out unless
     /// `includes_healthy` is set.
     pub(crate) fn audit(self: &Arc<Self>, includes_healthy: bool) -> Items<AuditRow> {
-        if let Err(cause) = self.sync.require() {
+        if let Err(cause) = self.sync.check(PinsetUse::Read) {
             return stream::iter([Err(cause)]).boxed();
         }
 
@@ -339,6 +337,7 @@ impl Auditor {
 
         let membership = self.placement.membership();
         let mut silent = membership.missing_peers();
+        silent.retain(|member| !membership.is_long_gone(&member.id));
         for peer in self.members.roster().await?.absent {
             if silent.iter().all(|known| known.id != peer) {
                 silent.push(membership.as_missing(peer));

@@ -57,6 +57,7 @@ pub struct TokensArgs<'a> {
     pub directory: &'a Path,
     pub network: Network,
     pub consensus: Arc<dyn Consensus>,
+    pub membership: Arc<members::Membership>,
     /// A name that all peers of the cluster share. Tokens are not exchanged with peers that send a
     /// different cluster name.
     pub cluster: String,
@@ -85,6 +86,7 @@ impl Tokens {
             directory,
             network,
             consensus,
+            membership,
             cluster,
             knows_peers,
             streams,
@@ -98,6 +100,7 @@ impl Tokens {
             registry: registry.clone(),
             network,
             consensus,
+            membership,
             cluster,
             is_current,
             schedule: Default::default(),

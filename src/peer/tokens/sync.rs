@@ -65,6 +65,7 @@ pub(super) struct Syncer {
     pub(super) registry: Registry,
     pub(super) network: Network,
     pub(super) consensus: Arc<dyn Consensus>,
+    pub(super) membership: Arc<members::Membership>,
     /// The cluster's name, which keeps different clusters with the same secret from exchanging
     /// tokens.
     pub(super) cluster: String,
@@ -147,7 +148,7 @@ impl Syncer {
                 () = tokio::time::sleep_until(due_at), if has_tokens => {
                     self.read_queued_events(&mut events);
 
-                    let peers = self.partners(is_trusted).await;
+                    let peers = self.partners(is_trusted);
                     let due = peers.into_iter().filter(|peer| self.claim(peer));
                     for peer in due.take(MAX_EXCHANGES - exchanges.len()) {
                         exchanges.push(self.exchange_with(peer));
@@ -202,7 +203,7 @@ impl Syncer {
     /// Sends the token set to all trusted peers now. Returns how many have stored it within
     /// `limit`, and how many have not.
     pub(super) async fn publish(&self, limit: Duration) -> (usize, usize) {
-        let peers = self.partners(true).await;
+        let peers = self.partners(true);
         let n_peers = peers.len();
         let exchanges = stream::iter(peers)
             .map(|peer| self.exchange_with(peer))
@@ -216,16 +217,16 @@ impl Syncer {
     }
 
     /// Returns the trusted or the untrusted peers to exchange with: the connected Rust peers.
-    /// Trusted members are included even without a connection, since their only path to this peer
-    /// may lead through Go peers.
-    async fn partners(&self, is_trusted: bool) -> Vec<PeerId> {
+    /// Members are included even without a connection. Their only path to this peer may lead
+    /// through Go peers, and a command must count those that are offline.
+    fn partners(&self, is_trusted: bool) -> Vec<PeerId> {
         if self.registry.snapshot().set.records().len() == 0 {
             return Vec::new();
         }
 
         let connected = self.network.connected_peers();
         let mut peers = if is_trusted {
-            self.consensus.peers().await.unwrap_or_default()
+            self.membership.members()
         } else {
             Vec::new()
         };

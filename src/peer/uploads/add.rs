@@ -535,7 +535,7 @@ impl Host for UploadHost {
             placement,
             ..
         } = &*self.uploads;
-        placement.privacy().check_own_daemon().await?;
+        placement.check_upload().await?;
 
         let sent = self.sent.lock().clone();
         let without_self = match self.client.local {

@@ -160,8 +160,7 @@ impl Counter {
         let context = &self.context;
         let mut n_allocated = coverage::count(coverage::pins_on(context, self.peer)).await?;
         if n_allocated == 0 {
-            let members = context.membership.members();
-            let freshness = context.sync.require_pins_of(self.peer, &members);
+            let freshness = context.sync.require_pins_of(self.peer);
             freshness.await.map_err(CountError::Behind)?;
 
             context.sync.catch_up().await.map_err(CountError::Behind)?;

@@ -222,6 +222,16 @@ pub trait Consensus: Send + Sync + 'static {
     /// Whether this peer accepts pinset changes from `peer`.
     fn is_trusted(&self, peer: &PeerId) -> bool;
 
+    /// Whether this peer would trust `peer` if both had the same `cluster_name`.
+    fn would_trust(&self, peer: &PeerId) -> bool {
+        self.is_trusted(peer)
+    }
+
+    /// Names the members that nothing may wait for any longer.
+    fn set_long_gone(&self, members: &[PeerId]) {
+        let _ = members;
+    }
+
     /// Returns the CIDs on which another member's pinset differs from the local one, or `None` if
     /// they are unknown or too many. The default is an empty list, because replicas of one log
     /// differ only transiently.

@@ -146,7 +146,7 @@ async fn clock_skew_is_logged_once_and_tolerated() {
             .logged(&format!("the clock of {}", right.id))
             .is_empty()
     );
-    let warning = "The clock of odd is about";
+    let warning = "The clock of odd (…";
     let is_reported = async || {
         fixture
             .rust

@@ -117,7 +117,7 @@ async fn follower_does_not_reveal_its_private_pins() {
     let mut members = cluster(|config| config["cluster"]["follower_mode"] = true.into()).await;
     let private = cid(7).to_string();
     members.daemons[2].set_pinned(&private, "recursive");
-    members.start_and_wait_for_metrics(&[0, 2]).await;
+    members.start_and_wait_for_metrics(&[0, 1, 2]).await;
     let operator = &members.peers[0];
     let follower = &members.peers[2];
     for peer in [operator, follower] {

@@ -166,6 +166,26 @@ async fn documented_rollback_to_go_works_after_compaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn long_gone_member_does_not_hold_up_compaction() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let retired = Peer::init(&daemon, member);
+    let mut peer = Peer::init(&daemon, member);
+    peer.start().await;
+    assert!(peer.stop().await.success());
+
+    let address = retired.addr();
+    let id = address.rsplit('/').next().unwrap();
+    let list = json!([{ "id": id, "state": "offline", "last_contact": "2020-01-01T00:00:00Z" }]);
+    std::fs::write(peer.path("members.json"), list.to_string()).unwrap();
+    std::fs::write(peer.path("peerstore"), &address).unwrap();
+    peer.start().await;
+    wait_for_log(&peer, "may be, a Go peer").await;
+
+    repin(&peer, 0).await;
+    wait_for_log(&peer, "history compaction is enabled").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn superseded_versions_are_removed_and_a_new_member_joins() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peers = [(); 3].map(|()| Peer::init(&daemon, member));

@@ -27,7 +27,6 @@ use wire::{crdt_pb, key, pin_pb};
 use super::network::{Port, Switch, latency};
 use super::{Disk, peer_id, simulate};
 
-const TOPIC: &str = "crdt";
 /// Minimum interval between two announcements, as in the `crdt` crate.
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(50);
 /// How long a block may be unavailable before the core is told so, and how often it is looked for
@@ -51,6 +50,7 @@ pub(super) enum Members {
 pub(super) struct Replica {
     disk: Disk,
     port: Port,
+    topic: String,
     members: Members,
     /// `None` if every peer is trusted.
     trusted: Option<Vec<PeerId>>,
@@ -75,7 +75,10 @@ impl Replica {
         tasks: &Tasks,
     ) -> Arc<Self> {
         store::sync_state::init(&disk).unwrap();
+        let topic = crdt::topic(&config.cluster_name);
+        port.foreign_peers().set_own_topic(&topic);
         let replica = Arc::new(Self {
+            topic,
             state: Mutex::new(kv::read(&disk, State::load).unwrap()),
             trusted: (!config.trust_all).then(|| config.trusted_peers.clone()),
             writing: Semaphore::new(1),
@@ -145,14 +148,18 @@ impl Replica {
             let _ = timeout(every, self.announcement_due.notified()).await;
             let heads = self.state.lock().heads().list();
             if !heads.is_empty() {
-                self.port.publish(TOPIC, crdt_pb::encode_heads(&heads));
+                self.port
+                    .publish(&self.topic, crdt_pb::encode_heads(&heads));
             }
             sleep(ANNOUNCE_EVERY).await;
         }
     }
 
     async fn listen(&self) {
-        let mut messages = self.port.subscribe(TOPIC, Arc::new(|_, _| true)).unwrap();
+        let mut messages = self
+            .port
+            .subscribe(&self.topic, Arc::new(|_, _| true))
+            .unwrap();
         while let Some(message) = messages.recv().await {
             let _ = self
                 .handle(Event::Announced(
@@ -164,7 +171,7 @@ impl Replica {
 
     /// Announces the heads to each new neighbour, and asks it for the nodes that nobody has served.
     async fn greet(&self) {
-        let Some(mut neighbours) = self.port.subscribers(TOPIC) else {
+        let Some(mut neighbours) = self.port.subscribers(&self.topic) else {
             return;
         };
         let unsettled = kv::read(&self.disk, core::unsettled).unwrap();
@@ -330,6 +337,10 @@ impl Consensus for Replica {
     }
 
     fn is_trusted(&self, peer: &PeerId) -> bool {
+        self.would_trust(peer) && !self.port.foreign_peers().contains(peer)
+    }
+
+    fn would_trust(&self, peer: &PeerId) -> bool {
         *peer == self.port.local_peer()
             || self
                 .trusted

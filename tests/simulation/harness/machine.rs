@@ -8,7 +8,7 @@ use base::task::Tasks;
 use cluster_compat::config::Config;
 use cluster_compat::types::PeerId;
 use kubo::InProcessDaemon;
-use members::Contacts;
+use members::{Contacts, SavedMember};
 use net::monitor::{ALERTS_CAPACITY, Monitor, MonitorArgs, PING};
 use net::{SharedNetwork, rpc};
 use peer::informer::{Informer, QueueSize};
@@ -31,6 +31,8 @@ pub(super) struct Machine {
     pub(super) config: Config,
     pub(super) disk: Disk,
     pub(super) peerstore: BTreeSet<PeerId>,
+    /// The list of members that is kept outside the database.
+    pub(super) members: Vec<SavedMember>,
     pub(super) process: Option<Process>,
     pub(super) running: super::proxy::Running,
     /// The machine whose proxy is the daemon of this one.
@@ -148,6 +150,7 @@ impl Process {
         };
         let contacts = Contacts {
             bootstrap: Vec::new(),
+            saved: machine.members.clone(),
             rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
         };
         let cluster = Cluster::start_with(args, contacts, config.undo.value.clone());

@@ -29,6 +29,7 @@ pub(crate) use self::daemon::{Blocks, Content, DiskFault, Ipfs, LinkFault, NO_SP
 pub(crate) use self::disk::Disk;
 pub(crate) use self::log::has_warned;
 use self::machine::{Machine, Process};
+pub(crate) use self::network::ADDRESS_TTL;
 use self::network::Switch;
 pub(crate) use self::operator::{Removal, on, replicas};
 pub(crate) use self::proxy::Lower;
@@ -100,6 +101,7 @@ impl Sim {
                 config,
                 disk: Disk::default(),
                 peerstore: ids.iter().copied().collect(),
+                members: Vec::new(),
                 process: None,
                 running: Arc::default(),
                 lower: None,
@@ -254,6 +256,9 @@ impl Sim {
             return;
         };
         *machine.running.lock() = None;
+        if let Some(cluster) = &process.cluster {
+            machine.members = cluster.membership().to_save();
+        }
         let survivor = machine.disk.image();
         let lost = std::mem::replace(&mut machine.disk, survivor);
         machine.peerstore = self.switch.unplug(&self.ids[at]);
@@ -285,6 +290,23 @@ impl Sim {
         let new = Disk::default();
         store::orphan_candidates::carry_over(old, &crdt::SetReads(old.clone()), &new).unwrap();
         self.machines[at].disk = new;
+    }
+
+    /// Kills a machine's peer, and loses its database.
+    pub(crate) async fn lose_database(&mut self, at: usize) {
+        self.replace_disk(at, Disk::default()).await;
+        store::kv::write(self.disk(at), store::sync_state::record_loss).unwrap();
+    }
+
+    pub(crate) fn delete_members_file(&mut self, at: usize) {
+        self.machines[at].members.clear();
+    }
+
+    /// Sets all clocks forward, as if that time had passed without any event.
+    pub(crate) fn skip_days(&self, n_days: i64) {
+        for at in 0..self.ids.len() {
+            clocks::set_skew(at, clocks::skew_of(at) + n_days * 24 * 3600);
+        }
     }
 
     /// Separates some machines from all others. An empty list heals the network.

@@ -18,11 +18,11 @@ use cluster_compat::types::{Bandwidths, Cid, Multiaddr, PeerId, multiaddr_peer};
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
 use net::rpc::{self, RpcStream};
-use net::{ClusterNetwork, Error, Message, Validator};
+use net::{ClusterNetwork, Error, ForeignPeers, Message, Validator};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::{mpsc, watch};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use wire::call::ServiceId;
 
@@ -30,6 +30,11 @@ use super::{Disk, address_of, go_peer};
 
 /// How long it takes to find out that a peer cannot be reached.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long an address is kept without a connection, unless it is a member's. The real hour would
+/// only make the histories slower.
+pub(crate) const ADDRESS_TTL: Duration = Duration::from_mins(5);
+/// The one gossip topic that all clusters share.
+const METRICS_TOPIC: &str = "monitor.metrics";
 /// Capacity of a subscriber's queue, as in the swarm. A full queue drops messages.
 const MAX_MESSAGES: usize = 1024;
 /// Number of bytes that a stream buffers in each direction.
@@ -55,9 +60,24 @@ struct Host {
     /// The connections, each with the token that cuts it.
     links: BTreeMap<PeerId, CancellationToken>,
     n_links: watch::Sender<usize>,
-    known: BTreeSet<PeerId>,
+    /// The peers whose addresses were learned, with the time of that or of the last connection.
+    addresses: BTreeMap<PeerId, Instant>,
+    members: Vec<PeerId>,
+    foreign: ForeignPeers,
     disk: Disk,
     unplugged: CancellationToken,
+}
+
+impl Host {
+    /// Returns the peers whose addresses have not expired.
+    fn known(&self) -> BTreeSet<PeerId> {
+        let valid = self.addresses.iter().filter(|(peer, at)| {
+            at.elapsed() < ADDRESS_TTL
+                || self.links.contains_key(peer)
+                || self.members.contains(peer)
+        });
+        valid.map(|(peer, _)| *peer).collect()
+    }
 }
 
 #[derive(Default)]
@@ -89,21 +109,41 @@ impl Wiring {
         for (from, to) in [(a, b), (b, a)] {
             let host = self.hosts.get_mut(&from)?;
             host.links.insert(to, link.clone());
-            host.known.insert(to);
+            host.addresses.insert(to, Instant::now());
             host.n_links.send_replace(host.links.len());
         }
+        self.exchange_topics(&a);
         Some(link)
+    }
+
+    /// Lets a peer and its neighbours see each other's subscriptions.
+    fn exchange_topics(&self, peer: &PeerId) {
+        let neighbours = self
+            .hosts
+            .get(peer)
+            .into_iter()
+            .flat_map(|host| host.links.keys());
+        for (from, to) in neighbours.flat_map(|other| [(peer, other), (other, peer)]) {
+            let topics = self.hosts[from].topics.keys();
+            for topic in topics.filter(|topic| *topic != METRICS_TOPIC) {
+                self.hosts[to].foreign.note(*from, topic);
+            }
+        }
     }
 
     fn cut(&mut self, is_cut: impl Fn(&PeerId, &PeerId) -> bool) {
         for (peer, host) in &mut self.hosts {
-            if host
+            let cut: Vec<_> = host
                 .links
                 .extract_if(.., |other, _| is_cut(peer, other))
-                .map(|(_, link)| link.cancel())
-                .count()
-                > 0
-            {
+                .collect();
+            for (other, link) in &cut {
+                link.cancel();
+                if let Some(at) = host.addresses.get_mut(other) {
+                    *at = Instant::now();
+                }
+            }
+            if !cut.is_empty() {
                 host.n_links.send_replace(host.links.len());
             }
         }
@@ -160,12 +200,18 @@ impl Switch {
         let topics = BTreeMap::new();
         let links = BTreeMap::new();
         let n_links = watch::Sender::new(0);
+        let foreign = ForeignPeers::default();
         let host = Host {
             calls,
             topics,
             links,
             n_links,
-            known,
+            addresses: known
+                .into_iter()
+                .map(|peer| (peer, Instant::now()))
+                .collect(),
+            members: Vec::new(),
+            foreign: foreign.clone(),
             disk,
             unplugged: unplugged.clone(),
         };
@@ -174,6 +220,7 @@ impl Switch {
             Port {
                 peer,
                 switch: Arc::clone(self),
+                foreign,
                 unplugged,
             },
             incoming,
@@ -186,7 +233,7 @@ impl Switch {
         wiring.cut(|a, b| a == peer || b == peer);
         let host = wiring.hosts.remove(peer).unwrap();
         host.unplugged.cancel();
-        host.known
+        host.known()
     }
 
     pub(super) fn connect(&self, a: PeerId, b: PeerId) {
@@ -223,6 +270,7 @@ impl Switch {
 pub(super) struct Port {
     peer: PeerId,
     switch: Arc<Switch>,
+    foreign: ForeignPeers,
     unplugged: CancellationToken,
 }
 
@@ -239,8 +287,10 @@ impl Port {
 
     async fn link(&self, peer: PeerId) -> Result<CancellationToken, Error> {
         latency().await;
-        let link = (!self.unplugged.is_cancelled())
-            .then(|| self.switch.wiring.lock().connect(self.peer, peer));
+        // Any neighbour can supply an address.
+        let can_find =
+            self.with_host(|host| !host.links.is_empty() || host.known().contains(&peer));
+        let link = can_find.then(|| self.switch.wiring.lock().connect(self.peer, peer));
         if let Some(link) = link.flatten() {
             return Ok(link);
         }
@@ -280,9 +330,10 @@ impl ClusterNetwork for Port {
 
     fn addrs_of(&self, peers: &[PeerId]) -> Vec<Multiaddr> {
         self.with_host(|host| {
+            let known = host.known();
             peers
                 .iter()
-                .filter(|peer| host.known.contains(peer))
+                .filter(|peer| known.contains(peer))
                 .map(address_of)
                 .collect()
         })
@@ -294,7 +345,7 @@ impl ClusterNetwork for Port {
 
     fn peerstore_lines(&self) -> Vec<String> {
         self.with_host(|host| {
-            host.known
+            host.known()
                 .iter()
                 .map(|peer| address_of(peer).to_string())
                 .collect()
@@ -303,7 +354,10 @@ impl ClusterNetwork for Port {
 
     fn learn_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
         let peer = multiaddr_peer(addr).ok_or_else(|| Error::NoPeerId { addr: addr.clone() })?;
-        self.with_host(|host| host.known.extend((peer != self.peer).then_some(peer)));
+        self.with_host(|host| {
+            host.addresses
+                .extend((peer != self.peer).then(|| (peer, Instant::now())))
+        });
         Ok(peer)
     }
 
@@ -312,7 +366,15 @@ impl ClusterNetwork for Port {
     }
 
     fn forget(&self, peer: &PeerId) {
-        self.with_host(|host| host.known.remove(peer));
+        self.with_host(|host| host.addresses.remove(peer));
+    }
+
+    fn keep_addrs_of(&self, members: &[PeerId]) {
+        self.with_host(|host| host.members = members.to_vec());
+    }
+
+    fn foreign_peers(&self) -> &ForeignPeers {
+        &self.foreign
     }
 
     fn connected_peers(&self) -> Vec<PeerId> {
@@ -321,7 +383,7 @@ impl ClusterNetwork for Port {
 
     async fn bootstrap(&self, wanted: usize) -> Result<Vec<PeerId>, Error> {
         latency().await;
-        let known = self.with_host(|host| host.known.clone());
+        let known = self.with_host(|host| host.known());
         let mut connected = self.connected_peers();
         let n_before = connected.len();
         let mut wiring = self.switch.wiring.lock();
@@ -369,6 +431,7 @@ impl ClusterNetwork for Port {
                 },
             )
         });
+        self.switch.wiring.lock().exchange_topics(&self.peer);
         Ok(received)
     }
 
@@ -377,6 +440,7 @@ impl ClusterNetwork for Port {
             peer,
             switch,
             unplugged,
+            ..
         } = self.clone();
         let topic = topic.to_owned();
         self.switch.tasks.spawn("gossip", async move {

@@ -133,6 +133,15 @@ impl Sim {
         self.peer(via).audit(false).try_collect().await.unwrap()
     }
 
+    /// Collects the garbage of a peer's daemon, and returns whether that has worked.
+    pub(crate) async fn can_collect(&self, via: usize) -> bool {
+        let Ok(collected) = self.peer(via).repo_gc(true).await else {
+            return false;
+        };
+        let mut peers = collected.peer_map.values();
+        peers.all(|peer| peer.error.is_empty())
+    }
+
     /// Waits until some peers list a machine's peer as offline.
     pub(crate) async fn until_missing(&self, observers: &[usize], of: usize) {
         for via in observers {

@@ -36,6 +36,7 @@ async fn restart_minority(n_outdated: usize) {
     for at in minority {
         sim.kill_peer(*at).await;
         kv::write(sim.disk(*at), members::clean).unwrap();
+        sim.delete_members_file(*at);
     }
 
     let mut lifted = sim.disk(4).pinset().get(&contents[0].cid).unwrap().unwrap();

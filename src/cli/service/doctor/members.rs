@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_compat::client::{Options, RestClient};
 use cluster_compat::config::{Config, Consensus, peerstore};
 use cluster_compat::types::{Id, Metric, Multiaddr, PeerId};
-use cluster_types::api::phrases::NEVER_SYNCED;
+use cluster_types::api::phrases::{NEVER_SYNCED, OTHER_CLUSTER_NAME};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use libp2p::multiaddr::Protocol;
@@ -38,6 +38,8 @@ struct View {
     members: BTreeSet<PeerId>,
     /// The latest ping of each member, unless it has expired.
     pings: Vec<Metric>,
+    /// What the health summary says about connected peers with another `cluster_name`.
+    mismatch: Option<String>,
 }
 
 /// What is known about another peer before it is probed.
@@ -69,6 +71,10 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
     }
     add_addrs(&mut members, addrs).await;
     members.remove(&own_id);
+    if let Some(mismatch) = view.as_ref().and_then(|view| view.mismatch.as_ref()) {
+        members.retain(|peer, _| !mismatch.contains(&peer.to_string()));
+        report.add([other_cluster_name(config, mismatch)]);
+    }
     report.add(cluster_size(config, members.len()));
 
     let named = offline::named_peers(config);
@@ -219,7 +225,29 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
         members.extend(missing.iter().map(|peer| peer.id));
     }
 
-    Ok((client, View { id, members, pings }))
+    let summary = client
+        .health_summary()
+        .await
+        .map_err(|cause| cause.message)?;
+    let mut messages = summary.problems.into_iter().map(|problem| problem.message);
+    let mismatch = messages.find(|message| message.contains(OTHER_CLUSTER_NAME));
+
+    let view = View {
+        id,
+        members,
+        pings,
+        mismatch,
+    };
+    Ok((client, view))
+}
+
+fn other_cluster_name(config: &Config, mismatch: &str) -> Finding {
+    let fix = format!(
+        "This peer's consensus.crdt.cluster_name is {:?}. Members need the same name. Separate \
+         clusters should have separate secrets.",
+        config.crdt.cluster_name
+    );
+    Finding::warning("members", mismatch, fix)
 }
 
 /// Probes `peer` at `addr`. Returns `None` if the address leads to this peer, as another machine's

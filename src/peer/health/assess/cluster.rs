@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use cluster_types::api::phrases::OTHER_CLUSTER_NAME;
 use cluster_types::{HealthProblem, PeerId, ProblemKind, Severity};
 use placement::RepairState;
 
-use super::words::{counted, enumerate, problem};
+use super::words::{counted, doctor_problem, enumerate, problem};
 use crate::health::facts::Facts;
 use crate::health::replicas::Replicas;
 
@@ -25,6 +26,7 @@ pub(super) fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<Health
 
     problems.extend(repair_problem(facts, replicas));
     problems.extend(twin_problems(facts));
+    problems.extend(foreign_problem(facts));
 
     if facts.n_moves > 0 {
         let subject = counted(facts.n_moves, "replica is", "replicas are");
@@ -40,6 +42,22 @@ pub(super) fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<Health
         });
     }
     problems
+}
+
+/// Returns a problem if peers of another cluster are connected. That can be intended.
+fn foreign_problem(facts: &Facts) -> Option<HealthProblem> {
+    let first = *facts.foreign.first()?;
+    let ids: Vec<String> = facts.foreign.iter().map(PeerId::to_string).collect();
+    let each = if ids.len() > 1 { "Each of" } else { "Peer" };
+    let message = format!(
+        "{each} {} {OTHER_CLUSTER_NAME}, so it is no member and shares no pins.",
+        enumerate(&ids)
+    );
+
+    Some(HealthProblem {
+        peer: Some(first),
+        ..doctor_problem(Severity::Info, message)
+    })
 }
 
 /// Returns a problem for each IPFS daemon that several trusted members use. Several members on one

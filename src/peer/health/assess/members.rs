@@ -32,6 +32,7 @@ pub(super) fn member_problems(
             problems.push(space_problem(&name, used, total, remedy));
         }
         problems.extend(database_problem(&name, report));
+        problems.extend(waiting_problem(&name, report));
     }
 
     if member.is_online
@@ -56,6 +57,17 @@ pub(super) fn member_problems(
 fn outage_problem(name: &str, member: &Member, pins: Option<u64>) -> Option<HealthProblem> {
     if member.works() {
         return None;
+    }
+
+    if let Some(since) = member.gone_since {
+        let since = since.truncate_to_secs();
+        let message =
+            format!("Peer {name} has been silent since {since}. Remove it if it is gone.");
+        let command = format!("peers rm {}", member.id);
+        return Some(HealthProblem {
+            pins,
+            ..problem(ProblemKind::PeerOffline, Severity::Info, message, &command)
+        });
     }
 
     let is_drained = member.is_drained() && pins == Some(0);
@@ -246,6 +258,21 @@ fn node_problems(name: &str, report: &Report) -> Vec<HealthProblem> {
         problems.push(doctor_problem(Severity::Warning, message));
     }
     problems
+}
+
+/// Returns a problem if jobs of the member `name` wait. Their cause is a problem of its own.
+fn waiting_problem(name: &str, report: &Report) -> Option<HealthProblem> {
+    if report.waits.is_empty() {
+        return None;
+    }
+
+    let message = format!("On {name}, {}.", report.waits);
+    Some(problem(
+        ProblemKind::Other,
+        Severity::Info,
+        message,
+        "peers ls",
+    ))
 }
 
 /// Returns a problem if the database of the member `name` is full.

@@ -22,7 +22,7 @@ pub(super) fn problem(
     }
 }
 
-/// Creates a problem of an IPFS node that the service's `doctor` examines.
+/// Creates a problem that the service's `doctor` examines.
 pub(super) fn doctor_problem(severity: Severity, message: String) -> HealthProblem {
     HealthProblem {
         kind: ProblemKind::Other,

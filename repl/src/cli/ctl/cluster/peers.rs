@@ -38,7 +38,8 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 
     // Ignore errors when fetching the lists of missing and drained peers, because a Go peer does
     // not have those endpoints.
-    let offline = request.client.missing_peers().await.unwrap_or_default();
+    let mut offline = request.client.missing_peers().await.unwrap_or_default();
+    offline.retain(|missing| !missing.is_long_gone());
     for missing in &offline {
         let since = missing.missing_since.to_string();
         output.note(&format!(

@@ -1,0 +1,238 @@
+//! Who is on the list of members, and in which state.
+//!
+//! A trusted peer enters the list by a ping, by the word of another member, or because an address
+//! names it. It leaves only by `peers rm`. With Raft, the log has the list instead.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use cluster_api::Result;
+use cluster_types::PeerId;
+use cluster_types::go::time::Time;
+
+use super::Membership;
+use crate::member_state::Silence;
+use crate::{MemberState, Roster, SavedMember, internal_error};
+
+/// A peer that was away tries to reach the members for this many ping intervals, before it takes
+/// them for long gone.
+const PINGS_TO_REACH: u32 = 20;
+
+/// What the registry and the failure detector do not know about the members.
+#[derive(Default)]
+pub(super) struct Roll {
+    /// The members that only an address names, with the time at which they were listed.
+    not_met: BTreeMap<PeerId, Time>,
+    long_gone: BTreeSet<PeerId>,
+    /// The members whose addresses the network has been told to keep.
+    kept: Vec<PeerId>,
+}
+
+impl Membership {
+    /// Completes the stored members with the saved list and the named peers. Performs blocking I/O.
+    pub(super) fn restore(&self, saved: &[SavedMember]) {
+        let saved: BTreeMap<PeerId, &SavedMember> = saved
+            .iter()
+            .filter_map(|member| Some((member.peer()?, member)))
+            .collect();
+        for (peer, member) in &saved {
+            if let Some(topic) = &member.topic {
+                self.network.foreign_peers().note(*peer, topic);
+            }
+        }
+
+        // An operator detaches a peer from its cluster by deleting its state and its addresses.
+        let mut records: Vec<_> = saved
+            .values()
+            .filter_map(|member| member.record())
+            .collect();
+        records.retain(|record| {
+            let peer = &record.peer;
+            record.is_removed || self.named.contains(peer) || self.registry.get(peer).is_some()
+        });
+        self.registry.restore(records);
+
+        let mut listed = self.registry.present();
+        for peer in &self.named {
+            if self.registry.get(peer).is_none() && !self.consensus.can_remove() {
+                let listed_at = saved.get(peer).and_then(|member| member.listed_at);
+                let listed_at = listed_at.unwrap_or_else(Time::now);
+                self.roll.lock().not_met.insert(*peer, listed_at);
+                listed.push(*peer);
+            }
+        }
+
+        for peer in listed.iter().filter(|peer| self.consensus.is_trusted(peer)) {
+            self.detector().add_member(*peer);
+            let state = saved.get(peer).map(|member| member.state);
+            if state == Some(MemberState::LongGone) {
+                self.detector().assume_missing(peer);
+                self.roll.lock().long_gone.insert(*peer);
+            }
+        }
+        self.update_roll();
+    }
+
+    /// Returns the list for the next start.
+    pub fn to_save(&self) -> Vec<SavedMember> {
+        let mut saved = Vec::new();
+        for record in self.registry.all() {
+            let state = self.state_of(&record.peer);
+            saved.push(SavedMember::of_record(record, state));
+        }
+
+        let not_met = self.roll.lock().not_met.clone();
+        for (peer, listed_at) in not_met {
+            let mut member = SavedMember::new(peer, self.state_of(&peer));
+            member.listed_at = Some(listed_at);
+            saved.push(member);
+        }
+
+        for (peer, topic) in self.network.foreign_peers().all() {
+            let mut member = SavedMember::new(peer, MemberState::Foreign);
+            member.topic = Some(topic);
+            saved.push(member);
+        }
+        saved
+    }
+
+    /// Finds the members that have been met or are long gone, and has all addresses kept.
+    pub(super) fn update_roll(&self) {
+        let listed = self.listed();
+        let missing = self.detector().missing();
+        let long_gone: Vec<PeerId> = missing
+            .into_iter()
+            .filter(|(peer, since)| self.has_been_silent_for_long(peer, *since))
+            .map(|(peer, _)| peer)
+            .collect();
+
+        self.consensus.set_long_gone(&long_gone);
+
+        let mut roll = self.roll.lock();
+        roll.long_gone = BTreeSet::from_iter(long_gone);
+        roll.not_met
+            .retain(|peer, _| listed.contains(peer) && self.registry.get(peer).is_none());
+        if roll.kept != listed {
+            self.network.keep_addrs_of(&listed);
+            roll.kept = listed;
+        }
+    }
+
+    /// Returns whether a member that has been offline since an uptime is long gone.
+    fn has_been_silent_for_long(&self, peer: &PeerId, since: Duration) -> bool {
+        if *peer == self.peer || self.consensus.can_remove() {
+            return false;
+        }
+
+        let stored = self.silent_since(peer).map_or(0, |at| {
+            Time::now().unix_nanos().saturating_sub(at.unix_nanos())
+        });
+        let silence = Silence {
+            stored: Duration::from_nanos(u64::try_from(stored).unwrap_or(0)),
+            observed: self.uptime().saturating_sub(since),
+            was_long_gone: self.is_long_gone(peer),
+        };
+
+        if self.network.addrs_of(&[*peer]).is_empty() {
+            silence.is_long_gone(Duration::ZERO)
+        } else {
+            silence.is_long_gone(self.time_to_reach())
+        }
+    }
+
+    pub(crate) fn time_to_reach(&self) -> Duration {
+        self.ping_every * PINGS_TO_REACH
+    }
+
+    /// Returns the stored time of the last contact with a member, or else the time of its listing.
+    pub fn silent_since(&self, peer: &PeerId) -> Option<Time> {
+        match self.registry.get(peer) {
+            Some(record) if record.seen_at > 0 => Some(Time::from_unix_nanos(record.seen_at)),
+            _ => self.roll.lock().not_met.get(peer).copied(),
+        }
+    }
+
+    pub fn state_of(&self, peer: &PeerId) -> MemberState {
+        if self.is_foreign(peer) {
+            MemberState::Foreign
+        } else if self.is_removed(peer) {
+            MemberState::Removed
+        } else if self.is_long_gone(peer) {
+            MemberState::LongGone
+        } else if !self.is_met(peer) {
+            MemberState::NotMet
+        } else if self.is_missing(peer) {
+            MemberState::Offline
+        } else {
+            MemberState::Online
+        }
+    }
+
+    pub fn is_long_gone(&self, peer: &PeerId) -> bool {
+        self.roll.lock().long_gone.contains(peer)
+    }
+
+    pub(super) fn is_met(&self, peer: &PeerId) -> bool {
+        !self.roll.lock().not_met.contains_key(peer)
+    }
+
+    /// Returns whether a peer has another `cluster_name`.
+    pub fn is_foreign(&self, peer: &PeerId) -> bool {
+        self.network.foreign_peers().contains(peer)
+    }
+
+    /// Returns whether a peer cannot change the pinset, because it is untrusted or says so itself.
+    pub(crate) fn is_follower(&self, peer: &PeerId) -> bool {
+        !self.consensus.is_trusted(peer) || self.registry.is_follower(peer)
+    }
+
+    /// Returns every member on the list, including this peer and those that are long gone.
+    pub fn listed(&self) -> Vec<PeerId> {
+        self.detector().members()
+    }
+
+    /// Returns the listed members that some member has heard from. All members agree on these.
+    pub fn met_members(&self) -> Vec<PeerId> {
+        let mut members = self.listed();
+        members.retain(|peer| self.is_met(peer));
+        members
+    }
+
+    /// Returns the members that count: all that are not long gone, including this peer.
+    pub fn members(&self) -> Vec<PeerId> {
+        let mut members = self.listed();
+        members.retain(|peer| !self.is_long_gone(peer));
+        members
+    }
+
+    /// Returns the members that a request to all asks, and those that it leaves out. A connected
+    /// member is asked even without a valid ping, for example because its clock is behind.
+    pub async fn roster(&self) -> Result<Roster> {
+        let mut roster = Roster::of(self.consensus.peers().await.map_err(internal_error)?);
+        // Raft lists its offline members too.
+        if self.consensus.can_remove() {
+            return Ok(roster);
+        }
+
+        let connected = self.network.connected_peers();
+        for peer in self.members() {
+            if roster.present.contains(&peer) {
+                continue;
+            }
+
+            if peer == self.peer || connected.contains(&peer) && !self.is_missing(&peer) {
+                roster.present.push(peer);
+            } else {
+                roster.absent.push(peer);
+            }
+        }
+        Ok(roster)
+    }
+
+    /// Returns the other members that count, and that may have changes which this peer lacks.
+    pub fn other_writers(&self) -> Vec<PeerId> {
+        let mut members = self.members();
+        members.retain(|peer| *peer != self.peer && !self.is_follower(peer));
+        members
+    }
+}

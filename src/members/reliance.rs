@@ -1,0 +1,195 @@
+//! Decides whether this peer may rely on its pinset for a purpose. The decision is a pure function.
+
+use std::fmt;
+
+/// What a caller wants to do with the pinset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PinsetUse {
+    /// To accept an upload, which a public daemon must not get if the cluster is private.
+    Upload,
+    /// To show pins, or to decide from those that are there.
+    Read,
+    /// To tell others that a pin is absent, as a backup does.
+    Vouch,
+    /// To complete or end pins that depend on others, such as shards and successors.
+    Maintain,
+    /// To say that content is not needed, as an audit, a drain and `orphans rm` do.
+    Judge,
+    /// To collect garbage.
+    Collect,
+    /// To unpin expired pins.
+    Expire,
+    /// To release the blocks of an upload whose pin has not arrived.
+    Release,
+}
+
+/// Why the pinset cannot be relied on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Doubt {
+    /// The peer is new, and has not reached any member.
+    NotMet,
+    /// The peer is new or was cleaned, and no member has supplied the pinset.
+    NotReceived,
+    LostDatabase,
+    /// The peer may be on the small side of a partition, or have a wrong clock.
+    NoMajority,
+    /// The database may have come back from a backup.
+    NotCompared,
+    /// An offline member may have acknowledged a write that nobody else has.
+    MemberOffline,
+    /// Some changes of the other members have yet to arrive.
+    Behind,
+}
+
+/// What this peer has learned about its pinset since it started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    /// The pinset may be older than the daemon's blocks.
+    Unknown,
+    /// The pinset has been current, or there was nobody to compare it with.
+    Compared,
+    /// The operator has declared the pinset complete. That holds until the peer has caught up.
+    Assumed,
+}
+
+/// Everything that the decision depends on.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Facts {
+    /// Whether the members share one log, as with Raft. A read barrier then shows everything.
+    pub(crate) has_one_log: bool,
+    pub(crate) has_met_member: bool,
+    pub(crate) is_received: bool,
+    pub(crate) has_loss: bool,
+    pub(crate) freshness: Freshness,
+    /// Number of other members that can write, and are not long gone.
+    pub(crate) n_others: usize,
+    /// Number of those that are offline.
+    pub(crate) n_offline: usize,
+    /// Number of those that are online, with a clock that agrees with this peer's.
+    pub(crate) n_agreeing: usize,
+    /// Whether an attempt to catch up has just failed.
+    pub(crate) is_behind: bool,
+}
+
+/// Returns the first doubt that applies and that matters for the purpose.
+pub(crate) fn may_rely(purpose: PinsetUse, facts: &Facts) -> Result<(), Doubt> {
+    use Doubt::{Behind, LostDatabase, MemberOffline, NoMajority, NotCompared, NotReceived};
+
+    let doubts: &[Doubt] = match purpose {
+        PinsetUse::Upload => &[Doubt::NotMet],
+        PinsetUse::Read => &[NotReceived],
+        PinsetUse::Vouch => &[NotReceived, LostDatabase],
+        PinsetUse::Maintain => &[NotReceived, LostDatabase, Behind],
+        PinsetUse::Judge | PinsetUse::Collect => &[NotReceived, LostDatabase, NotCompared, Behind],
+        PinsetUse::Expire => &[NotReceived, LostDatabase, NoMajority, NotCompared, Behind],
+        PinsetUse::Release => &[NotReceived, MemberOffline, Behind],
+    };
+
+    // `assume-synced` lets a peer that can never catch up free its disk.
+    let is_overridden = facts.freshness == Freshness::Assumed
+        && matches!(purpose, PinsetUse::Judge | PinsetUse::Collect);
+    let applies = |doubt: &&Doubt| match doubt {
+        Doubt::NotMet => !facts.has_one_log && !facts.is_received && !facts.has_met_member,
+        NotReceived => !facts.is_received,
+        LostDatabase => facts.has_loss,
+        NoMajority => (facts.n_agreeing + 1) * 2 <= facts.n_others + 1,
+        NotCompared => {
+            !facts.has_one_log && facts.freshness == Freshness::Unknown && facts.n_others > 0
+        }
+        MemberOffline => !facts.has_one_log && facts.n_offline > 0,
+        Behind => facts.is_behind && !is_overridden,
+    };
+
+    doubts
+        .iter()
+        .find(applies)
+        .map_or(Ok(()), |doubt| Err(*doubt))
+}
+
+impl PinsetUse {
+    /// Returns the name of a purpose that the health summary shows while it waits.
+    pub(crate) const fn job(self) -> Option<&'static str> {
+        match self {
+            Self::Collect => Some("garbage collection"),
+            Self::Expire => Some("the expiry of pins"),
+            Self::Release => Some("the release of abandoned uploads"),
+            Self::Upload | Self::Read | Self::Vouch | Self::Maintain | Self::Judge => None,
+        }
+    }
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Self::NotMet => "the peer has not reached another member yet",
+            Self::NotReceived => "the peer has not received the pinset",
+            Self::LostDatabase => "the pinset may lack the pins of a lost database",
+            Self::NoMajority => "no majority of the members is online with an agreeing clock",
+            Self::NotCompared => "the peer has not compared its pinset since it started",
+            Self::MemberOffline => "an offline member may know more pins",
+            Self::Behind => "the peer has not caught up with the pinset",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PURPOSES: [PinsetUse; 8] = [
+        PinsetUse::Upload,
+        PinsetUse::Read,
+        PinsetUse::Vouch,
+        PinsetUse::Maintain,
+        PinsetUse::Judge,
+        PinsetUse::Collect,
+        PinsetUse::Expire,
+        PinsetUse::Release,
+    ];
+
+    /// One of three CRDT members, all of which are online.
+    const WELL: Facts = Facts {
+        has_one_log: false,
+        has_met_member: true,
+        is_received: true,
+        has_loss: false,
+        freshness: Freshness::Compared,
+        n_others: 2,
+        n_offline: 0,
+        n_agreeing: 2,
+        is_behind: false,
+    };
+
+    /// Each row lists the purposes in the order of [`PURPOSES`]. A dash marks one that must wait.
+    #[test]
+    #[rustfmt::skip]
+    fn each_situation_allows_its_purposes() {
+        let cut_off = Facts { n_offline: 2, n_agreeing: 0, ..WELL };
+        let restarted = Facts { freshness: Freshness::Unknown, ..cut_off };
+        let behind = Facts { is_behind: true, ..WELL };
+        let rows = [
+            ("all is well", WELL, "URVMJCER"),
+            ("one of three is offline", Facts { n_offline: 1, n_agreeing: 1, ..WELL }, "URVMJCE-"),
+            ("one of two is offline", Facts { n_others: 1, n_offline: 1, ..cut_off }, "URVMJC--"),
+            ("cut off", cut_off, "URVMJC--"),
+            ("wrong clock", Facts { n_agreeing: 0, ..WELL }, "URVMJC-R"),
+            ("restored or migrated, and cut off", restarted, "URVM----"),
+            ("the others are long gone", Facts { n_others: 0, n_offline: 0, ..restarted }, "URVMJCER"),
+            ("new", Facts { is_received: false, has_met_member: false, ..restarted }, "--------"),
+            ("cleaned", Facts { is_received: false, ..restarted }, "U-------"),
+            ("lost database", Facts { has_loss: true, ..WELL }, "UR-----R"),
+            ("lagging", behind, "URV-----"),
+            ("lagging, assumed", Facts { freshness: Freshness::Assumed, ..behind }, "URV-JC--"),
+            ("Raft, one offline", Facts { has_one_log: true, n_offline: 1, n_agreeing: 1, ..restarted }, "URVMJCER"),
+            ("Raft, no leader", Facts { has_one_log: true, is_behind: true, ..restarted }, "URV-----"),
+        ];
+
+        for (situation, facts, expected) in rows {
+            let letter = |purpose: &PinsetUse| match may_rely(*purpose, &facts) {
+                Ok(()) => format!("{purpose:?}").remove(0),
+                Err(_) => '-',
+            };
+            assert_eq!(String::from_iter(PURPOSES.iter().map(letter)), expected, "{situation}");
+        }
+    }
+}
