@@ -27,6 +27,8 @@ jobs:
             command: STORED_FROM=$SEED STORED_HISTORIES=500 cargo test --release -p cluster_simulation stored
           - name: stacks
             command: STACK_FROM=$SEED STACK_HISTORIES=500 cargo test --release -p cluster_simulation stacks
+          - name: members
+            command: MEMBERS_FROM=$SEED MEMBERS_HISTORIES=2000 cargo test --release -p cluster_simulation histories::members
           - name: parties
             command: PARTY_FROM=$SEED PARTY_HISTORIES=500 cargo test --release -p cluster_simulation parties
           - name: lost databases

@@ -7,6 +7,7 @@
 mod commands;
 mod ending;
 mod faults;
+mod members;
 mod oracle;
 mod seeds;
 mod stacks;

@@ -20,6 +20,7 @@ mod moves;
 mod names;
 mod parties;
 mod received_blocks;
+mod reliance;
 mod repair;
 mod scale;
 mod shards;
