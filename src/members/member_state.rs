@@ -55,7 +55,7 @@ pub(crate) struct Silence {
     pub(crate) stored: Duration,
     /// The part of it during which this peer has been running without a break.
     pub(crate) observed: Duration,
-    /// Whether the member was long gone at the last check, which may precede this peer's start.
+    /// Whether this peer or another has already found the member to be long gone.
     pub(crate) was_long_gone: bool,
 }
 

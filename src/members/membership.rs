@@ -105,6 +105,8 @@ pub struct Membership {
     events: EventSink,
     /// The other peers whose addresses this one was given at its start.
     pub(crate) named: BTreeSet<PeerId>,
+    /// Those of them that it was told to join.
+    bootstrap: BTreeSet<PeerId>,
     /// Whether it was also given an address without a peer id, such as a `/dnsaddr`.
     pub(crate) has_unnamed: bool,
     detector: Mutex<FailureDetector>,
@@ -135,6 +137,8 @@ impl Membership {
         let addrs = saved.chain(configured.cloned());
         let ids: Vec<Option<PeerId>> = addrs.map(|addr| multiaddr_peer(&addr)).collect();
 
+        let bootstrap = args.contacts.bootstrap.iter();
+
         let membership = Self {
             peer,
             peername: config.peername.clone(),
@@ -144,6 +148,7 @@ impl Membership {
             network: args.network,
             monitor: args.monitor,
             events: args.events,
+            bootstrap: bootstrap.filter_map(multiaddr_peer).collect(),
             has_unnamed: ids.contains(&None),
             named: ids.into_iter().flatten().filter(|id| *id != peer).collect(),
             detector: Mutex::new(detector),
@@ -344,6 +349,11 @@ impl Membership {
         peers
     }
 
+    /// Returns whether this peer was told to join a peer that has another `cluster_name`.
+    pub fn has_foreign_bootstrap(&self) -> bool {
+        self.bootstrap.iter().any(|peer| self.is_foreign(peer))
+    }
+
     /// Records what the latest pings say about the disks of their senders. Returns the senders
     /// whose stored records are outdated.
     fn read_pings(&self) -> Vec<PeerId> {
@@ -423,7 +433,11 @@ impl Membership {
 
     /// Returns the records of all present and former members.
     pub fn records(&self) -> Vec<MemberRecord> {
-        self.registry.all()
+        let mut records = self.registry.all();
+        for record in &mut records {
+            record.is_long_gone = self.is_long_gone(&record.peer);
+        }
+        records
     }
 
     /// Returns when the cluster last lost the database of a member, in Unix seconds. Nobody may
@@ -440,6 +454,7 @@ impl Membership {
     /// Merges the records of another member.
     pub async fn merge(&self, mut records: Vec<MemberRecord>) {
         records.retain(|record| record.is_removed || self.consensus.is_trusted(&record.peer));
+        self.note_verdicts(&records);
         let news = self.registry.merge(records).await;
 
         // A consensus that lists the members needs only their names.

@@ -263,6 +263,7 @@ pub(super) fn seen(member: Member) -> MemberRecord {
         progress: 0,
         is_removed: false,
         is_follower: false,
+        is_long_gone: false,
         name: member.name,
         seen_at: member.seen_at,
     }
@@ -275,6 +276,7 @@ const fn removed(peer: PeerId, counters: Counters) -> MemberRecord {
         progress: counters.progress,
         is_removed: true,
         is_follower: false,
+        is_long_gone: false,
         name: String::new(),
         seen_at: 0,
     }

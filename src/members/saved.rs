@@ -70,6 +70,7 @@ impl SavedMember {
             n_returns: self.returns,
             is_removed,
             is_follower: self.follower,
+            is_long_gone: false,
             name: self.name.clone(),
             seen_at: self.last_contact.map_or(0, |at| at.unix_nanos()),
             progress: 0,

@@ -221,7 +221,8 @@ impl Placement {
     /// peer first waits for a member, which tells it whether the cluster is private.
     pub async fn check_upload(&self) -> cluster_api::Result<()> {
         let sync = &self.context.sync;
-        if !self.privacy().is_configured_private() && sync.check(PinsetUse::Upload).is_err() {
+        let is_new = !sync.is_synced() && !self.privacy().is_configured_private();
+        if is_new && sync.check(PinsetUse::Upload).is_err() {
             let _ = tokio::time::timeout(MEETING_TIMEOUT, sync.synced()).await;
             sync.check(PinsetUse::Upload)?;
         }

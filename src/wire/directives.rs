@@ -211,6 +211,7 @@ mod tests {
                 n_returns: 2,
                 is_removed: true,
                 is_follower: true,
+                is_long_gone: true,
                 name: "zwei ü".into(),
                 seen_at: 7,
                 progress: 9,

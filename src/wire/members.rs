@@ -8,7 +8,7 @@ use cluster_types::PeerId;
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-const KEYS: [&str; 7] = ["p", "c", "r", "f", "n", "t", "g"];
+const KEYS: [&str; 8] = ["p", "c", "r", "f", "l", "n", "t", "g"];
 
 /// What is known about the membership of one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +20,8 @@ pub struct MemberRecord {
     pub is_removed: bool,
     /// Whether the member runs in follower mode, and so never changes the pinset.
     pub is_follower: bool,
+    /// Whether the sender has tried to reach the member, and takes it for long gone. Not stored.
+    pub is_long_gone: bool,
     /// The name that the member has announced last.
     pub name: String,
     /// When the member was last seen, in Unix nanoseconds.
@@ -35,6 +37,7 @@ pub(crate) fn write(out: &mut Writer, member: &MemberRecord) {
     record.uint("c", member.n_returns);
     record.bool("r", member.is_removed);
     record.bool("f", member.is_follower);
+    record.bool("l", member.is_long_gone);
     record.text("n", &member.name);
     record.int("t", member.seen_at);
     record.uint("g", member.progress);
@@ -46,6 +49,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<MemberRecord, Error> {
     let mut n_returns = 0;
     let mut is_removed = false;
     let mut is_follower = false;
+    let mut is_long_gone = false;
     let mut name = String::new();
     let mut seen_at = 0;
     let mut progress = 0;
@@ -56,6 +60,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<MemberRecord, Error> {
             "c" => n_returns = r.uint()?,
             "r" => is_removed = r.bool()?,
             "f" => is_follower = r.bool()?,
+            "l" => is_long_gone = r.bool()?,
             "n" => name = r.text()?,
             "t" => seen_at = r.int()?,
             _ => progress = r.uint()?,
@@ -68,6 +73,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<MemberRecord, Error> {
         n_returns,
         is_removed,
         is_follower,
+        is_long_gone,
         name,
         seen_at,
         progress,

@@ -32,7 +32,7 @@ pub struct Why {
     pub metrics: Vec<Metric>,
 }
 
-/// A CRDT member that has been silent for this long is long gone, and nothing waits for it.
+/// A member that has been silent for this long is long gone, and nothing waits for it.
 pub const LONG_GONE_AFTER: std::time::Duration = std::time::Duration::from_hours(7 * 24);
 
 /// A member that has stopped sending pings.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use cluster_api::Result;
 use cluster_types::PeerId;
 use cluster_types::go::time::Time;
+use wire::members::MemberRecord;
 
 use super::Membership;
 use crate::member_state::Silence;
@@ -24,6 +25,8 @@ pub(super) struct Roll {
     /// The members that only an address names, with the time at which they were listed.
     not_met: BTreeMap<PeerId, Time>,
     long_gone: BTreeSet<PeerId>,
+    /// The members that were long gone to the member whose list came last.
+    gone_for_others: BTreeSet<PeerId>,
     /// The members whose addresses the network has been told to keep.
     kept: Vec<PeerId>,
 }
@@ -120,7 +123,7 @@ impl Membership {
 
     /// Returns whether a member that has been offline since an uptime is long gone.
     fn has_been_silent_for_long(&self, peer: &PeerId, since: Duration) -> bool {
-        if *peer == self.peer || self.consensus.can_remove() {
+        if *peer == self.peer {
             return false;
         }
 
@@ -130,7 +133,7 @@ impl Membership {
         let silence = Silence {
             stored: Duration::from_nanos(u64::try_from(stored).unwrap_or(0)),
             observed: self.uptime().saturating_sub(since),
-            was_long_gone: self.is_long_gone(peer),
+            was_long_gone: self.is_long_gone(peer) || self.is_gone_for_others(peer),
         };
 
         if self.network.addrs_of(&[*peer]).is_empty() {
@@ -138,6 +141,16 @@ impl Membership {
         } else {
             silence.is_long_gone(self.time_to_reach())
         }
+    }
+
+    /// Notes whom another member has found to be long gone, which spares this peer the attempt.
+    pub(super) fn note_verdicts(&self, records: &[MemberRecord]) {
+        let long_gone = records.iter().filter(|record| record.is_long_gone);
+        self.roll.lock().gone_for_others = long_gone.map(|record| record.peer).collect();
+    }
+
+    fn is_gone_for_others(&self, peer: &PeerId) -> bool {
+        self.roll.lock().gone_for_others.contains(peer)
     }
 
     pub(crate) fn time_to_reach(&self) -> Duration {
@@ -211,6 +224,7 @@ impl Membership {
         let mut roster = Roster::of(self.consensus.peers().await.map_err(internal_error)?);
         // Raft lists its offline members too.
         if self.consensus.can_remove() {
+            roster.present.retain(|peer| !self.is_long_gone(peer));
             return Ok(roster);
         }
 

@@ -30,6 +30,8 @@ pub(super) struct Facts {
     pub(super) lacks_leader: bool,
     /// The connected peers that would be members if they had the same `cluster_name`.
     pub(super) foreign: Vec<PeerId>,
+    /// Whether this peer was told to join one of those.
+    pub(super) has_foreign_bootstrap: bool,
     /// Whether the operator relies on the replicas of untrusted peers.
     pub(super) counts_untrusted: bool,
     /// The sharded pins whose shards are not known to contain their DAG.
@@ -51,6 +53,8 @@ pub(super) struct Member {
     pub(super) is_online: bool,
     /// The time of the last contact with a member that is long gone.
     pub(super) gone_since: Option<Time>,
+    /// Whether the member counts towards the Raft quorum, even if it is long gone.
+    pub(super) is_in_quorum: bool,
     /// Whether the failure detector has found the member's IPFS daemon to be down.
     pub(super) has_failed_daemon_check: bool,
     /// Whether the member has announced that one of its disks has failed.

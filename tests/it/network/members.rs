@@ -359,3 +359,39 @@ async fn removal_of_an_offline_member_warns_about_its_last_replicas() {
     .await
     .unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_with_another_cluster_name_is_named_and_shares_no_pins() {
+    let make = |n: usize, daemon: &_| {
+        Peer::init_member(daemon, SECRET, |config| {
+            tolerate_stalls(config);
+            config["consensus"]["crdt"]["cluster_name"] = ["production", "test"][n].into();
+        })
+    };
+    let mut two = Members::init(2, make).await;
+    let [production, test] = &mut two.peers[..] else {
+        unreachable!()
+    };
+    production.start().await;
+    let pinned = production.rest("POST", &format!("/pins/{}", cid(1))).await;
+    assert_eq!(pinned.status, 200, "{}", pinned.text());
+    test.start_with(&["--bootstrap", &production.addr()]).await;
+
+    // Only the peer that was told to join has a fault.
+    for (peer, state, n_pins) in [(&*production, "healthy", 1), (&*test, "degraded", 0)] {
+        let names_mismatch = async || {
+            let reply = peer.rest("GET", "/health/summary").await;
+            reply.text().contains("has another cluster_name")
+                && reply.documents()[0]["state"] == state
+        };
+        eventually("the health names the mismatch", names_mismatch)
+            .await
+            .unwrap();
+
+        let doctor = peer.service(&["doctor"]);
+        let printed = String::from_utf8_lossy(&doctor.stdout);
+        assert!(printed.contains("has another cluster_name"), "{printed}");
+        assert_eq!(peer.rest("GET", "/peers").await.documents().len(), 1);
+        assert_eq!(peer.pins().await.len(), n_pins);
+    }
+}

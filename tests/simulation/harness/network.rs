@@ -354,10 +354,9 @@ impl ClusterNetwork for Port {
 
     fn learn_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
         let peer = multiaddr_peer(addr).ok_or_else(|| Error::NoPeerId { addr: addr.clone() })?;
-        self.with_host(|host| {
-            host.addresses
-                .extend((peer != self.peer).then(|| (peer, Instant::now())))
-        });
+        if peer != self.peer {
+            self.with_host(|host| host.addresses.insert(peer, Instant::now()));
+        }
         Ok(peer)
     }
 

@@ -163,6 +163,42 @@ fn peer_that_was_away_first_tries_to_reach_the_others() {
 }
 
 #[test]
+fn peer_that_was_away_takes_the_word_of_a_member_that_has_tried() {
+    simulate(0, async {
+        let mut sim = Sim::started(3).await;
+        sim.crash(0).await;
+        sim.crash(2).await;
+        sleep(mins(6)).await;
+        sim.skip_days(8);
+
+        sim.start(0);
+        sim.until_health(0, HealthState::Healthy, mins(2)).await;
+    });
+}
+
+#[test]
+fn long_gone_raft_member_fails_no_command_but_degrades_the_health() {
+    simulate(0, async {
+        let mut sim = Sim::new(3);
+        sim.list_members();
+        sim.start_all(&[0, 1, 2]).await;
+        sim.crash(2).await;
+        sleep(mins(6)).await;
+        sim.skip_days(8);
+        sleep(secs(20)).await;
+
+        let collected = sim.peer(0).repo_gc(false).await.unwrap().peer_map;
+        assert_eq!(collected.len(), 2);
+        assert!(collected.values().all(|peer| peer.error.is_empty()));
+
+        let health = sim.health(0).await;
+        assert_eq!(health.state, HealthState::Degraded, "{health:#?}");
+        let removal = format!("peers rm {}", sim.ids[2]);
+        assert!(health.problems[0].command.ends_with(&removal));
+    });
+}
+
+#[test]
 fn week_of_silence_does_not_begin_while_a_member_is_online() {
     simulate(0, async {
         let mut sim = Sim::started(2).await;

@@ -44,7 +44,8 @@ pub(super) fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<Health
     problems
 }
 
-/// Returns a problem if peers of another cluster are connected. That can be intended.
+/// Returns a problem if peers of another cluster are connected. That can be intended, unless
+/// this peer was told to join one of them.
 fn foreign_problem(facts: &Facts) -> Option<HealthProblem> {
     let first = *facts.foreign.first()?;
     let ids: Vec<String> = facts.foreign.iter().map(PeerId::to_string).collect();
@@ -54,9 +55,14 @@ fn foreign_problem(facts: &Facts) -> Option<HealthProblem> {
         enumerate(&ids)
     );
 
+    let severity = if facts.has_foreign_bootstrap {
+        Severity::Warning
+    } else {
+        Severity::Info
+    };
     Some(HealthProblem {
         peer: Some(first),
-        ..doctor_problem(Severity::Info, message)
+        ..doctor_problem(severity, message)
     })
 }
 

@@ -59,6 +59,15 @@ fn outage_problem(name: &str, member: &Member, pins: Option<u64>) -> Option<Heal
         return None;
     }
 
+    let is_drained = member.is_drained() && pins == Some(0);
+    let is_retired = member.gone_since.is_some() && !member.is_in_quorum;
+    let is_expected = member.is_in_maintenance || is_drained || is_retired;
+    let severity = if is_expected {
+        Severity::Info
+    } else {
+        Severity::Warning
+    };
+
     if let Some(since) = member.gone_since {
         let since = since.truncate_to_secs();
         let message =
@@ -66,17 +75,9 @@ fn outage_problem(name: &str, member: &Member, pins: Option<u64>) -> Option<Heal
         let command = format!("peers rm {}", member.id);
         return Some(HealthProblem {
             pins,
-            ..problem(ProblemKind::PeerOffline, Severity::Info, message, &command)
+            ..problem(ProblemKind::PeerOffline, severity, message, &command)
         });
     }
-
-    let is_drained = member.is_drained() && pins == Some(0);
-    let is_expected = member.is_in_maintenance || is_drained;
-    let severity = if is_expected {
-        Severity::Info
-    } else {
-        Severity::Warning
-    };
 
     if member.is_online {
         let error = member
