@@ -96,6 +96,7 @@ pub(crate) async fn add(peer: &Peer, query: &str, bytes: &[u8]) -> String {
         peer.client("rest").post(format!("http://peer/add?{query}")),
         bytes,
     );
+    let request = request.header("Prefer", "reasons");
     let text = request.send().await.unwrap().text().await.unwrap();
     let last: Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
     last["cid"]

@@ -254,7 +254,18 @@ impl Target {
 }
 
 pub(crate) async fn start_cluster() -> Members {
+    start_cluster_with(|_| {}).await
+}
+
+/// Gives the peers the default ping interval. On a busy machine, a large upload can delay their
+/// pings by many seconds, and a destination whose ping has expired is given up.
+fn tolerate_large_uploads(config: &mut Value) {
+    config["cluster"]["monitor_ping_interval"] = "15s".into();
+}
+
+async fn start_cluster_with(change: fn(&mut Value)) -> Members {
     let members = start_with(|at, config| {
+        change(config);
         config["cluster"]["peername"] = format!("peer{at}").into();
         config["api"]["ipfsproxy"]["mode"] = "kubo".into();
         config["api"]["restapi"]["max_header_bytes"] = (1 << 16).into();
@@ -409,7 +420,7 @@ async fn archive_a_manifest_of_two_parts(target: &Target, peer: &Peer) {
 }
 
 async fn cluster_survives_the_loss_of_every_peer(target: Target) {
-    let old = start_cluster().await;
+    let old = start_cluster_with(tolerate_large_uploads).await;
     let sharded = fill(&old).await;
     let peer = &old.peers[0];
     let pins = pinset(peer).await;
@@ -438,7 +449,7 @@ async fn cluster_survives_the_loss_of_every_peer(target: Target) {
     assert_eq!(target.summary(peer, "verify")["runs"], 1);
     drop(old);
 
-    let new = start_cluster().await;
+    let new = start_cluster_with(tolerate_large_uploads).await;
     let peer = &new.peers[0];
     target.summary(peer, "restore sharded");
     let is_sharded = |pin: &&Value| pin["name"].as_str().unwrap().starts_with("sharded");
