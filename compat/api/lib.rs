@@ -44,7 +44,7 @@ pub use cluster_types::api::{
 use cluster_types::go::time::Duration;
 use cluster_types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph,
-    ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, Fetching,
+    ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, Fetching, GcReport,
     GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat,
     ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, Party,
     PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, PinsetState, Purpose,
@@ -186,6 +186,10 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn peer_add(&self, peer: PeerId) -> Result<Id>;
     /// Removes a peer from the cluster.
     async fn peer_rm(&self, peer: PeerId) -> Result<()>;
+    /// Like [`ClusterApi::peer_rm`], even if the peer has blocks that no other has.
+    async fn force_peer_rm(&self, peer: PeerId) -> Result<()> {
+        self.peer_rm(peer).await
+    }
 
     /// Writes a pin to the pinset and returns the pin as submitted. IPFS daemons fetch the content
     /// afterwards.
@@ -377,6 +381,10 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Runs garbage collection on all IPFS daemons, or only on this peer's daemon if `local` is
     /// set.
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc>;
+    /// Like [`ClusterApi::repo_gc`], and says what was kept of incomplete pins.
+    async fn collect_garbage(&self, local: bool) -> Result<GcReport> {
+        Ok(self.repo_gc(local).await?.into())
+    }
     /// Returns the repository sizes, summed over the cluster's IPFS daemons.
     async fn repo_stat(&self) -> Result<IpfsRepoStat>;
     /// Returns the connections among cluster peers and among their IPFS daemons.

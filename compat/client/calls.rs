@@ -3,7 +3,7 @@
 use cluster_types::go::query::{Query, escape, path_escape};
 use cluster_types::{
     About, Activity, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event,
-    EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, HealthReport, HealthSummary, Id,
+    EventFilter, Fetching, GcReport, GlobalPinInfo, GlobalRepoGc, HealthReport, HealthSummary, Id,
     ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, Party, PeerId, Pin,
     PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Revocation, Summary, Token,
     TokenRequest, Version, Why,
@@ -41,8 +41,16 @@ impl RestClient {
 
     /// Removes a peer from the cluster (`DELETE /peers/{id}`).
     pub async fn peer_rm(&self, peer: PeerId) -> Result<()> {
-        let target = format!("/peers/{peer}");
-        self.optional::<serde_json::Value>(Method::DELETE, &target, Payload::None)
+        self.delete_peer(&format!("/peers/{peer}")).await
+    }
+
+    /// Like [`RestClient::peer_rm`], even if the peer has blocks that no other has.
+    pub async fn force_peer_rm(&self, peer: PeerId) -> Result<()> {
+        self.delete_peer(&format!("/peers/{peer}?force=true")).await
+    }
+
+    async fn delete_peer(&self, target: &str) -> Result<()> {
+        self.optional::<serde_json::Value>(Method::DELETE, target, Payload::None)
             .await
             .map(|_| ())
     }
@@ -265,6 +273,11 @@ impl RestClient {
 
     /// Runs garbage collection on the IPFS daemons (`POST /ipfs/gc`).
     pub async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
+        Ok(self.collect_garbage(local).await?.into())
+    }
+
+    /// Like [`RestClient::repo_gc`], and says what was kept of incomplete pins.
+    pub async fn collect_garbage(&self, local: bool) -> Result<GcReport> {
         self.document(Method::POST, &format!("/ipfs/gc?local={local}"))
             .await
     }

@@ -8,7 +8,7 @@ use cluster_types::go::time::Duration;
 use cluster_types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph,
     ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, EventFilter,
-    Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, IpfsRepoStat, ListedToken,
+    Fetching, GcReport, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, IpfsRepoStat, ListedToken,
     Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit,
     PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation,
     Summary, Token, TokenRequest, TrackerStatus, Version, Why,
@@ -49,6 +49,10 @@ impl ClusterApi for RestClient {
 
     async fn peer_rm(&self, peer: PeerId) -> Result<()> {
         Ok(RestClient::peer_rm(self, peer).await?)
+    }
+
+    async fn force_peer_rm(&self, peer: PeerId) -> Result<()> {
+        Ok(RestClient::force_peer_rm(self, peer).await?)
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
@@ -109,6 +113,10 @@ impl ClusterApi for RestClient {
 
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
         Ok(RestClient::repo_gc(self, local).await?)
+    }
+
+    async fn collect_garbage(&self, local: bool) -> Result<GcReport> {
+        Ok(RestClient::collect_garbage(self, local).await?)
     }
 
     async fn repo_stat(&self) -> Result<IpfsRepoStat> {

@@ -92,6 +92,8 @@ paths:
       operationId: peerRemove
       tags: [peers]
       summary: Removes a peer
+      parameters:
+        - { name: force, in: query, description: "Remove it even if it has pinned content that no other peer has", schema: { type: boolean } }
       responses:
         "204": { $ref: "#/components/responses/Nothing" }
         "400": { $ref: "#/components/responses/Refused" }
@@ -1588,7 +1590,7 @@ components:
         bytes: { type: integer, minimum: 1 }
         size: { type: integer, minimum: 1 }
         allocations: { type: array, items: { $ref: "#/components/schemas/PeerId" } }
-        warning: { type: string, description: Says that a CAR file lacks blocks or was not checked. }
+        warning: { type: string, description: Says that a CAR file lacks blocks. }
         error: { type: string, description: Why the upload has failed. Only the last line can have it. }
     GlobalRepoGc:
       type: object
@@ -1612,6 +1614,14 @@ components:
                   additionalProperties: false
                   properties: { key: { type: string, nullable: true }, error: { type: string } }
               error: { type: string }
+        kept:
+          type: object
+          description: What the peers have kept of pins that their daemons do not have completely, by peer ID.
+          additionalProperties:
+            type: object
+            additionalProperties: false
+            required: [pins, blocks, bytes]
+            properties: { pins: { type: integer }, blocks: { type: integer }, bytes: { type: integer } }
     ConnectGraph:
       type: object
       additionalProperties: false

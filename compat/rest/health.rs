@@ -146,6 +146,6 @@ pub(super) async fn metrics(call: Call) -> Answer {
 
 /// Handles `POST /ipfs/gc`: runs garbage collection on the IPFS daemons.
 pub(super) async fn repo_gc(call: Call) -> Answer {
-    let report = call.api.repo_gc(call.is_local()).await?;
+    let report = call.api.collect_garbage(call.is_local()).await?;
     Ok(respond::json(StatusCode::OK, &report))
 }

@@ -69,7 +69,12 @@ pub(super) async fn remove(call: Call) -> Answer {
     let peer = parse_peer_id(call.params.get("peer"))
         .map_err(|error| Failure::bad_request(format!("error decoding Peer ID: {error}")))?;
 
-    call.api.peer_rm(peer).await?;
+    // Go ignores the query, so no value is an error.
+    if call.query.get("force") == "true" {
+        call.api.force_peer_rm(peer).await?;
+    } else {
+        call.api.peer_rm(peer).await?;
+    }
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 

@@ -18,7 +18,7 @@ const MIN_USUAL_PAUSE_MILLIS: i64 = 86_400_000;
 const MAX_USUAL_PAUSES: i64 = 4;
 
 /// Takes the ages of a line's runs in milliseconds, the oldest first. Returns them as if each pause
-/// that may be a jump of the clock had been a usual one. The age of the newest run is a pause too.
+/// that may be a jump of the clock had been a usual one.
 pub(crate) fn without_jumps(ages: &[i64]) -> Vec<i64> {
     let pauses: Vec<i64> = ages.windows(2).map(|pair| pair[0] - pair[1]).collect();
 
@@ -35,9 +35,6 @@ pub(crate) fn without_jumps(ages: &[i64]) -> Vec<i64> {
     };
 
     let mut ages = ages.to_vec();
-    if let Some(newest) = ages.last_mut() {
-        *newest = believed(*newest);
-    }
     for (n, pause) in pauses.into_iter().enumerate().rev() {
         ages[n] = ages[n + 1] + believed(pause);
     }

@@ -71,22 +71,11 @@ fn split_endpoint(text: &str) -> Option<(String, &str)> {
     Some((format!("{scheme}://{host}"), address))
 }
 
-/// Splits a path that MinIO's `mc` would read as `ALIAS/BUCKET`.
-fn split_alias(text: &str) -> Option<(&str, &str)> {
+/// Returns the bucket of a path that MinIO's `mc` would read as `ALIAS/BUCKET`.
+fn bucket_after_alias(text: &str) -> Option<&str> {
     let (alias, address) = text.trim_end_matches('/').split_once('/')?;
     let is_alias = alias.starts_with(char::is_alphanumeric) && !text.contains("://");
-    is_alias.then_some((alias, address))
-}
-
-/// Fails for `ALIAS/BUCKET`, unless `ALIAS` is a directory. Performs blocking I/O.
-pub(crate) fn refuse_alias(text: &str) -> Result<()> {
-    match split_alias(text) {
-        Some((alias, address)) if !Path::new(alias).is_dir() => Err(Error::Invalid(format!(
-            "there is no directory {alias:?}; for a bucket, write s3://{address} and give the \
-             server in AWS_ENDPOINT_URL; for a new local directory, write ./{text}"
-        ))),
-        _ => Ok(()),
-    }
+    is_alias.then_some(address)
 }
 
 /// Returns a note if a new archive at `location` may not be what the user means: the directory has
@@ -99,8 +88,8 @@ pub fn new_directory_note(location: &str) -> Option<String> {
         ));
     }
 
-    let (alias, address) = split_alias(location)?;
-    if !Path::new(alias).is_dir() || Path::new(location).exists() {
+    let address = bucket_after_alias(location)?;
+    if Path::new(location).exists() {
         return None;
     }
 
@@ -145,12 +134,8 @@ mod tests {
 
     #[test]
     fn alias_does_not_silently_become_a_directory() {
-        let advice = refuse_alias("minio/backups").unwrap_err().to_string();
-        assert!(advice.contains("s3://backups") && advice.ends_with("./minio/backups"));
-
-        // Tests run in the directory of the crate, which has `tests`.
-        assert!(refuse_alias("tests/backups").is_ok());
-        assert!(new_directory_note("tests/backups").is_some());
+        let note = new_directory_note("minio/backups").unwrap();
+        assert!(note.contains("./minio/backups") && note.ends_with("s3://backups"));
     }
 
     #[test]
@@ -161,7 +146,6 @@ mod tests {
     #[test]
     fn plain_paths_are_accepted_without_a_note() {
         for path in ["offsite", "offsite/", "./a/b", "../a/b", "/a/b"] {
-            assert!(refuse_alias(path).is_ok(), "{path}");
             assert_eq!(new_directory_note(path), None);
         }
     }

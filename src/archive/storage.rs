@@ -19,7 +19,7 @@ use object_store::prefix::PrefixStore;
 use object_store::{GetOptions, ObjectStoreExt as _, PutPayload};
 
 use crate::aws::{self, Env};
-use crate::location::{self, Location};
+use crate::location::Location;
 use crate::multipart::{PART_BYTES, Uploads};
 use crate::requests::{self, Failed, Requests};
 use crate::scratch::Scratch;
@@ -154,7 +154,6 @@ impl Archive {
         };
         let dir = PathBuf::from(location);
         if creates {
-            location::refuse_alias(location)?;
             std::fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)

@@ -157,6 +157,12 @@ impl Leases {
         lease
     }
 
+    /// Like [`Self::protect_dag`], for several DAGs.
+    pub fn protect_dags(&self, roots: Vec<Cid>) -> Vec<Lease> {
+        let roots = roots.into_iter();
+        roots.map(|root| self.protect_dag(root)).collect()
+    }
+
     /// Acquires a lease that also delays the collections that are requested from now on, as Kubo's
     /// GC lock does.
     pub fn lock_gc(&self) -> Lease {

@@ -314,7 +314,7 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), E
 
     node.set_holders(Box::new(cluster.holders()));
     node.set_cluster(super::embedded::cluster_view(cluster));
-    node.set_collection_check(Box::new(cluster.collection_check()));
+    node.set_collection_gate(Box::new(cluster.collection_gate()));
 
     let store = node.store();
     cluster.set_store_report(move || super::embedded::store_report(store.status()));

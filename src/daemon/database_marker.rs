@@ -4,6 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::path::Path;
 
 use cluster_compat::config::Config;
 use cluster_compat::file::open_private;
@@ -15,7 +16,7 @@ use super::data;
 const FILE: &str = "database.expected";
 
 /// Returns whether the database is missing, although the peer has run since its last cleanup.
-pub(super) fn is_database_lost(config: &Config) -> bool {
+pub(crate) fn is_database_lost(config: &Config) -> bool {
     let path = data::path(config);
     let has_state = store::exists(&path) || backups::is_go_state(&path);
     !has_state && config.folder.join(FILE).exists()
@@ -60,8 +61,8 @@ pub(super) fn create(config: &Config) {
 }
 
 /// Lets the next start begin without a database.
-pub(super) fn remove(config: &Config) {
-    let path = config.folder.join(FILE);
+pub(crate) fn remove(config_dir: &Path) {
+    let path = config_dir.join(FILE);
     if let Err(cause) = fs::remove_file(&path)
         && cause.kind() != ErrorKind::NotFound
     {

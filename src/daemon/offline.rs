@@ -276,7 +276,7 @@ pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     match config.consensus() {
         Some(Consensus::Raft) => {
             raft::offline::clean(&raft_folder(config))?;
-            database_marker::remove(config);
+            database_marker::remove(&config.folder);
             Ok(())
         }
         _ => replace(config, OldState::Delete, |next, _| {

@@ -19,7 +19,7 @@ const DELAY: Duration = Duration::from_secs(2);
 
 const RAW: u64 = 0x55;
 
-fn empty_block(hash: Code) -> Cid {
+pub(super) fn empty_block(hash: Code) -> Cid {
     Cid::new_v1(RAW, hash.digest(b""))
 }
 

@@ -18,27 +18,30 @@ const MAX_TRACKED: usize = 10_000_000;
 /// The binary form of a CID.
 pub(super) type CidBytes = Box<[u8]>;
 
+/// The blocks that a walk has yet to read, as the bytes of their CIDs.
 #[derive(Default)]
-pub(super) struct Frontier {
+pub struct Frontier {
     waiting: Vec<CidBytes>,
     recent: HashSet<u128>,
     expanded: HashSet<u128>,
 }
 
 impl Frontier {
-    pub(super) fn starting_at(root: CidBytes) -> Self {
+    /// Begins a walk.
+    pub fn starting_at(root: CidBytes) -> Self {
         Self {
             waiting: vec![root],
             ..Self::default()
         }
     }
 
-    pub(super) fn pop(&mut self) -> Option<CidBytes> {
+    /// Returns the next block to read.
+    pub fn pop(&mut self) -> Option<CidBytes> {
         self.waiting.pop()
     }
 
     /// Adds the links of a block, unless they were added before.
-    pub(super) fn expand(&mut self, cid: &[u8], links: Vec<CidBytes>) -> Result<(), Error> {
+    pub fn expand(&mut self, cid: &[u8], links: Vec<CidBytes>) -> Result<(), Error> {
         if links.is_empty() || !self.expanded.insert(fingerprint(cid)) {
             return Ok(());
         }

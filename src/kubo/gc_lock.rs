@@ -86,8 +86,12 @@ impl Client {
     /// Acquires the daemon's GC lock, waiting at most `timeout`. On failure, the returned guard
     /// holds no lock but can still pin.
     pub async fn lock_gc(&self, timeout: Duration) -> GcLock {
+        self.lock_gc_within(Limit::after(timeout)).await
+    }
+
+    pub(super) async fn lock_gc_within(&self, limit: Limit) -> GcLock {
         let opened = self
-            .signal_contention(self.open_import(timeout), || false)
+            .signal_contention(self.open_import(limit), || false)
             .await;
         let import = match opened {
             Ok(import) => import,
@@ -102,6 +106,17 @@ impl Client {
         GcLock {
             client: self.clone(),
             import,
+        }
+    }
+
+    /// Returns a guard that holds no lock but can still pin.
+    pub(super) fn without_gc_lock(&self) -> GcLock {
+        debug!(target: "ipfshttp", "blocks are added without a lock: it was not reported");
+        GcLock {
+            client: self.clone(),
+            import: Import::Failed {
+                is_unsupported: false,
+            },
         }
     }
 
@@ -182,10 +197,9 @@ impl Client {
         Ok(())
     }
 
-    async fn open_import(&self, timeout: Duration) -> Result<Import, Error> {
+    async fn open_import(&self, limit: Limit) -> Result<Import, Error> {
         let (body, later) = oneshot::channel();
         let (boundary, content_type) = new_boundary()?;
-        let limit = Limit::after(timeout);
 
         let mut deferred = self
             .inner
@@ -227,25 +241,25 @@ impl Client {
         }
         content.extend_from_slice(nodes);
 
-        self.post_import(roots, &content, timeout)
+        self.post_import(roots, &content, Limit::after(timeout))
             .await
             .inspect_err(|_| self.inner.burst.end())
     }
 
     /// Sends a complete `dag/import` request on a pooled connection.
-    async fn post_import(
+    pub(super) async fn post_import(
         &self,
         roots: &[Cid],
         blocks: &[Block],
-        timeout: Duration,
+        limit: Limit,
     ) -> Result<Reply, Error> {
         let (boundary, content_type) = new_boundary()?;
         let body = Outgoing::Buffer(form(&boundary, roots, blocks));
 
-        let request =
-            self.inner
-                .daemon
-                .post(PIN_PATH, Some(content_type), body, Limit::after(timeout));
+        let request = self
+            .inner
+            .daemon
+            .post(PIN_PATH, Some(content_type), body, limit);
         self.signal_contention(request, || false).await
     }
 }
@@ -299,7 +313,9 @@ impl GcLock {
                 Ok(import.await?)
             }
             Import::Postponed { timeout, .. } => {
-                self.client.post_import(roots, blocks, timeout).await
+                self.client
+                    .post_import(roots, blocks, Limit::after(timeout))
+                    .await
             }
             Import::Open {
                 body,

@@ -25,6 +25,7 @@
 mod batch_walk;
 mod block;
 mod burst;
+mod collection_wait;
 mod command;
 mod config;
 mod content;
@@ -57,7 +58,7 @@ mod verify;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use cluster_config::{ApiAuth, IpfsHttp, read_text};
@@ -69,6 +70,7 @@ use tracing::warn;
 
 pub use self::batch_walk::{BatchWalk, WalkError};
 pub use self::command::Output;
+pub use self::frontier::Frontier;
 pub use self::gc_lock::GcLock;
 pub use self::hashing::AnyCid;
 use self::http_proxy::HttpProxy;
@@ -310,6 +312,7 @@ struct Inner {
     go_cluster: lower::GoCluster,
     /// Notified while a request waits for the daemon's GC lock.
     lock_contention: Notify,
+    n_collection_waiters: AtomicUsize,
     trigger: Arc<Notify>,
 }
 
@@ -369,6 +372,7 @@ impl Client {
             lookup_breaker: LookupBreaker::default(),
             fetched: content::FetchedBytes::default(),
             lock_contention: Notify::new(),
+            n_collection_waiters: AtomicUsize::new(0),
             trigger: Arc::new(Notify::new()),
         };
         Ok(Self {

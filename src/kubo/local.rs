@@ -79,6 +79,13 @@ impl LookupBreaker {
     }
 }
 
+impl Error {
+    /// Returns whether the daemon has not begun to pin local blocks, as during a collection.
+    pub fn is_busy(&self) -> bool {
+        matches!(self, Self::Reply(message) if message == BUSY)
+    }
+}
+
 impl Client {
     /// Pins the content of `pin` if the daemon has all of it. An existing pin is left alone,
     /// because Kubo would drop it and recreate it without its name.

@@ -324,8 +324,11 @@ impl Daemon {
         in_flight: &mut InFlight<'_>,
     ) -> Result<Reply, Error> {
         if let Some(daemon) = self.in_process.get() {
-            let (status, body) = daemon
-                .run(path)
+            let response = match body {
+                Outgoing::Blocks(upload) => daemon.upload(path, &upload.into_blocks().await),
+                _ => daemon.run(path),
+            };
+            let (status, body) = response
                 .await
                 .map_err(|cause| self.unreachable(path, NoResponse::InProcess(cause)))?;
 

@@ -129,6 +129,18 @@ impl Upload {
         upload
     }
 
+    /// Returns all blocks instead of encoding them, for a daemon in this process.
+    pub(super) async fn into_blocks(mut self) -> Vec<Block> {
+        let mut blocks: Vec<Block> = self.batch.by_ref().collect();
+        while let Some(batch) = self.blocks.recv().await {
+            self.sent.lock().begin(&batch);
+            blocks.extend(batch);
+        }
+
+        self.sent.lock().is_complete = true;
+        blocks
+    }
+
     fn begin(&mut self, batch: Vec<Block>) {
         self.sent.lock().begin(&batch);
         self.batch = batch.into_iter();

@@ -190,6 +190,12 @@ impl Membership {
         self.detector().missing_since(peer).is_none()
     }
 
+    /// Returns for how long this peer has seen a member offline since it started.
+    pub fn offline_for(&self, peer: &PeerId) -> Option<Duration> {
+        let since = self.detector().missing_since(peer)?;
+        Some(self.uptime().saturating_sub(since))
+    }
+
     /// Returns whether a member is offline, or has never been heard from. Only such a CRDT member
     /// can be removed.
     pub fn is_absent(&self, peer: &PeerId) -> bool {

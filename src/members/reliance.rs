@@ -67,6 +67,8 @@ pub(crate) struct Facts {
     pub(crate) n_offline: usize,
     /// Number of those that are online, with a clock that agrees with this peer's.
     pub(crate) n_agreeing: usize,
+    /// Whether this peer has just started, and a member that was online before may still appear.
+    pub(crate) expects_member: bool,
     /// Whether an attempt to catch up has just failed.
     pub(crate) is_behind: bool,
 }
@@ -80,8 +82,10 @@ pub(crate) fn may_rely(purpose: PinsetUse, facts: &Facts) -> Result<(), Doubt> {
         PinsetUse::Read => &[NotReceived],
         PinsetUse::Vouch => &[NotReceived, LostDatabase],
         PinsetUse::Maintain => &[NotReceived, LostDatabase, Behind],
-        PinsetUse::Judge | PinsetUse::Collect => &[NotReceived, LostDatabase, NotCompared, Behind],
-        PinsetUse::Expire => &[NotReceived, LostDatabase, NoMajority, NotCompared, Behind],
+        PinsetUse::Judge => &[NotReceived, LostDatabase, NotCompared, Behind],
+        // The daemon keeps the pins of a lost database.
+        PinsetUse::Collect => &[NotReceived, NotCompared, Behind],
+        PinsetUse::Expire => &[NotReceived, NoMajority, NotCompared, Behind],
         PinsetUse::Release => &[NotReceived, MemberOffline, Behind],
     };
 
@@ -91,8 +95,12 @@ pub(crate) fn may_rely(purpose: PinsetUse, facts: &Facts) -> Result<(), Doubt> {
     let applies = |doubt: &&Doubt| match doubt {
         Doubt::NotMet => !facts.has_one_log && !facts.is_received && !facts.has_met_member,
         NotReceived => !facts.is_received,
+        // Nobody can bring a lost pin back to a peer that runs alone.
+        LostDatabase if purpose == PinsetUse::Maintain && facts.n_others == 0 => false,
         LostDatabase => facts.has_loss,
         NoMajority => (facts.n_agreeing + 1) * 2 <= facts.n_others + 1,
+        // A restored disk beside an outage of all other members is a second failure.
+        NotCompared if purpose == PinsetUse::Collect && !facts.expects_member => false,
         NotCompared => {
             !facts.has_one_log && facts.freshness == Freshness::Unknown && facts.n_others > 0
         }
@@ -157,6 +165,7 @@ mod tests {
         n_others: 2,
         n_offline: 0,
         n_agreeing: 2,
+        expects_member: true,
         is_behind: false,
     };
 
@@ -173,11 +182,13 @@ mod tests {
             ("one of two is offline", Facts { n_others: 1, n_offline: 1, ..cut_off }, "URVMJC--"),
             ("cut off", cut_off, "URVMJC--"),
             ("wrong clock", Facts { n_agreeing: 0, ..WELL }, "URVMJC-R"),
-            ("restored or migrated, and cut off", restarted, "URVM----"),
+            ("restarted or restored, and cut off", restarted, "URVM----"),
+            ("restarted beside a retired member", Facts { expects_member: false, ..restarted }, "URVM-C--"),
             ("the others are long gone", Facts { n_others: 0, n_offline: 0, ..restarted }, "URVMJCER"),
             ("new", Facts { is_received: false, has_met_member: false, ..restarted }, "--------"),
             ("cleaned", Facts { is_received: false, ..restarted }, "U-------"),
-            ("lost database", Facts { has_loss: true, ..WELL }, "UR-----R"),
+            ("lost database", Facts { has_loss: true, ..WELL }, "UR---CER"),
+            ("lost database, alone", Facts { has_loss: true, n_others: 0, n_agreeing: 0, ..WELL }, "UR-M-CER"),
             ("lagging", behind, "URV-----"),
             ("lagging, assumed", Facts { freshness: Freshness::Assumed, ..behind }, "URV-JC--"),
             ("Raft, one offline", Facts { has_one_log: true, n_offline: 1, n_agreeing: 1, ..restarted }, "URVMJCER"),

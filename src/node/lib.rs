@@ -141,7 +141,7 @@ pub struct NodeOptions {
     /// `cluster.memory_limit`, from which the gateway's budget follows. 0 selects the default
     /// budget.
     pub memory_limit: u64,
-    /// Whether garbage is collected only with the consent of [`Node::set_collection_check`].
+    /// Whether garbage is collected only with the consent of [`Node::set_collection_gate`].
     pub has_collection_check: bool,
 }
 
@@ -530,7 +530,7 @@ impl Node {
 
     /// Sets the check that every garbage collection must pass. Until then, a node with
     /// [`NodeOptions::has_collection_check`] collects nothing. Only the first call has an effect.
-    pub fn set_collection_check(&self, check: CollectionCheck) {
+    pub fn set_collection_gate(&self, check: CollectionCheck) {
         self.core.collection_gate.set_check(check);
     }
 

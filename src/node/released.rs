@@ -1,12 +1,27 @@
-//! The released error of the node. It is exhaustive, so it cannot get the variants that
-//! [`error::Error`] has gained.
+//! The released error of the node, and deprecated methods. The error is exhaustive, so it cannot
+//! get the variants that [`error::Error`] has gained.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_types::Cid;
 use cluster_types::rpc::Failure;
+use futures::TryFutureExt as _;
+use futures::future::BoxFuture;
 
-use crate::error;
+use crate::{Node, error};
+
+type PlainCheck = Box<dyn Fn(Duration) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+
+impl Node {
+    /// Like [`Self::set_collection_gate`], for a check that names no DAGs to spare.
+    #[deprecated(note = "use `set_collection_gate`")]
+    pub fn set_collection_check(&self, check: PlainCheck) {
+        self.set_collection_gate(Box::new(move |timeout| {
+            Box::pin(check(timeout).map_ok(|()| Vec::new()))
+        }));
+    }
+}
 
 /// An error of the embedded node. Messages match Kubo's if Kubo has the same error.
 #[derive(Debug, Clone, thiserror::Error)]

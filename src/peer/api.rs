@@ -12,12 +12,12 @@ use cluster_http::admission::Admission;
 use cluster_types::go::time::Duration;
 use cluster_types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph,
-    ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, Event, Fetching, GlobalPinInfo,
-    GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat, ListedToken,
-    Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Page, Party, PeerId, Pin,
-    PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, Purpose, RaftHealth, RemovedPin,
-    ReplicaCount, RestoredPin, Revocation, Scope, Summary, Token, TokenRequest, TrackerStatus,
-    Version, Why,
+    ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, Event, Fetching, GcReport,
+    GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat,
+    ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Page, Party,
+    PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, Purpose, RaftHealth,
+    RemovedPin, ReplicaCount, RestoredPin, Revocation, Scope, Summary, Token, TokenRequest,
+    TrackerStatus, Version, Why,
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -28,6 +28,7 @@ use wire::daemon::FetchRequest;
 use wire::moves::MovesRequest;
 use wire::orphan::Wanted;
 
+use super::membership::removal::LastBlocks;
 use super::uploads::add::Client;
 use super::writes::fetch::Origin;
 use super::writes::{Change, Guests, Options, Request, Source};
@@ -139,7 +140,12 @@ impl ClusterApi for Cluster {
 
     async fn peer_rm(&self, peer: PeerId) -> Result<()> {
         self.inner.reader.read_barrier().await?;
-        operation(self.inner.removal.peer_rm(peer)).await
+        operation(self.inner.removal.peer_rm(peer, LastBlocks::Keep)).await
+    }
+
+    async fn force_peer_rm(&self, peer: PeerId) -> Result<()> {
+        self.inner.reader.read_barrier().await?;
+        operation(self.inner.removal.peer_rm(peer, LastBlocks::GiveUp)).await
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
@@ -466,7 +472,11 @@ impl ClusterApi for Cluster {
     }
 
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
-        self.inner.mfs.flush().await?;
+        Ok(self.collect_garbage(local).await?.into())
+    }
+
+    async fn collect_garbage(&self, local: bool) -> Result<GcReport> {
+        self.inner.mfs.flush().await;
         self.inner.repos.repo_gc(local).await
     }
 

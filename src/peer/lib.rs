@@ -62,6 +62,7 @@ mod names;
 mod own;
 mod pins;
 mod readiness;
+mod released;
 mod reports;
 mod rpc_handler;
 mod storage_probe;
@@ -449,10 +450,13 @@ impl Cluster {
     }
 
     /// Returns a function that prepares a garbage collection of the embedded node, or says why it
-    /// is not safe. Its argument is how long it may wait. It does not keep the peer alive.
-    pub fn collection_check(
+    /// is not safe. Its argument is how long it may wait, and its result the incomplete DAGs that
+    /// the node must spare. It does not keep the peer alive.
+    pub fn collection_gate(
         &self,
-    ) -> impl Fn(std::time::Duration) -> futures::future::BoxFuture<'static, Result<(), String>>
+    ) -> impl Fn(
+        std::time::Duration,
+    ) -> futures::future::BoxFuture<'static, Result<Vec<cluster_types::Cid>, String>>
     + Send
     + Sync
     + use<> {

@@ -27,7 +27,7 @@ use super::ipfs::orphans::Orphans;
 use super::ipfs::repos::Repos;
 use super::jobs::undo::Undo;
 use super::membership::peers::PeerDirectory;
-use super::membership::removal::PeerRemoval;
+use super::membership::removal::{LastBlocks, PeerRemoval};
 use super::reports::diagnostics::Diagnostics;
 use super::reports::status::StatusQueries;
 use super::uploads::received::{RECEIPT, store_blocks};
@@ -100,7 +100,10 @@ impl Handler for RpcHandler {
             }
             Call::PeerRemove => {
                 let peer = peer(&argument)?;
-                self.removal.peer_rm(peer).await.map_err(method)?;
+                self.removal
+                    .peer_rm(peer, LastBlocks::Keep)
+                    .await
+                    .map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::RecoverLocal => {
@@ -110,8 +113,8 @@ impl Handler for RpcHandler {
             }
             Call::RepoGcLocal => {
                 no_argument(&argument)?;
-                let collected = self.repos.gc_local().await.map_err(method)?;
-                Ok(wire::gc::encode(&collected))
+                let (collected, kept) = self.repos.gc_local().await.map_err(method)?;
+                Ok(wire::gc::encode_with_kept(&collected, kept))
             }
             Call::Status => self.on_status(&argument).await,
             Call::Why => self.on_why(&argument).await,
@@ -198,7 +201,10 @@ impl Handler for RpcHandler {
             }
             Call::RmPeer => {
                 let peer = peer(&argument)?;
-                self.removal.remove_local(peer).await.map_err(method)?;
+                self.removal
+                    .remove_local(peer, LastBlocks::Keep)
+                    .await
+                    .map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::IdStream

@@ -214,7 +214,7 @@ impl Components {
 
         let (records, file_exchange, learner) =
             files::start(&handles, args.db.clone(), &members, &daemons);
-        let block_sender = BlockSender::new(&handles, &members);
+        let block_sender = BlockSender::new(&handles, &members, &daemons);
         let uploads = Uploads::new(
             &handles,
             &members,
@@ -239,7 +239,7 @@ impl Components {
 
         let repos = Repos::new(&handles, &members, &daemons);
         let directory = PeerDirectory::new(&handles, &members);
-        let removal = PeerRemoval::new(&handles, &members);
+        let removal = PeerRemoval::new(&handles, &members, &daemons);
         let expiry = Expiry::new(&handles, &reader, &writer);
         let pinset_watch = PinsetWatch::new(&handles, &expiry);
         let diagnostics = Diagnostics::new(&handles, &members, &reader, &allocator, &pinset_watch);

@@ -223,8 +223,14 @@ impl Placement {
         let sync = &self.context.sync;
         let is_new = !sync.is_synced() && !self.privacy().is_configured_private();
         if is_new && sync.check(PinsetUse::Upload).is_err() {
-            let _ = tokio::time::timeout(MEETING_TIMEOUT, sync.synced()).await;
-            sync.check(PinsetUse::Upload)?;
+            // Whether Kubo is private is the operator's choice, as with Go.
+            if self.context.ipfs.is_embedded() {
+                let _ = tokio::time::timeout(MEETING_TIMEOUT, sync.synced()).await;
+                sync.check(PinsetUse::Upload)?;
+            } else {
+                let rest = MEETING_TIMEOUT.saturating_sub(self.membership().uptime());
+                let _ = tokio::time::timeout(rest, sync.synced()).await;
+            }
         }
 
         self.privacy().check_own_daemon().await
@@ -364,6 +370,11 @@ impl Placement {
         let membership = self.membership();
         let is_dead = membership.is_missing(peer) && !membership.has_just_pinged(peer);
         !is_dead && self.context.is_eligible(peer) && !self.peers.is_drained(peer)
+    }
+
+    /// Returns whether a peer is drained or in maintenance, and so may stop at any moment.
+    pub fn is_departing(&self, peer: &PeerId) -> bool {
+        self.view().peer(peer).is_departing()
     }
 
     /// Returns a page of the pins that this peer keeps failing to get, for another member.

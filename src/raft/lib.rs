@@ -91,7 +91,7 @@ use self::node::{RaftNode, RaftNodeArgs};
 use self::pre_vote::{ElectionTimer, LoggedLeader};
 use self::propose::Proposals;
 use self::restart::EngineDeps;
-pub use self::startup::{Startup, StartupArgs, recorded_members};
+pub use self::startup::{Startup, StartupArgs, forget_members, recorded_members};
 use self::types::Metrics;
 use self::unstable_log::UnstableLog;
 use crate::protocol::{EncodedChange, Entry, LogId, Member, Membership, Payload, Reply, Request};

@@ -56,6 +56,7 @@ pub fn record_loss(t: &mut dyn KvWrite) -> Result<(), Error> {
     if has_loss(t.as_read())? {
         return Ok(());
     }
+    t.delete(Table::Meta, meta::DATABASE_LOST_AT)?;
     t.put(Table::Meta, meta::DATABASE_LOST, b"")
 }
 
@@ -94,9 +95,22 @@ pub fn has_loss(view: &dyn KvRead) -> Result<bool, Error> {
     view.has(Table::Meta, meta::DATABASE_LOST)
 }
 
+/// Returns when the loss was noticed, in Unix seconds. That is now if no time is stored yet.
+pub fn date_loss(t: &mut dyn KvWrite) -> Result<i64, Error> {
+    let row = t.get(Table::Meta, meta::DATABASE_LOST_AT)?;
+    if let Some(Ok(bytes)) = row.map(<[u8; 8]>::try_from) {
+        return Ok(i64::from_be_bytes(bytes));
+    }
+
+    let now = Time::now().unix();
+    t.put(Table::Meta, meta::DATABASE_LOST_AT, &now.to_be_bytes())?;
+    Ok(now)
+}
+
 /// Undoes [`record_loss`].
 pub fn forget_loss(t: &mut dyn KvWrite) -> Result<(), Error> {
     t.delete(Table::Meta, meta::WAL_LOST)?;
+    t.delete(Table::Meta, meta::DATABASE_LOST_AT)?;
     t.delete(Table::Meta, meta::DATABASE_LOST).map(drop)
 }
 

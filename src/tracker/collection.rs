@@ -9,13 +9,12 @@
 //! - all other pins of other peers, on the same condition. Each costs a request, so they are looked
 //!   up only if the daemon may have lost pins.
 //!
-//! An incomplete DAG cannot be pinned. It is given up, because a collection is the remedy for a
-//! full disk, unless it is what may remain of a replica and no other peer has the content. The
-//! caller checks whether other daemons have the rest of it.
+//! An incomplete DAG cannot be pinned. It is returned to the caller, which protects its blocks.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use cluster_types::api::is_no_space;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, PeerId, Pin, PinType, Replica, TrackerStatus};
 use futures::{StreamExt as _, stream};
@@ -27,8 +26,8 @@ use super::{Shared, Tracker};
 /// Maximum number of pins that the daemon is asked to restore concurrently.
 const MAX_CONCURRENT_PINS: usize = 8;
 
-/// Maximum number of pins without a reported replica that are returned. The newest are chosen.
-const MAX_UNREPORTED: usize = 10_000;
+/// Maximum number of pins without a local root that are returned. The newest are chosen.
+const MAX_WITHOUT_ROOT: usize = 10_000;
 
 /// Why the daemon must not collect garbage yet.
 #[derive(Debug, thiserror::Error)]
@@ -39,20 +38,30 @@ pub enum Unprotected {
     /// The pinset could not be read.
     #[error("could not read the pinset: {0}")]
     Pinset(#[from] state::Error),
-    /// What may remain of a replica cannot be pinned, and no other peer has the content.
-    #[error(
-        "the IPFS daemon has lost its pin of {0} and may lack some of the blocks, and no other \
-         peer confirms a replica. Start a peer that has the content, add the content again, or \
-         give it up with `ipfs-cluster-ctl pin rm {0}`"
-    )]
-    LastReplica(Cid),
-    /// The daemon fails to pin a complete DAG, and no other peer has the content.
-    #[error(
-        "the IPFS daemon has all blocks of {0} but fails to pin them, and no other peer confirms \
-         a replica. Correct the error that `ipfs-cluster-ctl status {0}` shows, or give the \
-         content up with `ipfs-cluster-ctl pin rm {0}`"
-    )]
-    PinFailed(Cid),
+}
+
+/// A pin that the daemon has not pinned, and of which it may have blocks.
+#[derive(Debug, Clone)]
+pub struct UnpinnedDag {
+    /// The pin.
+    pub pin: Pin,
+    /// What the daemon's blocks are to the cluster.
+    pub possessed: Possessed,
+    /// Whether the last attempt to pin it has failed for lack of space.
+    pub lacks_space: bool,
+}
+
+/// What a daemon has of a DAG that it has not pinned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Possessed {
+    /// The whole DAG or what remains of a replica, and no other peer confirms one.
+    LastReplica,
+    /// The root and perhaps more, but never a replica. No other peer confirms one.
+    Part,
+    /// A part of a DAG of which another peer confirms a replica.
+    Spare,
+    /// At most some blocks below the root.
+    NoRoot,
 }
 
 /// Counts the signs that the daemon may have lost pins. The start of the peer is the first.
@@ -109,29 +118,51 @@ impl ReportedReplicas {
     }
 }
 
-/// The newest recursive pins that the daemon has not listed, and that have no reported replica.
-struct Unreported<'a> {
+/// Collects the DAGs that the daemon cannot pin.
+struct Unpinned<'a> {
     reported: &'a ReportedReplicas,
-    newest: BTreeSet<(Time, Cid)>,
+    with_root: Vec<UnpinnedDag>,
+    /// The newest recursive pins that have no reported replica, and no root in the daemon.
+    without_root: BTreeMap<(Time, Cid), UnpinnedDag>,
 }
 
-impl Unreported<'_> {
-    fn consider(&mut self, pin: &Pin) {
+impl<'a> Unpinned<'a> {
+    const fn new(reported: &'a ReportedReplicas) -> Self {
+        Self {
+            reported,
+            with_root: Vec::new(),
+            without_root: BTreeMap::new(),
+        }
+    }
+
+    fn add(&mut self, dag: UnpinnedDag) {
+        if dag.possessed != Possessed::NoRoot {
+            return self.with_root.push(dag);
+        }
+
+        let pin = &dag.pin;
         if pin.pin_type != PinType::Data || pin.max_depth == 0 || self.reported.includes(pin) {
             return;
         }
-
-        self.newest.insert((pin.timestamp, pin.cid));
-        if self.newest.len() > MAX_UNREPORTED {
-            self.newest.pop_first();
+        self.without_root.insert((pin.timestamp, pin.cid), dag);
+        if self.without_root.len() > MAX_WITHOUT_ROOT {
+            self.without_root.pop_first();
         }
+    }
+
+    fn into_dags(mut self) -> Vec<UnpinnedDag> {
+        self.with_root.extend(self.without_root.into_values());
+        self.with_root
     }
 }
 
 impl Tracker {
     /// Pins whatever the cluster needs of the daemon's unpinned blocks, as a garbage collection
-    /// requires. Returns the pins that may have no replica, the newest first and at most 10,000.
-    pub async fn protect_all(&self, reported: &ReportedReplicas) -> Result<Vec<Pin>, Unprotected> {
+    /// requires. Returns the DAGs that cannot be pinned.
+    pub async fn pin_needed(
+        &self,
+        reported: &ReportedReplicas,
+    ) -> Result<Vec<UnpinnedDag>, Unprotected> {
         let shared = &self.shared;
         // A lower cluster keeps its own pinset, and prepares its own daemons.
         if shared.ipfs.is_cluster() {
@@ -141,59 +172,49 @@ impl Tracker {
         shared.require_storage()?;
         shared.ipfs.restore_temp_pins().await?;
 
-        let mut unreported = Unreported {
-            reported,
-            newest: BTreeSet::new(),
-        };
+        let mut unpinned = Unpinned::new(reported);
         let signs = &shared.loss_signs;
         if signs.unhandled().is_none() {
-            self.restore_pins(reported, &mut unreported).await?;
+            self.restore_pins(reported, &mut unpinned).await?;
         }
-        // The first search may have found a lost pin.
+        // The first search may have found a lost pin. The second covers everything again.
         if let Some(n_seen) = signs.unhandled() {
-            self.restore_pins(&ReportedReplicas::default(), &mut unreported)
+            unpinned = Unpinned::new(reported);
+            self.restore_pins(&ReportedReplicas::default(), &mut unpinned)
                 .await?;
             signs.n_handled.fetch_max(n_seen, Ordering::Relaxed);
         }
-
-        let mut pins = Vec::new();
-        for (_, cid) in unreported.newest.iter().rev() {
-            pins.extend(shared.pinset.get(cid)?);
-        }
-        Ok(pins)
+        Ok(unpinned.into_dags())
     }
 
-    /// Like [`Self::protect_all`], for pins that have yet to reach the local pinset. Their arrival
+    /// Like [`Self::pin_needed`], for pins that have yet to reach the local pinset. Their arrival
     /// releases those that are allocated to other peers.
-    pub async fn protect_missed(&self, cids: HashSet<Cid>) -> Result<Vec<Pin>, Unprotected> {
+    pub async fn pin_missed(&self, cids: HashSet<Cid>) -> Result<Vec<UnpinnedDag>, Unprotected> {
         let ipfs = &self.shared.ipfs;
-        let mut unpinned = Vec::new();
         if ipfs.is_cluster() {
-            return Ok(unpinned);
+            return Ok(Vec::new());
         }
 
+        let reported = ReportedReplicas::default();
+        let mut unpinned = Unpinned::new(&reported);
         for cid in cids {
             let pin = Pin::new(cid);
-            match ipfs.pin_local(&pin).await? {
-                LocalContent::WasPinned | LocalContent::Pinned => {}
-                LocalContent::Incomplete if ipfs.has_all(&cid, 0).await => {
-                    return Err(Unprotected::PinFailed(cid));
-                }
-                LocalContent::Incomplete | LocalContent::Absent | LocalContent::Unsupported => {
-                    unpinned.push(pin);
-                    unpinned.truncate(MAX_UNREPORTED);
-                }
-            }
+            let possessed = match ipfs.pin_local(&pin).await? {
+                LocalContent::WasPinned | LocalContent::Pinned => continue,
+                LocalContent::Incomplete if ipfs.has_all(&cid, 0).await => Possessed::LastReplica,
+                LocalContent::Incomplete => Possessed::Part,
+                LocalContent::Absent | LocalContent::Unsupported => Possessed::NoRoot,
+            };
+            unpinned.add(self.shared.unpinned_dag(pin, possessed));
         }
-        Ok(unpinned)
+        Ok(unpinned.into_dags())
     }
 
-    /// Restores the pins that the daemon does not list. A pin that cannot be restored does not keep
-    /// the others from it.
+    /// Restores the pins that the daemon does not list.
     async fn restore_pins(
         &self,
         reported: &ReportedReplicas,
-        unreported: &mut Unreported<'_>,
+        unpinned: &mut Unpinned<'_>,
     ) -> Result<(), Unprotected> {
         let shared = &self.shared;
         if shared.pinset.is_empty()? {
@@ -201,14 +222,13 @@ impl Tracker {
         }
 
         let mut join = MergeJoin::new(shared, shared.n_held.load(Ordering::Relaxed));
-        let mut first_refusal = None;
         loop {
             let mut pins = match join.next(shared).await {
                 Next::Pins(pins) => pins,
                 Next::Progress => continue,
                 Next::DaemonFailed(cause) => return Err(cause.into()),
                 Next::PinsetFailed(cause) => return Err(cause.into()),
-                Next::End => return first_refusal.map_or(Ok(()), Err),
+                Next::End => return Ok(()),
             };
             // The listing may be the first response that shows what the daemon is.
             if shared.ipfs.is_cluster() {
@@ -220,40 +240,40 @@ impl Tracker {
                 let is_listed = join.take(&pin.cid).is_some();
                 shared.may_be_unprotected(pin, is_listed, reported) && !join.defer(&pin.cid)
             });
-            for pin in &pins {
-                unreported.consider(pin);
-            }
 
             let mut results = stream::iter(pins)
-                .map(|pin| self.restore_pin(pin))
+                .map(|pin| async move { (self.restore_pin(&pin).await, pin) })
                 .buffer_unordered(MAX_CONCURRENT_PINS);
-            while let Some(result) = results.next().await {
-                match result {
-                    Ok(()) => {}
-                    Err(refusal @ (Unprotected::LastReplica(_) | Unprotected::PinFailed(_))) => {
-                        first_refusal.get_or_insert(refusal);
-                    }
-                    Err(failure) => return Err(failure),
+            while let Some((result, pin)) = results.next().await {
+                if let Some(possessed) = result? {
+                    unpinned.add(shared.unpinned_dag(pin, possessed));
                 }
             }
         }
     }
 
-    async fn restore_pin(&self, pin: Pin) -> Result<(), Unprotected> {
+    /// Returns what the daemon has of a pin, unless that is pinned now or is not needed.
+    async fn restore_pin(&self, pin: &Pin) -> Result<Option<Possessed>, Unprotected> {
         let shared = &self.shared;
-        if pin.is_remote(&shared.peer) && !self.must_retain(&pin).await? {
-            return Ok(());
+        if pin.is_remote(&shared.peer) {
+            if !shared.may_have_root(pin).await? {
+                return Ok(Some(Possessed::NoRoot));
+            }
+            if shared.may_collect(pin).await {
+                return Ok(None);
+            }
         }
 
-        let was_confirmed = shared.is_confirmed(&pin);
+        let was_confirmed = shared.is_confirmed(pin);
         shared.wait_for_release(&pin.cid).await;
-        let content = shared.ipfs.pin_local(&pin).await?;
+        let content = shared.ipfs.pin_local(pin).await?;
         if was_confirmed && content != LocalContent::WasPinned {
             shared.loss_signs.record();
         }
 
         match content {
-            LocalContent::WasPinned | LocalContent::Absent => Ok(()),
+            LocalContent::WasPinned => Ok(None),
+            LocalContent::Absent => Ok(Some(Possessed::NoRoot)),
             LocalContent::Pinned => {
                 // A pin that is not allocated to this peer, or no longer, needs an outbox row in
                 // order to be released later.
@@ -261,51 +281,33 @@ impl Tracker {
                 if current.is_none_or(|current| current.is_remote(&shared.peer)) {
                     self.resync(pin.cid).await;
                 }
-                Ok(())
+                Ok(None)
             }
             LocalContent::Incomplete | LocalContent::Unsupported => {
-                self.check_expendable(&pin, content).await
+                Ok(Some(self.judge_unpinned(pin, content).await))
             }
         }
     }
 
-    /// Returns whether the daemon has the root block of another peer's pin, and the release
-    /// rule does not let its blocks go.
-    async fn must_retain(&self, pin: &Pin) -> Result<bool, kubo::Error> {
-        match self.shared.ipfs.may_have_block(&pin.cid).await {
-            Ok(true) => Ok(!self.shared.may_collect(pin).await),
-            // A daemon that does not offer the lookup could otherwise never collect.
-            Ok(false)
-            | Err(kubo::Error::Refused {
-                status: 401 | 403 | 404,
-                ..
-            }) => Ok(false),
-            Err(cause) => Err(cause),
-        }
-    }
-
-    /// Fails unless a collection may delete the blocks of a pin that could not be restored.
-    async fn check_expendable(&self, pin: &Pin, content: LocalContent) -> Result<(), Unprotected> {
+    /// Decides what the blocks of a pin that could not be restored are to the cluster.
+    async fn judge_unpinned(&self, pin: &Pin, content: LocalContent) -> Possessed {
         let shared = &self.shared;
         let cid = pin.cid;
         let replica = self.replicas(&[cid]).await.pop().map(|found| found.replica);
+        if replica == Some(Replica::Confirmed) || shared.may_collect(pin).await {
+            return Possessed::Spare;
+        }
 
-        let refusal = match replica {
-            Some(Replica::Confirmed) => return Ok(()),
-            _ if content == LocalContent::Incomplete && shared.ipfs.has_all(&cid, 0).await => {
-                Unprotected::PinFailed(cid)
-            }
-            Some(Replica::Lost | Replica::Missing | Replica::Unknown) => {
-                Unprotected::LastReplica(cid)
-            }
+        let was_replica = match replica {
+            Some(Replica::Lost | Replica::Missing | Replica::Unknown) => true,
             // A retained replica keeps its outbox row.
-            Some(Replica::Unallocated) if shared.has_unfinished_work(&cid) => {
-                Unprotected::LastReplica(cid)
-            }
-            _ => return Ok(()),
+            Some(Replica::Unallocated) => shared.has_unfinished_work(&cid),
+            _ => false,
         };
-        if shared.may_collect(pin).await {
-            return Ok(());
+        let is_whole =
+            async || content == LocalContent::Incomplete && shared.ipfs.has_all(&cid, 0).await;
+        if !was_replica && !is_whole().await {
+            return Possessed::Part;
         }
 
         // Another IPFS node may have the missing blocks. If the queue is full, the next recovery
@@ -313,7 +315,7 @@ impl Tracker {
         if shared.is_confirmed(pin) {
             let _ = self.retry(&cid, TrackerStatus::UNEXPECTEDLY_UNPINNED).await;
         }
-        Err(refusal)
+        Possessed::LastReplica
     }
 }
 
@@ -331,6 +333,30 @@ impl Shared {
 
         // The daemon may list a direct pin that has yet to become recursive.
         !is_listed || pin.max_depth != 0 && is_unfinished()
+    }
+
+    async fn may_have_root(&self, pin: &Pin) -> Result<bool, kubo::Error> {
+        match self.ipfs.may_have_block(&pin.cid).await {
+            // A daemon that does not offer the lookup could otherwise never collect.
+            Err(kubo::Error::Refused {
+                status: 401 | 403 | 404,
+                ..
+            }) => Ok(false),
+            found => found,
+        }
+    }
+
+    fn unpinned_dag(&self, pin: Pin, possessed: Possessed) -> UnpinnedDag {
+        let lacks_space = self.lock().ops.get(&pin.cid).is_some_and(|op| {
+            let failure = op.retry_state.as_ref();
+            failure.is_some_and(|failure| is_no_space(&failure.message))
+        });
+
+        UnpinnedDag {
+            pin,
+            possessed,
+            lacks_space,
+        }
     }
 
     /// Returns whether a CID has an outbox row. One that cannot be read counts too.

@@ -78,6 +78,10 @@ impl Index {
         self.due.first().copied()
     }
 
+    pub(super) fn last_due(&self) -> Option<(i64, OpId)> {
+        self.due.last().copied()
+    }
+
     /// Returns the failing operations whose last failure has a sequence number greater than
     /// `after`.
     pub(super) fn failing(&self, after: u64) -> impl Iterator<Item = OpId> {

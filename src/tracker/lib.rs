@@ -103,7 +103,7 @@ use tracing::{debug, error, info};
 use wire::pin_pb;
 
 use self::collection::LossSigns;
-pub use self::collection::{ReportedReplicas, Unprotected};
+pub use self::collection::{Possessed, ReportedReplicas, UnpinnedDag, Unprotected};
 use self::daemon_watch::DaemonWatch;
 pub use self::failing::{Failing, FailureCursor};
 use self::handover::RetainedReplicas;

@@ -384,6 +384,19 @@ impl Ops {
         }
     }
 
+    /// Makes the retries due that are later than any backoff. They were scheduled while the clock
+    /// was ahead.
+    pub(super) fn cap_retries(&mut self, now: Time) {
+        let latest = now.add(self.limits.retry.max_pause).unix_nanos();
+        while let Some((_, id)) = self.index.last_due().filter(|(at, _)| *at > latest) {
+            self.change(id, |operation| {
+                if let Some(retry_state) = &mut operation.retry_state {
+                    retry_state.next_at = Some(now);
+                }
+            });
+        }
+    }
+
     /// Returns whether a pin is recent and has had few attempts.
     fn is_priority(&self, kind: Kind, pin: &Pin, n_attempts: u64, now: Time) -> bool {
         kind == Kind::Pin

@@ -111,6 +111,8 @@ impl Shared {
                 self.lock().ops.on_clock_set_back(set_back_by);
             }
             looked_at = now;
+            // The clock may have gone ahead and back since the last look.
+            self.lock().ops.cap_retries(Time::now());
 
             let (lanes, next_at) = self.lock().ops.retry_due(N_RETRIES_PER_PAGE, now);
             for lane in lanes {

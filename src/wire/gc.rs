@@ -1,7 +1,7 @@
 //! Garbage collection reports and repository sizes of IPFS daemons. Go: `api/types.go`, `RepoGC`
 //! and `IPFSRepoStat`.
 
-use cluster_types::{IpfsRepoStat, PeerId, RepoGc, RepoGcKey};
+use cluster_types::{IpfsRepoStat, KeptBlocks, PeerId, RepoGc, RepoGcKey};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
@@ -10,10 +10,16 @@ use super::msgpack::{Reader, Writer};
 /// about 200 bytes in memory.
 const MAX_KEYS: usize = 4_000_000;
 
-const KEYS: [&str; 4] = ["p", "pn", "k", "e"];
+/// The last three say what was kept. Go peers and earlier releases skip them.
+const KEYS: [&str; 7] = ["p", "pn", "k", "e", "kp", "kb", "ks"];
 
 /// Encodes a peer's garbage collection report.
 pub fn encode(gc: &RepoGc) -> Vec<u8> {
+    encode_with_kept(gc, KeptBlocks::default())
+}
+
+/// Like [`encode`], with what the peer has kept of incomplete pins.
+pub fn encode_with_kept(gc: &RepoGc, kept: KeptBlocks) -> Vec<u8> {
     let mut out = Writer::new();
     let mut record = out.record();
     record.peer("p", Some(&gc.peer));
@@ -34,6 +40,9 @@ pub fn encode(gc: &RepoGc) -> Vec<u8> {
     }
 
     record.text("e", &gc.error);
+    record.uint("kp", kept.pins);
+    record.uint("kb", kept.blocks);
+    record.uint("ks", kept.bytes);
     record.end();
     out.into_bytes()
 }
@@ -41,6 +50,12 @@ pub fn encode(gc: &RepoGc) -> Vec<u8> {
 /// Decodes a garbage collection report. Its peer id is set to the sender `from`, so that no peer
 /// can report for another.
 pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
+    decode_with_kept(data, from).map(|(gc, _)| gc)
+}
+
+/// Like [`decode`], with what the peer has kept of incomplete pins.
+pub fn decode_with_kept(data: &[u8], from: PeerId) -> Result<(RepoGc, KeptBlocks), Error> {
+    let mut kept = KeptBlocks::default();
     let mut gc = RepoGc {
         peer: from,
         peername: String::new(),
@@ -53,11 +68,14 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
             0 => drop(r.peer()?),
             1 => gc.peername = r.text()?,
             2 => gc.keys = read_keys(r)?,
-            _ => gc.error = r.text()?,
+            3 => gc.error = r.text()?,
+            4 => kept.pins = r.uint()?,
+            5 => kept.blocks = r.uint()?,
+            _ => kept.bytes = r.uint()?,
         }
         Ok(())
     })?;
-    Ok(gc)
+    Ok((gc, kept))
 }
 
 fn read_keys(reader: &mut Reader<'_>) -> Result<Option<Vec<RepoGcKey>>, Error> {

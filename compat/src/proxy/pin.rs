@@ -3,6 +3,8 @@
 //! Like Kubo, the proxy supports multiple `arg` values, paths, `type`, `name`, `names`, and
 //! `recursive=false` for a direct pin. The Go implementation reads only the first `arg`.
 
+use std::io;
+
 use bytes::Bytes;
 use cluster_api::Class;
 use cluster_api::{ClusterApi, Error, ErrorKind, Items, PinRequest, Requester};
@@ -13,19 +15,21 @@ use cluster_types::go::query::Query;
 use cluster_types::rpc::NOT_PINNED;
 use cluster_types::rpc::encoder::Encoder;
 use cluster_types::{Cid, NOT_UTF8, Pin, PinMode, PinOptions, PinType, PinTypes, parse_cid};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt as _, future, stream};
 use http::StatusCode;
 use http::header::HeaderMap;
 use http_body::Frame;
 use serde::Serialize;
+use tracing::warn;
 
 use super::dispatch::Context;
 use super::holders::resolve;
 use super::lines::streamed;
 use super::provide::Provide;
+use super::sorted_keys::{Merge, Runs};
 use super::{args, claims, error, ok, options, path, pin_ls_status};
 
-/// Number of keys of a `pin/ls` response that are sorted in memory. The rest follow unsorted.
+/// Number of keys of a `pin/ls` response that are sorted in memory at a time.
 const MAX_SORTED_KEYS: usize = 25_000;
 
 #[derive(Serialize)]
@@ -384,33 +388,70 @@ async fn list_all(mut pins: Items<Pin>, filter: Filter) -> Response {
             Err(e) => return error::from_api(&e),
         }
         if keys.len() == MAX_SORTED_KEYS {
-            return stream_document(keys, pins, filter);
+            match on_disk(Runs::new).await {
+                Ok(runs) => {
+                    let merge = sort_on_disk(runs, keys, pins, &filter).await;
+                    return merge.map_or_else(|e| error::from_api(&e), stream_document);
+                }
+                // A container may have no writable directory. Go always sorts in memory.
+                Err(e) => warn!(target: "ipfsproxy", "{}; they are sorted in memory", e.message),
+            }
         }
     }
     ok(document(keys))
 }
 
-/// Streams a long `Keys` map, which begins with `first`. A late error aborts the connection.
-fn stream_document(first: Vec<(String, Key)>, rest: Items<Pin>, filter: Filter) -> Response {
-    let mut start = document(first);
-    let end = start.split_off(start.len() - "}}".len());
+/// Sorts a long `Keys` map, which begins with `first`, in a temporary file.
+async fn sort_on_disk(
+    mut runs: Runs,
+    first: Vec<(String, Key)>,
+    rest: Items<Pin>,
+    filter: &Filter,
+) -> Result<Merge, Error> {
+    let rest = rest
+        .try_filter(|pin| future::ready(filter.matches(pin)))
+        .map_ok(|pin| member(&key(filter, &pin)));
+    let members = stream::iter(first).map(|key| Ok(member(&key))).chain(rest);
+    let mut chunks = members.try_chunks(MAX_SORTED_KEYS);
 
-    let members = rest.map(move |pin| {
-        let pin = pin.map_err(|cause| Box::new(cause) as BodyError)?;
-        let mut text = Vec::new();
-        if filter.matches(&pin) {
-            let (cid, key) = key(&filter, &pin);
-            text.push(b',');
-            json::write_into(&mut text, &cid);
-            text.push(b':');
-            json::write_into(&mut text, &key);
-        }
-        Ok::<_, BodyError>(text)
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|failure| failure.1)?;
+        runs = on_disk(move || runs.push(chunk).map(|()| runs)).await?;
+    }
+    on_disk(|| runs.merge()).await
+}
+
+fn member((cid, key): &(String, Key)) -> Vec<u8> {
+    let mut text = json::to_vec(cid);
+    text.push(b':');
+    json::write_into(&mut text, key);
+    text
+}
+
+async fn on_disk<T: Send + 'static>(
+    job: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Error> {
+    let done = tokio::task::spawn_blocking(job).await;
+    done.unwrap_or_else(|cause| Err(cause.into()))
+        .map_err(|cause| {
+            Error::internal(format!(
+                "sorting the pins in {}: {cause}",
+                std::env::temp_dir().display()
+            ))
+        })
+}
+
+/// Streams a long `Keys` map. A late error aborts the connection.
+fn stream_document(merge: Merge) -> Response {
+    let members = stream::try_unfold(merge, async |mut merge: Merge| {
+        let next = on_disk(|| merge.next_piece().map(|piece| (piece, merge))).await;
+        let (piece, merge) = next.map_err(|cause| Box::new(cause) as BodyError)?;
+        Ok::<_, BodyError>((!piece.is_empty()).then_some((piece, merge)))
     });
 
-    let pieces = stream::iter([Ok(start)])
+    let pieces = stream::iter([Ok(br#"{"Keys":{"#.to_vec())])
         .chain(members)
-        .chain(stream::iter([Ok(end)]));
+        .chain(stream::iter([Ok(b"}}".to_vec())]));
     streamed(pieces.map(|piece| piece.map(|text| Frame::data(Bytes::from(text)))))
 }
 

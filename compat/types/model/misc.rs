@@ -77,6 +77,59 @@ pub struct GlobalRepoGc {
     pub peer_map: BTreeMap<String, RepoGc>,
 }
 
+/// What a garbage collection has kept of pins that the IPFS daemon does not have completely.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct KeptBlocks {
+    /// Number of such pins.
+    pub pins: u64,
+    /// Number of their blocks.
+    pub blocks: u64,
+    /// Size of those blocks.
+    pub bytes: u64,
+}
+
+impl std::fmt::Display for KeptBlocks {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let plural = |n: u64| if n == 1 { "" } else { "s" };
+        write!(
+            out,
+            "{} block{} ({}) of {} incomplete pin{}",
+            self.blocks,
+            plural(self.blocks),
+            crate::go::size::bytes(self.bytes),
+            self.pins,
+            plural(self.pins)
+        )
+    }
+}
+
+/// Like [`GlobalRepoGc`], with what each peer has kept.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GcReport {
+    /// The result on each peer, keyed by peer ID.
+    #[serde(default, deserialize_with = "or_default")]
+    pub peer_map: BTreeMap<String, RepoGc>,
+    /// The peers that have kept blocks of incomplete pins, by ID.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub kept: BTreeMap<String, KeptBlocks>,
+}
+
+impl From<GlobalRepoGc> for GcReport {
+    fn from(GlobalRepoGc { peer_map }: GlobalRepoGc) -> Self {
+        let kept = BTreeMap::new();
+        Self { peer_map, kept }
+    }
+}
+
+impl From<GcReport> for GlobalRepoGc {
+    fn from(GcReport { peer_map, .. }: GcReport) -> Self {
+        Self { peer_map }
+    }
+}
+
 /// The size of an IPFS repository.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct IpfsRepoStat {

@@ -93,7 +93,8 @@ pub use self::ipns_status::IpnsStatus;
 pub use self::length::{MAX_ID_BYTES, check_id_length, excerpt};
 pub use self::metric::{Alert, Metric};
 pub use self::misc::{
-    Bandwidth, Bandwidths, Block, GlobalRepoGc, IpfsRepoStat, RepoGc, RepoGcKey, Version,
+    Bandwidth, Bandwidths, Block, GcReport, GlobalRepoGc, IpfsRepoStat, KeptBlocks, RepoGc,
+    RepoGcKey, Version,
 };
 pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
 pub use self::names::{DEFAULT_KEEP, MAX_KEEP, NameVersion, PublishedName, VersionState};

@@ -1,7 +1,7 @@
 //! Decides whether a command may replace an existing file.
 //!
-//! A command replaces a file only if that file is in the command's own format, or with `--force`.
-//! A repeated backup therefore needs no flag, but `backup thesis.pdf` cannot destroy the thesis.
+//! `backup` replaces a file only if that file is in its own format, or with `--force`. A repeated
+//! backup therefore needs no flag, but `backup thesis.pdf` cannot destroy the thesis.
 
 use std::fs::File;
 use std::io::{self, Read as _};

@@ -78,8 +78,8 @@ async fn jump_of_the_only_clock_makes_no_run_old() {
 }
 
 #[tokio::test]
-async fn jump_after_the_last_run_makes_no_run_old_on_full_storage() {
-    for (ages_in_days, n_removed) in [([43, 42, 41, 40], 0), ([32, 25, 18, 11], 1)] {
+async fn runs_grow_old_while_the_storage_stays_full() {
+    for (ages_in_days, n_removed) in [([43, 42, 41, 40], 3), ([32, 25, 18, 11], 1)] {
         let world = World::new();
         let archive = world.archive();
         let model = world.create().await.unwrap();

@@ -154,12 +154,13 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
         return;
     }
 
-    if !repo.collector().gate.is_open() {
+    let Some(spared) = repo.collector().gate.pass() else {
         return;
-    }
+    };
 
     let started_at = Instant::now();
     let causes = Causes::of(repo);
+    let _leases = repo.leases().protect_dags(spared);
     // Twice the headroom keeps the next write from starting another collection.
     let wanted_bytes = if is_urgent {
         needed_bytes.saturating_add(2 * usage.headroom())

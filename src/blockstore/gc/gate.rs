@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use cluster_types::Cid;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -13,9 +14,9 @@ const BACKOFF_FACTOR: u32 = 4;
 /// Number of different reasons that are logged during one wait.
 const MAX_LOGGED_REASONS: usize = 8;
 
-/// Returns whether a collection may start now, or the reason why not. It may block, and it may
-/// change pins.
-pub type Check = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
+/// Returns the unpinned DAGs that a collection must spare, or the reason why none may start now. It
+/// may block, and it may change pins.
+pub type Check = Box<dyn Fn() -> Result<Vec<Cid>, String> + Send + Sync>;
 
 /// The owner's check, and its refusals since the last collection.
 #[derive(Default)]
@@ -31,24 +32,27 @@ struct Wait {
 }
 
 impl Gate {
-    /// Returns whether an automatic collection may start. Logs each reason for a refusal once.
-    /// Performs blocking I/O.
-    pub(super) fn is_open(&self) -> bool {
+    /// Returns the DAGs that an automatic collection must spare, or `None` if it may not start.
+    /// Logs each reason for a refusal once. Performs blocking I/O.
+    pub(super) fn pass(&self) -> Option<Vec<Cid>> {
         let Some(check) = self.check.get() else {
-            return true;
+            return Some(Vec::new());
         };
 
         let mut wait = self.wait.lock();
         let asked_at = Instant::now();
         if wait.as_ref().is_some_and(|wait| asked_at < wait.retry_at) {
-            return false;
+            return None;
         }
 
-        let Err(reason) = check() else {
-            if wait.take().is_some() {
-                info!(target: "node", "automatic garbage collection resumes");
+        let reason = match check() {
+            Ok(spared) => {
+                if wait.take().is_some() {
+                    info!(target: "node", "automatic garbage collection resumes");
+                }
+                return Some(spared);
             }
-            return true;
+            Err(reason) => reason,
         };
 
         let mut logged_reasons = wait.take().map_or(Vec::new(), |wait| wait.logged_reasons);
@@ -62,6 +66,6 @@ impl Gate {
             retry_at: Instant::now() + pause,
             logged_reasons,
         });
-        false
+        None
     }
 }

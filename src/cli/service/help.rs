@@ -106,8 +106,7 @@ not start with only an \"lmdb\" section.
 pub(super) const EXPORT: &str = "
 Writes the pinset of this peer as JSON, one pin per line, to standard output or
 to a file: for backups and for moving pins to another peer. If the pinset is
-empty, a file that may hold pins is replaced only with --allow-empty. A file that
-is neither an export nor a backup is replaced only with --force.
+empty or may be incomplete, the file that is replaced is kept as FILE.old.N.
 ";
 
 pub(super) const IMPORT: &str = "

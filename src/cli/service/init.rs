@@ -12,6 +12,7 @@ use libp2p::multiaddr::Protocol;
 use super::{Context, prompt, release_lock};
 use crate::cli::exit::{Failure, failed, print_error};
 use crate::cli::table::Run;
+use crate::daemon::database_marker;
 
 pub(super) fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     let consensus = match run.flags.string("consensus") {
@@ -59,7 +60,10 @@ fn replace(
     if run.flags.bool("convert") {
         return convert(context, run, kind, &flat_text(context)?);
     }
-    if !context.service_json().exists() || run.flags.bool("force") {
+    if run.flags.bool("force") {
+        return start_over(context, run, kind, input);
+    }
+    if !context.service_json().exists() {
         return write(context, run, kind, input);
     }
 
@@ -75,12 +79,25 @@ fn replace(
 
     let question = "The configuration file will be overwritten. Continue?";
     match prompt::confirm(question, input) {
-        Ok(true) => return write(context, run, kind, input),
+        Ok(true) => return start_over(context, run, kind, input),
         Ok(false) => {}
         // Scripts run `init` before every start, and rely on Go's exit code.
         Err(_) => print_error(&format!("Warning: {}.\n", prompt::UNANSWERED)),
     }
     Ok(())
+}
+
+/// Overwrites the configuration on purpose, so the next start may begin without a database, and
+/// may found a new Raft cluster.
+fn start_over(
+    context: &Context,
+    run: &Run,
+    kind: (Consensus, Engine),
+    input: &mut impl BufRead,
+) -> Result<(), Failure> {
+    write(context, run, kind, input)?;
+    database_marker::remove(&context.folder);
+    raft::forget_members(&context.folder).map_err(failed("removing raft-member.json"))
 }
 
 /// Reads `service.json`, and fails unless it has the flat layout of versions 0.0.x.

@@ -473,12 +473,9 @@ fn state_commands() -> Command {
                     Flag::string("file, f", "writes to an output file", ""),
                     Flag::bool(
                         "allow-empty",
-                        "replaces the file even if the pinset is empty",
+                        "keeps no copy of the replaced file if the pinset is empty",
                     ),
-                    Flag::bool(
-                        "force",
-                        "replaces the file even if it is not a list of pins",
-                    ),
+                    Flag::bool("force", "never keeps a copy of the replaced file"),
                 ],
                 ..Command::default()
             },
@@ -539,7 +536,7 @@ fn crdt_commands() -> Command {
                 args_usage: " ",
                 flags: vec![
                     Flag::string("file, f", "writes to file instead of stdout", ""),
-                    Flag::bool("force", "replaces the file even if it is not such a graph"),
+                    Flag::bool("force", "not needed: the file is always replaced"),
                 ],
                 ..Command::default()
             },

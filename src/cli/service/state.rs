@@ -12,7 +12,6 @@ use cluster_compat::backup::may_hold_pins;
 use cluster_compat::config::{Config, Consensus, go_error};
 use cluster_compat::file::open_private;
 use cluster_compat::types::{PeerId, parse_peer_id};
-use cluster_repl::cli::overwrite::{self, Format};
 use raft::offline::UnappliedPins;
 use state::consensus::Overrides;
 
@@ -31,6 +30,9 @@ const OUTPUT_BUFFER_BYTES: usize = 256 << 10;
 const EXPORTING: &str = "exporting state";
 
 const DAMAGED: &str = "the database has damaged pins";
+
+const MISSING: &str =
+    "this peer has run before, but its database is missing or its disk is not mounted";
 
 const LOST: &str = "a database was missing or incomplete at a start";
 
@@ -53,8 +55,7 @@ async fn write_export(context: &Context, run: &Run) -> Result<(), Failure> {
     // earlier export.
     let mut source = Exported::open(&config)?;
     let file = run.flags.string("file");
-    protect_other_file(run, Format::Pinset)?;
-    protect_earlier_export(&mut source, file, run.flags.bool("allow-empty"))?;
+    protect_earlier_export(&config, &mut source, run)?;
 
     let is_damaged = matches!(source, Exported::Damaged(..));
     let n_pins = write_file(source, file)?;
@@ -94,57 +95,36 @@ fn write_file(source: Exported, file: &str) -> Result<u64, Failure> {
     finished.map_err(failed(EXPORTING))
 }
 
-/// Fails if `--file` names an existing file that is not in `format`.
-fn protect_other_file(run: &Run, format: Format) -> Result<(), Failure> {
-    let path = Path::new(run.flags.string("file"));
-    as_caller(|| overwrite::check(path, format, is_forced(run)).map_err(std::io::Error::other))
-        .map_err(failed("creating output file"))
-}
-
-/// Fails if `file` may hold pins, and would be replaced by an empty or incomplete pinset.
+/// Keeps a copy of a file that may hold pins, before an empty or incomplete pinset replaces it. The
+/// export of a damaged database replaces no such file.
 fn protect_earlier_export(
+    config: &Config,
     source: &mut Exported,
-    file: &str,
-    allows_empty: bool,
+    run: &Run,
 ) -> Result<(), Failure> {
-    let holds_pins = || as_caller(|| Ok(may_hold_pins(Path::new(file)))).map_err(failed(EXPORTING));
+    let file = run.flags.string("file");
+    let is_empty = source.is_empty().map_err(failed(EXPORTING))?;
+    let doubt = source.doubt(config, is_empty).map_err(failed(EXPORTING))?;
 
-    if source.is_empty().map_err(failed(EXPORTING))? {
-        if !allows_empty && holds_pins()? {
-            let cause = format!(
-                "the pinset is empty, so {file} was not replaced; choose another file, or use \
-                 --allow-empty"
-            );
+    let is_wanted = is_forced(run) || is_empty && run.flags.bool("allow-empty");
+    let may_lose_pins = (is_empty || doubt.is_some()) && !is_wanted;
+    let holds_pins = || as_caller(|| Ok(may_hold_pins(Path::new(file)))).map_err(failed(EXPORTING));
+    if may_lose_pins && holds_pins()? {
+        if doubt == Some(DAMAGED) {
+            let cause = format!("{DAMAGED}, so {file} was not replaced; choose another file");
             return Err(Failure::new(EXPORTING, cause));
         }
 
-        if let Exported::Own(peer, _) = source
-            && peer.awaits_pinset().map_err(failed(EXPORTING))?
-        {
-            tracing::warn!(target: "service", "{NEVER_SYNCED}, so the empty export may be incomplete");
-        } else if let Exported::Own(peer, _) = source
-            && peer.has_loss().map_err(failed(EXPORTING))?
-        {
-            tracing::warn!(target: "service", "{LOST}, so the empty export may be incomplete");
-        } else if let Exported::StaleGo(_) = source {
-            tracing::warn!(target: "service", "{STALE}, so the empty export may be incomplete");
-        }
-        return Ok(());
+        let copy = as_caller(|| replacement::keep_copy(Path::new(file)))
+            .map_err(failed("keeping the earlier export"))?;
+        let reason = doubt.unwrap_or("the pinset is empty");
+        tracing::warn!(target: "service", "{reason}, so the earlier {file} is kept as {}", copy.display());
     }
 
-    let doubt = match source {
-        Exported::Own(peer, _) if !peer.is_synced().map_err(failed(EXPORTING))? => NEVER_SYNCED,
-        Exported::Own(peer, _) if peer.has_loss().map_err(failed(EXPORTING))? => LOST,
-        Exported::Damaged(..) => DAMAGED,
-        Exported::StaleGo(_) => STALE,
-        Exported::Own(..) | Exported::Go(_) => return Ok(()),
-    };
-
-    if holds_pins()? {
-        let cause = format!("{doubt}, so {file} was not replaced; choose another file");
-        return Err(Failure::new(EXPORTING, cause));
+    if let Some(doubt) = doubt {
+        let export = if is_empty { "empty export" } else { "export" };
+        tracing::warn!(target: "service", "{doubt}, so the {export} may be incomplete");
     }
-    tracing::warn!(target: "service", "{doubt}, so the export may be incomplete");
     Ok(())
 }
 
@@ -168,7 +148,6 @@ impl Exported {
             return Ok(Self::Go(pins));
         }
 
-        database_marker::require_database(config).map_err(failed("opening datastore"))?;
         let unapplied = offline::unapplied_pins(config);
         if let Some(pins) = DamagedPinset::open(config).map_err(failed("opening datastore"))? {
             return Ok(Self::Damaged(pins, unapplied));
@@ -176,6 +155,19 @@ impl Exported {
 
         take_over(config)?;
         Ok(Self::Own(Box::new(open(config)?), unapplied))
+    }
+
+    /// Says why the pins may be incomplete, if they may.
+    fn doubt(&self, config: &Config, is_empty: bool) -> Result<Option<&'static str>, store::Error> {
+        Ok(match self {
+            Self::Own(..) if database_marker::is_database_lost(config) => Some(MISSING),
+            Self::Own(peer, _) if is_empty && peer.awaits_pinset()? => Some(NEVER_SYNCED),
+            Self::Own(peer, _) if !is_empty && !peer.is_synced()? => Some(NEVER_SYNCED),
+            Self::Own(peer, _) if peer.has_loss()? => Some(LOST),
+            Self::Damaged(..) => Some(DAMAGED),
+            Self::StaleGo(_) => Some(STALE),
+            Self::Own(..) | Self::Go(_) => None,
+        })
     }
 
     fn is_empty(&mut self) -> Result<bool, state::Error> {
@@ -326,7 +318,6 @@ fn run_crdt_command(config: &Config, run: &Run, command: &str) -> Result<(), Fai
             ));
         }
         "dot" => {
-            protect_other_file(run, Format::CrdtGraph)?;
             let out = output(run.flags.string("file"), |path| File::create(path))?;
             open(config)?.dot(out).map_err(failed("generating graph"))?;
         }

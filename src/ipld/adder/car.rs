@@ -35,11 +35,9 @@ const MAX_TRACKED_BLOCKS: usize = 100_000;
 /// IPFS node may have the rest.
 const INCOMPLETE: &str = "the CAR file lacks some blocks, so the pin is stored only when the \
                           cluster has found them; upload the rest, or check the pin's status";
-const UNCHECKED: &str = "the CAR file was not checked for missing blocks, because it has too many \
-                         blocks or unreadable links; check the pin's status";
 
 /// Imports the first part of an upload as a CAR file and returns its roots. Further parts must have
-/// no content. With `reports_gaps`, the events of the roots say if blocks may be missing.
+/// no content. With `reports_gaps`, the events of the roots say if blocks are missing.
 pub(super) async fn read(
     upload: &mut dyn Upload,
     sink: &mut Sink,
@@ -103,13 +101,9 @@ pub(super) async fn read(
         omission::check(upload, &further, Reason::FollowsCar).await?;
     }
 
-    let warning = match completeness {
-        Some(mut blocks) => {
-            let has_gap = roots.iter().any(|root| blocks.check(*root).is_err());
-            has_gap.then_some(INCOMPLETE)
-        }
-        None => reports_gaps.then_some(UNCHECKED),
-    };
+    let has_gap = completeness
+        .is_some_and(|mut blocks| roots.iter().any(|root| blocks.check(*root).is_err()));
+    let warning = has_gap.then_some(INCOMPLETE);
 
     for root in &roots {
         sink.set_root(*root);

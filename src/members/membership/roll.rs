@@ -25,6 +25,8 @@ pub(super) struct Roll {
     /// The members that only an address names, with the time at which they were listed.
     not_met: BTreeMap<PeerId, Time>,
     long_gone: BTreeSet<PeerId>,
+    /// The members that this peer had met, and that were not offline at the end of its last run.
+    online_before_start: BTreeSet<PeerId>,
     /// The members that were long gone to the member whose list came last.
     gone_for_others: BTreeSet<PeerId>,
     /// The members whose addresses the network has been told to keep.
@@ -68,6 +70,9 @@ impl Membership {
         for peer in listed.iter().filter(|peer| self.consensus.is_trusted(peer)) {
             self.detector().add_member(*peer);
             let state = saved.get(peer).map(|member| member.state);
+            if self.is_met(peer) && matches!(state, None | Some(MemberState::Online)) {
+                self.roll.lock().online_before_start.insert(*peer);
+            }
             if state == Some(MemberState::LongGone) {
                 self.detector().assume_missing(peer);
                 self.roll.lock().long_gone.insert(*peer);
@@ -151,6 +156,10 @@ impl Membership {
 
     fn is_gone_for_others(&self, peer: &PeerId) -> bool {
         self.roll.lock().gone_for_others.contains(peer)
+    }
+
+    pub(crate) fn was_online_before_start(&self, peer: &PeerId) -> bool {
+        self.roll.lock().online_before_start.contains(peer)
     }
 
     pub(crate) fn time_to_reach(&self) -> Duration {

@@ -137,6 +137,8 @@ impl PinsetSync {
     async fn compare_with(&self, peer: PeerId) -> Comparison {
         let position = match self.position_of(peer).await {
             Ok(position) if position.is_synced => position,
+            // The members of a cluster that was reset have nobody better to compare with.
+            Ok(position) if position.has_loss && self.database_loss().is_some() => position,
             Err(rpc::Error::Server(_) | rpc::Error::Authorization(_)) => {
                 return self.compare_with_listing(peer).await;
             }

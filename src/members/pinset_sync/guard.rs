@@ -34,7 +34,12 @@ impl PinsetSync {
         }
         if let Err(doubt) = verdict {
             self.waiting.lock().insert(purpose);
-            return Err(self.explain(doubt, others));
+            let mut refusal = self.explain(doubt, others);
+            if (purpose, doubt) == (PinsetUse::Collect, Doubt::NotCompared) {
+                let limit = self.membership.time_to_reach();
+                refusal.message += &format!(". This wait ends by itself {limit:?} after the start");
+            }
+            return Err(refusal);
         }
 
         let Err(cause) = self.catch_up_for(purpose).await else {
@@ -92,8 +97,16 @@ impl PinsetSync {
             n_others: others.len(),
             n_offline: offline.count(),
             n_agreeing: agreeing.count(),
+            expects_member: others.iter().any(|peer| self.expects(peer)),
             is_behind: false,
         }
+    }
+
+    /// Returns whether a first comparison with a member is still worth waiting for.
+    fn expects(&self, peer: &PeerId) -> bool {
+        let membership = &self.membership;
+        membership.uptime() < membership.time_to_reach()
+            && (self.rpc.is_connected(peer) || membership.was_online_before_start(peer))
     }
 
     fn has_met_member(&self) -> bool {
@@ -115,7 +128,13 @@ impl PinsetSync {
                     let cause = cause.message;
                     Error::internal(format!("{cause}. If it can never catch up, {OVERRIDE}"))
                 })?;
-                *self.freshness.lock() = Freshness::Compared;
+
+                // A CRDT peer may have had nobody to ask.
+                let is_raft = self.is_raft();
+                let mut freshness = self.freshness.lock();
+                if is_raft || *freshness == Freshness::Assumed {
+                    *freshness = Freshness::Compared;
+                }
                 Ok(())
             }
             PinsetUse::Expire => {

@@ -2,7 +2,8 @@
 //! back.
 //!
 //! Such a peer accepts requests like a new one, as in Go, so that pins can be restored through it.
-//! But it does not vouch for its pinset, and deletes no block because that pinset lacks it.
+//! But it does not vouch for its pinset, and unpins nothing because that pinset lacks it. The
+//! doubt ends after a week.
 //!
 //! A new or cleaned peer that finds no better pinset lacks the same pins, so it inherits the loss.
 
@@ -11,7 +12,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_api::{Error, Result};
-use cluster_types::PeerId;
+use cluster_types::go::time::Time;
+use cluster_types::{LONG_GONE_AFTER, PeerId};
 use futures::{StreamExt as _, stream};
 use net::rpc;
 use store::{Storage, Table, kv, meta, sync_state};
@@ -120,10 +122,20 @@ impl PinsetSync {
             .await
     }
 
-    /// Asks the other members until one has supplied the pins of a lost database.
+    /// Asks the other members until one has supplied the pins of a lost database, or the loss is
+    /// long past.
     pub async fn recover_from_loss(&self, daemon: &kubo::Client) {
+        let mut lost_at = None;
         let mut pause = PAUSE;
-        while self.may_recover() {
+        while self.database_loss().is_some() {
+            // A failed write is repeated in the next round.
+            if lost_at.is_none() {
+                lost_at = kv::write_async(&self.db, sync_state::date_loss).await.ok();
+            }
+            if lost_at.is_some_and(is_long_past) && self.forget_loss().await.is_ok() {
+                warn!(target: "cluster", "the pins of the lost database are given up after a week");
+                return;
+            }
             sleep(pause).await;
 
             let began = Instant::now();
@@ -226,7 +238,12 @@ impl PinsetSync {
     }
 }
 
-/// Performs blocking I/O. After a failure, only the operator can end the loss.
+fn is_long_past(unix_seconds: i64) -> bool {
+    let age = u64::try_from(Time::now().unix().saturating_sub(unix_seconds));
+    age.is_ok_and(|seconds| seconds >= LONG_GONE_AFTER.as_secs())
+}
+
+/// Performs blocking I/O. After a failure, no member can end the loss.
 pub(super) fn peers_before_loss(db: &dyn Storage, known: &BTreeSet<PeerId>) -> BTreeSet<PeerId> {
     sync_state::peers_before_loss(db, known).unwrap_or_else(|cause| {
         error!(target: "cluster", "recording who has the pins of the lost database: {cause}");

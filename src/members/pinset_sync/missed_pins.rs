@@ -33,7 +33,7 @@ impl PinsetSync {
             return Ok(missed);
         };
 
-        self.check(PinsetUse::Vouch)?;
+        self.check(PinsetUse::Read)?;
 
         let connected = self.trusted_neighbours();
         let mut silent = BTreeSet::new();

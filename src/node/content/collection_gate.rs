@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use blockstore::Repo;
+use cluster_types::Cid;
 use cluster_types::api::phrases::GC_REFUSED;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
@@ -16,9 +17,10 @@ use tokio::sync::{mpsc, oneshot};
 use crate::error::Error;
 
 /// Asks the cluster peer whether the node may collect garbage. The argument is how long the peer
-/// may wait for that. The error says why it may not.
+/// may wait for that. The result has the incomplete DAGs whose blocks must stay, or says why the
+/// node may not collect.
 pub type CollectionCheck =
-    Box<dyn Fn(Duration) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+    Box<dyn Fn(Duration) -> BoxFuture<'static, Result<Vec<Cid>, String>> + Send + Sync>;
 
 /// Handle to the cluster peer's check. Clones share it.
 #[derive(Clone)]
@@ -40,7 +42,7 @@ impl CollectionGate {
         }
 
         // Automatic collections run on blocking threads, one at a time.
-        let (questions, mut inbox) = mpsc::channel::<oneshot::Sender<Result<(), String>>>(1);
+        let (questions, mut inbox) = mpsc::channel::<oneshot::Sender<Result<Vec<Cid>, String>>>(1);
         repo.collector().set_gate(Box::new(move || {
             let (respond_to, response) = oneshot::channel();
             // If the task has stopped, the sender is dropped with the question.
@@ -64,11 +66,11 @@ impl CollectionGate {
         let _ = self.check.set(check);
     }
 
-    /// Waits about `timeout` for permission to collect. The error says why there is none.
-    pub(crate) async fn pass(&self, timeout: Duration) -> Result<(), String> {
+    /// Waits about `timeout` for permission to collect, like a [`CollectionCheck`].
+    pub(crate) async fn pass(&self, timeout: Duration) -> Result<Vec<Cid>, String> {
         match self.check.get() {
             Some(check) => check(timeout).await,
-            None if !self.expects_check => Ok(()),
+            None if !self.expects_check => Ok(Vec::new()),
             None => Err(format!(
                 "{GC_REFUSED}: the cluster peer has not started yet; try again later"
             )),

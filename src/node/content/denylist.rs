@@ -8,8 +8,8 @@
 //! Invariants:
 //! - Pins are kept and replicated whatever the lists say. Fetching, Bitswap to members and the
 //!   blocks that the cluster peer reads for itself are not filtered.
-//! - A list loses all its rules only if it is deleted. An invalid line is reported, and affects no
-//!   other line.
+//! - A list loses all its rules only if it is deleted, or at a start. An invalid line is reported,
+//!   and affects no other line.
 
 mod files;
 mod filter;
@@ -31,7 +31,7 @@ use parking_lot::RwLock;
 pub(crate) use self::filter::Filter;
 use self::format::Root;
 use self::lists::Lists;
-use self::record::Record;
+use self::record::{Lifted, Record};
 use self::rules::Verdict;
 use crate::blocking;
 use crate::error::Error;
@@ -46,6 +46,7 @@ pub(crate) struct Denylist {
     /// The files as they were at the start.
     first_snapshot: files::Snapshot,
     record: Record,
+    lifted: Vec<Lifted>,
 }
 
 impl Denylist {
@@ -67,7 +68,7 @@ impl Denylist {
             if let Some(cause) = lists.unreadable_list(&paths) {
                 return Err(Error::message(cause));
             }
-            record
+            let lifted = record
                 .check(&first_snapshot, &lists)
                 .map_err(Error::message)?;
 
@@ -77,6 +78,7 @@ impl Denylist {
                 paths,
                 first_snapshot,
                 record,
+                lifted,
             })))
         });
 
@@ -108,7 +110,13 @@ impl Denylist {
 
     /// Says which parts of the lists are not in force. Empty if all are.
     pub(crate) fn fault(&self) -> String {
-        self.lists().fault.clone()
+        let lists = self.lists();
+        let lifted = self.lifted.iter().filter_map(|list| list.report(&lists));
+        let mut faults: Vec<String> = lifted.take(lists::MAX_FAULTS).collect();
+        if !lists.fault.is_empty() {
+            faults.push(lists.fault.clone());
+        }
+        faults.join("; ")
     }
 
     /// Returns whether any rule is in force.
@@ -121,7 +129,7 @@ impl Denylist {
         let denylist = Arc::clone(self);
         // This fails only while the node stops.
         let _ = blocking(move || {
-            denylist.record.save(&lists);
+            denylist.record.save(&lists, &denylist.lifted);
             *denylist.lists.write() = lists;
             Ok(())
         })

@@ -65,7 +65,10 @@ pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 
     let turn = Arc::clone(&core.collection_turn).acquire_owned().await;
     let passed = core.collection_gate.pass(GATE_TIMEOUT).await;
-    passed.map_err(Failure::new)?;
+    let spared = core
+        .repo
+        .leases()
+        .protect_dags(passed.map_err(Failure::new)?);
 
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let repo = core.repo.clone();
@@ -74,6 +77,7 @@ pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         let work =
             tokio::task::spawn_blocking(move || collect(&repo, streams_errors, is_silent, &rows));
         let _ = work.await;
+        drop(spared);
         drop(turn);
     });
 

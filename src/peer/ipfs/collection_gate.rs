@@ -2,9 +2,8 @@
 //!
 //! A collector keeps only what the daemon has pinned. So the peer must first know the current
 //! pinset ([`PinsetSync::missed_pins`]), and the daemon must then pin what that pinset needs
-//! ([`Tracker::protect_all`]). No pin may depend on blocks that cannot be pinned yet
-//! ([`ScatteredPins`]). Finally, no corrupt block may hide the links to blocks that no other replica
-//! has ([`Tracker::corrupt_replicas`]).
+//! ([`Tracker::pin_needed`]). Of a DAG that cannot be pinned or has a corrupt block, the blocks
+//! that are present are kept ([`BlockKeeper`]).
 //!
 //! ```text
 //!   REST API, proxy, other peers ─► Repos::gc_local ─┬─► CollectionGate
@@ -13,26 +12,27 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use cluster_api::{Error, Result};
 use cluster_types::api::phrases::GC_REFUSED;
 use cluster_types::backoff::Policy;
-use cluster_types::{Cid, PeerId, Pin};
+use cluster_types::{Cid, KeptBlocks, PeerId};
 use custody::Intent;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use members::PinsetSync;
 use net::rpc::{self, Call};
+use parking_lot::Mutex;
 use placement::Placement;
 use state::consensus::Consensus;
+use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
-use tracker::{ReportedReplicas, Tracker, Unprotected};
+use tracker::{Possessed, ReportedReplicas, Tracker, UnpinnedDag, Unprotected};
 use wire::replicas::{Position, encode_position};
 
 use super::daemons::Daemons;
-use super::scattered::ScatteredPins;
+use super::kept_blocks::{BlockKeeper, Protection};
 use crate::handles::Handles;
 use crate::internal_error;
 use crate::membership::members::MAX_CONCURRENT_REQUESTS;
@@ -51,17 +51,28 @@ pub(crate) struct CollectionGate {
     sync: Arc<PinsetSync>,
     placement: Placement,
     tracker: Tracker,
-    scattered: ScatteredPins,
-    n_permits: AtomicUsize,
+    ipfs: kubo::Client,
+    keeper: BlockKeeper,
+    /// Makes requested collections wait for each other.
+    turn: Semaphore,
+    /// The protection of the requested collection that is running. The lock is never held across
+    /// an await.
+    running: Mutex<Option<Protection>>,
 }
 
 /// Permission for one collection. It is held until the collection ends.
-pub(crate) struct CollectionPermit<'a>(&'a CollectionGate);
+pub(crate) struct CollectionPermit<'a> {
+    gate: &'a CollectionGate,
+    pub(crate) kept: KeptBlocks,
+    _turn: Result<SemaphorePermit<'a>, AcquireError>,
+}
 
 /// Why an attempt to pass has failed.
 enum Obstacle {
     /// The daemon is down, so it could not collect either.
     Unreachable(kubo::Error),
+    /// The daemon cannot pin, probably because it is collecting by itself.
+    Busy(String),
     /// A collection could delete needed content. The text says why, and what to do.
     Unsafe(String),
 }
@@ -72,6 +83,7 @@ impl From<Unprotected> for Obstacle {
             Unprotected::Daemon(cause @ kubo::Error::Unreachable { .. }) => {
                 Self::Unreachable(cause)
             }
+            Unprotected::Daemon(ref failure) if failure.is_busy() => Self::Busy(cause.to_string()),
             cause => Self::Unsafe(cause.to_string()),
         }
     }
@@ -86,84 +98,102 @@ impl CollectionGate {
             sync: Arc::clone(&handles.sync),
             placement: handles.placement.clone(),
             tracker: handles.tracker.clone(),
-            scattered: ScatteredPins::new(daemons, handles.placement.clone()),
-            n_permits: AtomicUsize::new(0),
+            ipfs: handles.ipfs.clone(),
+            keeper: BlockKeeper::new(handles, daemons),
+            turn: Semaphore::new(1),
+            running: Mutex::default(),
         })
     }
 
-    /// Waits until a collection is safe. No attempt starts after `timeout`, but one that is running
-    /// is not interrupted, because restoring many pins takes long.
+    /// Waits until earlier collections have ended, and for about `timeout` until this one is safe.
     pub(crate) async fn pass(&self, timeout: Duration) -> Result<CollectionPermit<'_>> {
+        let turn = self.turn.acquire().await;
+        let protection = self.protect(timeout).await?;
+
+        let kept = protection.kept;
+        *self.running.lock() = Some(protection);
+        Ok(CollectionPermit {
+            gate: self,
+            kept,
+            _turn: turn,
+        })
+    }
+
+    /// Like [`Self::pass`], for the embedded node. Returns the DAGs that it must spare. The node
+    /// also asks about a collection that this peer has requested, which has passed already.
+    ///
+    /// The future is boxed, or the root crate would compile every check again.
+    pub(crate) fn pass_for_node(&self, timeout: Duration) -> BoxFuture<'_, Result<Vec<Cid>>> {
+        Box::pin(async move {
+            if let Some(protection) = &*self.running.lock() {
+                return Ok(protection.roots.clone());
+            }
+            Ok(self.protect(timeout).await?.roots)
+        })
+    }
+
+    /// No attempt starts after `timeout`, but one that is running is not interrupted, because
+    /// restoring many pins takes long.
+    async fn protect(&self, timeout: Duration) -> Result<Protection> {
         let deadline = Instant::now() + timeout;
         let mut backoff = BACKOFF.start();
 
-        while let Err(obstacle) = self.prepare().await {
-            let pause = backoff.next_delay();
-            match obstacle {
-                Obstacle::Unreachable(cause) => return Err(internal_error(cause)),
-                Obstacle::Unsafe(reason) if Instant::now() + pause > deadline => {
-                    return Err(Error::internal(format!("{GC_REFUSED}: {reason}")));
+        loop {
+            let reason = match self.prepare().await {
+                Ok(protection) => return Ok(protection),
+                Err(Obstacle::Unreachable(cause)) => return Err(internal_error(cause)),
+                Err(Obstacle::Unsafe(reason)) => reason,
+                Err(Obstacle::Busy(reason)) => {
+                    let was_collecting = Box::pin(self.ipfs.outlast_collection()).await;
+                    if was_collecting.map_err(internal_error)? {
+                        continue;
+                    }
+                    reason
                 }
-                Obstacle::Unsafe(_) => sleep(pause).await,
+            };
+
+            let pause = backoff.next_delay();
+            if Instant::now() + pause > deadline {
+                return Err(Error::internal(format!("{GC_REFUSED}: {reason}")));
             }
+            sleep(pause).await;
         }
-
-        self.n_permits.fetch_add(1, Ordering::Relaxed);
-        Ok(CollectionPermit(self))
     }
 
-    /// Like [`Self::pass`], for the embedded node. It also asks about a collection that this peer
-    /// has requested, which has passed already.
-    ///
-    /// The future is boxed, or the root crate would compile every check again.
-    pub(crate) fn pass_for_node(&self, timeout: Duration) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move {
-            if self.n_permits.load(Ordering::Relaxed) > 0 {
-                return Ok(());
-            }
-            self.pass(timeout).await.map(drop)
-        })
-    }
-
-    async fn prepare(&self) -> Result<(), Obstacle> {
+    async fn prepare(&self) -> Result<Protection, Obstacle> {
         // This can take long, so it comes before the steps whose results get outdated.
-        for pin in Box::pin(self.tracker.corrupt_replicas()).await? {
-            self.require_whole_replica(pin).await?;
-        }
+        let mut dags = self.corrupt_last_replicas().await?;
 
         let missed = Box::pin(self.sync.missed_pins()).await;
         let missed = missed.map_err(|cause| Obstacle::Unsafe(cause.message))?;
 
         let reported = self.reported_replicas().await;
-        let mut unconfirmed = self.tracker.protect_all(&reported).await?;
-        unconfirmed.extend(Box::pin(self.tracker.protect_missed(missed)).await?);
+        dags.extend(Box::pin(self.tracker.pin_needed(&reported)).await?);
+        dags.extend(Box::pin(self.tracker.pin_missed(missed)).await?);
 
-        match Box::pin(self.scattered.find(unconfirmed)).await {
-            None => Ok(()),
-            Some(cid) => Err(Obstacle::Unsafe(format!(
-                "the pin {cid} has no replica yet, and may need unpinned blocks of several IPFS \
-                 daemons. Wait for its download, which `ipfs-cluster-ctl status {cid}` shows, or \
-                 give the content up with `ipfs-cluster-ctl pin rm {cid}`"
-            ))),
-        }
+        let protection = Box::pin(self.keeper.keep(dags)).await;
+        protection.map_err(|cause| Obstacle::Unsafe(cause.to_string()))
     }
 
-    /// Fails unless some daemon has read a whole replica of a pin whose local one is corrupt.
-    async fn require_whole_replica(&self, pin: Pin) -> Result<(), Obstacle> {
-        let cid = pin.cid;
-        let has_whole_replica = self
-            .placement
-            .replicas_suffice(&[pin], Intent::Supersede, Some(1), &mut HashSet::new())
-            .await;
-        if has_whole_replica {
-            return Ok(());
-        }
+    /// Returns the pins whose local replica is corrupt, unless some daemon has read a whole one.
+    async fn corrupt_last_replicas(&self) -> Result<Vec<UnpinnedDag>, Obstacle> {
+        let mut dags = Vec::new();
+        for pin in Box::pin(self.tracker.corrupt_replicas()).await? {
+            let pins = std::slice::from_ref(&pin);
+            let has_whole_replica = self
+                .placement
+                .replicas_suffice(pins, Intent::Supersede, Some(1), &mut HashSet::new())
+                .await;
 
-        Err(Obstacle::Unsafe(format!(
-            "the IPFS daemon has a corrupt block of {cid} and may delete the blocks below it, and \
-             no other replica has been found whole. Wait for the repair, which `ipfs-cluster-ctl \
-             status {cid}` shows, or give the content up with `ipfs-cluster-ctl pin rm {cid}`"
-        )))
+            if !has_whole_replica {
+                dags.push(UnpinnedDag {
+                    pin,
+                    possessed: Possessed::LastReplica,
+                    lacks_space: false,
+                });
+            }
+        }
+        Ok(dags)
     }
 
     /// Asks the other trusted members which of their replicas they confirm.
@@ -206,6 +236,6 @@ impl CollectionGate {
 
 impl Drop for CollectionPermit<'_> {
     fn drop(&mut self) {
-        self.0.n_permits.fetch_sub(1, Ordering::Relaxed);
+        self.gate.running.lock().take();
     }
 }

@@ -64,6 +64,9 @@ const DOWNLOADS: [&str; 7] = [
 /// secrets.
 const IMPORT_SETTINGS: &str = "config?arg=Import";
 
+/// Asks whether uploads wait for the daemon's garbage collection. The response is a JSON boolean.
+const COLLECTING_QUERY: &str = "repo/collecting";
+
 /// The response headers that describe a command's output.
 const HEADERS: [&str; 4] = [
     "content-type",
@@ -172,6 +175,48 @@ impl Daemons {
         self.query_other(peer, command, memory, transfer).await
     }
 
+    /// Runs a command whose output is about one block, and returns that or the daemon's message.
+    /// The caller accounts for the memory.
+    pub(super) async fn short_output(
+        &self,
+        peer: PeerId,
+        command: &str,
+    ) -> Result<Result<Bytes, String>> {
+        let response = if peer == self.peer {
+            self.query_own(command).await?
+        } else {
+            let transfer = if returns_content(command) {
+                Transfer::Download
+            } else {
+                Transfer::Lookup
+            };
+            self.query_other(peer, command, Share::default(), transfer)
+                .await?
+        };
+        let mut body = match response {
+            DaemonResponse::Output { body, .. } => body,
+            DaemonResponse::Failure(message) => return Ok(Err(message)),
+        };
+
+        let mut output = Vec::new();
+        while let Some(piece) = body.try_next().await? {
+            if output.len() + piece.len() > MAX_BLOCK_BYTES {
+                return Err(Error::internal(format!(
+                    "the block has more than {MAX_BLOCK_BYTES} bytes"
+                )));
+            }
+            output.extend_from_slice(&piece);
+        }
+        Ok(Ok(output.into()))
+    }
+
+    /// Returns whether uploads to a peer wait for the garbage collection of its daemon. Fails if
+    /// the peer runs Go or an earlier release.
+    pub(crate) async fn is_collecting(&self, peer: PeerId) -> Result<bool> {
+        let output = self.short_output(peer, COLLECTING_QUERY).await?;
+        serde_json::from_slice(&output.map_err(Error::internal)?).map_err(internal_error)
+    }
+
     async fn query_other(
         &self,
         peer: PeerId,
@@ -222,6 +267,10 @@ impl Daemons {
                 }
                 Err(cause) => DaemonResponse::Failure(cause.message),
             });
+        }
+
+        if command == COLLECTING_QUERY {
+            return Ok(json_output(self.ipfs.is_collecting().to_string()));
         }
 
         if command == PRIVACY_QUERY {
@@ -383,34 +432,15 @@ impl BlockReader for Arc<Daemons> {
             "block/get?arg={cid}&offline={}",
             location != Location::Network
         );
-        let response = match location {
-            // The request has reserved the memory for its blocks.
-            Location::Stored(peer) if peer != self.peer => {
-                self.query_other(peer, &command, Share::default(), Transfer::Download)
-                    .await
-            }
-            Location::Stored(_) => self.query_own(&command).await,
+        let peer = match location {
+            Location::Stored(peer) => peer,
             Location::Network => {
                 self.prepare_read();
-                self.query_own(&command).await
+                self.peer
             }
         };
-
-        let mut body = match response? {
-            DaemonResponse::Output { body, .. } => body,
-            DaemonResponse::Failure(message) => return Err(Error::internal(message)),
-        };
-
-        let mut block = Vec::new();
-        while let Some(piece) = body.try_next().await? {
-            if block.len() + piece.len() > MAX_BLOCK_BYTES {
-                return Err(Error::internal(format!(
-                    "the block has more than {MAX_BLOCK_BYTES} bytes"
-                )));
-            }
-            block.extend_from_slice(&piece);
-        }
-        Ok(block.into())
+        let output = self.short_output(peer, &command).await?;
+        output.map_err(Error::internal)
     }
 }
 

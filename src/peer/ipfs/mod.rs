@@ -1,6 +1,7 @@
 //! The members' IPFS daemons: their connections, repositories, temporary pins, MFS and IPNS
 //! records.
 
+pub(super) mod block_survey;
 pub(super) mod collection_gate;
 pub(super) mod content;
 pub(super) mod daemon_connector;
@@ -9,9 +10,10 @@ pub(super) mod daemons;
 pub(super) mod gc_windows;
 mod holders;
 pub(super) mod ipns;
+mod kept_blocks;
 pub(super) mod mfs;
 pub(super) mod orphans;
+pub(super) mod partial_dag;
 mod reader;
 pub(super) mod repos;
-mod scattered;
 pub(super) mod temp_pins;

@@ -69,6 +69,8 @@ impl Orphans {
 
             let absent_rows: Vec<Orphan> = absent
                 .into_iter()
+                // A drained member was switched off on purpose.
+                .filter(|peer| !this.placement.peers().is_drained(peer))
                 .map(|peer| this.error_row(peer, ABSENT.to_owned()))
                 .collect();
             let rows = stream::iter(present)

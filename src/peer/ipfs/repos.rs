@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use cluster_api::Result;
 use cluster_config as config;
-use cluster_types::{GlobalRepoGc, IpfsRepoStat, PeerId, RepoGc, TrackerStatus};
+use cluster_types::{GcReport, IpfsRepoStat, KeptBlocks, PeerId, RepoGc, TrackerStatus};
 use futures::{StreamExt as _, future, stream};
 use members::Membership;
 use net::rpc::{self, Call, NOTHING};
 use state::consensus::Consensus;
-use tracing::{debug, error};
+use tracing::{debug, error, info};
 
 use super::collection_gate::CollectionGate;
 use super::daemons::Daemons;
@@ -21,6 +21,9 @@ use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
 
 /// How long a garbage collection waits to become safe before it is refused.
 const GATE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What one peer has removed, and what it has kept.
+type Collected = (RepoGc, KeptBlocks);
 
 /// Operations on the repositories of the members' IPFS daemons.
 pub(crate) struct Repos {
@@ -53,12 +56,11 @@ impl Repos {
 
     /// Runs garbage collection on the daemons of the trusted members one at a time, and on those of
     /// untrusted members in parallel. A member's failure is reported in its row of the response.
-    pub(crate) async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
-        let own = self.peer;
+    pub(crate) async fn repo_gc(&self, local: bool) -> Result<GcReport> {
+        let mut report = GcReport::default();
         if local {
-            return Ok(GlobalRepoGc {
-                peer_map: [(own.to_string(), self.gc_local().await?)].into(),
-            });
+            add_row(&mut report, self.gc_local().await?);
+            return Ok(report);
         }
 
         let members = self.membership.roster().await?.present;
@@ -79,12 +81,11 @@ impl Repos {
             .collect();
         let (trusted, untrusted) = tokio::join!(in_turn, future::join_all(at_once));
 
-        let mut all = GlobalRepoGc::default();
         for (peer, collected) in trusted.into_iter().chain(untrusted).flatten() {
-            let row = collected.unwrap_or_else(|error| self.failed_gc_row(peer, error));
-            all.peer_map.insert(peer.to_string(), row);
+            let failed = |error| (self.failed_gc_row(peer, error), KeptBlocks::default());
+            add_row(&mut report, collected.unwrap_or_else(failed));
         }
-        Ok(all)
+        Ok(report)
     }
 
     /// Logs that a member's garbage collection has failed, and returns its row of the response.
@@ -109,7 +110,7 @@ impl Repos {
 
     /// Runs garbage collection on one member's IPFS daemon. Returns `None` if the member refuses
     /// the call.
-    async fn gc_member(&self, peer: PeerId) -> Option<(PeerId, Result<RepoGc, String>)> {
+    async fn gc_member(&self, peer: PeerId) -> Option<(PeerId, Result<Collected, String>)> {
         if peer == self.peer {
             return Some((peer, self.gc_local().await.map_err(|cause| cause.message)));
         }
@@ -124,26 +125,31 @@ impl Repos {
     }
 
     /// Runs garbage collection on this peer's IPFS daemon, once that is safe.
-    pub(crate) async fn gc_local(&self) -> Result<RepoGc> {
-        let _permit = self.gate.pass(GATE_TIMEOUT).await?;
+    pub(crate) async fn gc_local(&self) -> Result<Collected> {
+        let permit = self.gate.pass(GATE_TIMEOUT).await?;
         let (keys, failure) = self.ipfs.repo_gc().await;
-        match failure {
-            Some(cause) => Err(internal_error(cause)),
-            None => Ok(RepoGc {
-                peer: self.peer,
-                peername: self.config.peername.clone(),
-                keys: Some(keys),
-                error: String::new(),
-            }),
+        if let Some(cause) = failure {
+            return Err(internal_error(cause));
         }
+
+        if permit.kept.pins > 0 {
+            info!(target: "cluster", "garbage collection has kept {}", permit.kept);
+        }
+        let removed = RepoGc {
+            peer: self.peer,
+            peername: self.config.peername.clone(),
+            keys: Some(keys),
+            error: String::new(),
+        };
+        Ok((removed, permit.kept))
     }
 
-    async fn gc_remote(&self, peer: PeerId) -> Result<RepoGc, rpc::Error> {
+    async fn gc_remote(&self, peer: PeerId) -> Result<Collected, rpc::Error> {
         let reply = self
             .members
             .request(peer, Call::RepoGcLocal, NOTHING, None)
             .await?;
-        Ok(wire::gc::decode(&reply, peer)?)
+        Ok(wire::gc::decode_with_kept(&reply, peer)?)
     }
 
     /// Sums the repository sizes of all members. Members that fail are skipped, and the call fails
@@ -201,4 +207,12 @@ impl Repos {
             .await
             .map_err(|cause: rpc::Error| cause.to_string())
     }
+}
+
+fn add_row(report: &mut GcReport, (removed, kept): Collected) {
+    let id = removed.peer.to_string();
+    if kept.pins > 0 {
+        report.kept.insert(id.clone(), kept);
+    }
+    report.peer_map.insert(id, removed);
 }

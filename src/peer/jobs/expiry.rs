@@ -24,6 +24,9 @@ use crate::membership::members::REQUEST_TIMEOUT;
 use crate::pins::reader::PinReader;
 use crate::writes::{Change, PinWriter, Request};
 
+/// How long an offline member counts towards the majority that lets pins expire.
+const COUNTED_WHILE_OFFLINE: std::time::Duration = std::time::Duration::from_hours(24);
+
 /// Proof that this peer is in contact with a majority of the members and may expire pins.
 struct Quorum {
     /// The other members whose clocks agree with this peer's.
@@ -119,10 +122,12 @@ impl Quorum {
         let membership = expiry.placement.membership();
         membership.refresh().await;
 
-        // A drained member that is offline was stopped on purpose.
+        // A member that is offline was stopped on purpose if it is drained, or stays away.
         let mut others = membership.other_writers();
         others.retain(|peer| {
-            !membership.is_missing(peer) || !expiry.placement.peers().is_drained(peer)
+            let is_retired = expiry.placement.peers().is_drained(peer)
+                || membership.offline_for(peer) >= Some(COUNTED_WHILE_OFFLINE);
+            !membership.is_missing(peer) || !is_retired
         });
         let required = Box::pin(expiry.sync.require_among(PinsetUse::Expire, &others)).await;
         required.map_err(|cause| cause.message)?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_api::{Error, Items, Result};
 use cluster_config as config;
-use cluster_types::{Cid, PeerId, PinAtRisk};
+use cluster_types::{Cid, PeerId, Pin, PinAtRisk};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::SharedNetwork;
 use net::monitor::Monitor;
@@ -20,10 +20,20 @@ use wire::msgpack::Writer;
 
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use crate::handles::Handles;
+use crate::ipfs::block_survey::BlockSurvey;
+use crate::ipfs::daemons::Daemons;
+use crate::ipfs::partial_dag::PartialWalk;
 use crate::{internal_error, refuse_follower};
 
 /// How long a removal waits for the count of last replicas, which then continues in the background.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a removal does if a working member has blocks of a pin that no other member has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LastBlocks {
+    Keep,
+    GiveUp,
+}
 
 /// Removes members from the cluster.
 pub(crate) struct PeerRemoval {
@@ -35,10 +45,15 @@ pub(crate) struct PeerRemoval {
     placement: Placement,
     tasks: Tasks,
     members: Arc<MemberClient>,
+    daemons: Arc<Daemons>,
 }
 
 impl PeerRemoval {
-    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        daemons: &Arc<Daemons>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
@@ -48,17 +63,18 @@ impl PeerRemoval {
             placement: handles.placement.clone(),
             tasks: handles.tasks.clone(),
             members: Arc::clone(members),
+            daemons: Arc::clone(daemons),
         })
     }
 
     /// Removes a member. If the consensus manages membership, as Raft does, the consensus removes
     /// it. Otherwise only an offline member can be removed, and all peers are told to forget it.
-    pub(crate) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
+    pub(crate) async fn peer_rm(&self, peer: PeerId, last_blocks: LastBlocks) -> Result<()> {
         if self.consensus.can_remove() || !self.placement.membership().is_absent(&peer) {
-            return self.remove_local(peer).await;
+            return self.remove_local(peer, last_blocks).await;
         }
 
-        self.check_last_replicas(peer).await?;
+        self.check_last_replicas(peer, last_blocks).await?;
         self.forget_member(&peer).await;
 
         // Notify all connected peers, not only the known members, because a member whose ping is
@@ -93,7 +109,7 @@ impl PeerRemoval {
 
     /// Removes a member like [`Self::peer_rm`], but without notifying other peers. This method also
     /// handles incoming `RmPeer` calls.
-    pub(crate) async fn remove_local(&self, peer: PeerId) -> Result<()> {
+    pub(crate) async fn remove_local(&self, peer: PeerId, last_blocks: LastBlocks) -> Result<()> {
         if self.consensus.can_remove() {
             if self.config.disable_repinning {
                 warn!(
@@ -104,7 +120,7 @@ impl PeerRemoval {
                 info!(target: "cluster", "re-allocating all CIDs directly associated to {peer}");
                 self.placement.peers().evacuate(peer).await;
             }
-            self.check_last_replicas(peer).await?;
+            self.check_last_replicas(peer, last_blocks).await?;
         } else if self.placement.membership().is_absent(&peer) {
             self.forget_member(&peer).await;
             return Ok(());
@@ -134,34 +150,90 @@ impl PeerRemoval {
                     "{peer} is running, so it cannot be removed in CRDT mode"
                 )));
             }
-            Ok(this.placement.last_whole_replicas(peer))
+
+            let pins = this.placement.last_whole_replicas(peer);
+            if this.placement.is_down(peer).await {
+                return Ok(pins);
+            }
+
+            let staying = this.survey_without(peer);
+            let at_stake = pins.try_filter(move |row| {
+                let this = Arc::clone(&this);
+                let staying = Arc::clone(&staying);
+                let cid = row.cid;
+                // Unpinned blocks on the other daemons are no replica.
+                async move {
+                    this.daemons.may_have_pin(peer, &cid).await
+                        || !Box::pin(this.is_dispensable(peer, cid, &staying)).await
+                }
+            });
+            Ok(at_stake.boxed())
         };
         stream::once(pins).try_flatten().boxed()
     }
 
     /// Applies the release rule to a member that is about to be removed. A member that works is
-    /// refused if it may have the last copy of a pin. Any other is removed with a warning, because
-    /// that is the operator's way to give it up.
-    async fn check_last_replicas(&self, peer: PeerId) -> Result<()> {
+    /// refused if it may have the last copy of a block. Any other is removed with a warning,
+    /// because that is the operator's way to give it up.
+    async fn check_last_replicas(&self, peer: PeerId, last_blocks: LastBlocks) -> Result<()> {
         let membership = self.placement.membership();
         if membership.members() == [peer] {
             return Ok(());
         }
 
         let mut pins = self.placement.last_replicas(peer);
-        if self.placement.is_down(peer).await {
+        if last_blocks == LastBlocks::GiveUp || self.placement.is_down(peer).await {
             self.warn_about(peer, pins).await;
             return Ok(());
         }
 
-        match pins.try_next().await? {
-            None => Ok(()),
-            Some(pin) => Err(Error::internal(format!(
-                "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain \
-                 {peer}` and remove the peer when no pin is left",
-                pin.cid
-            ))),
+        let refusal = |reason: String| {
+            Error::internal(format!(
+                "{reason}. To remove the peer anyway, run `ipfs-cluster-ctl peers rm --force {peer}`"
+            ))
+        };
+        let staying = self.survey_without(peer);
+        while let Some(pin) = pins
+            .try_next()
+            .await
+            .map_err(|cause| refusal(cause.message))?
+        {
+            if !Box::pin(self.is_dispensable(peer, pin.cid, &staying)).await {
+                return Err(refusal(format!(
+                    "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain \
+                     {peer}` and remove the peer when no pin is left",
+                    pin.cid
+                )));
+            }
         }
+        Ok(())
+    }
+
+    /// Returns the daemons that can be asked, and that stay if `peer` is removed.
+    fn survey_without(&self, peer: PeerId) -> Arc<BlockSurvey> {
+        let mut peers = self.daemons.peers();
+        peers.retain(|other| *other != peer && !self.placement.is_departing(other));
+        Arc::new(BlockSurvey::new(&self.daemons, peers))
+    }
+
+    /// Returns whether `peer` is known to have no block of a pin that the others lack.
+    async fn is_dispensable(&self, peer: PeerId, cid: Cid, staying: &BlockSurvey) -> bool {
+        // The root of an MFS may be outdated, and is then not in the pinset.
+        let Ok(Some(pin)) = self.consensus.pinset().get(&cid) else {
+            return false;
+        };
+        // The proxy of a lower cluster may show only one of its daemons.
+        if pin.options.mfs_owners().next().is_some()
+            || self.placement.view().has_lower_cluster(&peer)
+        {
+            return false;
+        }
+
+        let compared = have_all_blocks_of(peer, &pin, staying).await;
+        compared.unwrap_or_else(|cause| {
+            debug!(target: "cluster", %peer, %cid, "comparing blocks: {}", cause.message);
+            false
+        })
     }
 
     /// Logs how many `pins` may have their last replica on `peer`.
@@ -178,6 +250,18 @@ impl PeerRemoval {
             });
         let _ = tokio::time::timeout(COUNT_TIMEOUT, finished).await;
     }
+}
+
+/// Returns whether the `staying` daemons have an intact copy of each block that `peer` has of a pin.
+async fn have_all_blocks_of(peer: PeerId, pin: &Pin, staying: &BlockSurvey) -> Result<bool> {
+    let mut walk = PartialWalk::new(peer, staying, pin);
+    while let Some(blocks) = walk.next_blocks().await? {
+        let copies = future::join_all(blocks.iter().map(|block| staying.read(&block.cid))).await;
+        if copies.iter().any(Option::is_none) {
+            return Ok(false);
+        }
+    }
+    Ok(walk.unreadable_node().is_none())
 }
 
 /// Logs how many pins may have their last replica on a removed peer. `counted` has their number

@@ -226,6 +226,10 @@ impl LocalDestination {
             .map(|root| (*root, writer.protector.guard(*root)));
         self.guards.lock().extend(guards);
 
+        if !self.is_alone.load(Ordering::Relaxed) {
+            self.ingest.on_stored_elsewhere();
+        }
+
         let windows = &writer.protector.windows;
         let may_use_window = !may_lack && !self.needs_pin;
         if may_use_window && self.ingest.store_in_window(windows, roots).await? {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::observe::metrics;
@@ -12,7 +13,7 @@ use base::task::Tasks;
 use bytes::Bytes;
 use cluster_config as config;
 use cluster_types::PeerId;
-use futures::future::join_all;
+use futures::future::{self, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use ipld::adder::{Batch, Error, Hold};
@@ -21,20 +22,18 @@ use net::rpc::Call;
 use placement::Placement;
 use state::consensus::Consensus;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
+use super::stall::{DESTINATION_TIMEOUT, Stall, StallWatch};
 use crate::handles::Handles;
+use crate::ipfs::daemons::Daemons;
 use crate::membership::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
 use crate::transfers::{Transfer, Transfers};
 
 /// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
 const QUEUE_BATCHES: usize = 2;
-
-/// How long a peer that receives an upload may take to accept the next batch of blocks. It is also
-/// how long that peer may take to finish once another receiving peer has finished.
-const DESTINATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// If a trusted peer receives an upload, the untrusted peers that also receive it have a time
 /// budget. Each batch of blocks adds this much to the budget. A peer that runs out of time fetches
@@ -47,8 +46,8 @@ const MAX_REASONS: usize = 3;
 /// Why a destination did not store the blocks of an upload.
 #[derive(Debug, thiserror::Error)]
 enum DestinationError {
-    #[error("takes no more blocks")]
-    TooSlow,
+    #[error(transparent)]
+    Stalled(#[from] Stall),
     /// This peer's IPFS daemon has failed.
     #[error(transparent)]
     Daemon(#[from] kubo::Error),
@@ -96,7 +95,8 @@ struct Destination {
 struct Tally {
     /// The destinations that accepted every batch. Only these can succeed.
     fully_fed: Vec<PeerId>,
-    n_trusted_running: usize,
+    /// The trusted destinations that have not finished.
+    trusted_running: Vec<PeerId>,
     stored_by: Vec<PeerId>,
     has_receipt: bool,
     failures: Vec<(PeerId, DestinationError)>,
@@ -104,41 +104,31 @@ struct Tally {
 }
 
 impl Tally {
-    fn record(&mut self, peer: PeerId, is_trusted: bool, ended: Result<Ending, DestinationError>) {
-        if is_trusted {
-            self.n_trusted_running = self.n_trusted_running.saturating_sub(1);
-        }
+    fn record(&mut self, peer: PeerId, ended: Result<Ending, DestinationError>) {
+        self.trusted_running.retain(|other| *other != peer);
 
         match ended {
             Ok(ending) if self.fully_fed.contains(&peer) => {
                 self.stored_by.push(peer);
                 self.has_receipt |= ending == Ending::Receipt;
             }
-            Ok(_) => self.failures.push((peer, DestinationError::TooSlow)),
+            Ok(_) => self.failures.push((peer, Stall::TooSlow.into())),
             Err(cause) => self.failures.push((peer, cause)),
         }
     }
 
-    /// Returns the time by which the next destination must finish. There is no limit while a
-    /// trusted destination may be the first to succeed.
-    fn deadline(&mut self) -> Option<Instant> {
-        let is_stored = !self.stored_by.is_empty();
-        if self.n_trusted_running > 0 {
-            return is_stored.then(|| Instant::now() + DESTINATION_TIMEOUT);
-        }
-
+    /// Returns the time by which the untrusted destinations must finish.
+    fn untrusted_deadline(&mut self) -> Instant {
         // All untrusted destinations share one deadline, which starts when the last trusted
         // destination has finished.
-        let limit = if is_stored {
-            REQUEST_TIMEOUT
-        } else {
+        let limit = if self.stored_by.is_empty() {
             DESTINATION_TIMEOUT
+        } else {
+            REQUEST_TIMEOUT
         };
-        Some(
-            *self
-                .untrusted_deadline
-                .get_or_insert_with(|| Instant::now() + limit),
-        )
+        *self
+            .untrusted_deadline
+            .get_or_insert_with(|| Instant::now() + limit)
     }
 }
 
@@ -153,10 +143,15 @@ pub(crate) struct BlockSender {
     members: Arc<MemberClient>,
     placement: Placement,
     transfers: Arc<Transfers>,
+    stalls: StallWatch,
 }
 
 impl BlockSender {
-    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        daemons: &Arc<Daemons>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
@@ -167,6 +162,7 @@ impl BlockSender {
             members: Arc::clone(members),
             placement: handles.placement.clone(),
             transfers: Arc::clone(&handles.transfers),
+            stalls: StallWatch::new(daemons),
         })
     }
 
@@ -248,7 +244,7 @@ impl BlockSender {
             });
             ends.push(async move {
                 let ended = cut.run_until_cancelled_owned(end).await;
-                (peer, ended.unwrap_or(Err(DestinationError::TooSlow)))
+                (peer, ended.unwrap_or(Err(Stall::TooSlow.into())))
             });
         }
 
@@ -261,25 +257,22 @@ impl BlockSender {
             }
         };
 
-        let is_trusted = |peer: &PeerId| self.consensus.is_trusted(peer);
+        let mut trusted_running = destinations.to_vec();
+        trusted_running.retain(|peer| self.consensus.is_trusted(peer));
         let mut tally = Tally {
             fully_fed,
-            n_trusted_running: destinations.iter().filter(|peer| is_trusted(peer)).count(),
+            trusted_running,
             ..Tally::default()
         };
         for (peer, ended) in ended_early {
-            tally.record(peer, is_trusted(&peer), ended);
+            tally.record(peer, ended);
         }
 
         loop {
-            let next = match tally.deadline() {
-                Some(deadline) => timeout_at(deadline, ends.next()).await,
-                None => Ok(ends.next().await),
-            };
-            match next {
-                Ok(Some((peer, ended))) => tally.record(peer, is_trusted(&peer), ended),
-                Ok(None) => break,
-                Err(_elapsed) => {
+            let next = tokio::select! {
+                biased;
+                next = ends.next() => next,
+                () = self.wait_for_stragglers(&mut tally) => {
                     error!(
                         target: "adder",
                         "{} block transfers did not finish and were cancelled",
@@ -287,7 +280,9 @@ impl BlockSender {
                     );
                     break;
                 }
-            }
+            };
+            let Some((peer, ended)) = next else { break };
+            tally.record(peer, ended);
         }
 
         if tally.stored_by.is_empty() {
@@ -304,6 +299,21 @@ impl BlockSender {
         })
     }
 
+    /// Resolves when the upload need no longer wait for the destinations that have not finished. It
+    /// waits without a limit while a trusted destination may be the first to succeed.
+    async fn wait_for_stragglers(&self, tally: &mut Tally) {
+        if tally.trusted_running.is_empty() {
+            return sleep_until(tally.untrusted_deadline()).await;
+        }
+        if tally.stored_by.is_empty() {
+            return future::pending().await;
+        }
+
+        let is_covered = AtomicBool::new(true);
+        let running = tally.trusted_running.iter();
+        join_all(running.map(|peer| self.stalls.give_up(*peer, &is_covered))).await;
+    }
+
     /// Pushes each batch to the `open` destinations, and returns those that accepted every batch.
     /// If all have failed, the remaining blocks are discarded so that the upload ends normally.
     async fn feed(
@@ -315,8 +325,8 @@ impl BlockSender {
             let mut outcomes = self.push_to_all(&mut open, &batch).await.into_iter();
             open.retain(|destination| match outcomes.next() {
                 Some(PushOutcome::Accepted) => true,
-                Some(PushOutcome::TimedOut) => {
-                    error!(target: "adder", "{} {}", destination.peer, DestinationError::TooSlow);
+                Some(PushOutcome::Stalled(stall)) => {
+                    error!(target: "adder", "{} {stall}", destination.peer);
                     // Cancel the block stream, or the destination peer would mistake its closed
                     // queue for the normal end of the upload.
                     destination.cut.cancel();
@@ -347,10 +357,17 @@ impl BlockSender {
             Vec::new()
         };
 
-        let is_alone = open.len() == 1;
+        // If the local daemon is the only destination, the IPFS client's timeouts are enough.
+        if let [only] = open
+            && only.peer == self.peer
+        {
+            return vec![only.queue.push(batch, &encoded).await];
+        }
+
         let has_trusted = open
             .iter()
             .any(|destination| self.consensus.is_trusted(&destination.peer));
+        let is_covered = &AtomicBool::new(false);
 
         let mut pushes = Vec::new();
         for Destination {
@@ -360,14 +377,23 @@ impl BlockSender {
             ..
         } in open
         {
-            let pushed = queue.push(batch, &encoded, is_alone);
+            let pushed = queue.push(batch, &encoded);
             let is_optional = has_trusted && !self.consensus.is_trusted(peer);
             pushes.push(async move {
                 if is_optional {
-                    budget.wait(pushed).await.unwrap_or(PushOutcome::TimedOut)
-                } else {
-                    pushed.await
+                    let outcome = budget.wait(pushed).await;
+                    return outcome.unwrap_or(PushOutcome::Stalled(Stall::TooSlow));
                 }
+
+                let outcome = tokio::select! {
+                    biased;
+                    outcome = pushed => outcome,
+                    stall = self.stalls.give_up(*peer, is_covered) => PushOutcome::Stalled(stall),
+                };
+                if matches!(outcome, PushOutcome::Accepted) {
+                    is_covered.store(true, Ordering::Relaxed);
+                }
+                outcome
             });
         }
         join_all(pushes).await
@@ -455,31 +481,20 @@ impl BlockSender {
 enum PushOutcome {
     Accepted,
     Closed,
-    TimedOut,
+    Stalled(Stall),
 }
 
 impl Queue {
-    async fn push(&self, batch: &Batch, encoded: &[Bytes], is_alone: bool) -> PushOutcome {
-        let pushed = async {
-            match self {
-                Self::Own(tx) => tx.send(batch.clone()).await.is_ok(),
-                Self::Other(tx) => tx.send(encoded.to_vec()).await.is_ok(),
-            }
+    async fn push(&self, batch: &Batch, encoded: &[Bytes]) -> PushOutcome {
+        let is_accepted = match self {
+            Self::Own(tx) => tx.send(batch.clone()).await.is_ok(),
+            Self::Other(tx) => tx.send(encoded.to_vec()).await.is_ok(),
         };
 
-        let outcome = match self {
-            // If the local daemon is the only destination, no timeout is needed here, because the
-            // IPFS client has its own.
-            Self::Own(_) if is_alone => Ok(pushed.await),
-            Self::Own(_) | Self::Other(_) => {
-                tokio::time::timeout(DESTINATION_TIMEOUT, pushed).await
-            }
-        };
-
-        match outcome {
-            Ok(true) => PushOutcome::Accepted,
-            Ok(false) => PushOutcome::Closed,
-            Err(_) => PushOutcome::TimedOut,
+        if is_accepted {
+            PushOutcome::Accepted
+        } else {
+            PushOutcome::Closed
         }
     }
 }
@@ -509,6 +524,6 @@ mod tests {
             assert_eq!(failure.to_string(), message);
             assert!(is_no_space(&message), "{message}");
         }
-        assert!(!is_no_space(&DestinationError::TooSlow.to_string()));
+        assert!(!is_no_space(&Stall::TooSlow.to_string()));
     }
 }

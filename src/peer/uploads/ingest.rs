@@ -14,6 +14,8 @@
 //! A small upload is written without the lock, and stays in memory until it is pinned. The daemon
 //! pins only a complete DAG. If that fails, for example because a garbage collection came first,
 //! the blocks are written again under the lock.
+//!
+//! An upload waits for a running collection, for as long as its client does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,11 +33,6 @@ use crate::ipfs::gc_windows::GcWindows;
 
 /// How long an upload holds the IPFS daemon's GC lock at a time.
 const SEGMENT_DURATION: Duration = Duration::from_secs(3);
-
-/// How long an upload waits for the daemon's GC lock. After this timeout the next blocks are
-/// written without the lock, and pinning them fails if a garbage collection has removed one or is
-/// still running.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Limits of an upload that is written without the GC lock.
 const MAX_SMALL_BYTES: usize = 512 << 10;
@@ -63,6 +60,8 @@ struct Segments {
     /// The error from creating the temporary pin for some of the upload's blocks. Once it is set,
     /// the upload is incomplete.
     failure: Option<Error>,
+    /// Whether another destination has stored the upload, so that it need not wait for this one.
+    is_stored_elsewhere: bool,
 }
 
 /// The blocks of a small upload, which nothing protects in the daemon yet.
@@ -143,7 +142,7 @@ impl Ingest {
     ) -> Result<(), Error> {
         let mut next = Some(first);
         while let Some(first) = next {
-            let mut segment = Segment::new(self.ipfs.lock_gc(LOCK_TIMEOUT).await);
+            let mut segment = Segment::new(self.ipfs.wait_for_gc_lock().await?);
             let (tx, rx) = mpsc::channel(1);
             let mut stored = std::pin::pin!(self.ipfs.block_stream(rx));
             tokio::select! {
@@ -181,6 +180,10 @@ impl Ingest {
 
         match pin(segment).await {
             Ok(pinned) => return Ok(Some(pinned)),
+            Err(cause) if cause.is_late() && self.segments.lock().is_stored_elsewhere => {
+                self.segments.lock().failure = Some(cause.clone());
+                return Err(cause);
+            }
             Err(cause) => {
                 debug!(target: "adder", "writing the blocks again under the GC lock: {cause}");
             }
@@ -192,6 +195,11 @@ impl Ingest {
             return Err(cause);
         }
         Ok(None)
+    }
+
+    /// Records that another destination has stored the upload.
+    pub(crate) fn on_stored_elsewhere(&self) {
+        self.segments.lock().is_stored_elsewhere = true;
     }
 
     /// Returns whether the upload has needed no temporary pin so far.

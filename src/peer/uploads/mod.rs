@@ -6,3 +6,4 @@ pub(super) mod ingest;
 mod protection_gaps;
 pub(super) mod received;
 pub(super) mod running;
+mod stall;

@@ -129,7 +129,7 @@ impl Protector {
                     max_depth: 0,
                     ..pin.clone()
                 };
-                Box::pin(self.pin_in_daemon(&direct, guard)).await
+                Box::pin(self.pin_stored_block(&direct, guard)).await
             };
             self.tracker.protect_later(pin);
         }
@@ -144,6 +144,19 @@ impl Protector {
                 )))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Pins a block that a client has just stored, and waits for a garbage collection if necessary.
+    async fn pin_stored_block(&self, pin: &Pin, guard: &mut Protection) -> Option<LocalContent> {
+        loop {
+            let content = self.pin_in_daemon(pin, guard).await;
+            if content.is_some()
+                || !self.ipfs.is_responding()
+                || self.ipfs.carry_through_collection(pin.cid).await != Ok(true)
+            {
+                return content;
+            }
         }
     }
 

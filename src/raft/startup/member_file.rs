@@ -111,6 +111,15 @@ pub fn recorded_members(config_directory: &Path) -> Option<Vec<PeerId>> {
         .map(|record| record.members)
 }
 
+/// Makes a stopped peer forget the cluster that it last belonged to, unless its Raft directory says
+/// so too. Performs blocking I/O.
+pub fn forget_members(config_directory: &Path) -> io::Result<()> {
+    match std::fs::remove_file(config_directory.join(NAME)) {
+        Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
 /// Keeps `raft-member.json`, the peer's record of its cluster, up to date.
 pub(crate) struct Recorder {
     path: PathBuf,

@@ -41,8 +41,8 @@ use tracing::{info, warn};
 
 use self::advice::Advisor;
 use self::decision::{Decision, Facts, Intent, Obsolete, Obstacle, State, decide};
-pub use self::member_file::recorded_members;
 use self::member_file::{MemberRecord, Recorder};
+pub use self::member_file::{forget_members, recorded_members};
 use self::responder::{Responder, Source};
 use self::stored::Summary;
 use self::succession::GoLog;

@@ -23,10 +23,14 @@ async fn lab_without(absent: &[u16]) -> Lab {
 }
 
 impl Lab {
-    async fn prepare(&self) -> Result<(), Unprotected> {
+    async fn prepare(&self) -> Result<Vec<(Cid, Possessed)>, Unprotected> {
         let mut reported = ReportedReplicas::default();
         reported.insert(peer(9), HashSet::new());
-        self.tracker.protect_all(&reported).await.map(drop)
+        let dags = self.tracker.pin_needed(&reported).await?;
+        Ok(dags
+            .iter()
+            .map(|dag| (dag.pin.cid, dag.possessed))
+            .collect())
     }
 
     fn fail_to_pin(&self, n: u16) {
@@ -118,20 +122,24 @@ async fn retained_replica_is_restored_but_a_surplus_one_is_not() {
 }
 
 #[tokio::test]
-async fn absent_content_and_a_partial_first_download_do_not_block() {
+async fn absent_content_and_a_partial_first_download_are_no_replicas() {
     let lab = lab_without(&[1]).await;
     lab.set_other_peer_lacking(true);
     lab.lose_a_block(2);
     lab.pinset.put(pin(1));
     lab.pinset.change(&pin(2));
 
-    lab.prepare().await.unwrap();
+    let unpinned = lab.prepare().await.unwrap();
 
+    assert_eq!(
+        unpinned,
+        [(cid(2), Possessed::Part), (cid(1), Possessed::NoRoot)]
+    );
     assert_eq!(lab.daemon.kubo.pins().len(), 0);
 }
 
 #[tokio::test]
-async fn incomplete_last_replica_blocks_until_another_peer_has_it_or_it_is_removed() {
+async fn incomplete_replica_is_the_last_until_another_peer_has_it_or_it_is_removed() {
     let lab = lab_without(&[]).await;
     lab.tracker.on_daemon_id(Some(peer(101)));
     wait_for("the first comparison", async || {
@@ -144,29 +152,31 @@ async fn incomplete_last_replica_blocks_until_another_peer_has_it_or_it_is_remov
 
     // The second attempt finds the pin requeued.
     for _ in 0..2 {
-        let refusal = lab.prepare().await.unwrap_err().to_string();
-        assert!(refusal.contains(&format!("pin rm {}", cid(1))), "{refusal}");
+        assert_eq!(
+            lab.prepare().await.unwrap(),
+            [(cid(1), Possessed::LastReplica)]
+        );
     }
     assert!(lab.daemon.holds(&cid(2)));
 
     lab.set_other_peer_lacking(false);
-    lab.prepare().await.unwrap();
+    assert_eq!(lab.prepare().await.unwrap(), [(cid(1), Possessed::Spare)]);
 
     lab.set_other_peer_lacking(true);
     lab.remove(1).await;
-    lab.prepare().await.unwrap();
+    assert_eq!(lab.prepare().await.unwrap(), []);
 }
 
 #[tokio::test]
-async fn complete_content_that_cannot_be_pinned_blocks() {
+async fn complete_content_that_cannot_be_pinned_is_a_last_replica() {
     let lab = lab_without(&[]).await;
     lab.set_other_peer_lacking(true);
     lab.fail_to_pin(1);
     lab.pinset.change(&pin(1));
 
-    let refusal = lab.prepare().await;
+    let unpinned = lab.prepare().await.unwrap();
 
-    assert!(matches!(refusal, Err(Unprotected::PinFailed(_))));
+    assert_eq!(unpinned, [(cid(1), Possessed::LastReplica)]);
 }
 
 #[tokio::test]

@@ -323,11 +323,7 @@ async fn broken_build_is_refused_and_skipped_files_are_named() {
         stderr.contains("\"result/.well-known\"") && stderr.contains("Published 2 files, 18 B.\n"),
         "{stderr}"
     );
-    assert!(
-        String::from_utf8(ctl(peer, "add -r site").stderr)
-            .unwrap()
-            .contains("\"site/.well-known\"")
-    );
+    assert_eq!(ctl(peer, "add -r site").stderr, b"");
     for text in [format!("/ipfs/{cid}"), format!("ipfs://{cid}/")] {
         assert_eq!(run(peer, &format!("publish docs {text} --force -Q")), cid);
     }

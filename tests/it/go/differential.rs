@@ -5,6 +5,9 @@
 //! Two things are checked. A request that the baseline carries out succeeds and stores no less
 //! (`rule.rs`). Every other difference is of a documented kind (`kinds.rs`).
 //!
+//! An *untidy* cluster has a past (`untidy.rs`). It is held only to the rule, and its garbage
+//! collections must free what the baseline's do.
+//!
 //! - `COMPARE_STEPS` sets the number of steps of each test, and `COMPARE_SEED` chooses them. With an
 //!   even seed, the default replication factor is 1.
 //! - `COMPARE_CONTROL=1` runs the baseline on both sides, which shows what differs by chance.
@@ -17,6 +20,7 @@ mod rule;
 mod side;
 mod state;
 mod steps;
+mod untidy;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -31,6 +35,9 @@ use self::state::State;
 use self::steps::Generator;
 
 const DEFAULT_STEPS: u64 = 60;
+
+/// Number of steps between two garbage collections of an untidy cluster.
+const COLLECT_EVERY: u64 = 10;
 
 /// The port of the proxy's default daemon address.
 const DEFAULT_DAEMON_PORT: u16 = 5001;
@@ -57,6 +64,9 @@ enum Layout {
     AboveGo,
     /// One Go peer above a compared cluster that has the replication factor 1.
     BelowGo,
+    /// Like [`Self::Plain`] after a forced `init`, with a retired member, an unavailable pin and a
+    /// half-available one.
+    Untidy,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -94,6 +104,11 @@ impl Pair {
 
     async fn settled_states(&self) -> (State, State) {
         tokio::join!(self.baseline.settled_state(), self.tested.settled_state())
+    }
+
+    async fn compare_collections(&self) {
+        let (baseline, tested) = tokio::join!(self.baseline.collect(), self.tested.collect());
+        untidy::compare(&baseline, &tested, &self.tested.half_available);
     }
 
     /// Removes the content that differs from both clusters, so that no difference causes others.
@@ -175,6 +190,10 @@ async fn compare(baseline: Baseline, consensus: Consensus, layout: Layout) {
             before = State::default();
             report.count_restart();
         }
+
+        if layout == Layout::Untidy && number % COLLECT_EVERY == 1 {
+            pair.compare_collections().await;
+        }
     }
     report.finish();
 }
@@ -187,6 +206,16 @@ async fn crdt_cluster_acts_like_go() {
 #[tokio::test(flavor = "multi_thread")]
 async fn raft_cluster_acts_like_go() {
     compare(Baseline::Go, Consensus::Raft, Layout::Plain).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn untidy_crdt_cluster_acts_like_go() {
+    compare(Baseline::Go, Consensus::Crdt, Layout::Untidy).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn untidy_raft_cluster_acts_like_go() {
+    compare(Baseline::Go, Consensus::Raft, Layout::Untidy).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

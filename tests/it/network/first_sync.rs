@@ -64,7 +64,7 @@ async fn cleaned_peer_waits_for_the_peer_with_the_restored_pinset() {
     members.peers[1].stop().await;
     let export = members.peers[1].service(&["state", "export", "--file", backup.to_str().unwrap()]);
     assert!(
-        String::from_utf8_lossy(&export.stderr).contains("was not replaced"),
+        String::from_utf8_lossy(&export.stderr).contains("is kept as"),
         "{export:?}"
     );
 

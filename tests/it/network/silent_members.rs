@@ -124,8 +124,7 @@ async fn raft_member_without_a_quorum_doubts_its_pinset() {
 
     peer.kill();
     std::fs::remove_dir_all(peer.path("raft")).unwrap();
-    let export = peer.service(&["state", "export"]);
-    assert_eq!(export.status.code(), Some(1), "{export:?}");
+    assert_export_warns(peer);
 
     let cleaned = peer.service(&["state", "cleanup", "--force"]);
     assert!(cleaned.status.success(), "{cleaned:?}");

@@ -119,7 +119,7 @@ async fn put_block(peer: &Peer, codec: &str, block: &str) -> String {
 
 /// The nodes of the pair have no addresses, so no download ends.
 #[tokio::test(flavor = "multi_thread")]
-async fn collection_waits_only_for_a_download_whose_blocks_are_all_in_the_cluster() {
+async fn collection_keeps_the_scattered_blocks_of_a_pin() {
     let members = start_pair("15s").await;
     let (first, second) = (&members.peers[0], &members.peers[1]);
     let pin_list = async |links: [&str; 2]| {
@@ -140,16 +140,20 @@ async fn collection_waits_only_for_a_download_whose_blocks_are_all_in_the_cluste
     let here = put_block(first, "raw", "here").await;
     let there = put_block(second, "raw", "there").await;
     let scattered = pin_list([&here, &there]).await;
+    let garbage = put_block(second, "raw", "garbage").await;
     for result in futures::future::join_all([first, second].map(collect)).await {
-        assert!(result.unwrap_err().contains(&scattered));
+        assert_eq!(result, Ok(()));
     }
     assert!(is_stored(0, &here).await && is_stored(1, &there).await);
+    assert!(!is_stored(1, &garbage).await);
 
     let outside = cid(1).to_string();
     pin_list([&outside, &there]).await;
     first.rest("DELETE", &format!("/pins/{scattered}")).await;
-    wait_for_collection(second).await;
-    assert!(!is_stored(1, &there).await);
+    let is_freed = async || collect(first).await.is_ok() && !is_stored(0, &here).await;
+    eventually("the block is freed", is_freed).await.unwrap();
+    assert_eq!(collect(second).await, Ok(()));
+    assert!(is_stored(1, &there).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

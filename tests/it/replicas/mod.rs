@@ -2,6 +2,7 @@
 
 mod gc_gate;
 mod gc_races;
+mod gc_waits;
 pub(crate) mod handover;
 mod health;
 pub(crate) mod lost_blocks;

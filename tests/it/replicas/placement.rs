@@ -4,6 +4,7 @@ use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
 use test_support::{Members, cid, eventually};
 
+use crate::programs::ctl::ctl;
 use crate::raft::basics::start_three;
 use crate::replicas::handover::{holds, on, refuse_pins};
 use crate::replicas::moves::{pin, post};
@@ -108,4 +109,21 @@ async fn raft_member_with_the_only_replica_is_not_removed() {
     .await
     .unwrap();
     assert!(holds(&members.daemons[0], 0) || holds(&members.daemons[1], 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raft_member_with_the_only_replica_is_removed_by_force() {
+    let members = start_three().await;
+    members.wait_for_metrics(0, &[0, 1, 2]).await;
+    store(&members, 0, &[2]).await;
+    let peer = &members.peers[0];
+
+    let (code, output, _) = ctl(peer, &["peers", "rm", &members.ids[2]]);
+    assert!(
+        code != Some(0) && output.contains("peers rm --force"),
+        "{output}"
+    );
+
+    let (code, _, notes) = ctl(peer, &["peers", "rm", "--force", &members.ids[2]]);
+    assert!(code == Some(0) && notes.contains("last replica"), "{notes}");
 }

@@ -295,7 +295,7 @@ async fn failed_backup_keeps_the_previous_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn file_of_another_format_is_replaced_only_by_force() {
+async fn only_backup_needs_force_to_replace_a_file_of_another_format() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = peer_of("lmdb", &daemon, |_| {});
     import(&peer, "pins", 1);
@@ -312,11 +312,18 @@ async fn file_of_another_format_is_replaced_only_by_force() {
         succeeded(program(&[args, &["--force"]].concat()));
         succeeded(program(args));
     };
-    check(
+    let check_replaces = |program: &dyn Fn(&[&str]) -> Output, args: &[&str]| {
+        for flags in [&[][..], &["--force"]] {
+            fs::write(&file, "%PDF").unwrap();
+            succeeded(program(&[args, flags].concat()));
+            assert_ne!(fs::read_to_string(&file).unwrap(), "%PDF");
+        }
+    };
+    check_replaces(
         &|args| peer.service(args),
         &["state", "export", "-f", &file],
     );
-    check(
+    check_replaces(
         &|args| peer.service(args),
         &["state", "crdt", "dot", "-f", &file],
     );
@@ -327,14 +334,14 @@ async fn file_of_another_format_is_replaced_only_by_force() {
         ctl.args(["--host", &host]).args(args).output().unwrap()
     };
     check(&ctl, &["backup", &file]);
-    check(&ctl, &["health", "graph", "--file", &file]);
+    check_replaces(&ctl, &["health", "graph", "--file", &file]);
 
     let refusal = String::from_utf8(ctl(&["backup", "."]).stderr).unwrap();
     assert!(refusal.contains("add -r") && refusal.contains("archive create"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn empty_pinset_replaces_a_file_only_on_request() {
+async fn empty_pinset_destroys_a_file_only_on_request() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = peer_of("lmdb", &daemon, |_| {});
     let host = format!("/unix{}", peer.path("rest").display());
@@ -354,7 +361,15 @@ async fn empty_pinset_replaces_a_file_only_on_request() {
         // Regular backups of an empty cluster need no flag.
         succeeded(command(&[]));
     };
-    check(&|flags| peer.service(&[&["state", "export", "-f", &file], flags].concat()));
+
+    let copy = peer.path(&format!("{file}.old.0"));
+    run(&peer, &["state", "export", "-f", &file, "--allow-empty"]);
+    assert!(!copy.exists());
+    pins_file(&peer, "earlier", 1);
+    run(&peer, &["state", "export", "-f", &file]);
+    assert_eq!(fs::read_to_string(&file).unwrap(), "");
+    assert_eq!(names(&fs::read_to_string(copy).unwrap()), ["earlier 0"]);
+
     pins_file(&peer, "earlier", 1);
     peer.start().await;
     check(&|flags| {

@@ -57,6 +57,13 @@ impl History {
         if self.swarm.repairs {
             self.finish_repairs(via).await;
         }
+
+        for at in self.oracle.members().to_vec() {
+            if !self.sim.works(at) {
+                self.give_up(via, at).await;
+            }
+        }
+        Box::pin(self.finish_upkeep(via)).await;
     }
 
     /// Destroys one machine for good, if a Rust peer and another peer remain.

@@ -1,5 +1,5 @@
 //! Seeded histories that mix writes with faults and operators' commands. `swarm` chooses what a
-//! seed may do, and `oracle` and `ending` have the properties that it must keep.
+//! seed may do, and `oracle`, `ending` and `upkeep` have the properties that it must keep.
 //!
 //! `CLUSTER_HISTORIES=n` runs `n` histories from the seed `CLUSTER_FROM`, and lists all that fail.
 //! `CLUSTER_SEED=n` replays one and prints its steps.
@@ -13,6 +13,7 @@ mod seeds;
 mod stacks;
 mod stored;
 mod swarm;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -231,6 +232,12 @@ fn run(seed: u64) -> Outcome {
 #[test]
 fn histories_are_safe_truthful_and_end_in_repair() {
     seeds::run_all("CLUSTER", HISTORIES, |seed| run(seed).violations);
+}
+
+/// A pin fails while its peer's clock is briefly two hours ahead.
+#[test]
+fn retry_is_not_delayed_by_a_clock_that_was_ahead() {
+    assert_eq!(run(700_301).violations, [""; 0]);
 }
 
 #[test]

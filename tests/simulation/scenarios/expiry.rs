@@ -101,16 +101,12 @@ fn isolated_peer_expires_no_pins_so_a_removed_expiry_wins() {
 }
 
 #[test]
-fn pins_expire_only_after_a_lost_database_is_settled() {
+fn pins_expire_after_a_lost_database() {
     simulate(0, async {
         let sim = Sim::started(1).await;
         let contents = store_expiring(&sim).await;
         kv::write(sim.disk(0), sync_state::record_loss).unwrap();
 
-        sleep(mins(12)).await;
-        assert!(is_held(&sim, &contents[0]));
-
-        sim.peer(0).assume_synced().await.unwrap();
         let has_expired = async || !is_held(&sim, &contents[0]);
         sim.until("the pin expires", mins(20), has_expired).await;
     });

@@ -3,7 +3,7 @@
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::testing::chance::{Chance, histories};
-use cluster_compat::types::PinsetState;
+use cluster_compat::types::{HealthState, PinsetState};
 use futures::{StreamExt as _, TryStreamExt as _};
 use store::{kv, sync_state};
 use tokio::time::sleep;
@@ -130,4 +130,27 @@ fn restarted_member_ends_a_loss_only_if_it_has_missed_no_pin() {
             assert_eq!(state == PinsetState::Incomplete, has_missed_pins);
         });
     }
+}
+
+#[test]
+fn loss_on_a_lone_peer_stops_no_collection_and_ends_after_a_week() {
+    simulate(0, async {
+        let mut sim = Sim::started(1).await;
+        let contents = sim.store(0, 0..1, on(&[0])).await;
+        sim.lose_database(0).await;
+        sim.start(0);
+        sleep(mins(1)).await;
+
+        assert!(sim.can_collect(0).await);
+        assert_eq!(sim.ipfs.holders(&contents[0]), [0]);
+
+        for (n_days, is_healthy) in [(4, false), (4, true)] {
+            sim.kill_peer(0).await;
+            sim.skip_days(n_days);
+            sim.start(0);
+            sleep(mins(1)).await;
+            let state = sim.health(0).await.state;
+            assert_eq!(state == HealthState::Healthy, is_healthy);
+        }
+    });
 }

@@ -149,16 +149,18 @@ fn peer_that_was_away_first_tries_to_reach_the_others() {
         sim.crash(1).await;
         sim.skip_days(90);
 
-        for _ in 0..2 {
-            restart(&mut sim, 0).await;
-            sleep(mins(2)).await;
-            assert!(!sim.can_collect(0).await);
-        }
+        restart(&mut sim, 0).await;
+        sleep(mins(2)).await;
+        assert!(!sim.can_collect(0).await);
         let said = messages(&sim, 0).await.join("\n");
         assert!(said.contains("On n0, garbage collection waits"), "{said}");
 
+        restart(&mut sim, 0).await;
+        sleep(mins(2)).await;
+        assert!(sim.at_risk(0, 0).await.is_err());
+
         sleep(mins(3)).await;
-        assert!(sim.can_collect(0).await);
+        assert!(sim.at_risk(0, 0).await.is_ok());
     });
 }
 
@@ -264,14 +266,10 @@ fn trusted_follower_holds_up_nothing() {
 }
 
 #[test]
-fn new_peer_accepts_no_upload_before_it_has_met_a_member() {
+fn new_peer_with_kubo_accepts_uploads_before_it_has_met_a_member() {
     simulate(0, async {
         let mut sim = Sim::new(3);
         sim.start_all(&[0]).await;
-        let refusal = sim.peer(0).check_privacy().await.unwrap_err();
-        assert!(refusal.message.contains("assume-synced"), "{refusal}");
-
-        sim.start_all(&[1]).await;
         sim.peer(0).check_privacy().await.unwrap();
     });
 }

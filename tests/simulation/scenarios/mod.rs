@@ -13,6 +13,7 @@ mod go_peers;
 mod guests;
 mod handover;
 mod hardware;
+mod incomplete_pins;
 mod lists;
 mod lost_databases;
 mod members;

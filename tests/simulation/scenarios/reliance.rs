@@ -87,13 +87,40 @@ fn restarted_alone() {
 }
 
 #[test]
+fn restarted_alone_some_minutes_ago() {
+    let situation = async |sim: &mut Sim| {
+        stop_all(sim).await;
+        sim.start(0);
+        sleep(mins(5)).await;
+    };
+    check(
+        situation,
+        &["healthy", "audit", "stop", "orphans", "expiry"],
+    );
+}
+
+#[test]
+fn restarted_beside_retired_members() {
+    let situation = async |sim: &mut Sim| {
+        sim.crash(1).await;
+        sim.crash(2).await;
+        sleep(mins(6)).await;
+        sim.kill_peer(0).await;
+    };
+    check(
+        situation,
+        &["healthy", "audit", "stop", "orphans", "expiry"],
+    );
+}
+
+#[test]
 fn migrated_and_alone() {
     let situation = async |sim: &mut Sim| {
         stop_all(sim).await;
         kv::write(sim.disk(0), members::clean).unwrap();
         sim.delete_members_file(0);
     };
-    let refused = ["healthy", "audit", "stop", "orphans", "gc", "expiry"];
+    let refused = ["healthy", "audit", "stop", "orphans", "expiry"];
     check(situation, &refused);
 }
 
@@ -104,7 +131,10 @@ fn new_and_alone() {
         sim.clean_state(0).await;
         sim.delete_members_file(0);
     };
-    check(situation, &ALL);
+    let refused = [
+        "healthy", "backup", "audit", "stop", "orphans", "gc", "expiry",
+    ];
+    check(situation, &refused);
 }
 
 #[test]

@@ -317,7 +317,10 @@ with \"peers drain\", stop it, and then remove it.
 
 The other peers should be online, so that all of them learn of the removal.
 ",
-            vec![],
+            vec![Flag::bool(
+                "force",
+                "remove the peer even if it has pinned content that no other peer has",
+            )],
         ),
     ]
 }
@@ -653,7 +656,7 @@ fn health() -> Vec<Command> {
                     "all-ipfs-peers",
                     "causes the graph to mark nodes for ipfs peers not directly in the cluster",
                 ),
-                Flag::bool("force", "replace the file even if it is not a graph"),
+                Flag::bool("force", "not needed: the file is always replaced"),
             ],
         ),
         command(

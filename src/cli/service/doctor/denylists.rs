@@ -27,7 +27,7 @@ pub(super) async fn check(config: &Config, env: &Env) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Err(cause) = node::check_denylists(folder, paths).await {
         let fix = "Correct the list. The peer skips an invalid line, and does not start if it \
-            cannot read a list, or if one has lost all its rules.";
+            cannot read a list, or if a directory has lost all its lists.";
         findings.push(Finding::failure(SUBJECT, cause.to_string(), fix));
     }
 

@@ -68,3 +68,18 @@ impl Replacement {
         Ok(())
     }
 }
+
+/// Copies a file to the first free name of `FILE.old.0`, `FILE.old.1` and so on, and returns that.
+/// Performs blocking I/O.
+pub(super) fn keep_copy(path: &Path) -> io::Result<PathBuf> {
+    let mut n = 0_u64;
+    while path.with_added_extension(format!("old.{n}")).try_exists()? {
+        n += 1;
+    }
+    let name = path.with_added_extension(format!("old.{n}"));
+
+    let mut copy = AtomicFile::create_private(&name)?;
+    io::copy(&mut fs::File::open(path)?, &mut copy)?;
+    copy.commit()?;
+    Ok(name)
+}

@@ -11,7 +11,7 @@ use super::format;
 use super::rules::{Builder, Rules};
 
 /// Maximum number of lists whose faults are described.
-const MAX_FAULTS: usize = 3;
+pub(super) const MAX_FAULTS: usize = 3;
 
 /// The rules in force, and where they came from.
 #[derive(Default)]
@@ -141,8 +141,7 @@ impl Loader<'_> {
         {
             self.faults.push(format!(
                 "the denylist {} {state}, so its previous rules stay in force until the peer \
-                 stops, and the peer may not start again; restore the file, or delete it to lift \
-                 them",
+                 restarts; restore the file, or delete it to lift them now",
                 path.display()
             ));
         } else if !positions.is_empty() {

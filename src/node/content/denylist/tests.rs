@@ -391,9 +391,20 @@ async fn rules_are_not_lost_silently_at_a_start() {
 
     for text in ["", "# nothing", "<html>"] {
         std::fs::write(&list, text).unwrap();
-        let refusal = Denylist::open(dir.path(), &paths).await.err().unwrap();
-        assert!(refusal.to_string().contains("a.deny has lost"), "{refusal}");
+        let started = Denylist::open(dir.path(), &paths).await.unwrap().unwrap();
+        started.install(started.lists()).await;
+        assert!(!started.has_rules() && started.fault().contains("a.deny has lost"));
     }
+
+    let lifted = dir.path().join("denylists.lifted");
+    let record = std::fs::read_to_string(&lifted).unwrap();
+    let (time, name) = record.split_once(' ').unwrap();
+    let yesterday = time.parse::<i64>().unwrap() - 24 * 3600;
+    std::fs::write(&lifted, format!("{yesterday} {name}")).unwrap();
+    std::fs::write(&list, "").unwrap();
+    check_denylists(dir.path(), &paths).await.unwrap();
+
+    denylist.install(denylist.lists()).await;
 
     std::fs::remove_file(&list).unwrap();
     check_denylists(dir.path(), &paths).await.unwrap();

@@ -52,10 +52,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(60);
 const PENDING_BACKOFF: Policy = Policy::new(Duration::from_millis(50), CHECK_EVERY);
 const FAILURE_BACKOFF: Policy = Policy::new(DEBOUNCE, CHECK_EVERY);
 
-/// How long a garbage collection waits for all replicas of the current root, and how long for its
-/// first replica.
+/// How long a garbage collection waits for all replicas of the current root.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
-const FIRST_REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a root may have no replica before it is searched for unavailable entries.
 const PRUNE_AFTER: Duration = Duration::from_secs(2);
@@ -298,15 +296,15 @@ impl MfsReplicator {
         }
     }
 
-    /// Waits until the current root is replicated. A daemon protects only those blocks of its MFS
-    /// that it has itself, so a garbage collection on the other daemons could otherwise remove the
-    /// rest.
-    pub(crate) async fn flush(&self) -> Result<()> {
-        let started_at = Instant::now();
+    /// Pins the current root before a garbage collection, and gives it a moment to be replicated. A
+    /// daemon protects only those blocks of its MFS that it has itself, and the pin makes the other
+    /// peers keep the rest.
+    pub(crate) async fn flush(&self) {
+        let until = Instant::now() + REPLICATION_TIMEOUT;
         while self.is_started.load(Ordering::Relaxed) {
-            let pending = match self.sync().await {
-                Ok(Some(pin)) => pin,
-                Ok(None) => break,
+            match self.sync().await {
+                Ok(Some(_)) if Instant::now() < until => sleep(PENDING_BACKOFF.first()).await,
+                Ok(_) => break,
                 // Pinning also fails if the disks are full, and then a garbage collection is the
                 // remedy.
                 Err(cause) => {
@@ -316,30 +314,8 @@ impl MfsReplicator {
                     );
                     break;
                 }
-            };
-
-            if started_at.elapsed() < REPLICATION_TIMEOUT {
-                sleep(PENDING_BACKOFF.first()).await;
-                continue;
             }
-
-            // From now on, one complete replica is enough.
-            let has_replica =
-                self.is_stored(&pending).await || self.ipfs.has_pin(&pending.cid).await == Ok(true);
-            if has_replica {
-                break;
-            }
-
-            if started_at.elapsed() >= FIRST_REPLICA_TIMEOUT {
-                return Err(Error::internal(format!(
-                    "no daemon has all of the MFS root {} yet, so a garbage collection could \
-                     remove files from MFS; try again later, or remove unavailable files from MFS",
-                    pending.cid
-                )));
-            }
-            sleep(DEBOUNCE).await;
         }
-        Ok(())
     }
 
     /// Pins the current root and releases older ones. Returns the pin that is still waiting for

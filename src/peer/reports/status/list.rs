@@ -244,7 +244,7 @@ impl Listing {
     }
 
     /// Returns whether the list is incomplete without a member. Anybody can become an untrusted
-    /// member, and so must not be able to fail every list.
+    /// member, and so must not be able to fail every list. Nor must planned downtime.
     fn is_needed(&self, peer: &PeerId) -> bool {
         let queries = &self.queries;
         let has_listed_all = |member: &PeerId| {
@@ -258,7 +258,9 @@ impl Listing {
             Subject::Statuses(TrackerStatus::UNDEFINED) => {
                 *peer == queries.peer && !self.members.iter().any(has_listed_all)
             }
-            Subject::Statuses(_) | Subject::Recovered => queries.is_trusted(peer),
+            Subject::Statuses(_) | Subject::Recovered => {
+                queries.is_trusted(peer) && !queries.placement.is_departing(peer)
+            }
         }
     }
 }

@@ -17,6 +17,7 @@ use super::comparison::{keyed, mask, parse};
 use super::content::{self, UPLOADS};
 use super::state::{Holders, Pinset, State, allocated_to};
 use super::steps::{Api, Body, Request, Step, Vocabulary};
+use super::untidy::{self, Blocks};
 use super::{Consensus, Layout, Setup};
 use crate::drivers::multipart;
 
@@ -57,7 +58,10 @@ pub(super) struct Side {
     cids: Vec<String>,
     /// Every CID that the pinset has had. The lock is never held across an await.
     once_pinned: Mutex<BTreeSet<String>>,
+    kubo: PathBuf,
     daemons: Vec<Kubo>,
+    /// The blocks that exist of an untidy cluster's half-available pin.
+    pub(super) half_available: BTreeSet<String>,
     /// The cluster that uses the daemons.
     lower: Members,
     /// The peer above that cluster, if the layout is a stack.
@@ -87,7 +91,8 @@ impl Side {
 
         let mut daemons = Vec::new();
         let mut cids = Vec::new();
-        for at in 0..N_DAEMONS {
+        let is_untidy = setup.layout == Layout::Untidy;
+        for at in 0..N_DAEMONS + usize::from(is_untidy) {
             let daemon = start_daemon(&programs.kubo, at, identities).await;
             cids = store_uploads(&programs.kubo, &daemon, files.path()).await;
             daemons.push(daemon);
@@ -112,7 +117,10 @@ impl Side {
 
         let proxy_port = test_support::free_port();
         let proxy = format!("/ip4/127.0.0.1/tcp/{proxy_port}");
-        let lower = start_cluster(&plan, identities, |at, config| {
+        let mut lower = start_cluster(&plan, identities, |at, config| {
+            if is_untidy {
+                untidy::configure(at, N_DAEMONS, config);
+            }
             if setup.layout == Layout::ConnectorOnly {
                 config["api"]["ipfsproxy"]["node_multiaddress"] = json!("/ip4/127.0.0.1/tcp/5001");
             }
@@ -125,6 +133,14 @@ impl Side {
             }
         })
         .await;
+
+        let mut half_available = BTreeSet::new();
+        if is_untidy {
+            untidy::force_init(&mut lower).await;
+            untidy::retire_last(&mut lower).await;
+            daemons.pop();
+            half_available = untidy::pin_incomplete_content(&lower, &daemons).await;
+        }
 
         let mut upper = None;
         if is_stack {
@@ -142,7 +158,9 @@ impl Side {
             files,
             cids,
             once_pinned: Mutex::default(),
+            kubo: programs.kubo.clone(),
             daemons,
+            half_available,
             lower,
             upper,
         }
@@ -281,7 +299,9 @@ impl Side {
         }
 
         let busy = "/pins?filter=pinning,unpinning,pin_queued,unpin_queued";
-        self.top().peers[0].rest("GET", busy).await.body.is_empty()
+        let busy = self.top().peers[0].rest("GET", busy).await.text();
+        busy.lines()
+            .all(|row| row.contains(untidy::PIN_NAME) || row.contains("cluster_error"))
             && self.daemon_pins().await == state.daemons
     }
 
@@ -301,6 +321,33 @@ impl Side {
             |cid: &String| cid.starts_with(DAG_CBOR_PREFIX) && !once_pinned.contains(cid);
         pins.retain(|cid, _| !cid.starts_with(MARKER_PREFIX) && !is_temporary(cid));
         pins
+    }
+
+    /// Collects garbage, and returns the blocks of each daemon. They then get the uploads again.
+    pub(super) async fn collect(&self) -> Vec<Blocks> {
+        let mut before = Vec::new();
+        for daemon in &self.daemons {
+            untidy::put(daemon, "raw", "garbage").await;
+            before.push(untidy::blocks_of(daemon).await);
+        }
+
+        let peer = &self.top().peers[0];
+        let report = peer.rest("POST", "/ipfs/gc").await.documents().remove(0);
+        for id in &self.lower.ids {
+            let row = &report["peer_map"][id];
+            assert!(
+                row["keys"].is_array() && row["error"].as_str().is_none_or(str::is_empty),
+                "{report}"
+            );
+        }
+
+        let mut blocks = Vec::new();
+        for (daemon, before) in self.daemons.iter().zip(before) {
+            let after = untidy::blocks_of(daemon).await;
+            blocks.push(Blocks { before, after });
+            store_uploads(&self.kubo, daemon, self.files.path()).await;
+        }
+        blocks
     }
 
     /// Unpins CIDs on every level, whether or not they are pinned.
@@ -341,7 +388,7 @@ async fn pinset_of(peer: &Peer) -> Pinset {
         pins.insert(pin["cid"].as_str().unwrap().to_owned(), pin);
     }
 
-    pins.retain(|cid, _| !cid.starts_with(MARKER_PREFIX));
+    pins.retain(|cid, pin| !cid.starts_with(MARKER_PREFIX) && pin["name"] != untidy::PIN_NAME);
     pins
 }
 
@@ -421,6 +468,10 @@ async fn start_cluster(
         });
     }
 
+    // Go peers learn only the address of the peer that they join.
+    if members.peers.len() > N_DAEMONS {
+        members.exchange_addresses();
+    }
     members
         .start_and_wait_for_metrics(&Vec::from_iter(0..plan.daemons.len()))
         .await;

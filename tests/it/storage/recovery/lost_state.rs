@@ -170,12 +170,11 @@ async fn assert_acts_on_loss(peer: &Peer) {
         .unwrap();
 
     assert_ne!(ctl(peer, &["audit"]).0, Some(0));
-    expect(peer, 2, "ls");
+    expect(peer, 0, "ls");
     let (_, _, warning) = ctl(peer, &["pin", "ls"]);
     assert!(warning.contains("lost database"), "{warning}");
 
-    let collection = peer.rest("POST", "/ipfs/gc?local=true").await.text();
-    assert!(collection.contains("database was missing"), "{collection}");
+    expect(peer, 0, "ipfs gc");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -224,14 +223,15 @@ async fn lone_peer_reports_a_lost_database_until_the_operator_acts() {
 
         peer.stop().await;
         delete_database(&peer, mode);
-        assert!(!peer.service(&["state", "export"]).status.success());
+        assert_eq!(run(&peer, &["state", "export"]), "");
         let findings = peer.service(&["doctor"]).stdout;
         assert!(String::from_utf8_lossy(&findings).contains("has run before"));
 
         start(&mut peer).await;
         expect(&peer, 0, "add --wait @pins.backup");
         peer.stop().await;
-        peer.service(&["state", "export", "-f", backup.to_str().unwrap()]);
+        run(&peer, &["state", "export", "-f", backup.to_str().unwrap()]);
+        fs::rename(peer.path("pins.backup.old.0"), &backup).unwrap();
 
         start(&mut peer).await;
         assert_acts_on_loss(&peer).await;
@@ -247,6 +247,14 @@ async fn lone_peer_reports_a_lost_database_until_the_operator_acts() {
         run(&peer, &["state", "cleanup", "-f"]);
         start(&mut peer).await;
         assert!(!reports_loss(&peer).await, "{mode}: after a cleanup");
+
+        peer.stop().await;
+        delete_database(&peer, mode);
+        let config = fs::read(peer.path("service.json")).unwrap();
+        run(&peer, &["init", "--force"]);
+        fs::write(peer.path("service.json"), config).unwrap();
+        start(&mut peer).await;
+        assert!(!reports_loss(&peer).await, "{mode}: after a forced init");
     }
 }
 

@@ -3,6 +3,7 @@
 //! The peer cannot decode a simulated root, so it asks for the links. That request stands for the
 //! check of all leaves: it reads the DAG, and lists either [`CORRUPT_LEAF`] or nothing.
 
+use cluster_compat::types::Block;
 use futures::future::{self, BoxFuture};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use kubo::InProcessDaemon;
@@ -21,6 +22,10 @@ pub(super) struct Checkable(pub(super) Api);
 
 impl InProcessDaemon for Checkable {
     fn run(&self, command: &str) -> BoxFuture<'static, Response> {
+        if let Some(response) = self.0.run_on_single_block(command) {
+            return future::ready(response).boxed();
+        }
+
         let between = |start: &str, end: &str| command.strip_prefix(start)?.strip_suffix(end);
 
         if let Some(dag) = between("refs?arg=", "&unique=true&offline=true")
@@ -33,6 +38,13 @@ impl InProcessDaemon for Checkable {
             Some(CORRUPT_LEAF) => future::ready(body(200, String::new())).boxed(),
             Some(dag) => self.read_root(dag, command),
             None => self.0.run(command),
+        }
+    }
+
+    fn upload(&self, command: &str, blocks: &[Block]) -> BoxFuture<'static, Response> {
+        match self.0.put_temp_pin(blocks) {
+            Some(response) => future::ready(response).boxed(),
+            None => self.run(command),
         }
     }
 }

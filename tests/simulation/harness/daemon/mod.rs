@@ -7,6 +7,7 @@ mod blocks;
 mod checks;
 mod hardware;
 mod links;
+mod single_blocks;
 mod walk;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -26,6 +27,7 @@ pub(super) use self::api::{Response, body, error};
 pub(crate) use self::blocks::{Blocks, Content, Shape};
 pub(crate) use self::hardware::DiskFault;
 pub(crate) use self::links::LinkFault;
+use self::single_blocks::BlockName;
 use super::peer_id;
 
 /// The argument of [`Ipfs::set_refusal`] for a daemon whose disk is full.
@@ -41,6 +43,8 @@ pub(crate) struct Repo {
     corrupt: HashMap<Arc<str>, Blocks>,
     /// The pins, and whether each is recursive.
     pins: BTreeMap<Arc<str>, bool>,
+    /// The blocks that each temporary pin keeps.
+    temp_pins: HashMap<String, Vec<BlockName>>,
     /// The root of MFS, unless it is empty.
     mfs: Option<Arc<str>>,
 }
@@ -57,6 +61,12 @@ impl Repo {
     /// Returns the blocks that the daemon believes that it has.
     fn present(&self, dag: &str) -> Blocks {
         self.stored(dag) | self.corrupt(dag)
+    }
+
+    fn temporarily_pinned(&self, dag: &str) -> Blocks {
+        let blocks = self.temp_pins.values().flatten();
+        let of_dag = blocks.filter(|(other, _)| **other == *dag);
+        Blocks::union(of_dag.map(|(_, n)| Blocks::only(*n)))
     }
 
     /// Returns the stored blocks that a pin or MFS protects from garbage collection.
@@ -136,7 +146,8 @@ impl Daemon {
             if self.downloads.contains(dag) {
                 self.repo.stored(dag)
             } else {
-                self.repo.protected(dag)
+                let kept = self.repo.temporarily_pinned(dag) & self.repo.stored(dag);
+                self.repo.protected(dag) | kept
             }
         };
 
@@ -157,6 +168,10 @@ struct World {
     shapes: HashMap<Arc<str>, Shape>,
     /// The bytes of those root blocks that peers read.
     root_blocks: HashMap<Arc<str>, Bytes>,
+    /// The leaves whose CIDs a peer has learned.
+    leaves: HashMap<String, BlockName>,
+    /// The blocks that the DAG node of each temporary pin links to, whether or not it is pinned.
+    temp_pins: HashMap<String, Vec<BlockName>>,
     /// A hash of all requests and their times.
     trace: DefaultHasher,
 }
@@ -203,6 +218,7 @@ impl Ipfs {
                 blocks: HashMap::new(),
                 corrupt: HashMap::new(),
                 pins: BTreeMap::new(),
+                temp_pins: HashMap::new(),
                 mfs: None,
             },
             run: CancellationToken::new(),
@@ -225,6 +241,8 @@ impl Ipfs {
             n_ids: n_daemons,
             shapes: HashMap::new(),
             root_blocks: HashMap::new(),
+            leaves: HashMap::new(),
+            temp_pins: HashMap::new(),
             trace: DefaultHasher::new(),
         })))
     }
@@ -298,6 +316,7 @@ impl Ipfs {
                 blocks: HashMap::new(),
                 corrupt: HashMap::new(),
                 pins: BTreeMap::new(),
+                temp_pins: HashMap::new(),
                 mfs: None,
             },
         );
@@ -322,6 +341,7 @@ impl Ipfs {
     pub(crate) fn forget_pins(&self, at: usize) {
         let mut repo = self.image(at);
         repo.pins.clear();
+        repo.temp_pins.clear();
         self.restore(at, repo);
     }
 

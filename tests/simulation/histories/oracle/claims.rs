@@ -42,7 +42,14 @@ impl Oracle {
                 let must_run = claim == Claim::SafeToStop && sim.ipfs.is_up(daemon);
                 let others = remaining.iter().copied();
                 let others = others.filter(|at| !must_run || self.seems_up(sim, *at));
-                let lost = sim.ipfs.stored(daemon, content) - protected_on(sim, others, content);
+                let mut lost =
+                    sim.ipfs.stored(daemon, content) - protected_on(sim, others, content);
+
+                // A removal compares blocks, and a collection keeps those of an incomplete pin.
+                if claim == Claim::Removable && sim.ipfs.protected(daemon, content).is_empty() {
+                    let copies = remaining.iter().map(|at| sim.ipfs.stored(*at, content));
+                    lost = lost - Blocks::union(copies);
+                }
                 if lost.is_empty() {
                     continue;
                 }

@@ -99,7 +99,7 @@ impl Oracle {
     }
 
     /// Stops requiring the forgotten replicas that `repo gc` cannot know of or cannot protect. A
-    /// peer pins again only what is whole and allocated to it. A Go peer collects at once, and a
+    /// peer keeps only what is allocated to it, and finds it from the root. A Go peer collects at once, and a
     /// peer does not know what another user of its daemon has yet to pin.
     pub(super) fn excuse_unknown_to_collector(&mut self, sim: &Sim) {
         let shared: Vec<usize> = daemons(sim).filter(|at| self.is_shared(sim, *at)).collect();
@@ -111,12 +111,12 @@ impl Oracle {
             let pin = sim.disk(daemon).pinset().get(&content.cid).unwrap();
             let is_allocated = pin.is_some_and(|pin| !pin.is_remote(&sim.ids[daemon]));
             let stored = sim.ipfs.stored(daemon, content);
-            let is_partial = !stored.is_empty() && stored != sim.ipfs.shape(content).blocks();
+            let is_untraceable = !stored.is_empty() && !stored.contains(Blocks::ROOT);
             let is_rotten = need.rots.iter().any(|rot| rot.daemon == daemon);
 
             let is_known = is_allocated && self.members.contains(&daemon);
             let is_foreign = sim.is_go(daemon) || shared.contains(&daemon);
-            if !is_known || is_partial || is_rotten || is_foreign {
+            if !is_known || is_untraceable || is_rotten || is_foreign {
                 need.forgotten_on = None;
                 need.kept = need.kept & protected_on(sim, daemons(sim), content);
             }

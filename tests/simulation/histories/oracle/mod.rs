@@ -46,6 +46,8 @@ pub(super) enum Violation {
     /// A drain waits for content that cannot be copied, and does not name it.
     UnexplainedWait,
     NoRepair,
+    NoCollection,
+    NoExpiry,
 }
 
 /// Where the blocks were when a request was acknowledged.

@@ -1,16 +1,19 @@
 //! The `health` commands (connectivity graph, metrics, alerts, bandwidth, Raft state,
 //! `assume-synced`) and `ipfs gc`.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::path::Path;
 
-use cluster_types::GlobalRepoGc;
 use cluster_types::go::system::error_text;
+use cluster_types::go::time::Time;
+use cluster_types::{GlobalRepoGc, KeptBlocks};
+use serde::Serialize;
 
 use super::graph::dot;
+use crate::answer::Rows;
+use crate::cli::ctl::output::format::{Lines, Text};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
-use crate::cli::overwrite::{self, Format};
 
 /// Runs the `health graph` command.
 pub(crate) async fn graph(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -18,7 +21,7 @@ pub(crate) async fn graph(request: &Request<'_>, output: &mut Output<'_>) -> Res
     let text = dot(&graph, request.flags.bool("all-ipfs-peers"));
     match request.flags.string("file") {
         "" => output.raw(&text),
-        path => write_graph(path, text.as_bytes(), request.flags.bool("force")),
+        path => write_graph(path, text.as_bytes()),
     }
 }
 
@@ -63,11 +66,40 @@ pub(crate) async fn assume_synced(
     }
 }
 
+/// The result of `ipfs gc`. Its JSON also says what was kept.
+#[derive(Serialize)]
+struct Collected {
+    #[serde(flatten)]
+    gc: GlobalRepoGc,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    kept: BTreeMap<String, KeptBlocks>,
+}
+
+impl Text for Collected {
+    fn text(&self, now: Time, out: &mut Lines) {
+        self.gc.text(now, out);
+    }
+
+    fn rows(&self, is_alone: bool) -> Option<Rows> {
+        self.gc.rows(is_alone)
+    }
+}
+
 /// Runs the `ipfs gc` command.
 pub(crate) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let gc = request.client.repo_gc(request.local()).await?;
-    output.show(&gc)?;
-    check_gc(&gc)
+    let mut report = request.client.collect_garbage(request.local()).await?;
+    let collected = Collected {
+        kept: std::mem::take(&mut report.kept),
+        gc: report.into(),
+    };
+    output.show(&collected)?;
+
+    for (id, kept) in &collected.kept {
+        let peername = collected.gc.peer_map.get(id).map(|row| &row.peername);
+        let name = peername.filter(|name| !name.is_empty()).unwrap_or(id);
+        output.print_summary(&format!("{name} has kept {kept}."))?;
+    }
+    check_gc(&collected.gc)
 }
 
 /// Fails if the garbage collection failed on a peer, entirely or for some blocks.
@@ -84,11 +116,7 @@ fn check_gc(gc: &GlobalRepoGc) -> Result<(), Failure> {
     }
 }
 
-/// Writes a graph to a new file, or over an earlier graph.
-fn write_graph(path: &str, content: &[u8], is_forced: bool) -> Result<(), Failure> {
-    overwrite::check(Path::new(path), Format::PeerGraph, is_forced)
-        .map_err(|cause| Failure::new("creating output file", cause))?;
-
+fn write_graph(path: &str, content: &[u8]) -> Result<(), Failure> {
     std::fs::File::create(path)
         .and_then(|mut file| file.write_all(content))
         .map_err(|error| {

@@ -89,7 +89,11 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
         caveats::note_offline(&text, output);
         found.warn(&name, failure.is_some(), output);
     }
-    request.client.peer_rm(peer).await?;
+    if request.flags.bool("force") {
+        request.client.force_peer_rm(peer).await?;
+    } else {
+        request.client.peer_rm(peer).await?;
+    }
     if !is_offline {
         found.forget_replicated(request).await;
         found.warn(&name, failure.is_some(), output);
