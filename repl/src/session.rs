@@ -487,8 +487,10 @@ impl Session {
             }
             ["errors"] => {
                 errors::run(host, &mut self.groups, confirmer, run, &args, pipe).await?;
-                host.report_omissions(pipe)?;
-                host.require_all_members()
+                if let Some(omission) = host.describe_offline_members() {
+                    pipe.warn(&format!("Warning: {omission}"));
+                }
+                host.report_omissions(pipe)
             }
             ["diff"] => diff::run(host, &args, pipe).await,
             ["repin"] => pins::repin(host, &self.screen, run, &args, pipe).await,

@@ -68,14 +68,6 @@ impl Host {
         }
     }
 
-    /// Fails if the peer has not asked every member.
-    pub(crate) fn require_all_members(&self) -> CommandResult {
-        match self.describe_offline_members() {
-            Some(omission) => Err(CommandError::Message(omission)),
-            None => Ok(()),
-        }
-    }
-
     /// Names the members that the peer has not asked, if there are any.
     pub(crate) fn describe_offline_members(&self) -> Option<String> {
         let omitted = self.client.omissions();

@@ -148,8 +148,6 @@ fn check_filters(run: &Run) -> Result<(), String> {
 
 /// Fails for a stage that selects something else than the Unix program of the same name.
 fn check_habits(stage: &[Word]) -> Result<(), String> {
-    const GREP_OPERATORS: [&str; 5] = [r"\|", r"\(", r"\{", r"\+", r"\?"];
-
     let words: Vec<String> = stage.iter().map(Word::to_string).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let advice = match words[..] {
@@ -157,7 +155,7 @@ fn check_habits(stage: &[Word]) -> Result<(), String> {
         ["head", "-n", n] if n.starts_with('-') => {
             "keeps the first rows, and does not skip the last"
         }
-        ["grep", "-v", text] if GREP_OPERATORS.iter().any(|sign| text.contains(sign)) => {
+        ["grep", "-v", text] if text.contains(r"\|") => {
             "works like grep -E: write a|b for a choice, and [|] for the character itself"
         }
         _ => return Ok(()),

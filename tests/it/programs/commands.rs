@@ -179,7 +179,7 @@ async fn shell_runs_archive_and_expands_local_paths() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn age_that_may_mean_months_removes_no_run() {
+async fn age_in_minutes_prunes_recent_runs_with_a_warning() {
     let desk = Desk::new().await;
     desk.add("thesis.txt", "thesis", &[]);
     for _ in 0..2 {
@@ -187,9 +187,10 @@ async fn age_that_may_mean_months_removes_no_run() {
     }
     let prune = |age: &str| desk.ctl(&["archive", "prune", "--keep-within", age, "vault"]);
 
-    assert_refused(&prune("0.00001m"), "not months");
     assert!(stdout(prune("6m")).contains("kept 2 runs"));
-    assert!(stdout(prune("0.00001m0s")).contains("kept 1 run"));
+    let pruned = prune("0.00001m");
+    assert!(String::from_utf8_lossy(&pruned.stderr).contains("not months"));
+    assert!(stdout(pruned).contains("kept 1 run"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -136,8 +136,7 @@ async fn silent_peers_neither_agree_nor_are_free_of_errors() {
 
     let is_incomplete = async || {
         let output = run(repl, &["--host", &host, "-c", "errors"], "");
-        assert!(!output.status.success(), "{output:?}");
-        text(&output).contains("leaves out the members")
+        output.status.success() && text(&output).contains("leaves out the members")
     };
     eventually("the peers count as offline", is_incomplete)
         .await

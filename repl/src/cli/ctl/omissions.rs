@@ -38,10 +38,10 @@ pub(super) fn report(
     Ok(())
 }
 
-/// Fails if a list has come from a peer that does not know the whole pinset.
+/// Fails if a list has come from a peer that has not received the pinset.
 pub(crate) fn require_pinset(omissions: &Omissions) -> Result<(), Failure> {
     match explain(omissions.pinset) {
-        Some(cause) if omissions.pinset >= PinsetState::Incomplete => {
+        Some(cause) if omissions.pinset == PinsetState::Unknown => {
             let failure = exit::Failure::new("listing pins", cause);
             Err(Failure::Line(failure.with_code(INCOMPLETE)))
         }

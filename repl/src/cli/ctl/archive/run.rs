@@ -251,15 +251,25 @@ impl<'a> Command<'a, '_> {
             prune_if_full: Some(duration(flags, "prune-if-full")?).filter(|span| !span.is_zero()),
         };
 
-        if options.prune_if_full.is_some()
+        let archive = self.open(!requires_existing)?;
+        if let Some(age) = options.prune_if_full
             && let Some(advice) = ambiguous_age(flags, "prune-if-full")
         {
-            self.reporter
-                .warn(&format!("no run will be pruned, because {advice}"));
-            options.prune_if_full = None;
+            let by_age = PruneOptions {
+                keep_within: Some(age),
+                ..PruneOptions::default()
+            };
+            // A new archive cannot be pruned yet.
+            let means_months = self.may_mean_months(&archive, &by_age).await;
+            if matches!(means_months, Ok(false)) {
+                self.reporter.warn(&advice);
+            } else {
+                self.reporter
+                    .warn(&format!("no run will be pruned, because {advice}"));
+                options.prune_if_full = None;
+            }
         }
 
-        let archive = self.open(!requires_existing)?;
         let run = archive::create(&self.context(&archive)?, client, options)
             .await
             .map_err(failure)?;
@@ -423,12 +433,30 @@ impl<'a> Command<'a, '_> {
         )
     }
 
-    /// Returns whether a prune would remove other runs than those of a dropped line.
-    async fn would_remove_old_runs(
-        &mut self,
+    /// Returns whether an age in minutes does not fit the archive, because most of the runs that it
+    /// would remove are many hours old.
+    async fn may_mean_months(
+        &self,
         archive: &Archive,
         options: &PruneOptions,
     ) -> Result<bool, Failure> {
+        const OLD: Duration = Duration::from_hours(12);
+
+        let only_old = PruneOptions {
+            keep_within: Some(OLD),
+            ..options.clone()
+        };
+        let n_removed = self.count_removed(archive, options).await?;
+        let n_old = self.count_removed(archive, &only_old).await?;
+        Ok(n_old * 2 > n_removed)
+    }
+
+    /// Returns how many runs a prune would remove, apart from those of a dropped line.
+    async fn count_removed(
+        &self,
+        archive: &Archive,
+        options: &PruneOptions,
+    ) -> Result<usize, Failure> {
         let dry_run = PruneOptions {
             is_dry_run: true,
             ..options.clone()
@@ -439,10 +467,10 @@ impl<'a> Command<'a, '_> {
             .map_err(failure)?;
 
         let dropped = options.dropped_line.as_deref();
-        Ok(planned
-            .removed_runs
-            .iter()
-            .any(|id| Some(archive::line_of(id)) != dropped))
+        let ids = planned.removed_runs.iter();
+        Ok(ids
+            .filter(|id| Some(archive::line_of(id)) != dropped)
+            .count())
     }
 
     async fn prune(&mut self) -> Result<(), Failure> {
@@ -467,7 +495,7 @@ impl<'a> Command<'a, '_> {
             ));
         }
 
-        let mut options = PruneOptions {
+        let options = PruneOptions {
             keep_last,
             keep_within,
             peer_now: None,
@@ -479,15 +507,11 @@ impl<'a> Command<'a, '_> {
         if keep_within.is_some()
             && let Some(advice) = ambiguous_age(flags, "keep-within")
         {
-            if options.is_dry_run {
-                self.reporter.warn(&advice);
-            } else if self.would_remove_old_runs(&archive, &options).await? {
+            if !options.is_dry_run && self.may_mean_months(&archive, &options).await? {
                 let cause = format!("nothing was removed, because {advice}");
                 return Err(Failure::new(READING_ARGUMENTS, cause));
-            } else {
-                // A run that is added after the check must not make the others old.
-                options.keep_within = Some(Duration::MAX);
             }
+            self.reporter.warn(&advice);
         }
 
         let pruned = archive::prune(&self.context(&archive)?, &options)

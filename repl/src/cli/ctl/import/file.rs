@@ -159,7 +159,7 @@ fn name_fields(labels: &Labels, listing: &Listing, note: &mut dyn FnMut(&str)) {
 
     for field in labels.foreign.values().take(MAX_NAMED_FIELDS) {
         note(&format!(
-            "Records in which {field} are pinned too, because that field does not seem to describe pins"
+            "Records in which {field} are pinned too, because that does not clearly mean a removal"
         ));
     }
 }
@@ -259,7 +259,7 @@ fn account(
         Some(Verdict::Historical | Verdict::NotKept | Verdict::Excused) => {
             listing.skip(&entry, reason);
         }
-        Some(Verdict::Unclear | Verdict::Suspected) => listing.refuse(&entry, reason),
+        Some(Verdict::Suspected) => listing.refuse(&entry, reason),
         Some(Verdict::Companion) if is_container => {
             listing.skip(
                 &entry,

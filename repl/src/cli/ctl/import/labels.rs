@@ -49,7 +49,6 @@ pub(super) enum Fault {
     /// A CID was expected, but this text was found. A long text is shortened.
     NotACid(String),
     DamagedJson(serde_json::Error),
-    Yaml,
 }
 
 impl Fault {
@@ -68,10 +67,6 @@ impl fmt::Display for Fault {
         match self {
             Self::NotACid(found) => write!(f, "{found:?} is not a CID"),
             Self::DamagedJson(cause) => write!(f, "the JSON is damaged or cut: {cause}"),
-            Self::Yaml => f.write_str(
-                "the file seems to be YAML, so its names, totals and removals were not read; \
-                 convert it to JSON",
-            ),
         }
     }
 }
@@ -100,7 +95,6 @@ pub(super) enum Verdict {
     /// See [`Exclusion::Known`].
     Historical,
     NotKept,
-    Unclear,
     Companion,
     /// It is an ID, or a part of another pin.
     Excused,
@@ -185,19 +179,12 @@ impl Labels {
                 (Verdict::NotKept, path(marker), reason)
             }
             (State::Failed(marker), _) => (Verdict::NotKept, path(marker), FAILED.to_owned()),
-            (State::Unclear(marker), _) => {
-                let reason = format!(
-                    "{marker}, which may mean that it was removed; delete that value to pin it, \
-                     or else the record"
-                );
-                (Verdict::Unclear, path(marker), reason)
-            }
             _ if mention.is_companion => (Verdict::Companion, own, String::new()),
             _ if mention.kind == "indirect" => (Verdict::Excused, own, INDIRECT.to_owned()),
             _ => (Verdict::Subject, own, String::new()),
         };
 
-        if let State::Foreign(marker) = &mention.state {
+        if let State::Foreign(marker) | State::Unclear(marker) = &mention.state {
             self.foreign
                 .entry(marker.path.clone())
                 .or_insert_with(|| marker.clone());

@@ -37,7 +37,7 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
     };
     let (first_at, first) = lines().find(|(_, line)| has_cid(line)).unwrap_or_default();
     if is_yaml(lines().map(|(_, line)| line)) {
-        labels.bad_lines.insert(first_at + 1, Fault::Yaml);
+        note("The file seems to be YAML, so its names, totals and removals were not read.");
         return Pages::default();
     }
 

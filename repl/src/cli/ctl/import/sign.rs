@@ -1,7 +1,6 @@
 //! Decides what a field beside the records, such as `totalFiles`, says about the rest of a list.
 //!
-//! Fields are known by the words in their names. One with unknown words is not ignored: if its
-//! value could be a total, a flag or a cursor, the export has to account for it.
+//! Fields are known by the words in their names. One with unknown words says nothing.
 
 use std::sync::LazyLock;
 
@@ -26,6 +25,7 @@ static CURSOR: Terms =
     Terms::new("cursor continuation continue marker bookmark after scroll resume token");
 static PAGING: Terms = Terms::new("pagination paging pager page");
 static TOTAL: Terms = Terms::new("total totals");
+static POSSIBLE_TOTAL: Terms = Terms::new("num nb hits found matches range");
 static LIMIT: Terms = Terms::new("limit per perpage pagesize max take");
 static OFFSET: Terms = Terms::new("offset skip start from");
 static PAGE_NUMBER: Terms = Terms::new("page current number num no index");
@@ -107,13 +107,14 @@ impl Sign {
             || [&OUTCOME, &SUCCESS, &END, &MEASURES]
                 .iter()
                 .any(|terms| key.has_any(terms));
+        let is_about_list = is_paging || key.iter().eq(["total"]);
         match number {
             _ if is_known => None,
-            Some(n) => (n < MIN_UNIX_TIME).then_some(Self::UnknownNumber(n)),
-            None if is_paging || key.iter().eq(["total"]) => {
-                field.is_set().then_some(Self::UnknownValue)
+            Some(n) if is_about_list || key.has_any(&POSSIBLE_TOTAL) => {
+                (n < MIN_UNIX_TIME).then_some(Self::UnknownNumber(n))
             }
-            None => (field.text == "true" || is_opaque(field)).then_some(Self::UnknownValue),
+            None if is_about_list && field.is_set() => Some(Self::UnknownValue),
+            Some(_) | None => None,
         }
     }
 

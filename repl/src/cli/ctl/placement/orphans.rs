@@ -2,6 +2,7 @@
 //! not assign them.
 
 use cluster_client::Items;
+use cluster_types::api::phrases::UNSUPPORTED_BY_GO_PEER;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Orphan};
 use futures::{StreamExt as _, stream};
@@ -63,7 +64,9 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             .boxed();
     }
 
-    let n_errors = print_rows(orphans, output).await?;
+    // A Go peer can never be asked, which its row says.
+    let is_failure = |error: &str| !error.starts_with(UNSUPPORTED_BY_GO_PEER);
+    let n_errors = print_rows(orphans, is_failure, output).await?;
     if n_errors == 0 {
         return Ok(());
     }
@@ -74,11 +77,16 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     ))
 }
 
-/// Prints the rows, and returns how many of them have an error.
-async fn print_rows(rows: Items<Orphan>, output: &mut Output<'_>) -> Result<u64, Failure> {
+/// Prints the rows, and returns how many of them have an error that counts.
+async fn print_rows(
+    rows: Items<Orphan>,
+    counts: fn(&str) -> bool,
+    output: &mut Output<'_>,
+) -> Result<u64, Failure> {
     let mut n_errors = 0;
     let counted = rows.inspect(|row| {
-        n_errors += u64::from(row.as_ref().is_ok_and(|orphan| !orphan.error.is_empty()));
+        let error = row.as_ref().map_or("", |orphan| &orphan.error);
+        n_errors += u64::from(!error.is_empty() && counts(error));
     });
 
     output.stream(counted.boxed()).await?;
@@ -98,7 +106,7 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
 
     let rows = stream::iter(selected).flat_map(move |cid| client.remove_orphans(cid, local));
 
-    let n_errors = print_rows(rows.boxed(), output).await?;
+    let n_errors = print_rows(rows.boxed(), |_| true, output).await?;
     if n_errors == 0 {
         return Ok(());
     }

@@ -1,6 +1,7 @@
 //! The `add` command: uploads files to a peer and optionally waits until they are pinned.
 
 use std::collections::HashMap;
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use cluster_api::Upload;
@@ -15,6 +16,7 @@ use tokio::io::BufReader;
 
 use super::files::{FileOptions, Files, Stdin};
 use super::replaced_options::{self, EarlierPins, Outline};
+use super::tally::Skipped;
 use super::{car_check, car_files};
 use crate::answer::Rows;
 use crate::cli::ctl::lookup::peer_names;
@@ -166,6 +168,11 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that
     // it is pinned.
     let (Response { printed, awaited }, car_warning) = response?;
+    let is_quiet = flags.bool("quiet") || flags.bool("quieter") || output.is_json();
+    if is_quiet || !std::io::stderr().is_terminal() {
+        // Go skips hidden files silently, and scripts compare standard error.
+        tally.lock().hidden = Skipped::default();
+    }
     for note in tally.lock().notes().into_iter().chain(car_warning) {
         output.note(&note);
     }

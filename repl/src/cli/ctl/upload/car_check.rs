@@ -38,6 +38,10 @@ impl Upload for Copied {
     }
 }
 
+const INCOMPLETE: &str = "Warning: the CAR upload lacks some blocks of its content. A pin is stored \
+    only when the cluster has found all its blocks. Check it with \"status\", or give all CAR files \
+    to one \"add\".";
+
 /// Returns the upload to send, and a future that must run beside it and may yield a warning.
 pub(super) fn watch(
     upload: Box<dyn Upload>,
@@ -46,15 +50,8 @@ pub(super) fn watch(
     let sections = Sections::new(pieces.map(Ok).boxed(), car::MAX_SECTION_BYTES);
 
     let warning = async {
-        let finding = match is_complete(sections).await {
-            Ok(true) => return None,
-            Ok(false) => "lacks some blocks of its content".to_owned(),
-            Err(cause) => format!("was not checked for missing blocks ({cause})"),
-        };
-        Some(format!(
-            "Warning: the CAR upload {finding}. A pin is stored only when the cluster has found \
-             all its blocks. Check it with \"status\", or give all CAR files to one \"add\"."
-        ))
+        let has_gap = matches!(is_complete(sections).await, Ok(false));
+        has_gap.then(|| INCOMPLETE.to_owned())
     };
     (Box::new(Copied { upload, copies }), warning)
 }

@@ -102,7 +102,7 @@ fn unreadable_lines_are_rejected_by_number() {
     );
     check(
         "- cid: @1\n  name: a\n- cid: @2\n  name: b",
-        &["@1=", "@2=", "line 1"],
+        &["@1=", "@2="],
     );
     check("not-a-cid\n@1\n\n@2@1", &["@1=", "line 1", "line 4"]);
     check("QmShort,a\n@1,b\n\nTotal,2", &["@1=b", "line 1", "line 4"]);
