@@ -63,7 +63,17 @@ impl History {
                 self.give_up(via, at).await;
             }
         }
+        self.repeat_lost_removals(via).await;
         Box::pin(self.finish_upkeep(via)).await;
+    }
+
+    /// A removal is lost if the peer that took it was cut off, and was then removed itself.
+    async fn repeat_lost_removals(&self, via: usize) {
+        for of in 0..self.swarm.n_machines {
+            if !self.oracle.members().contains(&of) && !self.sim.is_running(of) {
+                self.sim.remove_peer(via, of).await;
+            }
+        }
     }
 
     /// Destroys one machine for good, if a Rust peer and another peer remain.

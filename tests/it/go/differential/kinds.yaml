@@ -6,6 +6,12 @@
 # exception:  a regular expression for the breaches of the rule that are permitted, with the reason in a comment
 
 Go:
+  # Nobody knows which pins the retired member would have listed. The rows of the others are printed.
+  - row: a member fails during a filtered status list or a recovery
+    situation: Untidy
+    difference: ^$
+    exception: ^rule\.fails.*the list is incomplete
+
   - row: creating or replacing a pin
     situation: ^Pinsvc
     difference: 'status: 200 => 202'
