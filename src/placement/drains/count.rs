@@ -9,6 +9,7 @@ use cluster_types::{Cid, PeerId, Pin};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use net::monitor::PING;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use wire::statements::{Clearance, MAX_LACKING, fingerprint};
 
 use crate::context::Context;
@@ -89,6 +90,17 @@ impl Silence {
     }
 }
 
+/// Whether the copies that do not move must be verified once more. A pin that is changed to every
+/// peer before it has moved is missed by both the moves and the first pass.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum SecondPass {
+    #[default]
+    NotNeeded,
+    /// Needed if the moves end with more pins for every peer than this.
+    IfMoreThan(u64),
+    Due,
+}
+
 /// Counts what is left of one drain. No lock is held across an await.
 pub(super) struct Counter {
     context: Arc<Context>,
@@ -96,6 +108,9 @@ pub(super) struct Counter {
     /// The pins of which no remaining replica has been read. `None` until they are counted.
     unverified: Arc<Mutex<Option<Waiting>>>,
     silence: Mutex<Option<Silence>>,
+    second_pass: Mutex<SecondPass>,
+    /// Notified when [`Self::verify`] must look at all pins again.
+    pub(super) pass_due: Notify,
 }
 
 impl Counter {
@@ -105,6 +120,8 @@ impl Counter {
             peer,
             unverified: Arc::default(),
             silence: Mutex::default(),
+            second_pass: Mutex::default(),
+            pass_due: Notify::new(),
         }
     }
 
@@ -178,10 +195,23 @@ impl Counter {
                 .await?;
         } else {
             self.judge_everything(&mut count).await?;
+            self.on_moves_ended(count.n_everywhere);
         }
 
         self.add_unverified(&mut count);
         Ok(count)
+    }
+
+    fn on_moves_ended(&self, n_everywhere: u64) {
+        let mut second_pass = self.second_pass.lock();
+        match *second_pass {
+            SecondPass::IfMoreThan(n_before) if n_everywhere > n_before => {
+                *second_pass = SecondPass::Due;
+                self.pass_due.notify_one();
+            }
+            SecondPass::IfMoreThan(_) => *second_pass = SecondPass::NotNeeded,
+            SecondPass::NotNeeded | SecondPass::Due => {}
+        }
     }
 
     async fn judge_everything(&self, count: &mut Count) -> Result<(), state::Error> {
@@ -260,7 +290,8 @@ impl Counter {
             return;
         }
 
-        let unverified = self.unverified.lock().clone();
+        let is_pass_due = *self.second_pass.lock() == SecondPass::Due;
+        let unverified = self.unverified.lock().clone().filter(|_| !is_pass_due);
         count.is_provisional = unverified.is_none();
         let unverified = unverified.unwrap_or(Waiting {
             n_pins: count.n_everywhere,
@@ -347,11 +378,18 @@ impl Counter {
 
     /// Takes all copies that do not move for unverified, and returns their number.
     async fn count_unverified(&self) -> Result<u64, state::Error> {
-        let n_pins = coverage::count(verification::unmoved(&self.context, self.peer)).await?;
+        let context = &self.context;
+        let second_pass = match coverage::count(coverage::pins_on(context, self.peer)).await? {
+            0 => SecondPass::NotNeeded,
+            _ => SecondPass::IfMoreThan(coverage::count(coverage::everywhere(context)).await?),
+        };
+
+        let n_pins = coverage::count(verification::unmoved(context, self.peer)).await?;
         *self.unverified.lock() = Some(Waiting {
             n_pins,
             ..Waiting::default()
         });
+        *self.second_pass.lock() = second_pass;
         Ok(n_pins)
     }
 }

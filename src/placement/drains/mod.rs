@@ -527,6 +527,13 @@ impl Drains {
     /// Verifies the replicas that replace the copies on the drained peer that do not move, once
     /// this peer counts the drain.
     async fn verify(&self, peer: PeerId, drain: &ActiveDrain, counter: &Counter) {
+        loop {
+            self.verify_until_done(peer, drain, counter).await;
+            counter.pass_due.notified().await;
+        }
+    }
+
+    async fn verify_until_done(&self, peer: PeerId, drain: &ActiveDrain, counter: &Counter) {
         let mut backoff = POLL_BACKOFF.start();
         let mut left: Option<Vec<Cid>> = None;
 

@@ -240,6 +240,12 @@ fn retry_is_not_delayed_by_a_clock_that_was_ahead() {
     assert_eq!(run(700_301).violations, [""; 0]);
 }
 
+/// A pin with a corrupt replica is changed to every peer while its good replica waits to move.
+#[test]
+fn drain_verifies_a_pin_that_is_changed_to_every_peer() {
+    assert_eq!(run(701_538).violations, [""; 0]);
+}
+
 #[test]
 fn seed_replays_its_history_exactly() {
     assert_eq!(run(100), run(100));
