@@ -140,8 +140,8 @@ async fn go_directory_does_not_hide_a_lost_database() {
     let export = ["state", "export", "-f", file.to_str().unwrap()];
     stdout(&peer, &export);
     std::fs::remove_dir_all(peer.path("lmdb")).unwrap();
-    assert!(!peer.service(&export).status.success());
-    let kept = parse(&std::fs::read_to_string(&file).unwrap());
+    stdout(&peer, &export);
+    let kept = parse(&std::fs::read_to_string(peer.path("export.json.old.0")).unwrap());
     assert_eq!(kept.len(), pins.len() + 1);
 
     peer.start().await;

@@ -35,6 +35,8 @@ async fn start_pair(ping_interval: &str) -> Members {
 
     for at in 0..2 {
         members.wait_for_metrics(at, &[0, 1]).await;
+        // A summary records the members at once, so that a restarted peer expects them.
+        members.peers[at].rest("GET", "/health/summary").await;
         assert_eq!(collect(&members.peers[at]).await, Ok(()));
     }
     members

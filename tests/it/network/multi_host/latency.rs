@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
-use test_support::{Peer, SECRET, free_port, tolerate_stalls};
+use test_support::{Peer, SECRET, free_port};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -122,7 +122,8 @@ async fn stream_window_grows_during_an_upload_to_a_distant_peer() {
         );
         proxies.spawn(run_proxy(listener, port, Arc::clone(&in_flight)));
         let peer = Peer::init_member(daemon, SECRET, |config| {
-            tolerate_stalls(config);
+            // The pings queue behind the upload, and must outlast the pause.
+            config["cluster"]["monitor_ping_interval"] = "15s".into();
             config["cluster"]["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{port}").into();
             config["cluster"]["announce_multiaddress"] = vec![announced.clone()].into();
             config["cluster"]["dial_peer_timeout"] = "20s".into();
