@@ -27,7 +27,7 @@ pub const WAL_LOST: &[u8] = b"wal lost";
 pub const DATABASE_LOST: &[u8] = b"database lost";
 
 /// [`crate::sync_state`]: when the peer first ran with that loss, in Unix seconds (`i64`).
-pub const DATABASE_LOST_AT: &[u8] = b"database lost at";
+pub const DATABASE_LOST_AT: &[u8] = b"loss noticed at";
 
 /// [`crate::members`]: key prefix, followed by a peer id. Value: when the member was last seen
 /// (`i64`), then its name.
