@@ -327,7 +327,7 @@ async fn busy_and_protected_connections_are_not_trimmed() {
         .protect_members(Arc::new(move || vec![member_peer]));
     hub.network.protect([wanted.network.local_peer()]);
     let mut kept = Vec::new();
-    for peer in [&caller, &reader, &member, &wanted] {
+    for peer in [&caller, &reader] {
         peer.network.add_addr(&full_addr(&hub)).unwrap();
         kept.push(peer.network.local_peer());
     }
@@ -338,8 +338,11 @@ async fn busy_and_protected_connections_are_not_trimmed() {
     let cid = Cid::new_v1(0x55, Code::Sha2_256.digest(b"a block"));
     let block = tokio::time::timeout(LIMIT, reader.network.fetch_block(cid, &[hub_peer])).await;
     assert_eq!(block.unwrap().unwrap(), "a block");
-    member.network.dial(hub_peer).await.unwrap();
-    wanted.network.dial(hub_peer).await.unwrap();
+    for peer in [&member, &wanted] {
+        peer.network.add_addr(&full_addr(&hub)).unwrap();
+        peer.network.dial(hub_peer).await.unwrap();
+        kept.push(peer.network.local_peer());
+    }
     let idle = start(|_| {}).await;
     idle.network.add_addr(&full_addr(&hub)).unwrap();
     idle.network.dial(hub_peer).await.unwrap();
