@@ -12,7 +12,7 @@
 //! - storage in LMDB: `log`, `unstable_log`, `state_machine`, `snapshot`, and group commit in
 //!   `disk`;
 //! - the transport: `network`, `link`, `server` and [`protocol`];
-//! - elections with pre-vote: `pre_vote`;
+//! - elections with pre-vote: `pre_vote`, and `runtime` for the timeout of a vote;
 //! - fencing of members that lost their state: `incarnation`, `join_fence` and `divergence`;
 //! - the decision to found, join or resume a cluster: `startup`;
 //! - batching and forwarding of writes, and linearizable reads: `propose` and `leader_client`.
@@ -51,6 +51,7 @@ mod read_index;
 mod replace;
 mod restart;
 mod rng;
+mod runtime;
 mod schema;
 mod server;
 #[cfg(test)]
@@ -429,7 +430,7 @@ async fn wait_while_progressing(
 }
 
 /// Builds openraft's configuration. Automatic elections are disabled in favour of pre-vote, so
-/// openraft's election timeout mainly serves as the leader lease.
+/// openraft's election timeout serves only as the leader lease.
 fn engine_config(config: &config::Raft) -> Config {
     let millis = |span: cluster_types::go::time::Duration| {
         u64::try_from(span.to_std().as_millis()).unwrap_or(u64::MAX)

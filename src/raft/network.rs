@@ -3,7 +3,7 @@
 //! openraft cancels an AppendEntries call after one heartbeat interval and then repeats it. The
 //! first message is still in flight at that point, so the repeated call waits for its reply instead
 //! of sending the entries again. A follower with a slow link or disk therefore still makes
-//! progress.
+//! progress. A vote request has no timeout, and lasts as long as its election.
 
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
@@ -27,6 +27,7 @@ use tracing::warn;
 use super::disk::Disk;
 use super::error::LinkError;
 use super::heartbeats::Heartbeats;
+use super::runtime::lift_timeout;
 use super::schema;
 use super::snapshot::TempFile;
 use super::types::{Metrics, Types};
@@ -243,6 +244,28 @@ impl MemberClient {
             .map_err(unreachable)
     }
 
+    /// Resolves when the election for `vote` is won or superseded, or the engine has stopped.
+    async fn wait_for_end_of_election(&self, vote: Vote) {
+        // No election is started before the engine has published its metrics.
+        if let Some(mut metrics) = self.metrics.get().cloned() {
+            let _ = metrics.wait_for(|metrics| metrics.vote > vote).await;
+        }
+    }
+
+    /// Shows a member that its leader is alive. openraft sends no heartbeats while entries are in
+    /// flight, so a member with a slow disk would start an election while it writes them.
+    fn send_keepalive(&self, vote: Vote) {
+        let request = Request::Append {
+            vote,
+            previous: None,
+            committed: None,
+            entries: Vec::new(),
+        };
+
+        // The reply to the entries tells all that this one could.
+        drop(self.transport.send(self.target.0, request));
+    }
+
     /// Sends an AppendEntries request that has no entries.
     async fn send_heartbeat(
         &mut self,
@@ -327,7 +350,9 @@ impl RaftNetwork<Types> for MemberClient {
             .pending
             .as_ref()
             .is_some_and(|sent| sent.vote == rpc.vote && sent.previous == rpc.prev_log_id);
-        if !is_sent {
+        if is_sent {
+            self.send_keepalive(vote);
+        } else {
             if !self.is_from_current_log(&rpc) {
                 return Err(unreachable("the log has changed"));
             }
@@ -362,7 +387,16 @@ impl RaftNetwork<Types> for MemberClient {
             last: rpc.last_log_id,
         };
 
-        match self.request(request).await? {
+        lift_timeout();
+        let reply = tokio::select! {
+            biased;
+            reply = self.request(request) => reply?,
+            () = self.wait_for_end_of_election(rpc.vote) => {
+                return Err(unreachable("the election is over"));
+            }
+        };
+
+        match reply {
             Reply::Voted {
                 vote,
                 is_granted,

@@ -44,6 +44,8 @@ pub(super) const MAX_PROPOSALS: u32 = 4096;
 pub(super) struct LeaderContact {
     /// The time of the last message from a leader.
     at: Mutex<Instant>,
+    /// When this node granted a vote, if it has heard from no leader since.
+    voted_at: Mutex<Option<Instant>>,
     /// The highest commit index that a leader has reported.
     committed: AtomicU64,
 }
@@ -52,6 +54,7 @@ impl LeaderContact {
     pub(super) fn new() -> Self {
         Self {
             at: Mutex::new(Instant::now()),
+            voted_at: Mutex::new(None),
             committed: AtomicU64::new(0),
         }
     }
@@ -62,8 +65,18 @@ impl LeaderContact {
         self.at.lock().elapsed()
     }
 
+    /// Returns the time since this node granted a vote, if it has heard from no leader since.
+    pub(super) fn since_vote(&self) -> Option<Duration> {
+        self.voted_at.lock().map(|at| at.elapsed())
+    }
+
+    fn record_vote(&self) {
+        *self.voted_at.lock() = Some(Instant::now());
+    }
+
     fn record(&self, committed: Option<&LogId>) {
         *self.at.lock() = Instant::now();
+        *self.voted_at.lock() = None;
         if let Some(committed) = committed {
             self.committed.fetch_max(committed.index, Ordering::Relaxed);
         }
@@ -261,16 +274,7 @@ impl RaftNode {
                     last: self.last(),
                 }
             }
-            Request::Vote { vote, last } => {
-                match self.engine().vote(VoteRequest::new(vote, last)).await {
-                    Ok(response) => Reply::Voted {
-                        vote: response.vote,
-                        is_granted: response.vote_granted,
-                        last: response.last_log_id,
-                    },
-                    Err(cause) => Reply::Failed(cause.to_string()),
-                }
-            }
+            Request::Vote { vote, last } => self.on_vote(vote, last).await,
             Request::Probe { last } => self.on_probe(from, last).await,
             Request::Propose(batch) => self.on_propose(batch).await,
             Request::Members { peer, is_removal } => {
@@ -294,6 +298,22 @@ impl RaftNode {
         let own = self.gate.term_history();
         self.divergence
             .check_history(&self.engine().metrics().borrow(), vote, leaders, &own);
+    }
+
+    async fn on_vote(&self, vote: Vote, last: Option<LogId>) -> Reply {
+        let response = match self.engine().vote(VoteRequest::new(vote, last)).await {
+            Ok(response) => response,
+            Err(cause) => return Reply::Failed(cause.to_string()),
+        };
+
+        if response.vote_granted {
+            self.contact.record_vote();
+        }
+        Reply::Voted {
+            vote: response.vote,
+            is_granted: response.vote_granted,
+            last: response.last_log_id,
+        }
     }
 
     async fn on_append(

@@ -56,9 +56,10 @@ pub(super) enum LoggedLeader {
 impl ElectionTimer {
     /// Runs the election timer. Never returns.
     pub(super) async fn run(mut self) {
-        // The timeout is randomized so that members who lose their leader together do not all
+        // The timeouts are randomized so that members who lose their leader together do not all
         // campaign at once.
-        let mut leader_timeout = self.randomized_timeout();
+        let mut leader_timeout = self.randomized_leader_timeout();
+        let mut election_timeout = self.randomized_election_timeout();
         let mut was_member = false;
         let me = Member(self.local.peer);
         let pause = self.local.heartbeat_timeout / POLLS_PER_TIMEOUT;
@@ -96,13 +97,12 @@ impl ElectionTimer {
                 continue;
             }
 
-            let silence = self.local.contact.silence();
+            let time_left = self.time_left(leader_timeout, election_timeout);
             let is_alone = voters.len() == 1;
-            let is_due = is_alone || silence >= leader_timeout;
+            let is_due = is_alone || time_left.is_zero();
             let may_campaign =
                 voters.contains(&me) && self.local.join_fence.is_reached_by(self.local.last());
             if metrics.state.is_leader() || !may_campaign || !is_due {
-                let time_left = leader_timeout.saturating_sub(silence);
                 tokio::time::sleep(pause.min(time_left).max(pause / POLLS_PER_TIMEOUT)).await;
                 continue;
             }
@@ -110,24 +110,38 @@ impl ElectionTimer {
             let configs = members.get_joint_config();
             if is_alone || self.wins_pre_vote(configs, &metrics).await {
                 info!(target: "raft", "{} stands for election", self.local.peer);
-                self.campaign(metrics.current_term).await;
-                leader_timeout = self.randomized_timeout();
+                self.campaign(metrics.current_term, election_timeout).await;
+                leader_timeout = self.randomized_leader_timeout();
+                election_timeout = self.randomized_election_timeout();
             } else {
                 tokio::time::sleep(pause.mul_f32(0.5 + rng::fraction())).await;
             }
         }
     }
 
-    /// Starts an election and waits up to a randomized election timeout for the result. Starting
-    /// another election sooner would discard the votes of this one.
-    async fn campaign(&self, term: u64) {
+    /// Returns the time until this node may start an election. If it has voted, the candidate gets
+    /// an election timeout to store its victory and announce it.
+    fn time_left(&self, leader_timeout: Duration, election_timeout: Duration) -> Duration {
+        let contact = &self.local.contact;
+        match contact.since_vote() {
+            Some(since_vote) => election_timeout.saturating_sub(since_vote),
+            None => leader_timeout.saturating_sub(contact.silence()),
+        }
+    }
+
+    /// Starts an election and waits up to `limit` for the result. Starting another election sooner
+    /// would discard the votes of this one.
+    async fn campaign(&self, term: u64, limit: Duration) {
         let engine = self.local.engine();
         let _ = engine.trigger().elect().await;
+
+        // The limit counts from the requests for votes, which follow the sync of this node's own
+        // vote. openraft handles requests in order, so this no-op waits for that sync.
+        let _ = engine.with_raft_state(|_| ()).await;
 
         let mut metrics = engine.metrics();
         let decided = metrics
             .wait_for(|metrics| metrics.current_term > term && metrics.current_leader.is_some());
-        let limit = self.election_timeout.mul_f32(1.0 + rng::fraction());
         let has_ended = matches!(tokio::time::timeout(limit, decided).await, Ok(Err(_)));
         if has_ended {
             // The Raft engine has stopped, so wait for the restart task to replace it.
@@ -135,7 +149,11 @@ impl ElectionTimer {
         }
     }
 
-    fn randomized_timeout(&self) -> Duration {
+    fn randomized_election_timeout(&self) -> Duration {
+        self.election_timeout.mul_f32(1.0 + rng::fraction())
+    }
+
+    fn randomized_leader_timeout(&self) -> Duration {
         self.local
             .heartbeat_timeout
             .mul_f32(1.0 + 0.2 * rng::fraction())

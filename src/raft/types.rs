@@ -5,6 +5,7 @@ use std::fmt;
 use openraft::entry::{FromAppData, RaftEntry, RaftPayload};
 use openraft::{EmptyNode, RaftLogId, RaftTypeConfig};
 
+use super::runtime::Runtime;
 use super::snapshot::SnapshotBody;
 use crate::protocol::{Batch, Entry, LogId, Member, Membership, Payload};
 
@@ -25,10 +26,7 @@ impl RaftTypeConfig for Types {
     type Node = EmptyNode;
     type Entry = Entry;
     type SnapshotData = SnapshotBody;
-    #[cfg(not(test))]
-    type AsyncRuntime = openraft::TokioRuntime;
-    #[cfg(test)]
-    type AsyncRuntime = super::sim::Runtime;
+    type AsyncRuntime = Runtime;
     type Responder = openraft::impls::OneshotResponder<Self>;
 }
 

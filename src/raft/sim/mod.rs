@@ -20,8 +20,8 @@
 mod linearizability;
 mod replay;
 mod rollback;
-mod runtime;
 mod scenarios;
+mod slow_disks;
 mod world;
 mod write_errors;
 
@@ -41,7 +41,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::linearizability::{Action, Call, MAX_CALLS, Value, is_linearizable};
 use self::replay::record;
-pub(super) use self::runtime::Runtime;
 use self::world::{Handles, World, random_below, random_duration, with_probability};
 use super::{Raft, rng};
 

@@ -218,6 +218,7 @@ struct SimDisk {
     is_alive: Arc<AtomicBool>,
     /// While this flag is set, no write to the disk completes.
     is_stuck: Arc<AtomicBool>,
+    min_sync: Arc<Mutex<Duration>>,
     bug: Option<Bug>,
 }
 
@@ -252,7 +253,8 @@ impl Disk for SimDisk {
                     }
                     continue;
                 }
-                tokio::time::sleep(sync).await;
+                let min_sync = *self.min_sync.lock().unwrap();
+                tokio::time::sleep(sync.max(min_sync)).await;
                 while self.is_stuck.load(Ordering::Relaxed) {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
@@ -347,6 +349,8 @@ pub(super) struct Node {
     pub(super) is_blank: bool,
     kv: Arc<CrashableKv>,
     pub(super) is_disk_stuck: Arc<AtomicBool>,
+    /// The least time that each transaction takes on the node's disk.
+    pub(super) min_sync: Arc<Mutex<Duration>>,
     running: Option<Running>,
     bug: Option<Bug>,
 }
@@ -365,7 +369,8 @@ pub(super) struct World {
     pub(super) net: Arc<Net>,
     pub(super) handles: Handles,
     pub(super) nodes: Vec<Node>,
-    config: config::Raft,
+    /// The configuration of the nodes that are launched from now on.
+    pub(super) config: config::Raft,
     _directory: tempfile::TempDir,
     _wake_order: SeededWakeOrder,
 }
@@ -413,6 +418,7 @@ impl World {
             is_blank: true,
             kv: Arc::default(),
             is_disk_stuck: Arc::default(),
+            min_sync: Arc::default(),
             running: None,
             bug,
         });
@@ -446,6 +452,7 @@ impl World {
             directory: self.net.directories[&node.peer].clone(),
             is_alive: Arc::clone(&is_alive),
             is_stuck: Arc::clone(&node.is_disk_stuck),
+            min_sync: Arc::clone(&node.min_sync),
             bug: node.bug,
         });
         let writes = WriteQueue::start(&disk, &tasks);
