@@ -61,6 +61,9 @@ cluster was created with --private.
 Without an invitation, the peer starts a new cluster. The invitation can also be
 given in IPFS_CLUSTER_JOIN, or in the file that IPFS_CLUSTER_JOIN_FILE names.
 That keeps it out of the process list.
+
+If a peer has run in the directory and its files are gone, its disk may not be
+mounted. A new cluster then needs --new-cluster.
 ";
 
 pub(super) const INVITE: &str = "

@@ -19,6 +19,7 @@ mod key;
 mod next_steps;
 mod node;
 mod owner;
+mod peer_directories;
 mod prompt;
 mod run;
 mod shell;
@@ -279,6 +280,10 @@ pub(super) fn app(folder: &Path) -> App {
                         "",
                     ),
                     Flag::string("join-file", "read the invitation from `FILE`", ""),
+                    Flag::bool(
+                        "new-cluster",
+                        "start a new cluster even if the directory has had a peer that is now gone",
+                    ),
                     Flag::bool(
                         "private",
                         "keep the embedded IPFS node out of the public IPFS network",

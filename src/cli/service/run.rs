@@ -3,7 +3,7 @@
 use cluster_compat::config::{Config, Consensus};
 use cluster_compat::types::{Multiaddr, parse_multiaddr};
 
-use super::{Context, init, release_lock, shell};
+use super::{Context, init, peer_directories, release_lock, shell};
 use crate::cli::exit::{Failure, failed};
 use crate::cli::table::Run;
 use crate::daemon::{self, RunArgs};
@@ -29,6 +29,11 @@ async fn run_peer(context: &Context, run: &Run, bootstrap: Vec<Multiaddr>) -> Re
     check_sections(&config)?;
     config.metrics.enable_stats |= run.flags.bool("stats");
     config.tracing.enable_tracing |= run.flags.bool("tracing");
+
+    // Only `up` reads the record, so its lack is no reason to warn the users of `daemon`.
+    if let Err(failure) = peer_directories::record(&context.folder) {
+        tracing::debug!(target: "service", "{failure}");
+    }
 
     let args = RunArgs {
         config,

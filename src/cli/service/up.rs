@@ -18,7 +18,7 @@ use super::invitation::{self, Invitation, consensus_name, parse_consensus};
 use super::invite::is_host_name;
 use super::run::check_sections;
 use super::storage::{self, LIMIT_VARIABLE, StorageLimit};
-use super::{Context, NAME, init, next_steps, release_lock, unannounced_mfs};
+use super::{Context, NAME, init, next_steps, peer_directories, release_lock, unannounced_mfs};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::{Run, Values};
 use crate::daemon::{self, RunArgs, offline};
@@ -36,6 +36,7 @@ const KUBO_VARIABLE: &str = "CLUSTER_IPFSHTTP_NODEMULTIADDRESS";
 #[derive(Default)]
 struct Request {
     invitation: Option<Invitation>,
+    wants_new_cluster: bool,
     consensus: Option<Consensus>,
     kubo: Option<Multiaddr>,
     /// The flag or the variable that gave `kubo`.
@@ -48,6 +49,11 @@ struct Request {
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     let request = Request::parse(run, &context.env).map_err(failed(OPERATION))?;
+    if request.invitation.is_none() && !request.wants_new_cluster {
+        // This precedes the lock, which would create the directory below an empty mount point.
+        peer_directories::check_unused(context).map_err(failed(OPERATION))?;
+    }
+
     let lock = context.lock()?;
     let result = start(context, &request).await;
     release_lock(lock, result)
@@ -80,6 +86,10 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
             .apply(&mut config, &context.service_json(), &context.env)
             .map_err(failed(OPERATION))?;
         print(&instructions);
+    }
+
+    if let Err(failure) = peer_directories::record(&context.folder) {
+        tracing::warn!(target: "service", "{failure}");
     }
 
     print(&summary(
@@ -308,8 +318,14 @@ impl Request {
         }
 
         let token = read_token(flags, env)?;
+        let wants_new_cluster = flags.bool("new-cluster");
+        if wants_new_cluster && token.is_some() {
+            return Err("both --new-cluster and an invitation are given; use one of them".into());
+        }
+
         Ok(Self {
             invitation: token.as_deref().map(Invitation::parse).transpose()?,
+            wants_new_cluster,
             consensus: consensus.transpose()?,
             kubo: kubo.transpose()?,
             kubo_source,

@@ -10,6 +10,7 @@ pub(crate) mod ctl;
 mod first_start;
 mod follow;
 mod get;
+mod missing_directory;
 mod service_user;
 mod shell;
 mod state_commands;

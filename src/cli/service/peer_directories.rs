@@ -1,0 +1,139 @@
+//! Records which directories have had a peer, so that `up` does not mistake a disk that is not
+//! mounted for a first start.
+//!
+//! A record is a file in the user's state directory, named by the hash of a path. Peers that start
+//! together thus need no lock, and the content of a record is only for people to read.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use cluster_compat::config::{make_folder, write_private};
+use ipld::names::SHA2_256;
+
+use super::{Context, NAME};
+use crate::cli::paths;
+
+/// Beyond this number, the records of the peers that started longest ago are removed.
+const MAX_RECORDS: usize = 1000;
+
+/// Fails if a peer has run in the directory, and its configuration and identity are both gone.
+pub(super) fn check_unused(context: &Context) -> Result<(), String> {
+    if context.service_json().exists() || context.identity_json().exists() {
+        return Ok(());
+    }
+    let Some(records) = records_directory(&context.folder) else {
+        return Ok(());
+    };
+
+    let is_recorded = |path: &PathBuf| records.join(record_name(path)).exists();
+    if !spellings(&context.folder).iter().any(is_recorded) {
+        return Ok(());
+    }
+    Err(format!(
+        "a peer has run in {}, but its files are gone. If its disk is not mounted, mount it. If the \
+         files are lost, run `{NAME} up --join` with a new invitation. To start a new cluster here, \
+         add --new-cluster",
+        context.folder.display()
+    ))
+}
+
+/// Records that `folder` has a peer. A failure must not keep the peer from starting.
+pub(super) fn record(folder: &Path) -> Result<(), String> {
+    let Some(records) = records_directory(folder) else {
+        return Ok(());
+    };
+
+    write_records(&records, folder).map_err(|cause| {
+        format!(
+            "cannot record that {} has a peer, so `up` may start a new cluster if its disk is not \
+             mounted: {cause}. Set XDG_STATE_HOME to a writable directory",
+            folder.display()
+        )
+    })
+}
+
+/// Returns where the records of `folder` belong, or `None` if a record would be of no use.
+fn records_directory(folder: &Path) -> Option<PathBuf> {
+    let state = match std::env::var_os("XDG_STATE_HOME").map(PathBuf::from) {
+        Some(path) if path.is_absolute() => path,
+        _ => paths::home(".local/state"),
+    };
+    if !state.is_absolute() {
+        return None;
+    }
+
+    let records = resolve(&state).join("ipfs-cluster/peer-directories");
+    let folder = resolve(folder);
+    // This is so in a container, whose user has the peer's directory as its home.
+    let is_lost_with_folder = records.starts_with(&folder);
+
+    // Temporary files are expected to vanish, so only a temporary record may name them.
+    let temporary = resolve(&std::env::temp_dir());
+    let outlives_temporary = folder.starts_with(&temporary) && !records.starts_with(&temporary);
+
+    if is_lost_with_folder || outlives_temporary {
+        return None;
+    }
+    Some(records)
+}
+
+fn write_records(records: &Path, folder: &Path) -> Result<(), String> {
+    make_folder(records)?;
+
+    for path in spellings(folder) {
+        let record = records.join(record_name(&path));
+        let renewed = File::open(&record).and_then(|file| file.set_modified(SystemTime::now()));
+        if renewed.is_err() {
+            // Making space first keeps the new record, even if the clock is behind.
+            remove_oldest(records, MAX_RECORDS - 1)
+                .map_err(|cause| format!("{}: {cause}", records.display()))?;
+            write_private(&record, &format!("{}\n", path.display()))?;
+        }
+    }
+    Ok(())
+}
+
+fn remove_oldest(records: &Path, n_kept: usize) -> io::Result<()> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(records)? {
+        let path = entry?.path();
+        // Another peer may be removing the same files, here and below.
+        if let Ok(modified_at) = path.metadata().and_then(|file| file.modified()) {
+            files.push((modified_at, path));
+        }
+    }
+
+    files.sort();
+    for (_, path) in files.iter().rev().skip(n_kept) {
+        let _ = fs::remove_file(path);
+    }
+    Ok(())
+}
+
+/// Returns the absolute path as it was given, and without symbolic links. A link may be on the
+/// missing disk, or may lead to it.
+fn spellings(folder: &Path) -> Vec<PathBuf> {
+    let mut paths = vec![folder.to_owned(), resolve(folder)];
+    paths.dedup();
+    paths
+}
+
+/// Resolves the symbolic links in the part of a path that exists.
+fn resolve(path: &Path) -> PathBuf {
+    if let Ok(resolved) = path.canonicalize() {
+        return resolved;
+    }
+
+    match (path.parent(), path.file_name()) {
+        (Some(parent), Some(name)) => resolve(parent).join(name),
+        _ => path.to_owned(),
+    }
+}
+
+fn record_name(path: &Path) -> String {
+    let hash = ipld::hash::digest(SHA2_256, 32, path.as_os_str().as_bytes());
+    hex::encode(hash.expect("SHA-256 is supported").digest())
+}
