@@ -23,6 +23,7 @@
 //! The modules `gc_lock` and `temp_pin` protect newly added blocks from garbage collection.
 
 mod batch_walk;
+mod bitswap;
 mod block;
 mod burst;
 mod collection_wait;
@@ -69,6 +70,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 pub use self::batch_walk::{BatchWalk, WalkError};
+pub use self::bitswap::{Downloads, Traffic};
 pub use self::command::Output;
 pub use self::frontier::Frontier;
 pub use self::gc_lock::GcLock;

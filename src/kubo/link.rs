@@ -1,4 +1,4 @@
-//! Tests whether the daemon can exchange data with another daemon.
+//! Tests and renews the daemon's connection to another daemon.
 //!
 //! Neither `swarm/connect` nor `swarm/peers` proves that. The first succeeds even if the other side
 //! closes the connection at once, and the second lists a dead connection until it times out. So the
@@ -70,6 +70,16 @@ impl Client {
         }
     }
 
+    /// Closes the connections to `daemon`, and dials its `addresses`. Fails if they stay open. A
+    /// dial that fails is left for [`Client::test_link`] to find.
+    pub async fn renew_link(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Result<(), Error> {
+        let path = format!("swarm/disconnect?arg=%2Fp2p%2F{daemon}");
+        self.inner.daemon.call(&path, self.request_limit()).await?;
+
+        self.dial(daemon, addresses).await;
+        Ok(())
+    }
+
     /// Sends one ping to a daemon that seems to be connected. If the credentials do not permit
     /// `ping`, the connection is taken to work.
     pub async fn ping(&self, daemon: &PeerId) -> Link {
@@ -107,7 +117,8 @@ impl Client {
         Ok(())
     }
 
-    async fn route_to(&self, daemon: &PeerId) -> Option<Route> {
+    /// Returns how the daemon is connected to another one, if it says that it is.
+    pub async fn route_to(&self, daemon: &PeerId) -> Option<Route> {
         self.swarm_routes().await.ok()?.remove(daemon)
     }
 

@@ -103,15 +103,6 @@ impl Client {
         self.connect(address, self.request_limit()).await
     }
 
-    /// Makes the daemon close its connections to a peer, and dial it again.
-    pub async fn swarm_reconnect(&self, peer: &PeerId) -> Result<(), Error> {
-        for command in ["disconnect", "connect"] {
-            let path = format!("swarm/{command}?arg=%2Fp2p%2F{peer}");
-            self.inner.daemon.call(&path, self.request_limit()).await?;
-        }
-        Ok(())
-    }
-
     pub(super) async fn connect(&self, address: &Multiaddr, limit: Limit) -> Result<(), Error> {
         let path = format!("swarm/connect?arg={}", escape(&address.to_string()));
         self.inner.daemon.call(&path, limit).await?;

@@ -245,7 +245,7 @@ impl Components {
         let diagnostics = Diagnostics::new(&handles, &members, &reader, &allocator, &pinset_watch);
 
         let connector = Connector::new(&handles, &members);
-        let daemon_connector = DaemonConnector::new(&handles, &members, &directory);
+        let daemon_connector = DaemonConnector::new(&handles, &members, &directory, &daemons);
         let joiner = Joiner::new(
             &handles,
             &members,

@@ -15,6 +15,12 @@ use super::{Shared, Tracker};
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Tracker {
+    /// Returns the CIDs of the running pins, oldest first.
+    pub fn running_pins(&self) -> Vec<Cid> {
+        let pins = self.shared.fetching();
+        pins.into_iter().map(|pin| pin.cid).collect()
+    }
+
     /// Returns the current activity. If pins are running, this takes one second to measure their
     /// rates.
     pub async fn activity(&self) -> Activity {

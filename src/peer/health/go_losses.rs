@@ -6,12 +6,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use cluster_types::{Cid, PeerId, Replica, TrackerStatus};
+use cluster_types::{Cid, PeerId, Replica};
 use futures::{StreamExt as _, future, stream};
-use net::rpc::Call;
 use tokio::time::sleep;
 use wire::health::Unconfirmed;
-use wire::msgpack::Writer;
 
 use crate::membership::members::MemberClient;
 
@@ -44,9 +42,5 @@ pub(super) async fn remove_refuted(
 }
 
 async fn if_pinned(members: &MemberClient, peer: PeerId, cid: Cid) -> Option<Cid> {
-    let argument = Writer::one(|out| out.cid(&cid));
-    let reply = members.request(peer, Call::Status, &argument, None).await;
-
-    let row = wire::status::decode(&reply.ok()?, peer).ok()?;
-    (row.short.status == TrackerStatus::PINNED).then_some(cid)
+    members.has_pinned(peer, cid).await.then_some(cid)
 }

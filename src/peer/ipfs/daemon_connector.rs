@@ -14,6 +14,8 @@ use tracing::debug;
 use wire::health::UnreachableDaemon;
 
 use super::daemon_link::{DaemonLink, LinkDeps};
+use super::daemons::Daemons;
+use super::download_watch::{DownloadWatch, NO_BLOCKS};
 use crate::handles::Handles;
 use crate::membership::members::MemberClient;
 use crate::membership::peers::PeerDirectory;
@@ -43,6 +45,7 @@ pub(crate) struct DaemonConnector {
     members: Arc<MemberClient>,
     directory: Arc<PeerDirectory>,
     link_deps: Arc<LinkDeps>,
+    downloads: Arc<DownloadWatch>,
     /// The links to the daemons of the trusted members. The lock is never held across an await.
     links: Mutex<BTreeMap<PeerId, DaemonLink>>,
 }
@@ -52,6 +55,7 @@ impl DaemonConnector {
         handles: &Handles,
         members: &Arc<MemberClient>,
         directory: &Arc<PeerDirectory>,
+        daemons: &Arc<Daemons>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -63,13 +67,14 @@ impl DaemonConnector {
             members: Arc::clone(members),
             directory: Arc::clone(directory),
             link_deps: LinkDeps::new(handles, members),
+            downloads: DownloadWatch::new(handles, members, daemons),
             links: Mutex::default(),
         })
     }
 
     /// Connects the local IPFS daemon to the members' daemons after `connect_swarms_delay`. Missing
-    /// connections are restored periodically, when a member connects, and when content must move. A
-    /// zero delay disables all this.
+    /// connections are restored periodically, when a member connects, and when content must move.
+    /// Stalled ones are renewed. A zero delay disables all this.
     pub(crate) fn spawn_connect_swarms(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let delay = self.connect_swarms_delay;
@@ -78,6 +83,7 @@ impl DaemonConnector {
         }
 
         self.connect_swarms_after(delay);
+        self.downloads.start();
         self.tasks
             .spawn_until_stopped("connect daemons on demand", async move {
                 loop {
@@ -92,7 +98,7 @@ impl DaemonConnector {
             });
     }
 
-    /// Returns the members whose daemons the local one cannot reach.
+    /// Returns the members whose daemons the local one cannot reach, or cannot download from.
     pub(crate) fn unreachable(&self) -> Vec<UnreachableDaemon> {
         let mut unreachable = Vec::new();
         if !self.link_deps.is_monitoring() {
@@ -100,12 +106,15 @@ impl DaemonConnector {
         }
 
         for (member, link) in self.links.lock().iter() {
-            if let Some(fault) = link.fault() {
-                unreachable.push(UnreachableDaemon {
-                    member: *member,
-                    cause: fault.to_string(),
-                });
-            }
+            let cause = match link.fault() {
+                Some(fault) => fault.to_string(),
+                None if self.downloads.is_stalled(member) => NO_BLOCKS.to_owned(),
+                None => continue,
+            };
+            unreachable.push(UnreachableDaemon {
+                member: *member,
+                cause,
+            });
         }
         unreachable
     }
@@ -158,7 +167,7 @@ impl DaemonConnector {
 
         stream::iter(daemons)
             .for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, |daemon| async move {
-                if let Err(cause) = self.ipfs.swarm_reconnect(&daemon).await {
+                if let Err(cause) = self.ipfs.renew_link(&daemon, &[]).await {
                     debug!(target: "ipfshttp", "reconnecting to the daemon {daemon}: {cause}");
                 }
             })

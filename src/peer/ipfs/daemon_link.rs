@@ -2,7 +2,8 @@
 //! counts as unreachable.
 //!
 //! It does once all tests have failed for [`GRACE_PERIOD`] while the member said that its daemon
-//! runs. One successful test ends that. A test that cannot be made changes nothing.
+//! runs. One successful test ends that. A test that cannot be made changes nothing. The
+//! tests are pings; `download_watch` notices a connection that passes them but no blocks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,6 +7,7 @@ pub(super) mod content;
 pub(super) mod daemon_connector;
 pub(super) mod daemon_link;
 pub(super) mod daemons;
+pub(super) mod download_watch;
 pub(super) mod gc_windows;
 mod holders;
 pub(super) mod ipns;

@@ -180,6 +180,18 @@ impl MemberClient {
         responses.iter().any(Option::is_some)
     }
 
+    /// Returns whether a member responds that it has pinned a CID. Go peers can be asked too.
+    pub(crate) async fn has_pinned(&self, peer: PeerId, cid: Cid) -> bool {
+        let argument = wire::msgpack::Writer::one(|out| out.cid(&cid));
+        let request = self.request(peer, Call::Status, &argument, Some(REQUEST_TIMEOUT));
+        let Ok(reply) = request.await else {
+            return false;
+        };
+
+        let row = wire::status::decode(&reply, peer);
+        row.is_ok_and(|row| row.short.status == TrackerStatus::PINNED)
+    }
+
     /// Makes one call to a member. If `limit` is `None`, a trusted member has no timeout as long as
     /// its pings arrive, and an untrusted member has [`REQUEST_TIMEOUT`].
     pub(crate) async fn request(

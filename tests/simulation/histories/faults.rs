@@ -75,6 +75,9 @@ impl History {
         }
 
         note(format!("n{at} starts"));
+        if self.swarm.starts_deaf && !self.sim.ipfs.is_up(at) {
+            self.sim.ipfs.deafen(at);
+        }
         self.sim.start(at);
         self.oracle.on_return();
     }

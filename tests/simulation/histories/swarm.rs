@@ -16,6 +16,9 @@ const LARGE_EVERY: u64 = 500;
 const MANY_PEERS_SEED: u64 = 498;
 const MANY_PINS_SEED: u64 = 499;
 
+/// In one history of this many, daemons start with deaf connections.
+const DEAF_EVERY: u64 = 4;
+
 /// A kind of step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
@@ -147,6 +150,8 @@ pub(super) struct Swarm {
     pub(super) focus: usize,
     /// Whether pins may need two replicas. If not, a small cluster has space for a drain.
     pub(super) has_high_minimums: bool,
+    /// Whether a restarted daemon asks nobody for blocks until its connections are renewed.
+    pub(super) starts_deaf: bool,
     /// The default replication factor, which applies to the roots of MFS.
     default_factor: i64,
 }
@@ -193,6 +198,7 @@ impl Swarm {
             collector,
             focus: chance.below(n_machines),
             has_high_minimums: peers == Peers::LastSharesDaemon || chance.one_in(2),
+            starts_deaf: peers == Peers::Rust && seed % DEAF_EVERY == DEAF_EVERY - 1,
             default_factor: [-1, 1, 2][chance.below(3)],
         };
         swarm.choose_steps(chance);

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use crate::harness::{LinkFault, Lower, Sim, mins, secs, simulate};
 
 /// Returns the messages about unreachable daemons in a peer's summary.
-async fn alarms(sim: &Sim, via: usize) -> Vec<String> {
+pub(super) async fn alarms(sim: &Sim, via: usize) -> Vec<String> {
     let problems = sim.health(via).await.problems;
     let messages = problems.into_iter().map(|problem| problem.message);
     messages
@@ -16,7 +16,7 @@ async fn alarms(sim: &Sim, via: usize) -> Vec<String> {
         .collect()
 }
 
-async fn assert_no_alarm(sim: &Sim, via: usize, span: Duration) {
+pub(super) async fn assert_no_alarm(sim: &Sim, via: usize, span: Duration) {
     for _ in 0..span.as_secs() {
         assert_eq!(alarms(sim, via).await, [""; 0]);
         sleep(secs(1)).await;

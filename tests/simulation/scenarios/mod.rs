@@ -26,4 +26,5 @@ mod repair;
 mod scale;
 mod shards;
 mod silence;
+mod stalled_downloads;
 mod undo;

@@ -7,6 +7,7 @@ use cluster_types::{HealthProblem, PeerId, Severity};
 use super::words::{doctor_problem, enumerate};
 use crate::health::facts::Member;
 use crate::ipfs::daemon_link::REMEDY;
+use crate::ipfs::download_watch::{NO_BLOCKS, NO_BLOCKS_REMEDY};
 
 /// Returns problems that cover each broken link once. The member with the most broken links comes
 /// first, so a daemon that nobody reaches is one problem.
@@ -70,10 +71,17 @@ fn link_problem(member: &Member, others: &[&Member]) -> HealthProblem {
     let inbound = others.iter().find_map(|other| cause(other, member));
     let mut causes: Vec<_> = outbound.into_iter().chain(inbound).collect();
     causes.dedup_by_key(|(_, cause)| *cause);
-    for (direction, cause) in causes {
+    for (direction, cause) in &causes {
         sentences.push(format!("{direction}, {cause}."));
     }
-    sentences.push(REMEDY.to_owned());
+
+    let is_connected = causes.iter().all(|(_, cause)| *cause == NO_BLOCKS);
+    let remedy = if is_connected {
+        NO_BLOCKS_REMEDY
+    } else {
+        REMEDY
+    };
+    sentences.push(remedy.to_owned());
 
     HealthProblem {
         peer: Some(member.id),

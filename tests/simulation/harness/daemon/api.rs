@@ -19,8 +19,10 @@ use crate::harness::disk::IO_ERROR;
 pub(super) const BLOCK_BYTES: u64 = 500;
 
 /// The commands that still work without a disk, because they are served from memory.
-const IN_MEMORY: [&str; 7] = [
+const IN_MEMORY: [&str; 9] = [
     "id",
+    "bitswap/stat",
+    "stats/bw",
     "ping",
     "swarm/peers",
     "swarm/connect",
@@ -152,10 +154,9 @@ impl Api {
             ),
             "swarm/peers" => world.list_peers(self.at),
             "ping" => world.ping(self.at, dag),
-            "swarm/disconnect" => {
-                daemon.disconnected_at = Some(tokio::time::Instant::now());
-                body(200, "{}".into())
-            }
+            "swarm/disconnect" => world.disconnect(self.at, dag),
+            "bitswap/stat" => world.bitswap_stat(self.at),
+            "stats/bw" => world.bandwidth(self.at, command.query),
             "repo/stat" => self.repo_stat(world),
             "repo/gc" => {
                 daemon.collect_garbage();
@@ -215,7 +216,10 @@ impl Api {
                 }
                 _ => error(NOT_FOUND),
             },
-            "refs" if self.finds_root(world, command) => {
+            "refs" if self.finds_root(world, command) || self.awaits_root(world, command) => {
+                if !command.is_offline() {
+                    world.daemons[self.at].online_reads.push(dag.into());
+                }
                 let walk = Walk::new(self, world, dag);
                 Ok((200, walk.refs(command.is_offline())))
             }
@@ -249,6 +253,11 @@ impl Api {
                 | world.daemons[self.at].repo.present(command.dag)
         };
         blocks.contains(Blocks::ROOT)
+    }
+
+    /// Returns whether a command may fetch its root block, and a connected daemon withholds it.
+    fn awaits_root(&self, world: &World, command: &Command<'_>) -> bool {
+        !command.is_offline() && world.withheld(self.at, command.dag).contains(Blocks::ROOT)
     }
 
     fn repo_stat(&self, world: &World) -> Response {

@@ -112,6 +112,11 @@ impl Blocks {
         self.0.count_ones()
     }
 
+    /// Returns the number of the lowest block.
+    pub(super) fn number(self) -> u32 {
+        self.0.trailing_zeros()
+    }
+
     /// Returns the set that has only the lowest block, unless there is none.
     pub(super) fn first(self) -> Option<Self> {
         (!self.is_empty()).then(|| Self::only(self.0.trailing_zeros()))

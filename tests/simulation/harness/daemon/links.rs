@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::{self, BoxFuture};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{Ipfs, Response, World, body, error};
 
@@ -26,6 +26,11 @@ pub(crate) enum LinkFault {
     Stalled,
     /// The connection leads through a relay, which carries pings but no blocks.
     Relayed,
+    /// Pings pass, but the daemon asks for no blocks until the connection is renewed. Kubo treats a
+    /// connection like that if it was opened before its Bitswap had started.
+    Deaf,
+    /// Pings pass, but no connection carries blocks.
+    NoBlocks,
 }
 
 impl Ipfs {
@@ -36,8 +41,22 @@ impl Ipfs {
         world.link_faults.insert((b, a), fault);
     }
 
+    /// Makes the present connections of a daemon [deaf](LinkFault::Deaf). It still serves blocks.
+    pub(crate) fn deafen(&self, at: usize) {
+        let mut world = self.0.lock();
+        for other in (0..world.daemons.len()).filter(|other| *other != at) {
+            let fault = world.link_faults.entry((at, other));
+            fault.or_insert(LinkFault::Deaf);
+        }
+    }
+
     pub(crate) fn repair_links(&self) {
         self.0.lock().link_faults.clear();
+    }
+
+    /// Returns how often any daemon has been told to close a connection.
+    pub(crate) fn n_disconnects(&self) -> usize {
+        self.0.lock().n_disconnects
     }
 }
 
@@ -52,10 +71,15 @@ impl World {
         self.link_faults.get(&(from, to)).copied()
     }
 
+    /// Returns the daemon that has an ID or an escaped address.
+    pub(super) fn find_daemon(&self, target: &str) -> Option<usize> {
+        let id = target.rsplit("%2F").next().unwrap().parse().unwrap();
+        self.daemons.iter().position(|daemon| daemon.repo.id == id)
+    }
+
     /// Like [`Self::link_fault`], for a daemon's ID or escaped address.
     fn fault_towards(&self, from: usize, target: &str) -> Option<LinkFault> {
-        let id = target.rsplit("%2F").next().unwrap().parse().unwrap();
-        match self.daemons.iter().position(|daemon| daemon.repo.id == id) {
+        match self.find_daemon(target) {
             Some(to) => self.link_fault(from, to),
             None => Some(LinkFault::Rejects),
         }
@@ -65,7 +89,9 @@ impl World {
         let mut peers = Vec::new();
         for (other, daemon) in self.daemons.iter().enumerate() {
             let addr = match self.link_fault(at, other) {
-                None | Some(LinkFault::Stalled) => "/ip4/192.0.2.1/tcp/4001",
+                None | Some(LinkFault::Stalled | LinkFault::Deaf | LinkFault::NoBlocks) => {
+                    "/ip4/192.0.2.1/tcp/4001"
+                }
                 Some(LinkFault::Relayed) => "/ip4/192.0.2.1/tcp/4001/p2p-circuit",
                 Some(_) => continue,
             };
@@ -82,9 +108,23 @@ impl World {
         }
     }
 
+    pub(super) fn disconnect(&mut self, at: usize, target: &str) -> Response {
+        self.n_disconnects += 1;
+        self.daemons[at].disconnected_at = Some(Instant::now());
+
+        if let Some(other) = self.find_daemon(target) {
+            let closed = [(at, other), (other, at)];
+            self.link_faults
+                .retain(|link, fault| *fault != LinkFault::Deaf || !closed.contains(link));
+        }
+        body(200, "{}".into())
+    }
+
     pub(super) fn ping(&self, at: usize, target: &str) -> Response {
         match self.fault_towards(at, target) {
-            None | Some(LinkFault::Relayed) => body(200, r#"{"Success":true,"Time":1}"#.into()),
+            None | Some(LinkFault::Relayed | LinkFault::Deaf | LinkFault::NoBlocks) => {
+                body(200, r#"{"Success":true,"Time":1}"#.into())
+            }
             Some(LinkFault::Rejects | LinkFault::Closes) => body(
                 200,
                 r#"{"Success":false,"Text":"Ping error: stream reset"}"#.into(),

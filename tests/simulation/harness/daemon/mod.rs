@@ -3,6 +3,7 @@
 //! Tests read the daemons' blocks here, not through a peer.
 
 mod api;
+mod bitswap;
 mod blocks;
 mod checks;
 mod hardware;
@@ -104,6 +105,9 @@ struct Daemon {
     /// The DAGs that are being downloaded, which a garbage collection spares. One may occur several
     /// times.
     downloads: Vec<Arc<str>>,
+    /// The DAGs that `refs` is reading, and whose missing blocks it fetches.
+    online_reads: Vec<Arc<str>>,
+    n_fetched: u64,
     usage: HashMap<Arc<str>, Usage>,
     block_time: Duration,
     storage_max: u64,
@@ -163,6 +167,10 @@ struct World {
     daemons: Vec<Daemon>,
     apart: BTreeSet<usize>,
     link_faults: BTreeMap<(usize, usize), LinkFault>,
+    n_disconnects: usize,
+    /// The bytes that one daemon has sent to another.
+    traffic: BTreeMap<(usize, usize), u64>,
+    counts_traffic: bool,
     n_ids: usize,
     /// The DAGs that do not have the default shape.
     shapes: HashMap<Arc<str>, Shape>,
@@ -223,6 +231,8 @@ impl Ipfs {
             },
             run: CancellationToken::new(),
             downloads: Vec::new(),
+            online_reads: Vec::new(),
+            n_fetched: 0,
             usage: HashMap::new(),
             block_time: Duration::from_millis(20),
             storage_max: 1 << 30,
@@ -238,6 +248,9 @@ impl Ipfs {
             daemons,
             apart: BTreeSet::new(),
             link_faults: BTreeMap::new(),
+            n_disconnects: 0,
+            traffic: BTreeMap::new(),
+            counts_traffic: true,
             n_ids: n_daemons,
             shapes: HashMap::new(),
             root_blocks: HashMap::new(),

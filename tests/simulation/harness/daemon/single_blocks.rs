@@ -84,12 +84,16 @@ impl World {
 
         let mut links = Vec::new();
         for n in 1..self.shape(dag).n_blocks {
-            let leaf = (Arc::from(dag), n);
-            let cid = raw(&wire::crdt_pb::node_cid(leaf_bytes(&leaf).as_bytes())).to_string();
-            links.push(json!({ "/": cid }));
-            self.leaves.insert(cid, leaf);
+            links.push(json!({ "/": self.name_leaf((Arc::from(dag), n)) }));
         }
         body(200, json!(links).to_string())
+    }
+
+    /// Returns the CID of a leaf, by which the daemons know it from now on.
+    pub(super) fn name_leaf(&mut self, leaf: BlockName) -> String {
+        let cid = raw(&wire::crdt_pb::node_cid(leaf_bytes(&leaf).as_bytes())).to_string();
+        self.leaves.insert(cid.clone(), leaf);
+        cid
     }
 }
 

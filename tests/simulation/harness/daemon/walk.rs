@@ -34,6 +34,8 @@ pub(super) struct Walk {
     has_fetched: bool,
     /// Whether the daemon lists this walk among its downloads.
     is_download: bool,
+    /// Whether the daemon lists this walk among its online reads.
+    is_online_read: bool,
 }
 
 impl Walk {
@@ -48,6 +50,7 @@ impl Walk {
             visited: Blocks::NONE,
             has_fetched: false,
             is_download: false,
+            is_online_read: false,
         }
     }
 
@@ -100,12 +103,20 @@ impl Walk {
     }
 
     /// Runs `refs`, which streams one line for each block. It ends with an error if a block cannot
-    /// be found.
-    pub(super) fn refs(self, is_offline: bool) -> InProcessBody {
+    /// be found. Unless it is offline, the caller has added it to the daemon's online reads.
+    pub(super) fn refs(mut self, is_offline: bool) -> InProcessBody {
+        self.is_online_read = !is_offline;
+
         let lines = stream::unfold(Some(self), move |walk| async move {
             let mut walk = walk?;
             if walk.visited.is_empty() {
                 walk.record(|usage| usage.n_reads += 1);
+            }
+
+            while !is_offline && walk.awaits_withheld_block() {
+                if let Err(cause) = walk.wait(SEARCH_EVERY).await {
+                    return Some((Err(cause), None));
+                }
             }
 
             let Some(block) = walk.next_block(is_offline) else {
@@ -195,6 +206,11 @@ impl Walk {
         (wanted & available).first()
     }
 
+    fn awaits_withheld_block(&self) -> bool {
+        let withheld = self.ipfs.0.lock().withheld(self.at, &self.dag);
+        !(withheld & self.unvisited()).is_empty() && self.next_block(false).is_none()
+    }
+
     async fn read(&mut self, block: Blocks) -> io::Result<()> {
         self.wait(self.shape.read_time / self.shape.n_blocks)
             .await?;
@@ -210,8 +226,10 @@ impl Walk {
             .await?;
 
         if self.obtainable().contains(block) {
-            self.ipfs
-                .with(self.at, |daemon| daemon.store(&self.dag, block));
+            self.ipfs.with(self.at, |daemon| {
+                daemon.store(&self.dag, block);
+                daemon.n_fetched += 1;
+            });
             self.has_fetched = true;
             self.record(|usage| usage.fetched_at = Some(Instant::now()));
             self.visited = self.visited | block;
@@ -258,13 +276,18 @@ impl Walk {
 
 impl Drop for Walk {
     fn drop(&mut self) {
-        if !self.is_download {
+        if !self.is_download && !self.is_online_read {
             return;
         }
 
         self.ipfs.with(self.at, |daemon| {
-            let found = daemon.downloads.iter().position(|dag| *dag == self.dag);
-            found.map(|at| daemon.downloads.swap_remove(at))
+            let dags = if self.is_download {
+                &mut daemon.downloads
+            } else {
+                &mut daemon.online_reads
+            };
+            let found = dags.iter().position(|dag| *dag == self.dag);
+            found.map(|at| dags.swap_remove(at))
         });
     }
 }
