@@ -12,6 +12,8 @@
 //! | [`rpc`] | the conventions of Kubo's RPC API, for the proxy and the embedded node |
 
 pub mod access;
+#[doc(hidden)]
+pub mod acknowledgement;
 pub mod admission;
 mod allocations;
 mod archive;
@@ -639,6 +641,10 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Reports a client's write to the MFS of this peer's daemon, so that the new root is
     /// replicated.
     async fn on_mfs_write(&self, _write: MfsWrite) {}
+
+    /// Reports that a client has flushed the MFS of this peer's daemon. Returns when the flush may
+    /// be acknowledged.
+    async fn on_mfs_flush(&self) {}
 
     /// Reports that a client has linked content below `cid` into the MFS of this peer's daemon. A
     /// pin of `cid` then stays until the new root is replicated.

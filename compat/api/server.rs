@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::access::{self, Caller, Guard, OwnRoutes, Permission, Reject};
-use crate::ClusterApi;
+use crate::{ClusterApi, acknowledgement};
 
 /// A request that has matched a route.
 pub struct Call {
@@ -412,12 +412,13 @@ impl<E: Copy> Router<E> {
             let response = (self.reject)(refusal);
             return async { response }.boxed();
         }
-        if !request.method().is_safe() {
+        let is_write = !request.method().is_safe();
+        if is_write {
             Caller::record_write(&request);
         }
 
         let query = Query::parse(request.uri().query().unwrap_or_default());
-        let answer = (self.answer)(
+        let mut answer = (self.answer)(
             endpoint,
             Call {
                 params,
@@ -425,6 +426,9 @@ impl<E: Copy> Router<E> {
                 request,
             },
         );
+        if is_write {
+            answer = acknowledgement::around(answer);
+        }
 
         let custom = Arc::clone(&self.custom);
         async move {

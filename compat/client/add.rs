@@ -1,13 +1,16 @@
 //! Uploads. Their stream of results ends without an error only if the root is pinned.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_api::Upload;
+use cluster_types::api::phrases::ON_ONE_MACHINE;
 use cluster_types::go::query::Query;
 use cluster_types::{AddParams, AddedOutput, Cid};
 use futures::TryStreamExt as _;
 use futures::stream::{self, StreamExt as _};
 use http::Method;
+use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::request::{Documents, Payload};
@@ -91,6 +94,15 @@ impl RestClient {
     }
 }
 
+/// One line of the response.
+#[derive(Deserialize)]
+struct Line {
+    #[serde(flatten)]
+    output: AddedOutput,
+    #[serde(default)]
+    warning: String,
+}
+
 /// Reads the results of an upload, and checks at their end that it has succeeded.
 struct OutputReader {
     client: RestClient,
@@ -105,7 +117,11 @@ struct OutputReader {
 
 impl OutputReader {
     async fn next_output(mut self) -> Result<Option<(AddedOutput, Self)>> {
-        if let Some(output) = self.documents.next::<AddedOutput>().await? {
+        if let Some(Line { output, warning }) = self.documents.next().await? {
+            if warning == ON_ONE_MACHINE {
+                let has_unconfirmed_writes = &self.client.has_unconfirmed_writes;
+                has_unconfirmed_writes.store(true, Ordering::Relaxed);
+            }
             if let Some(cid) = output.cid {
                 self.last = Some((cid, self.can_be_root(&output.name)));
             }

@@ -133,6 +133,8 @@ pub struct RestClient {
     is_console: bool,
     /// See [`RestClient::has_untrusted_writes`].
     has_untrusted_writes: Arc<AtomicBool>,
+    /// See [`RestClient::has_unconfirmed_writes`].
+    has_unconfirmed_writes: Arc<AtomicBool>,
     /// See [`RestClient::omissions`]. The lock is never held across an await.
     omissions: Arc<Mutex<Omissions>>,
 }
@@ -176,6 +178,7 @@ impl RestClient {
             rehearsal: None,
             is_console: false,
             has_untrusted_writes: Arc::default(),
+            has_unconfirmed_writes: Arc::default(),
             omissions: Arc::default(),
         })
     }
@@ -203,10 +206,17 @@ impl RestClient {
         self.has_untrusted_writes.load(Ordering::Relaxed)
     }
 
-    /// Limits [`RestClient::has_untrusted_writes`] to the returned client and its clones.
+    /// Returns whether a write of this client or a clone has waited for a second machine in vain.
+    pub fn has_unconfirmed_writes(&self) -> bool {
+        self.has_unconfirmed_writes.load(Ordering::Relaxed)
+    }
+
+    /// Limits [`RestClient::has_untrusted_writes`] and [`RestClient::has_unconfirmed_writes`] to the
+    /// returned client and its clones.
     #[must_use]
     pub fn without_earlier_writes(mut self) -> Self {
         self.has_untrusted_writes = Arc::default();
+        self.has_unconfirmed_writes = Arc::default();
         self
     }
 

@@ -89,6 +89,7 @@ impl RestClient {
             rehearsal: None,
             is_console: false,
             has_untrusted_writes: Arc::default(),
+            has_unconfirmed_writes: Arc::default(),
             omissions: Arc::default(),
         })
     }

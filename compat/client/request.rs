@@ -10,7 +10,7 @@ use cluster_http::client::{Link, Reply};
 use cluster_http::log::CONSOLE_HEADER;
 use cluster_http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
 use cluster_http::respond::{X_FILTERED, X_NEXT_CURSOR};
-use cluster_types::headers::PREFERS_OMISSIONS;
+use cluster_types::headers::{ONE_MACHINE, PREFERS_OMISSIONS};
 use cluster_types::{Omissions, Page};
 use futures::stream::{self, Stream, StreamExt};
 use http::header::{
@@ -301,6 +301,9 @@ impl RestClient {
     fn note_warnings(&self, headers: &http::HeaderMap) {
         if headers.contains_key(cluster_api::UNTRUSTED_HEADER) {
             self.has_untrusted_writes.store(true, Ordering::Relaxed);
+        }
+        if headers.contains_key(ONE_MACHINE) {
+            self.has_unconfirmed_writes.store(true, Ordering::Relaxed);
         }
         self.omissions
             .lock()

@@ -58,6 +58,7 @@ mod undo;
 mod unknown;
 mod value;
 mod verify;
+mod writes;
 
 #[cfg(test)]
 mod manual;
@@ -106,6 +107,7 @@ pub use self::undo::Undo;
 use self::unknown::Shape;
 pub use self::unknown::suggest_key;
 pub use self::verify::Verify;
+pub use self::writes::Writes;
 
 /// A failure to load or save a configuration or an identity. Messages match the Go
 /// implementation's.
@@ -227,6 +229,8 @@ pub struct Config {
     pub verify: Section<Verify>,
     /// Limits on the removed pins that can be restored (`pin_tracker.undo`).
     pub undo: Section<Undo>,
+    /// When a write is acknowledged (`pin_tracker.writes`).
+    pub writes: Section<Writes>,
     /// Settings of the peer monitor (`monitor.pubsubmon`).
     pub pubsubmon: Section<Pubsubmon>,
     /// Settings of the allocator (`allocator.balanced`).
@@ -394,6 +398,7 @@ impl Config {
         config.names.present = false;
         config.verify.present = false;
         config.undo.present = false;
+        config.writes.present = false;
         config.limits.present = false;
         config.remote.present = false;
 
@@ -541,6 +546,7 @@ impl Config {
             stateless: Section::default(),
             verify: Section::default(),
             undo: Section::default(),
+            writes: Section::default(),
             pubsubmon: Section::default(),
             balanced: Section::default(),
             disk: Section::default(),
@@ -600,6 +606,7 @@ impl Config {
             (4, &mut self.stateless),
             (4, &mut self.undo),
             (4, &mut self.verify),
+            (4, &mut self.writes),
             (5, &mut self.pubsubmon),
             (6, &mut self.balanced),
             (7, &mut self.disk),

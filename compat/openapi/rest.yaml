@@ -1590,7 +1590,7 @@ components:
         bytes: { type: integer, minimum: 1 }
         size: { type: integer, minimum: 1 }
         allocations: { type: array, items: { $ref: "#/components/schemas/PeerId" } }
-        warning: { type: string, description: Says that a CAR file lacks blocks. }
+        warning: { type: string, description: Says that a CAR file lacks blocks or that only one machine has the upload. }
         error: { type: string, description: Why the upload has failed. Only the last line can have it. }
     GlobalRepoGc:
       type: object

@@ -1,5 +1,7 @@
 //! The `ClusterApi` trait and its error type.
 
+#[doc(hidden)]
+pub use cluster_api::acknowledgement;
 pub use cluster_api::{
     ArchiveApi, CONTENT_DENIED, ClusterApi, DaemonResponse, Entry, EntryKind, Error, ErrorKind,
     EventFeed, FetchLimits, FetchProgress, FileInfoApi, Items, LocalBlocks, MfsWrite,

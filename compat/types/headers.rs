@@ -17,6 +17,9 @@ pub const MERGES_PINS: HeaderName = HeaderName::from_static("x-cluster-merges-pi
 /// cluster, so that an upper cluster counts it once.
 pub const CLUSTER_ID: HeaderName = HeaderName::from_static("x-cluster-id");
 
+/// The response header of a write that has waited for a second machine in vain.
+pub const ONE_MACHINE: HeaderName = HeaderName::from_static("x-cluster-one-machine");
+
 /// The end of the multipart boundary with which a peer of ipfs-cluster-rs imports and pins the
 /// roots of an upload.
 pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";

@@ -60,10 +60,12 @@ pub(super) fn is_merged(db: &Db, node: &Cid) -> bool {
 pub(super) async fn merge_heads(
     db: &Db,
     inbox: &Inbox,
+    mut own_heads: watch::Receiver<Vec<Cid>>,
     mut fetching: Since,
     source: Option<PeerId>,
     heads: &[Cid],
 ) {
+    own_heads.mark_unchanged();
     let mut missing: Vec<Cid> = heads
         .iter()
         .copied()
@@ -75,7 +77,11 @@ pub(super) async fn merge_heads(
 
     let mut backoff = MERGE_POLL.start();
     while !missing.is_empty() {
-        sleep(backoff.next_delay()).await;
+        // A merged node does not always change the heads at once.
+        tokio::select! {
+            Ok(()) = own_heads.changed() => {}
+            () = sleep(backoff.next_delay()) => {}
+        }
         missing.retain(|head| !is_merged(db, head));
     }
 

@@ -535,7 +535,9 @@ impl Consensus for Crdt {
     }
 
     async fn merge_heads(&self, source: Option<PeerId>, heads: &[Cid]) {
-        lag::merge_heads(&self.db, &self.inbox, self.fetching.clone(), source, heads).await;
+        let own_heads = self.heads.clone();
+        let fetching = self.fetching.clone();
+        lag::merge_heads(&self.db, &self.inbox, own_heads, fetching, source, heads).await;
     }
 
     async fn wait_for_initial_sync(&self) {

@@ -215,6 +215,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         tasks: jobs.clone(),
     };
     let cluster = Cluster::start_with(peer_args, contacts, config.undo.value.clone());
+    if config.writes.waits_for_second_machine() {
+        cluster.wait_for_second_machine();
+    }
 
     let sources = metrics::Sources {
         db: db.clone(),

@@ -56,7 +56,21 @@ impl Cluster {
             .unwrap_or_default()
     }
 
+    /// Applies a request, and returns when it may be acknowledged.
     async fn write(&self, request: Request) -> Result<Pin> {
+        let has_content = request.source == Source::LocalBlock;
+        let pin = self.apply(request).await?;
+
+        let acknowledger = &self.inner.writer.acknowledger;
+        if has_content {
+            acknowledger.wait_for_local_content(&pin).await;
+        } else {
+            acknowledger.wait_for_record(pin.cid).await;
+        }
+        Ok(pin)
+    }
+
+    async fn apply(&self, request: Request) -> Result<Pin> {
         operation(self.inner.writer.apply(Request {
             author: self.author(),
             may_remove: self.is_own_only,
@@ -72,13 +86,15 @@ impl Cluster {
         Box::pin(self.inner.mfs.before_unpin()).await;
 
         let pin = self
-            .write(Request::new(cid, self.party_of(requester), change))
+            .apply(Request::new(cid, self.party_of(requester), change))
             .await?;
 
         self.inner.mfs.on_unpinned(&pin);
         if has_successor {
             self.inner.successors.on_replaced(cid);
         }
+
+        self.inner.writer.acknowledger.wait_for_record(cid).await;
         Ok(pin)
     }
 
@@ -355,13 +371,19 @@ impl ClusterApi for Cluster {
         self.inner.mfs.on_write(write).await;
     }
 
+    async fn on_mfs_flush(&self) {
+        self.inner.mfs.acknowledge_flush().await;
+    }
+
     async fn on_mfs_link(&self, cid: Cid) {
         self.inner.mfs.on_link(cid).await;
     }
 
     async fn restore_mfs(&self, peer: &str) -> Result<Pin> {
         refuse_follower(&self.inner.config)?;
-        self.inner.mfs.restore(peer).await
+        let root = self.inner.mfs.restore(peer).await?;
+        self.inner.mfs.acknowledge_flush().await;
+        Ok(root)
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {

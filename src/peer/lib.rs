@@ -14,6 +14,7 @@
 //! | `api`, `rpc_handler` | The entrances: requests of clients, and calls of other peers. |
 //! | `own` | The view of a token with the scope `own`: only its own claims. |
 //! | `writes` | The one path by which a request changes a pin. |
+//! | `acknowledgement` | The wait for a second machine before the response to a write. |
 //! | `pins` | Reading and allocating pins; shards, replica counts and backups. |
 //! | `jobs` | Pinset events, conflicts, expiry, shard upkeep, successors and undo. |
 //! | `names` | Published names: their versions, switches and rollbacks. |
@@ -46,6 +47,7 @@
 //!   stopped.
 //! - Error messages that a client can see match those of the Go implementation.
 
+mod acknowledgement;
 mod api;
 mod archive;
 mod feed;
@@ -481,6 +483,11 @@ impl Cluster {
             .tokens
             .get()
             .ok_or_else(|| Error::internal("scoped tokens are not offered by this peer"))
+    }
+
+    /// Makes each write of a client wait until a second machine has it.
+    pub fn wait_for_second_machine(&self) {
+        self.inner.writer.acknowledger.require_second_machine();
     }
 
     /// Switches to the proxy's `kubo` mode, in which the root of the daemon's MFS is kept pinned in

@@ -20,6 +20,7 @@ use wire::edit::{EditRequest, UpperRequest};
 use wire::msgpack::{Reader, Writer};
 use wire::status_page;
 
+use super::acknowledgement::serve_merge;
 use super::files::Exchange;
 use super::health::Health;
 use super::ipfs::daemons::Daemons;
@@ -122,11 +123,7 @@ impl Handler for RpcHandler {
                 no_argument(&argument)?;
                 Ok(wire::activity::encode(&self.tracker.activity().await))
             }
-            Call::Health => {
-                let heads = wire::replicas::decode_position(&argument)?.heads;
-                let report = self.health.report_after(&heads).await;
-                Ok(wire::health::encode(&report))
-            }
+            Call::Health => self.on_health(&argument).await,
             Call::Replicas => {
                 let cids = wire::replicas::decode_request(&argument)?;
                 Ok(wire::replicas::encode(&self.tracker.replicas(&cids).await))
@@ -298,6 +295,16 @@ impl RpcHandler {
             }
         };
         Ok(status_page::encode(page))
+    }
+
+    async fn on_health(&self, argument: &[u8]) -> Outcome {
+        if let Some(request) = wire::merge::decode_request(argument)? {
+            return serve_merge(&*self.consensus, &self.tracker, request).await;
+        }
+
+        let heads = wire::replicas::decode_position(argument)?.heads;
+        let report = self.health.report_after(&heads).await;
+        Ok(wire::health::encode(&report))
     }
 
     async fn on_why(&self, argument: &[u8]) -> Outcome {

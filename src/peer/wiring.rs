@@ -59,6 +59,7 @@ use super::uploads::blocks::BlockSender;
 use super::writes::PinWriter;
 use super::writes::fetch::PinFetcher;
 use super::{Contacts, DEFAULT_LIST_MEMORY_BYTES, PeerArgs};
+use crate::acknowledgement::Acknowledger;
 use crate::memory::Memory;
 use crate::tokens::Tokens;
 
@@ -192,7 +193,17 @@ impl Components {
         let allocator = PinAllocator::new(&handles, &publisher);
         let daemons = Daemons::new(&handles, &members);
         let shards = ShardedPins::new(&handles, &daemons);
-        let writer = PinWriter::new(&handles, &members, &reader, &allocator, &shards);
+        let (records, file_exchange, learner) =
+            files::start(&handles, args.db.clone(), &members, &daemons);
+        let acknowledger = Acknowledger::start(&handles, &members, &file_exchange);
+        let writer = PinWriter::new(
+            &handles,
+            &members,
+            &reader,
+            &allocator,
+            &shards,
+            &acknowledger,
+        );
 
         let conflicts = Conflicts::new(&handles, &writer);
         let content = Content::new(&handles, &reader, &daemons);
@@ -212,9 +223,7 @@ impl Components {
             &name_directory,
         );
 
-        let (records, file_exchange, learner) =
-            files::start(&handles, args.db.clone(), &members, &daemons);
-        let block_sender = BlockSender::new(&handles, &members, &daemons);
+        let block_sender = BlockSender::new(&handles, &members, &daemons, &acknowledger);
         let uploads = Uploads::new(
             &handles,
             &members,
@@ -297,6 +306,7 @@ impl Components {
         let backups = Backups::new(&handles, &writer, scratch);
 
         let files = Arc::new(Files {
+            acknowledger,
             public_hosts: std::sync::OnceLock::new(),
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),

@@ -27,6 +27,7 @@ pub mod health;
 pub mod id;
 pub mod key;
 pub mod members;
+pub mod merge;
 pub mod metric;
 pub mod moves;
 pub mod msgpack;

@@ -9,7 +9,7 @@ use super::text::shorten;
 /// Maximum number of CIDs in one `PinTracker.Replicas` call.
 pub const MAX_ASKED: usize = 64;
 /// Maximum number of heads, and of peers, that are read from one message.
-const MAX_HEADS: usize = 4096;
+pub(crate) const MAX_HEADS: usize = 4096;
 /// Maximum number of characters of an error that are sent.
 const MAX_ERROR_CHARS: usize = 1024;
 /// The states of a replica, by their number on the wire. New states go last.

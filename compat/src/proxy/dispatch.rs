@@ -7,7 +7,7 @@ use cluster_api::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
 use cluster_api::omissions::OmissionMarker;
 use cluster_api::rpc::commands;
 use cluster_api::rpc::signature::Signature;
-use cluster_api::{ClusterApi, MfsWrite, Requester, UNTRUSTED_HEADER};
+use cluster_api::{ClusterApi, MfsWrite, Requester, UNTRUSTED_HEADER, acknowledgement};
 use cluster_http::conn::{PeerAddr, Request, boxed};
 use cluster_http::mux::{self, Found, Mux, Route};
 use cluster_http::respond::Response;
@@ -196,13 +196,15 @@ impl Dispatcher {
             Handling::Intercept(matched) if shared.api.is_untrusted() => {
                 self.intercept_untrusted(matched, request, peer)
             }
-            Handling::Intercept(matched) => self.intercept(matched, request, peer),
+            Handling::Intercept(matched) => {
+                acknowledgement::around(self.intercept(matched, request, peer))
+            }
             Handling::Read(path) => {
                 admission::download(boxed(reads::read(shared, path, request, peer)))
             }
             Handling::Provide(path) => boxed(provide::forward(shared, path, request, peer)),
             Handling::Version => boxed(reads::version(shared, request, peer)),
-            Handling::WriteMfs => boxed(write_mfs(shared, request, peer)),
+            Handling::WriteMfs => acknowledgement::around(boxed(write_mfs(shared, request, peer))),
             Handling::Forward => forward(shared, request, peer),
         };
         let handled = marker.around(handled);
@@ -402,6 +404,8 @@ async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Res
         None
     };
 
+    let is_flush = request.uri().path().starts_with("/api/v0/files/flush");
+
     shared.api.on_mfs_write(MfsWrite::Starting).await;
     let response = shared.forward.send(request, &peer).await;
 
@@ -417,6 +421,9 @@ async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Res
         StatusCode::OK | StatusCode::INTERNAL_SERVER_ERROR
     ) {
         shared.api.on_mfs_write(MfsWrite::Finished).await;
+    }
+    if is_flush && response.status() == StatusCode::OK {
+        shared.api.on_mfs_flush().await;
     }
     response
 }

@@ -167,7 +167,7 @@ pub struct ImportEvent {
     pub is_root: bool,
     /// The metadata that was uploaded with the root above this entry, whether or not it is stored.
     pub root_metadata: FileMetadata,
-    /// For the root of a CAR file, why the upload may not be enough to store it.
+    /// Why the upload may not be enough to keep its content.
     pub warning: Option<&'static str>,
 }
 

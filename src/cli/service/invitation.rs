@@ -6,13 +6,17 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cluster_compat::config::{Config, Consensus};
+use cluster_compat::config::{Config, Consensus, Writes};
 use cluster_compat::types::{Multiaddr, PeerId, parse_multiaddr, parse_peer_id};
 use libp2p::multiaddr::Protocol;
 use serde::{Deserialize, Serialize};
 
 /// The beginning of every token. A change of the format needs a new number.
 pub(super) const PREFIX: &str = "join1_";
+
+/// The JSON begins with this byte if writes wait for a second machine. Older peers refuse unknown
+/// fields, but skip white space.
+const TWO_MACHINES: u8 = b' ';
 
 /// Maximum size of an invitation. It leaves space for about 800 trusted peers.
 pub(super) const MAX_BYTES: usize = 64 << 10;
@@ -42,6 +46,8 @@ pub(super) struct Invitation {
     pub(super) swarm_key: Option<[u8; 32]>,
     /// Whether the inviting peer cannot tell if its daemon has a swarm key.
     pub(super) is_privacy_unknown: bool,
+    /// Whether writes wait for a second machine.
+    pub(super) waits_for_second_machine: bool,
 }
 
 /// The JSON form of an [`Invitation`]. Keys are in hexadecimal.
@@ -84,6 +90,13 @@ impl Invitation {
         config.crdt.cluster_name.clone_from(&self.cluster_name);
         config.crdt.trust_all = self.trusted_peers.is_none();
         config.crdt.trusted_peers = self.trusted_peers.clone().unwrap_or_default();
+
+        config.writes.present = self.waits_for_second_machine;
+        config.writes.value = if self.waits_for_second_machine {
+            Writes::with_two_machines()
+        } else {
+            Writes::default()
+        };
     }
 
     /// Returns the addresses of the inviting peer, each ending in its ID.
@@ -113,7 +126,11 @@ impl Invitation {
             },
         };
 
-        let json = serde_json::to_vec(&encoded).map_err(|cause| cause.to_string())?;
+        let mut json = serde_json::to_vec(&encoded).map_err(|cause| cause.to_string())?;
+        if self.waits_for_second_machine {
+            json.insert(0, TWO_MACHINES);
+        }
+
         let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json));
         if token.len() > MAX_BYTES {
             return Err(format!(
@@ -175,6 +192,7 @@ impl Invitation {
             cluster_name: encoded.name,
             trusted_peers: encoded.trusted.map(peers).transpose().ok()?,
             replication: encoded.replication,
+            waits_for_second_machine: json.first() == Some(&TWO_MACHINES),
             is_privacy_unknown: encoded.swarm_key.is_absent(),
             swarm_key: match encoded.swarm_key {
                 EncodedKey::Stated(text) => text.map(key).transpose().ok()?,
@@ -200,6 +218,7 @@ pub(super) fn parse_consensus(name: &str) -> Option<Consensus> {
 
 #[cfg(test)]
 mod tests {
+    use cluster_compat::config::Engine;
     use libp2p::identity::Keypair;
 
     use super::*;
@@ -248,6 +267,7 @@ mod tests {
                 replication: [(-1, -1), (1, 3), (2, i64::MAX)][self.below(3)],
                 swarm_key: has_key.then(|| self.key()),
                 is_privacy_unknown: !has_key && self.below(2) > 0,
+                waits_for_second_machine: self.below(2) > 0,
             }
         }
     }
@@ -270,6 +290,28 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn wait_for_a_second_machine_adds_no_field_that_an_older_peer_would_refuse() {
+        let fields = |waits_for_second_machine| {
+            let invitation = Invitation {
+                waits_for_second_machine,
+                ..Rng(4).invitation()
+            };
+            let mut config = Config::defaults(Consensus::Crdt, Engine::Lmdb, "/".as_ref());
+            invitation.apply_to(&mut config);
+            assert_eq!(
+                config.writes.waits_for_second_machine(),
+                waits_for_second_machine
+            );
+
+            let token = invitation.to_token().unwrap();
+            let json = URL_SAFE_NO_PAD.decode(&token[PREFIX.len()..]).unwrap();
+            serde_json::from_slice::<serde_json::Value>(&json).unwrap()
+        };
+
+        assert_eq!(fields(true), fields(false));
     }
 
     #[test]

@@ -64,6 +64,7 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
         ),
         swarm_key,
         is_privacy_unknown: !is_known,
+        waits_for_second_machine: config.writes.waits_for_second_machine(),
     };
 
     let token = invitation.to_token().map_err(failed(OPERATION))?;

@@ -6,7 +6,7 @@
 
 use std::io::Read as _;
 
-use cluster_compat::config::{Config, Consensus, Embedded, Engine, Env};
+use cluster_compat::config::{Config, Consensus, Embedded, Engine, Env, Writes};
 use cluster_compat::http::cors::NO_ORIGIN;
 use cluster_compat::text;
 use cluster_compat::types::{Multiaddr, PeerId, parse_multiaddr};
@@ -239,6 +239,8 @@ pub(super) fn create_default(context: &Context) -> Result<(), Failure> {
 /// Applies the settings in which `up` differs from `init` to a default configuration.
 fn recommend(config: &mut Config, hosts: &[String]) {
     config.cluster.disable_repinning = false;
+    config.writes.present = true;
+    config.writes.value = Writes::with_two_machines();
     "kubo".clone_into(&mut config.ipfsproxy.mode);
     config.ipfsproxy.max_header_bytes = KUBO_MAX_HEADER_BYTES;
 

@@ -13,12 +13,10 @@ use cluster_api::Result;
 use cluster_types::{Cid, PeerId};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use net::SharedNetwork;
 use net::rpc::{self, Call};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::debug;
-use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 use wire::files::{FileRecord, MAX_RECORDS};
 
 use super::records::{Records, Update};
@@ -39,8 +37,6 @@ const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(300);
 /// The caller and the callee of `Cluster.Files`.
 pub(crate) struct Exchange {
     peer: PeerId,
-    is_crdt: bool,
-    network: SharedNetwork,
     records: Arc<Records>,
     members: Arc<MemberClient>,
     daemons: Arc<Daemons>,
@@ -59,8 +55,6 @@ impl Exchange {
     ) -> Arc<Self> {
         let this = Arc::new(Self {
             peer: handles.peer,
-            is_crdt: handles.consensus.kind() == "crdt",
-            network: handles.network.clone(),
             records: Arc::clone(records),
             members: Arc::clone(members),
             daemons: Arc::clone(daemons),
@@ -87,15 +81,9 @@ impl Exchange {
 
     /// Returns the trusted Rust members that are online, starting with another one each time.
     pub(super) fn partners(&self) -> Vec<PeerId> {
-        let is_go = |peer: &PeerId| {
-            self.is_crdt
-                && self.network.speaks(peer, rpc::PROTOCOL)
-                && !self.network.speaks(peer, SNAPSHOT_PROTOCOL)
-        };
-
         let mut peers = self.daemons.peers();
         let now = Instant::now();
-        peers.retain(|peer| *peer != self.peer && !is_go(peer));
+        peers.retain(|peer| *peer != self.peer && !self.members.is_go_peer(peer));
 
         let mut paused = self.paused.lock();
         paused.retain(|_, until| *until > now);
@@ -130,6 +118,22 @@ impl Exchange {
             has_reply |= is_done;
         }
         has_reply
+    }
+
+    /// Stores the records of at most [`MAX_RECORDS`] CIDs on a member, including their queued
+    /// updates. Returns whether it has them.
+    pub(crate) async fn hand_over(&self, peer: PeerId, cids: &[Cid]) -> bool {
+        if cids.is_empty() {
+            return true;
+        }
+        if self.members.is_go_peer(&peer) {
+            return false;
+        }
+
+        match self.records.get(cids.to_vec()).await {
+            Ok(known) => self.call(peer, &wire::files::encode(&known)).await,
+            Err(_) => false,
+        }
     }
 
     async fn call(&self, peer: PeerId, argument: &[u8]) -> bool {

@@ -6,7 +6,7 @@
 //!   Learner ◄─ IPFS daemon ─┴─► Records (database) ──┴─► queries
 //! ```
 //!
-//! - No request that writes a pin waits for the daemon or another member here.
+//! - No request that writes a pin waits for the daemon here.
 //! - Only trusted members get file names, and only their records are accepted.
 
 mod exchange;
@@ -16,6 +16,7 @@ mod records;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use cluster_api::acknowledgement::Notice;
 use cluster_api::{Error, FileInfoApi, Result};
 use cluster_config as config;
 use cluster_types::{Capacity, Cid, FetchPercentage, FileInfo, FilePin, FileQuery, Page, Pin};
@@ -27,6 +28,7 @@ pub(super) use self::exchange::Exchange;
 pub(super) use self::learner::Learner;
 pub(super) use self::records::Records;
 use self::records::Update;
+use super::acknowledgement::{Acknowledger, Write};
 use super::handles::Handles;
 use super::health::Health;
 use super::ipfs::daemons::Daemons;
@@ -54,6 +56,7 @@ pub(super) struct Files {
     pub(super) public_hosts: std::sync::OnceLock<cluster_api::PublicHosts>,
     pub(super) config: Arc<config::Cluster>,
     pub(super) consensus: Arc<dyn Consensus>,
+    pub(super) acknowledger: Arc<Acknowledger>,
     pub(super) records: Arc<Records>,
     pub(super) learner: Arc<Learner>,
     pub(super) reader: Arc<PinReader>,
@@ -141,6 +144,12 @@ impl FileInfoApi for Files {
             ..Update::new(cid)
         };
         self.records.write(vec![update]).await?;
+
+        let write = Write {
+            has_file_names: true,
+            ..Write::of_record(cid)
+        };
+        self.acknowledger.wait(write, &Notice::current()).await;
         self.join_one(pin).await
     }
 

@@ -350,6 +350,8 @@ impl Undo {
         if content != ContentState::Present {
             self.report_losses(cid, roots).await;
         }
+
+        self.writer.acknowledger.wait_for_record(cid).await;
         Ok(RestoredPin::new(pin, content, was_expired))
     }
 

@@ -14,12 +14,13 @@ use cluster_types::{
 use futures::{StreamExt as _, future, stream};
 use members::Roster;
 use net::monitor::Monitor;
-use net::rpc;
 use net::rpc::{Call, Replies};
+use net::{SharedNetwork, rpc};
 use placement::Placement;
 use serde::Deserialize;
 use state::consensus::Consensus;
 use tokio::time::Instant;
+use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
 use super::PING;
 use crate::handles::Handles;
@@ -118,6 +119,7 @@ pub(crate) struct MemberClient {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
+    network: SharedNetwork,
     rpc: rpc::Client,
     monitor: Monitor,
     placement: Placement,
@@ -139,6 +141,7 @@ impl MemberClient {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
+            network: handles.network.clone(),
             rpc: handles.rpc.clone(),
             monitor: handles.monitor.clone(),
             placement: handles.placement.clone(),
@@ -167,6 +170,17 @@ impl MemberClient {
             .iter()
             .map(|peer| membership.label_of(peer))
             .collect()
+    }
+
+    pub(crate) fn is_connected(&self, peer: &PeerId) -> bool {
+        self.rpc.is_connected(peer)
+    }
+
+    /// Returns whether a peer's protocols show that it is a Go peer. A Raft cluster has none.
+    pub(crate) fn is_go_peer(&self, peer: &PeerId) -> bool {
+        self.consensus.kind() == "crdt"
+            && self.network.speaks(peer, rpc::PROTOCOL)
+            && !self.network.speaks(peer, SNAPSHOT_PROTOCOL)
     }
 
     /// Returns whether one of `peers` is this peer, is connected, or responds to a call.

@@ -74,12 +74,17 @@ impl NameApi for Cluster {
             Publication::Cid(pin) => {
                 let draft = Draft::begin(publisher, name, keep, &pin.options).await?;
                 let request = Request::claim(self.party.clone(), *pin, Options::Replace);
-                draft
+                let pin = draft
                     .write(Request {
                         author: self.author(),
                         ..request
                     })
                     .await?;
+                self.inner
+                    .writer
+                    .acknowledger
+                    .wait_for_record(pin.cid)
+                    .await;
                 draft
             }
             Publication::Upload(params, options, upload) => {
@@ -115,14 +120,32 @@ impl NameApi for Cluster {
 
     async fn rollback(&self, name: &str, version: Option<&str>) -> Result<NameVersion> {
         self.check_publisher(Some(name))?;
-        operation(self.inner.names.rollback(name, version, self.author())).await
+        let version = operation(self.inner.names.rollback(name, version, self.author())).await?;
+
+        self.inner
+            .writer
+            .acknowledger
+            .wait_for_record(version.cid)
+            .await;
+        Ok(version)
     }
 
     async fn remove(&self, name: &str, version: Option<&str>) -> Result<Vec<NameVersion>> {
         self.check_publisher(None)?;
         // MFS may link to the content, so its recent writes are replicated first.
         Box::pin(self.inner.mfs.before_unpin()).await;
-        self.inner.names.remove(name, version, &self.author()).await
+        let removed = self
+            .inner
+            .names
+            .remove(name, version, &self.author())
+            .await?;
+
+        let acknowledger = &self.inner.writer.acknowledger;
+        let waits = removed
+            .iter()
+            .map(|version| acknowledger.wait_for_record(version.cid));
+        future::join_all(waits).await;
+        Ok(removed)
     }
 
     async fn create_publish_token(

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use base::task::Tasks;
+use cluster_api::acknowledgement::Notice;
 use cluster_api::{self as api, ErrorKind, Items, LocalBlocks, Upload};
 use cluster_types::{
     AddParams, Cid, FileInfo, Format, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId,
@@ -20,19 +21,19 @@ use ipld::adder;
 use ipld::adder::{Batch, Error, Host, import_with};
 use kubo::AwaitedPins;
 use macros::outline_futures;
-use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
 use placement::Placement;
 use state::consensus::Consensus;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tracing::{info, warn};
 use tracker::Tracker;
-use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
 use super::blocks::BlockSender;
+use super::holders::Holders;
 use super::ingest::Ingest;
-use super::protection_gaps::ProtectionGaps;
 use super::running::RunningUploads;
+use super::warning;
+use crate::acknowledgement::{Content, Write};
 use crate::files::Records;
 use crate::handles::Handles;
 use crate::membership::members::MemberClient;
@@ -48,7 +49,6 @@ use crate::writes::{Change, Options, PinWriter, Request, Source, check_round_tri
 pub(crate) struct Uploads {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
-    network: SharedNetwork,
     ipfs: kubo::Client,
     tracker: Tracker,
     placement: Placement,
@@ -75,7 +75,6 @@ impl Uploads {
         Arc::new(Self {
             peer: handles.peer,
             consensus: Arc::clone(&handles.consensus),
-            network: handles.network.clone(),
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
@@ -110,7 +109,14 @@ impl Uploads {
         let mut host = self.host(client);
         // A CAR file may link to blocks that it lacks.
         host.has_all_content = params.format != Format::Car;
-        self.import(params, options, host, upload)
+        let notice = host.notice.clone();
+
+        let events = self.import(params, options, host, upload);
+        if self.writer.acknowledger.requires_second_machine() {
+            warning::on_last_result(events, notice)
+        } else {
+            events
+        }
     }
 
     fn host(self: &Arc<Self>, client: Client) -> UploadHost {
@@ -120,7 +126,8 @@ impl Uploads {
             party: self.running.begin(),
             sent: Mutex::default(),
             guards: Arc::default(),
-            gaps: Arc::default(),
+            holders: Arc::default(),
+            notice: Notice::current(),
             parts: Mutex::default(),
             files: Mutex::default(),
             restored: None,
@@ -141,12 +148,6 @@ impl Uploads {
                 .map(|item| item.map_err(Into::into))
                 .boxed()
         })
-    }
-
-    /// Returns whether another peer is expected to protect received blocks from garbage collection.
-    /// Rust peers do, and a Raft cluster has no others.
-    fn protects_blocks(&self, peer: &PeerId) -> bool {
-        self.consensus.kind() != "crdt" || self.network.speaks(peer, SNAPSHOT_PROTOCOL)
     }
 
     /// Releases and removes the parts that the failed upload `party` has pinned. `done` is sent a
@@ -212,7 +213,7 @@ struct LocalDestination {
     /// Whether a pin must protect the blocks before the response, as in Kubo.
     needs_pin: bool,
     guards: Guards,
-    gaps: Arc<ProtectionGaps>,
+    holders: Arc<Holders>,
 }
 
 impl LocalDestination {
@@ -286,7 +287,7 @@ impl LocalDestination {
             return Err(Error::Api(api::Error::internal(text)));
         }
         warn!(target: "adder", "the daemon does not hold what was added, others do: {cause}");
-        self.gaps.on_local_gap();
+        self.holders.remove(self.uploads.peer);
         Ok(())
     }
 }
@@ -350,7 +351,9 @@ struct UploadHost {
     /// The bytes of the finished shards. The lock is never held across an await.
     sent: Mutex<SentBytes>,
     guards: Guards,
-    gaps: Arc<ProtectionGaps>,
+    holders: Arc<Holders>,
+    /// The notice of the request, whose task the importer does not run in.
+    notice: Notice,
     /// The parts that have such a claim. The lock is never held across an await.
     parts: Mutex<HashSet<Cid>>,
     /// The descriptions of the roots that are not pinned yet. The lock is never held across an
@@ -472,6 +475,28 @@ impl UploadHost {
         self.check_stored_copies(&pin.cid).await
     }
 
+    /// Returns when a written pin of this upload may be acknowledged.
+    async fn acknowledge(&self, pin: &Pin, has_file_names: bool) -> Result<(), Error> {
+        let acknowledger = &self.uploads.writer.acknowledger;
+        let mut holders = match pin.pin_type {
+            PinType::Shard | PinType::ClusterDag => self.holders.take(),
+            // A meta pin has no blocks of its own.
+            PinType::Meta => None,
+            _ => self.holders.get(),
+        };
+        if holders.as_ref().is_some_and(Vec::is_empty) {
+            holders = Some(acknowledger.wait_for_first_replica(pin).await?);
+        }
+
+        let write = Write {
+            cid: pin.cid,
+            has_file_names,
+            content: holders.map(|holders| Content { pin, holders }),
+        };
+        acknowledger.wait(write, &self.notice).await;
+        Ok(())
+    }
+
     /// Writes a meta pin. Then ends the claims of this upload on its parts.
     async fn pin_meta(&self, meta: Pin, file_names: Vec<String>) -> Result<Pin, Error> {
         let writer = &self.uploads.writer;
@@ -574,28 +599,15 @@ impl Host for UploadHost {
         let uploads = &self.uploads;
         let sender = &uploads.block_sender;
         let delivery = sender.stream_blocks(destinations, hold, blocks).await?;
-        self.stored_by.lock().clone_from(&delivery.stored_by);
-
-        let (here, others): (Vec<PeerId>, Vec<PeerId>) = delivery
-            .stored_by
-            .iter()
-            .partition(|peer| **peer == uploads.peer);
-        if !others.is_empty() && !delivery.has_receipt {
-            self.gaps.on_remote_gap();
-            if here.is_empty() {
-                self.gaps.on_local_gap();
-            }
-        }
+        *self.stored_by.lock() = delivery.stored_by;
+        self.holders.on_blocks(delivery.protected_by);
         Ok(())
     }
 
     fn hold(&self, destinations: &[PeerId]) -> Option<Arc<dyn adder::Hold>> {
         // Go peers do not protect received blocks from garbage collection. If all destinations are
         // Go peers, this peer keeps a replica until they have pinned the content.
-        let network = &self.uploads.network;
-        let is_go = |peer: &PeerId| {
-            network.speaks(peer, rpc::PROTOCOL) && !self.uploads.protects_blocks(peer)
-        };
+        let is_go = |peer: &PeerId| self.uploads.members.is_go_peer(peer);
         let has_only_go_peers = self.client.local != LocalBlocks::Never
             && !destinations.is_empty()
             && destinations.iter().all(is_go);
@@ -618,7 +630,7 @@ impl Host for UploadHost {
             is_alone: AtomicBool::new(false),
             needs_pin: self.client.options == Options::Merge && is_kubo_mode,
             guards: Arc::clone(&self.guards),
-            gaps: Arc::clone(&self.gaps),
+            holders: Arc::clone(&self.holders),
             uploads,
         }))
     }
@@ -680,10 +692,10 @@ impl Host for UploadHost {
         self.check_stored_copies(&cid).await?;
         let was_removed = visible.is_empty() && matches!(pinset.is_known(&cid), Ok(true));
         let pin = self.write_pin(pin, guest_names).await?;
-        if let Some(file) = file {
+        if let Some(file) = &file {
             self.uploads
                 .records
-                .on_upload(cid, &file, party, was_removed)
+                .on_upload(cid, file, party, was_removed)
                 .await;
         }
 
@@ -691,11 +703,8 @@ impl Host for UploadHost {
             Box::pin(self.check_leftover_copies(&pin)).await?;
         }
 
-        // A meta pin has no blocks of its own.
-        if pin.pin_type != PinType::Meta {
-            let replicas = &self.uploads.writer.replicas;
-            self.gaps.wait_until_safe(&pin, replicas).await?;
-        }
+        let has_file_names = file.is_some_and(|file| file.names().next().is_some());
+        self.acknowledge(&pin, has_file_names).await?;
         Ok(pin)
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base::observe::metrics;
@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 use super::stall::{DESTINATION_TIMEOUT, Stall, StallWatch};
+use crate::acknowledgement::Acknowledger;
 use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;
 use crate::membership::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
@@ -62,7 +63,7 @@ enum DestinationError {
 /// What a destination has said at the end of a transfer that has not failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ending {
-    /// Another peer has confirmed that it stores and protects the blocks.
+    /// This peer has stored the blocks, or another has confirmed that it stores and protects them.
     Receipt,
     Silence,
 }
@@ -71,8 +72,8 @@ enum Ending {
 pub(crate) struct Delivery {
     /// The destinations that have reported no failure.
     pub(crate) stored_by: Vec<PeerId>,
-    /// Whether another peer has confirmed that it protects the blocks from garbage collection.
-    pub(crate) has_receipt: bool,
+    /// Those of them that are known to protect the blocks from garbage collection.
+    pub(crate) protected_by: Vec<PeerId>,
 }
 
 /// The queue of block batches for one peer that receives an upload.
@@ -98,7 +99,7 @@ struct Tally {
     /// The trusted destinations that have not finished.
     trusted_running: Vec<PeerId>,
     stored_by: Vec<PeerId>,
-    has_receipt: bool,
+    protected_by: Vec<PeerId>,
     failures: Vec<(PeerId, DestinationError)>,
     untrusted_deadline: Option<Instant>,
 }
@@ -110,7 +111,9 @@ impl Tally {
         match ended {
             Ok(ending) if self.fully_fed.contains(&peer) => {
                 self.stored_by.push(peer);
-                self.has_receipt |= ending == Ending::Receipt;
+                if ending == Ending::Receipt {
+                    self.protected_by.push(peer);
+                }
             }
             Ok(_) => self.failures.push((peer, Stall::TooSlow.into())),
             Err(cause) => self.failures.push((peer, cause)),
@@ -151,6 +154,7 @@ impl BlockSender {
         handles: &Handles,
         members: &Arc<MemberClient>,
         daemons: &Arc<Daemons>,
+        acknowledger: &Arc<Acknowledger>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -162,7 +166,7 @@ impl BlockSender {
             members: Arc::clone(members),
             placement: handles.placement.clone(),
             transfers: Arc::clone(&handles.transfers),
-            stalls: StallWatch::new(daemons),
+            stalls: StallWatch::new(daemons, acknowledger),
         })
     }
 
@@ -217,7 +221,7 @@ impl BlockSender {
             ended.map_err(|cause| self.all_failed_error(&[(self.peer, cause)]))?;
             return Ok(Delivery {
                 stored_by: vec![self.peer],
-                has_receipt: false,
+                protected_by: vec![self.peer],
             });
         }
 
@@ -295,7 +299,7 @@ impl BlockSender {
         metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - tally.stored_by.len()) as u64);
         Ok(Delivery {
             stored_by: tally.stored_by,
-            has_receipt: tally.has_receipt,
+            protected_by: tally.protected_by,
         })
     }
 
@@ -309,9 +313,9 @@ impl BlockSender {
             return future::pending().await;
         }
 
-        let is_covered = AtomicBool::new(true);
+        let n_stored = AtomicUsize::new(tally.stored_by.len());
         let running = tally.trusted_running.iter();
-        join_all(running.map(|peer| self.stalls.give_up(*peer, &is_covered))).await;
+        join_all(running.map(|peer| self.stalls.give_up(*peer, &n_stored))).await;
     }
 
     /// Pushes each batch to the `open` destinations, and returns those that accepted every batch.
@@ -367,7 +371,7 @@ impl BlockSender {
         let has_trusted = open
             .iter()
             .any(|destination| self.consensus.is_trusted(&destination.peer));
-        let is_covered = &AtomicBool::new(false);
+        let n_accepted = &AtomicUsize::new(0);
 
         let mut pushes = Vec::new();
         for Destination {
@@ -388,10 +392,10 @@ impl BlockSender {
                 let outcome = tokio::select! {
                     biased;
                     outcome = pushed => outcome,
-                    stall = self.stalls.give_up(*peer, is_covered) => PushOutcome::Stalled(stall),
+                    stall = self.stalls.give_up(*peer, n_accepted) => PushOutcome::Stalled(stall),
                 };
                 if matches!(outcome, PushOutcome::Accepted) {
-                    is_covered.store(true, Ordering::Relaxed);
+                    n_accepted.fetch_add(1, Ordering::Relaxed);
                 }
                 outcome
             });
@@ -437,7 +441,7 @@ impl BlockSender {
             None => self.ipfs.block_stream(blocks).await.map_err(Into::into),
         };
         stored.inspect_err(|cause| log_failure(&self.peer, cause))?;
-        Ok(Ending::Silence)
+        Ok(Ending::Receipt)
     }
 
     async fn send_to(

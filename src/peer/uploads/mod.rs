@@ -2,8 +2,9 @@
 
 pub(super) mod add;
 pub(super) mod blocks;
+mod holders;
 pub(super) mod ingest;
-mod protection_gaps;
 pub(super) mod received;
 pub(super) mod running;
 mod stall;
+mod warning;

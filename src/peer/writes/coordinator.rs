@@ -27,6 +27,7 @@ use tracing::debug;
 use wire::edit::{EditRequest, PinVersion, UpperRequest};
 
 use super::request::{Change, Request};
+use crate::acknowledgement::Acknowledger;
 use crate::handles::Handles;
 use crate::internal_error;
 use crate::membership::members::{MemberClient, REQUEST_TIMEOUT};
@@ -41,16 +42,22 @@ pub(super) struct Coordinators {
     network: SharedNetwork,
     placement: Placement,
     members: Arc<MemberClient>,
+    acknowledger: Arc<Acknowledger>,
 }
 
 impl Coordinators {
-    pub(super) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Self {
+    pub(super) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        acknowledger: &Arc<Acknowledger>,
+    ) -> Self {
         Self {
             peer: handles.peer,
             consensus: Arc::clone(&handles.consensus),
             network: handles.network.clone(),
             placement: handles.placement.clone(),
             members: Arc::clone(members),
+            acknowledger: Arc::clone(acknowledger),
         }
     }
 
@@ -127,7 +134,9 @@ impl Coordinators {
                         0 => own == 0 || own != sent_height,
                         height => own >= height,
                     };
-                    self.catch_up(&cid, &new, Some(*peer), is_reached).await;
+                    if !self.catch_up(&cid, &new, Some(*peer), is_reached).await {
+                        self.acknowledger.report_unconfirmed();
+                    }
                     return Ok(Some(pin));
                 }
                 Ok(None) => {

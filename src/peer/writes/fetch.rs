@@ -151,11 +151,20 @@ impl PinFetcher {
         }
 
         write.protection = Some(guard);
-        self.write_in_task(write).await
+        let has_fetched = write.source == Source::LocalDag;
+        let written = self.write_in_task(write).await?;
+
+        let acknowledger = &self.writer.acknowledger;
+        if has_fetched {
+            acknowledger.wait_for_local_content(&written).await;
+        } else {
+            acknowledger.wait_for_record(written.cid).await;
+        }
+        Ok(())
     }
 
     /// Applies the write in its own task, because a client that leaves now must not interrupt it.
-    async fn write_in_task(&self, write: Request) -> Result<()> {
+    async fn write_in_task(&self, write: Request) -> Result<Pin> {
         let (respond_to, response) = oneshot::channel();
         let writer = Arc::clone(&self.writer);
         self.tasks
@@ -167,7 +176,8 @@ impl PinFetcher {
             .map_err(|_| Error::internal("the peer is shutting down"))??;
 
         // With CRDT batching, this commits the write, so that the client's next command sees it.
-        self.writer.reader.get_submitted(&pin.cid).await.map(drop)
+        self.writer.reader.get_submitted(&pin.cid).await?;
+        Ok(pin)
     }
 
     /// Returns whether some peer has already pinned everything that `wanted` covers.

@@ -25,6 +25,7 @@ use super::protection::{Protection, Protector};
 use super::quota::{Write, WriteQuota};
 use super::request::{Change, Guests, Options, Request, Source};
 use super::slow_clock;
+use crate::acknowledgement::Acknowledger;
 use crate::handles::Handles;
 use crate::membership::members::MemberClient;
 use crate::pins::allocate::PinAllocator;
@@ -55,6 +56,7 @@ pub(crate) struct PinWriter {
     pub(crate) shards: Arc<ShardedPins>,
     pub(crate) replicas: Arc<ReplicaCounter>,
     pub(crate) protector: Arc<Protector>,
+    pub(crate) acknowledger: Arc<Acknowledger>,
 }
 
 impl PinWriter {
@@ -64,6 +66,7 @@ impl PinWriter {
         reader: &Arc<PinReader>,
         allocator: &Arc<PinAllocator>,
         shards: &Arc<ShardedPins>,
+        acknowledger: &Arc<Acknowledger>,
     ) -> Arc<Self> {
         Arc::new(Self {
             config: Arc::clone(&handles.config),
@@ -72,7 +75,7 @@ impl PinWriter {
             placement: handles.placement.clone(),
             pending: Arc::clone(&handles.pending),
             connect_daemons: Arc::clone(&handles.connect_daemons),
-            coordinators: Coordinators::new(handles, members),
+            coordinators: Coordinators::new(handles, members, acknowledger),
             allocator: Arc::clone(allocator),
             tokens: Arc::clone(&handles.tokens),
             quota: WriteQuota::default(),
@@ -80,6 +83,7 @@ impl PinWriter {
             shards: Arc::clone(shards),
             replicas: ReplicaCounter::new(&handles.placement, reader, shards),
             protector: Protector::new(handles),
+            acknowledger: Arc::clone(acknowledger),
         })
     }
 

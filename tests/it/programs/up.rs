@@ -242,6 +242,8 @@ async fn form_and_restart(consensus: &str) {
         assert!(config["consensus"][consensus].is_object(), "{config}");
         assert_eq!(config["cluster"]["disable_repinning"], false);
         assert_eq!(config["api"]["ipfsproxy"]["mode"], "kubo");
+        let writes = &config["pin_tracker"]["writes"];
+        assert_eq!(writes["acknowledgement"], "two_machines");
         assert_eq!(config["api"]["restapi"]["allowed_hosts"][0], "localhost");
         assert_eq!(config["ipfs_connector"]["embedded"]["bootstrap"], json!([]));
         assert!(

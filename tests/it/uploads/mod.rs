@@ -1,5 +1,6 @@
 //! Uploads: their CIDs, pins and shards, and input that is cut short or malformed.
 
+mod acknowledgement;
 mod add;
 pub(crate) mod add_faults;
 mod add_pins;

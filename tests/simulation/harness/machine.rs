@@ -154,6 +154,9 @@ impl Process {
             rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
         };
         let cluster = Cluster::start_with(args, contacts, config.undo.value.clone());
+        if config.writes.waits_for_second_machine() {
+            cluster.wait_for_second_machine();
+        }
         if config.ipfsproxy.is_kubo_mode() {
             cluster.replicate_mfs();
         }

@@ -1,5 +1,6 @@
 //! Scripted situations, each with the result that an operator expects.
 
+mod acknowledgement;
 mod claims;
 mod coordinators;
 mod custody;

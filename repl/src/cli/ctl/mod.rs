@@ -51,6 +51,7 @@ use std::time::Duration;
 
 use cluster_client::{ApiUrl, Dialer, Host, Options, RestClient};
 use cluster_http::tls;
+use cluster_types::api::phrases::ON_ONE_MACHINE;
 use cluster_types::{Multiaddr, multiaddr_peer, parse_multiaddr};
 use futures::future::LocalBoxFuture;
 use tokio::time::timeout;
@@ -90,6 +91,10 @@ pub async fn run_command(
              trusted peer, or add this one's ID to consensus.crdt.trusted_peers on the others. \
              They will then apply its earlier changes too.",
         );
+    } else if client.has_unconfirmed_writes() {
+        output.note(&format!(
+            "Warning: {ON_ONE_MACHINE}. `health summary` shows the state of the others."
+        ));
     }
 
     let has_arguments = !run.args.is_empty();

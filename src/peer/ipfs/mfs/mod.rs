@@ -318,6 +318,33 @@ impl MfsReplicator {
         }
     }
 
+    /// Waits until a second machine has the current root, if writes wait for one.
+    pub(crate) async fn acknowledge_flush(&self) {
+        let acknowledger = &self.writer.acknowledger;
+        if !acknowledger.requires_second_machine() || !self.is_started.load(Ordering::Relaxed) {
+            return;
+        }
+
+        match self.pin_current_root().await {
+            Ok(Some(pin)) => acknowledger.wait_for_local_content(&pin).await,
+            Ok(None) => {}
+            Err(_) => acknowledger.report_unconfirmed(),
+        }
+    }
+
+    /// Returns the pin that replicates the current root, or `None` if MFS is empty.
+    async fn pin_current_root(&self) -> Result<Option<Pin>> {
+        if let Some(pending) = self.sync().await? {
+            return Ok(Some(pending));
+        }
+
+        let last_reading = self.progress.lock().last_reading;
+        match last_reading.and_then(|reading| reading.root) {
+            Some(root) => self.writer.reader.get_local(&root),
+            None => Ok(None),
+        }
+    }
+
     /// Pins the current root and releases older ones. Returns the pin that is still waiting for
     /// replicas, if any. If some entries are unavailable, that is the root without them, even once
     /// it is replicated.

@@ -37,7 +37,9 @@ impl Uploads {
             if existing.is_none() && pin.pin_type != PinType::Meta && !pin.is_pin_everywhere() {
                 pin.allocations = Some(self.allocator.allocate_blocks(&options, &[]).await?);
             }
-            return Ok(host.write_pin(pin, Vec::new()).await?);
+            let written = host.write_pin(pin, Vec::new()).await?;
+            self.writer.acknowledger.wait_for_record(cid).await;
+            return Ok(written);
         };
 
         if options.replication_factor_min > 0 {

@@ -1,0 +1,186 @@
+//! Holds back the response to a write until a second machine has it.
+//!
+//! ```text
+//!   committed ─► a second member has the record ─► two daemons have the content ─► response
+//!                (record)                          (content)
+//! ```
+//!
+//! Each request of a client that changes a pin ends here, after it has released its locks. Jobs do
+//! not wait.
+//!
+//! Invariants:
+//! - The wait for a second machine never fails a write. If it ends without a confirmation, it sets
+//!   the request's [`Notice`].
+//! - A peer that is the only trusted member neither waits nor sets the notice.
+
+mod content;
+mod record;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use cluster_api::acknowledgement::Notice;
+use cluster_api::{Error, Result};
+use cluster_types::{Cid, PeerId, Pin, PinType};
+use placement::Placement;
+use state::consensus::Consensus;
+
+use self::content::ContentWatch;
+use self::record::RecordSender;
+pub(super) use self::record::serve_merge;
+use crate::files::Exchange;
+use crate::handles::Handles;
+use crate::membership::members::MemberClient;
+
+/// How long a write waits for a second replica that makes no progress.
+const SECOND_REPLICA_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long an upload whose blocks nobody protects waits for its first replica.
+const FIRST_REPLICA_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// A committed write of one pin.
+pub(crate) struct Write<'a> {
+    pub(crate) cid: Cid,
+    /// Whether the request has also stored the pin's file names.
+    pub(crate) has_file_names: bool,
+    /// The content that the request has brought or fetched.
+    pub(crate) content: Option<Content<'a>>,
+}
+
+/// The content of a pin, and the peers whose daemons are known to keep it.
+pub(crate) struct Content<'a> {
+    pub(crate) pin: &'a Pin,
+    pub(crate) holders: Vec<PeerId>,
+}
+
+impl Write<'_> {
+    /// Describes a write that has changed only the record of a pin.
+    pub(crate) const fn of_record(cid: Cid) -> Self {
+        Self {
+            cid,
+            has_file_names: false,
+            content: None,
+        }
+    }
+}
+
+/// Decides when a write may be acknowledged.
+pub(crate) struct Acknowledger {
+    peer: PeerId,
+    consensus: Arc<dyn Consensus>,
+    placement: Placement,
+    waits_for_second_machine: AtomicBool,
+    records: RecordSender,
+    content: ContentWatch,
+}
+
+impl Acknowledger {
+    pub(crate) fn start(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        file_names: &Arc<Exchange>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            consensus: Arc::clone(&handles.consensus),
+            placement: handles.placement.clone(),
+            waits_for_second_machine: AtomicBool::new(false),
+            records: RecordSender::start(handles, members, file_names),
+            content: ContentWatch::new(handles, members),
+        })
+    }
+
+    /// Turns on the wait for a second machine.
+    pub(crate) fn require_second_machine(&self) {
+        self.waits_for_second_machine.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the wait for a second machine is turned on.
+    pub(crate) fn requires_second_machine(&self) -> bool {
+        self.waits_for_second_machine.load(Ordering::Relaxed)
+    }
+
+    /// Waits until a second machine has the record of a pin or of its removal.
+    pub(crate) async fn wait_for_record(&self, cid: Cid) {
+        self.wait(Write::of_record(cid), &Notice::current()).await;
+    }
+
+    /// Waits until a second machine has a pin, and the content that this peer's daemon has.
+    pub(crate) async fn wait_for_local_content(&self, pin: &Pin) {
+        let holders = vec![self.peer];
+        let write = Write {
+            content: Some(Content { pin, holders }),
+            ..Write::of_record(pin.cid)
+        };
+        self.wait(write, &Notice::current()).await;
+    }
+
+    /// Waits until a second machine has a write. Sets `notice` if none confirms it.
+    pub(crate) async fn wait(&self, write: Write<'_>, notice: &Notice) {
+        if self.requires_second_machine()
+            && Box::pin(self.has_other_member()).await
+            && !Box::pin(self.is_confirmed(write)).await
+        {
+            notice.set();
+        }
+    }
+
+    /// Reports a write of the current request that this peer cannot have confirmed.
+    pub(crate) fn report_unconfirmed(&self) {
+        if self.requires_second_machine() {
+            Notice::current().set();
+        }
+    }
+
+    /// Waits for the first replica of an upload whose blocks no peer is known to protect, and
+    /// returns its holders. Go peers do not protect blocks from garbage collection, and older peers
+    /// do not say whether they do.
+    pub(crate) async fn wait_for_first_replica(&self, pin: &Pin) -> Result<Vec<PeerId>> {
+        let mut holders = Vec::new();
+        let stored = self
+            .content
+            .wait_for_replicas(pin, &mut holders, 1, FIRST_REPLICA_TIMEOUT);
+        if Box::pin(stored).await {
+            return Ok(holders);
+        }
+
+        Err(Error::internal(format!(
+            "{} is in the pinset, but no peer has confirmed a replica, and the Go or older peers \
+             that received its blocks may not have kept them; add the content again",
+            pin.cid
+        )))
+    }
+
+    async fn has_other_member(&self) -> bool {
+        let membership = self.placement.membership();
+        let is_other = |peer: &PeerId| *peer != self.peer && self.consensus.is_trusted(peer);
+        if membership.members().iter().any(is_other) {
+            return true;
+        }
+
+        // The second member may have just joined.
+        membership.refresh().await;
+        membership.members().iter().any(is_other)
+    }
+
+    async fn is_confirmed(&self, write: Write<'_>) -> bool {
+        if !self.records.send(write.cid, write.has_file_names).await {
+            return false;
+        }
+        let Some(Content { pin, mut holders }) = write.content else {
+            return true;
+        };
+
+        // The root of a sharded pin has no blocks of its own.
+        if pin.pin_type == PinType::Meta || pin.options.replication_factor_max == 1 {
+            return true;
+        }
+
+        // Only this peer keeps blocks that are allocated elsewhere until they have arrived there.
+        holders.retain(|peer| *peer == self.peer || !pin.is_remote(peer));
+        self.content
+            .wait_for_replicas(pin, &mut holders, 2, SECOND_REPLICA_TIMEOUT)
+            .await
+    }
+}

@@ -1,0 +1,340 @@
+//! A machine may be destroyed at the moment of a response, and the wait for a second machine never
+//! fails a write.
+
+use std::time::Duration;
+
+use cluster_compat::api::acknowledgement::watch;
+use cluster_compat::api::{
+    ClusterApi as _, FetchLimits, NameApi as _, PinRequest, Publication, Requester,
+};
+use cluster_compat::config::Writes;
+use cluster_compat::testing::chance::Chance;
+use cluster_compat::types::{Pin, PinEdit, PinOptions};
+use futures::TryStreamExt as _;
+use tokio::time::{Instant, sleep};
+
+use crate::harness::{Content, DiskFault, Shape, Sim, mins, on, replicas, secs, simulate};
+
+/// Number of seeds for each kind of write.
+const SEEDS: u64 = 3;
+
+const NAME: &str = "report";
+
+/// A kind of write.
+#[derive(Debug, Clone, Copy)]
+enum Kind {
+    Pin,
+    StoredBlocks,
+    FetchedPin,
+    MfsFlush,
+    Edit,
+    FileName,
+    Unpin,
+    Release,
+    Undo,
+    ArchivedPin,
+    Publish,
+    Rollback,
+    RemoveName,
+}
+
+const KINDS: [Kind; 13] = [
+    Kind::Pin,
+    Kind::StoredBlocks,
+    Kind::FetchedPin,
+    Kind::MfsFlush,
+    Kind::Edit,
+    Kind::FileName,
+    Kind::Unpin,
+    Kind::Release,
+    Kind::Undo,
+    Kind::ArchivedPin,
+    Kind::Publish,
+    Kind::Rollback,
+    Kind::RemoveName,
+];
+
+/// Creates machines that are configured as by `up`, or else without the wait.
+fn machines(n_machines: usize, waits: bool) -> Sim {
+    let mut sim = Sim::new(n_machines);
+    for at in 0..n_machines {
+        let config = sim.config(at);
+        config.ipfsproxy.value.mode = "kubo".into();
+        if waits {
+            config.writes.value = Writes::with_two_machines();
+        }
+    }
+    sim
+}
+
+async fn started(n_machines: usize) -> Sim {
+    let mut sim = machines(n_machines, true);
+    sim.start_all(&Vec::from_iter(0..n_machines)).await;
+    sim
+}
+
+/// Returns content that takes `copy_time` to copy, and gives it to one daemon.
+fn content_on(sim: &Sim, at: usize, n: usize, copy_time: Duration) -> Content {
+    let content = Content::new(n);
+    let shape = Shape {
+        n_blocks: 30,
+        copy_time,
+        ..Shape::default()
+    };
+    sim.ipfs.define(&content, shape);
+    sim.ipfs.put(at, &content);
+    content
+}
+
+async fn publish(sim: &Sim, via: usize, content: &Content) {
+    let pin = Box::new(Pin::new(content.cid));
+    let published = sim.peer(via).publish(NAME, None, Publication::Cid(pin));
+    published.await.unwrap();
+}
+
+impl Kind {
+    /// Whether the request brings its content, which the cluster must then keep too.
+    const fn has_content(self) -> bool {
+        matches!(self, Self::StoredBlocks | Self::FetchedPin | Self::MfsFlush)
+    }
+
+    /// Makes the earlier writes that this one needs, and lets them reach all machines.
+    async fn prepare(self, sim: &Sim, via: usize, content: &Content) {
+        match self {
+            Self::Edit | Self::FileName | Self::Unpin | Self::Release | Self::Undo => {
+                sim.pin(via, content, replicas(2, 2)).await.unwrap();
+            }
+            Self::Rollback | Self::RemoveName => publish(sim, via, content).await,
+            _ => return,
+        }
+        sleep(mins(1)).await;
+
+        match self {
+            Self::Undo => drop(sim.peer(via).unpin(content.cid).await.unwrap()),
+            Self::Rollback => publish(sim, via, &content_on(sim, via, 1, secs(1))).await,
+            _ => return,
+        }
+        sleep(mins(1)).await;
+    }
+
+    async fn write(self, sim: &Sim, via: usize, content: &Content) {
+        let peer = sim.peer(via);
+        let cid = content.cid;
+        let pin = Pin::with_options(cid, replicas(2, 2));
+
+        match self {
+            Self::Pin => drop(peer.pin(pin).await.unwrap()),
+            Self::StoredBlocks => drop(peer.pin_stored_block(pin).await.unwrap()),
+            Self::FetchedPin => {
+                let request = PinRequest::new(pin, Requester::User);
+                let progress = peer.fetch_and_pin(request, FetchLimits::default());
+                progress.try_collect::<Vec<_>>().await.unwrap();
+            }
+            Self::MfsFlush => {
+                sim.write_mfs(via, content).await;
+                peer.on_mfs_flush().await;
+            }
+            Self::Edit => {
+                let mut edit = PinEdit::default();
+                edit.name = Some(NAME.to_owned());
+                peer.edit(cid, edit).await.unwrap();
+            }
+            Self::FileName => {
+                let files = peer.file_info().unwrap();
+                files.set_file_names(cid, &[NAME]).await.unwrap();
+            }
+            Self::Unpin => drop(peer.unpin(cid).await.unwrap()),
+            Self::Release => peer.release_pin(cid, Requester::User).await.unwrap(),
+            Self::Undo => drop(peer.restore_pin(cid).await.unwrap()),
+            Self::ArchivedPin => drop(peer.restore_archived(pin, None).await.unwrap()),
+            Self::Publish => publish(sim, via, content).await,
+            Self::Rollback => drop(peer.rollback(NAME, None).await.unwrap()),
+            Self::RemoveName => drop(peer.remove(NAME, None).await.unwrap()),
+        }
+    }
+
+    /// Returns whether a peer shows the write.
+    async fn shows(self, sim: &Sim, at: usize, content: &Content) -> bool {
+        let peer = sim.peer(at);
+        let pin = peer.allocation(content.cid).await.ok();
+
+        match self {
+            Self::Edit => pin.is_some_and(|pin| pin.options.name == NAME),
+            Self::FileName => {
+                let file = peer.file_info().unwrap().file(content.cid).await;
+                file.is_ok_and(|found| found.file.name == NAME)
+            }
+            Self::Unpin | Self::Release | Self::RemoveName => pin.is_none(),
+            Self::Rollback => {
+                let current = peer.published_names().current(NAME).await.unwrap();
+                current.is_some_and(|version| version.cid == content.cid)
+            }
+            _ => pin.is_some(),
+        }
+    }
+}
+
+/// Destroys a machine at the response to a write, and returns whether the write has survived. The
+/// first seed destroys the machine that has responded, and the others a random one.
+fn survives(kind: Kind, seed: u64, waits: bool) -> bool {
+    simulate(seed, async {
+        let mut chance = Chance::new(seed);
+        let mut sim = machines(3, waits);
+        sim.start_all(&[0, 1, 2]).await;
+        let via = chance.below(3);
+        let victim = if seed == 0 { via } else { chance.below(3) };
+
+        let content = content_on(&sim, via, 0, secs(5));
+        kind.prepare(&sim, via, &content).await;
+        let ((), has_notice) = watch(Box::pin(kind.write(&sim, via, &content))).await;
+        assert!(!has_notice, "{kind:?} with seed {seed} was not confirmed");
+
+        sim.partition(&[victim]);
+        sim.crash(victim).await;
+        sleep(mins(6)).await;
+
+        let mut has_survived = true;
+        for at in (0..3).filter(|at| *at != victim) {
+            has_survived &= kind.shows(&sim, at, &content).await;
+            has_survived &= !kind.has_content() || sim.ipfs.holders(&content).contains(&at);
+        }
+        has_survived
+    })
+}
+
+#[test]
+fn no_write_is_lost_with_a_machine_that_is_destroyed_at_the_response() {
+    for kind in KINDS {
+        for seed in 0..SEEDS {
+            assert!(survives(kind, seed, true), "{kind:?} with seed {seed}");
+        }
+    }
+}
+
+/// This shows that the test above can fail.
+#[test]
+fn writes_are_lost_without_the_wait() {
+    // Another member coordinates an edit, and a restore lasts until a daemon has the pin.
+    let kinds = KINDS
+        .into_iter()
+        .filter(|kind| !matches!(kind, Kind::Edit | Kind::Undo));
+    let survivors: Vec<Kind> = kinds.filter(|kind| survives(*kind, 0, false)).collect();
+
+    assert!(survivors.is_empty(), "{survivors:?}");
+}
+
+/// Pins blocks that machine 0 has stored. Returns how long that took, and whether the client is told
+/// that only one machine has them.
+async fn store(sim: &Sim, content: &Content, options: PinOptions) -> (Duration, bool) {
+    let began = Instant::now();
+    let pin = Pin::with_options(content.cid, options);
+    let (result, has_notice) = watch(sim.peer(0).pin_stored_block(pin)).await;
+
+    result.unwrap();
+    (began.elapsed(), has_notice)
+}
+
+/// Like [`store`], with small content for every peer.
+async fn store_small(sim: &Sim, n: usize) -> (Duration, bool) {
+    let content = content_on(sim, 0, n, Duration::ZERO);
+    store(sim, &content, PinOptions::default()).await
+}
+
+#[test]
+fn peer_that_runs_alone_neither_waits_nor_warns() {
+    simulate(0, async {
+        let sim = started(1).await;
+        let (took, has_notice) = store_small(&sim, 0).await;
+
+        assert!(took < secs(1) && !has_notice, "{took:?}");
+    });
+}
+
+#[test]
+fn any_one_failed_member_of_three_hardly_delays_a_write() {
+    for failed in [1, 2] {
+        simulate(0, async {
+            let sim = started(3).await;
+            store_small(&sim, 0).await;
+            sim.set_lagging(&[failed]);
+            sim.ipfs.fail_disk(failed, DiskFault::Hangs);
+
+            for n in 1..4 {
+                let (took, has_notice) = store_small(&sim, n).await;
+                assert!(took < secs(2) && !has_notice, "{took:?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn write_succeeds_with_a_notice_until_the_second_member_returns() {
+    simulate(0, async {
+        let sim = started(2).await;
+        sim.set_lagging(&[1]);
+        let (took, has_notice) = store_small(&sim, 0).await;
+        assert!(took < secs(12) && has_notice, "{took:?}");
+
+        sleep(secs(1)).await;
+        let (took, has_notice) = store_small(&sim, 1).await;
+        assert!(took < secs(2) && has_notice, "{took:?}");
+
+        sim.partition(&[1]);
+        sim.until_missing(&[0], 1).await;
+        let (took, has_notice) = store_small(&sim, 2).await;
+        assert!(took < secs(1) && has_notice, "{took:?}");
+
+        sim.set_lagging(&[]);
+        sim.partition(&[]);
+        sleep(mins(1)).await;
+        assert!(!store_small(&sim, 3).await.1);
+    });
+}
+
+#[test]
+fn write_waits_for_a_long_copy_only_while_that_makes_progress() {
+    simulate(0, async {
+        let sim = started(2).await;
+        let large = content_on(&sim, 0, 0, mins(3));
+        let (took, has_notice) = store(&sim, &large, replicas(2, 2)).await;
+        assert!(took >= mins(2) && !has_notice, "{took:?}");
+        assert_eq!(sim.ipfs.copies(&large), [0, 1]);
+
+        sim.ipfs.set_block_time(1, mins(60));
+        let (took, has_notice) = store_small(&sim, 1).await;
+        assert!(took < secs(30) && has_notice, "{took:?}");
+    });
+}
+
+#[test]
+fn pin_with_one_copy_and_asynchronous_pin_wait_only_for_the_record() {
+    simulate(0, async {
+        let sim = started(2).await;
+        let single = content_on(&sim, 0, 0, mins(3));
+        let (took, has_notice) = store(&sim, &single, on(&[1])).await;
+        assert!(took < secs(1) && !has_notice, "{took:?}");
+
+        let began = Instant::now();
+        let nowhere = Content::new(1);
+        let (result, has_notice) = watch(sim.pin(0, &nowhere, replicas(2, 2))).await;
+        assert!(result.is_ok() && !has_notice && began.elapsed() < secs(1));
+        assert_eq!(sim.allocations(1, &nowhere), [0, 1]);
+    });
+}
+
+#[test]
+fn go_peer_counts_as_the_second_machine_once_its_status_shows_the_pin() {
+    simulate(0, async {
+        let mut sim = machines(2, true);
+        sim.make_go(1);
+        sim.start_all(&[0, 1]).await;
+
+        let content = content_on(&sim, 0, 0, secs(5));
+        assert!(!store(&sim, &content, replicas(2, 2)).await.1);
+        assert_eq!(sim.ipfs.holders(&content), [0, 1]);
+
+        let (result, has_notice) = watch(sim.peer(0).unpin(content.cid)).await;
+        assert!(result.is_ok() && !has_notice);
+        assert!(sim.allocations(1, &content).is_empty());
+    });
+}
