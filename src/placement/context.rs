@@ -25,10 +25,12 @@ use wire::replicas::Evidence;
 use super::batches::Batches;
 use super::directives::Directives;
 use super::exchange::Introductions;
+use super::failback::Failback;
 use super::moves::Moves;
 use super::privacy::MemberPrivacy;
 use super::probe::{BATCH_TIMEOUT, Probe, STATUS_TIMEOUT};
 use super::remote_checks::RemoteChecks;
+use super::repo_stats::RepoStats;
 use super::reports::Reports;
 use super::sizes::{Failure, SizeError, query_json};
 use super::statements::Statements;
@@ -72,6 +74,8 @@ pub(super) struct Context {
     pub(super) introductions: Introductions,
     pub(super) reports: Reports,
     pub(super) moves: Moves,
+    pub(super) failback: Failback,
+    pub(super) repo_stats: RepoStats,
     /// Members that this peer is removing from the cluster. Each stays in the set only while its
     /// removal request is running.
     pub(super) leaving: Mutex<BTreeSet<PeerId>>,

@@ -1,8 +1,8 @@
 //! The placement controller: carries out the steps of [`plan`](super::plan) for one pin until
 //! nothing is left to do.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -27,6 +27,7 @@ use super::failed_targets::{AVOIDED_FOR, FailedTargets, LAST_RESORT_AFTER};
 use super::inquiry::Explanation;
 use super::permits::{Judged, Observed, Permits, ReallocationError, reallocation};
 use super::plan::{Health, Obstacle, Replication, Situation, Step, without};
+use super::space::Demand;
 use super::verification::POLL_BACKOFF;
 use super::view::{ClusterView, PeerView};
 use super::waits::{Entry as WaitEntry, Waits};
@@ -645,7 +646,7 @@ impl Controller {
         let situation = Situation {
             is_retained,
             lost: &replicas.lost,
-            demand: &self.copies.demand(attempt.size.n_bytes()),
+            demand: &Box::pin(self.demand(attempt.size, view)).await,
             pin,
             view,
             health: &|peer| replicas.health_of(peer),
@@ -661,6 +662,20 @@ impl Controller {
         let step = self.plan_with_last_resort(&situation, attempt.has_source);
         let need = situation.need_for(&step);
         (step, need)
+    }
+
+    /// Describes a new replica. Until a pin has needed one, no daemon is asked for its limit.
+    async fn demand(&self, size: Size, view: &ClusterView) -> Demand {
+        let headroom = match size {
+            Size::NotAsked => BTreeMap::new(),
+            Size::Asked(n_bytes) => self.copies.headroom(n_bytes, view).await,
+        };
+
+        // The copies under way are read last, because other pins reserve space meanwhile.
+        Demand {
+            headroom,
+            ..self.copies.demand(size.n_bytes())
+        }
     }
 
     /// Judges the replica of each allocated peer by its evidence, and records the peers that have

@@ -1,11 +1,13 @@
 //! Accounts for the copies that the controller starts: the space that they take on their targets,
 //! and their bytes under the rate limit.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_types::{PeerId, Pin, Replica};
+use futures::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use wire::replicas::Evidence;
@@ -15,7 +17,8 @@ use super::context::Context;
 use super::download_events::Subscription;
 use super::rate_limit::{Charge, RateLimit};
 use super::sizes;
-use super::space::{Demand, Reservations};
+use super::space::{Demand, Reservations, headroom};
+use super::view::ClusterView;
 
 /// Maximum number of copies that are measured concurrently.
 const MAX_MEASUREMENTS: usize = 4;
@@ -74,6 +77,29 @@ impl Copies {
     pub(super) fn demand(&self, n_bytes: Option<u64>) -> Demand {
         let n_members = self.context.membership.live_members().len();
         self.reservations.demand(n_bytes.unwrap_or(0), n_members)
+    }
+
+    /// Returns the headroom of the possible targets that may be short of it. Only their daemons
+    /// know their limits.
+    pub(super) async fn headroom(
+        &self,
+        n_bytes: Option<u64>,
+        view: &ClusterView,
+    ) -> BTreeMap<PeerId, u64> {
+        let demand = self.demand(n_bytes);
+        let plenty = headroom(u64::MAX).saturating_add(demand.n_bytes);
+        let may_be_short = |peer: &PeerId| {
+            view.peer(peer).is_target() && demand.left_on(peer, view).is_some_and(|n| n < plenty)
+        };
+
+        let context = &*self.context;
+        let headroom_of = |peer: PeerId| async move {
+            let stat = context.repo_stats.recent(context, peer).await?;
+            Some((peer, headroom(stat.storage_max)))
+        };
+        let peers = view.peers.keys().copied().filter(may_be_short);
+        let requests: Vec<_> = peers.map(headroom_of).collect();
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Reserves the space for new replicas on `targets`.

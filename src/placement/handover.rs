@@ -98,6 +98,10 @@ async fn judge(context: &Context, pin: &Pin) -> Handover {
         return Handover::unconfirmed(pin);
     };
 
+    if Box::pin(context.failback.takes_back(context, pin)).await {
+        return Handover::unconfirmed(pin);
+    }
+
     let mut question = question(pin, context.peer);
     let evidence = context.batches.replicas(pin.cid, &question.staying).await;
     let view = context.view();

@@ -5,7 +5,7 @@
 //! ```text
 //!   scanner (repair, failed replicas, surplus) ─┐
 //!   drains (drain, replace, leaving) ───────────┼─► controller ─► plan ─► permits ─► writer
-//!   moves (pin move, rebalance) ────────────────┘                            │
+//!   moves (pin move, rebalance, failback) ──────┘                            │
 //!   handover, holders, coverage, replicas ───────────────────────────────► inquiry ─► custody
 //! ```
 //!
@@ -31,6 +31,7 @@ mod directives;
 mod download_events;
 mod drains;
 mod exchange;
+mod failback;
 mod failed_replicas;
 mod failed_targets;
 mod handover;
@@ -49,6 +50,7 @@ mod rebalance;
 mod rebalance_plan;
 mod remote_checks;
 mod replicas;
+mod repo_stats;
 mod reports;
 mod scanner;
 mod service;

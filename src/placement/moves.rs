@@ -1,5 +1,5 @@
 //! Moves of single replicas that an operator has requested from this peer, with `pin move` or
-//! `rebalance`.
+//! `rebalance`, and those of its failback.
 //!
 //! A move stays on disk until it is done, has failed or is cancelled, so it continues after a
 //! restart.

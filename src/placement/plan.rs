@@ -17,6 +17,9 @@ use store::move_requests::Move;
 use super::space::Demand;
 use super::view::{ClusterView, PeerView};
 
+/// With fewer replicas, one more failure loses a pin.
+const MIN_SAFE_REPLICAS: usize = 2;
+
 /// The state of a pin's replica on an allocated peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Health {
@@ -376,7 +379,21 @@ impl Situation<'_> {
             }
         }
 
-        let candidates = self.demand.order(&self.pin.cid, candidates, view);
+        // Only a drain, and the replicas that a pin cannot do without, may use up the headroom.
+        let n_needed = if outgoing.iter().any(|peer| self.is_drained(peer)) {
+            usize::MAX
+        } else {
+            replication
+                .min
+                .max(MIN_SAFE_REPLICAS)
+                .saturating_sub(staying.len())
+        };
+        let leaves_headroom = |peer: &PeerId| self.demand.leaves_headroom(peer, view);
+
+        let mut candidates = self.demand.order(&self.pin.cid, candidates, view);
+        if n_needed == 0 {
+            candidates.retain(leaves_headroom);
+        }
         let twins = view.later_twins(&[staying, &candidates].concat());
         let candidates = without(&candidates, &twins);
         let trusted = filtered(&candidates, |peer| view.is_trusted(peer));
@@ -387,6 +404,9 @@ impl Situation<'_> {
             &[staying, &targets].concat(),
             n_more,
         ));
+        if !targets.iter().all(leaves_headroom) {
+            targets.truncate(n_needed);
+        }
 
         debug_assert!(
             targets.iter().all(|peer| !peers.contains(peer)),

@@ -33,6 +33,7 @@ use super::coverage::Goal;
 use super::directives::Directives;
 use super::drains::Drains;
 use super::exchange::Introductions;
+use super::failback::Failback;
 use super::handover::{self, HandoverCheck};
 use super::holders::Holders;
 use super::inquiry::{Explanation, Inquiry};
@@ -42,6 +43,7 @@ use super::peer_commands::PeerCommands;
 use super::plan::Replication;
 use super::probe::Probe;
 use super::remote_checks::{RemoteChecks, review_findings, suspects};
+use super::repo_stats::RepoStats;
 use super::reports::{Report, Reports};
 use super::scanner::Scanner;
 use super::statements::{Acceptance, Statements};
@@ -140,6 +142,8 @@ impl Placement {
             reports: Reports::new(peer, config.monitor_ping_interval.to_std(), monitor.clone()),
             introductions: Introductions::default(),
             moves: Moves::load(db.clone()),
+            failback: Failback::new(),
+            repo_stats: RepoStats::default(),
             leaving: Mutex::default(),
             replicates_mfs: AtomicBool::new(false),
             pruned_mfs_root: Mutex::default(),
@@ -199,11 +203,10 @@ impl Placement {
         };
 
         placement.every("membership", placement.tick(), |placement| async move {
-            placement.context.membership.refresh().await;
-            placement
-                .context
-                .reports
-                .read(&*placement.context.consensus);
+            let context = &placement.context;
+            context.membership.refresh().await;
+            context.reports.read(&*context.consensus);
+            context.failback.observe(context);
         });
 
         let ping_interval = placement.context.config.monitor_ping_interval.to_std();

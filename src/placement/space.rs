@@ -14,16 +14,44 @@ use tokio::time::Instant;
 
 use super::view::ClusterView;
 
+/// Repair leaves this fraction of a storage limit for new uploads if it can, up to the maximum.
+const HEADROOM_DIVISOR: u64 = 10;
+const MAX_HEADROOM_BYTES: u64 = 10 << 30;
+
+/// Returns the free space that repair tries to leave on a peer with this storage limit.
+pub(super) fn headroom(storage_max: u64) -> u64 {
+    (storage_max / HEADROOM_DIVISOR).min(MAX_HEADROOM_BYTES)
+}
+
 /// The size of a new replica, and the space that copies under way will take on each peer.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Demand {
     pub(super) n_bytes: u64,
     pub(super) under_way: BTreeMap<PeerId, u64>,
+    /// The [`headroom`] of the peers that may be short of it.
+    pub(super) headroom: BTreeMap<PeerId, u64>,
 }
 
 impl Demand {
-    /// Sorts candidates for a replica of `cid`, best first. Those with enough space come before the
-    /// others.
+    /// Returns the free space of a peer once the copies under way have arrived, if it is known.
+    pub(super) fn left_on(&self, peer: &PeerId, view: &ClusterView) -> Option<u64> {
+        let free = view.peer(peer).free_bytes?;
+        Some(free.saturating_sub(self.under_way.get(peer).copied().unwrap_or(0)))
+    }
+
+    /// Returns whether a peer would keep its headroom beside the new replica.
+    pub(super) fn leaves_headroom(&self, peer: &PeerId, view: &ClusterView) -> bool {
+        let needed = self
+            .headroom
+            .get(peer)
+            .map(|n| n.saturating_add(self.n_bytes));
+        needed
+            .zip(self.left_on(peer, view))
+            .is_none_or(|(needed, left)| left >= needed)
+    }
+
+    /// Sorts candidates for a replica of `cid`, best first. Those that keep their headroom come
+    /// first, and then those with enough space.
     pub(super) fn order(
         &self,
         cid: &Cid,
@@ -33,12 +61,13 @@ impl Demand {
         let score = |peer: &PeerId| {
             // Without the metric, all peers have the same weight.
             let free = view.peer(peer).free_bytes.unwrap_or(1);
-            let left = free.saturating_sub(self.under_way.get(peer).copied().unwrap_or(0));
+            let left = self.left_on(peer, view).unwrap_or(1);
             let fits = left > self.n_bytes;
             let weight = if fits { left } else { free };
 
             // Non-negative floats have the order of their bits.
-            (fits, (weight as f64 / -fraction(cid, peer).ln()).to_bits())
+            let draw = (weight as f64 / -fraction(cid, peer).ln()).to_bits();
+            (fits, self.leaves_headroom(peer, view), draw)
         };
 
         peers.sort_by_cached_key(|peer| std::cmp::Reverse(score(peer)));
@@ -106,6 +135,7 @@ impl Reservations {
         Demand {
             n_bytes,
             under_way: own.map(|(peer, own)| (*peer, total(*own))).collect(),
+            headroom: BTreeMap::new(),
         }
     }
 

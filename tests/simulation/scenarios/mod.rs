@@ -20,6 +20,7 @@ mod lost_databases;
 mod members;
 mod moves;
 mod names;
+mod outages;
 mod parties;
 mod received_blocks;
 mod reliance;
