@@ -157,7 +157,7 @@ class Peer(Process):
             "cluster.secret": "ab" * 32, "cluster.listen_multiaddress": swarm, "cluster.mdns_interval": "0s",
             "api.restapi.http_listen_multiaddress": rest, "api.pinsvcapi.http_listen_multiaddress": pinsvc,
             "api.ipfsproxy.listen_multiaddress": proxy, "api.ipfsproxy.node_multiaddress": daemon,
-            "ipfs_connector.ipfshttp.node_multiaddress": daemon, **(changes or {}),
+            "ipfs_connector.ipfshttp.node_multiaddress": daemon, **lab.settings, **(changes or {}),
         })
         self.id: str = json.loads((self.directory / "identity.json").read_text())["id"]
         self.addr = f"{swarm}/p2p/{self.id}"
@@ -185,6 +185,8 @@ class Lab(ExitStack):
     def __init__(self, directory: Path, service: Path | None, kubo: Path) -> None:
         super().__init__()
         self.directory, self.service, self.kubo, self.n_daemons = directory, service, kubo, 0
+        # Changes to the configuration of every peer.
+        self.settings: dict[str, Any] = {}
 
     def allocate(self) -> tuple[Path, int]:
         """Returns a new directory and the first of ten unused ports."""
