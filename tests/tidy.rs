@@ -428,6 +428,21 @@ fn every_page_and_picture_is_reachable_from_the_readme() {
     );
 }
 
+#[test]
+fn tests_that_back_the_promise_exist() {
+    let page = fs::read_to_string(root().join("docs/reliability.md")).unwrap();
+    let read = |path| fs::read_to_string(path).unwrap();
+    let sources: String = all_rust_files().into_iter().map(read).collect();
+
+    let test_name = Regex::new("`([a-z]+(?:_[a-z]+){3,})`").unwrap();
+    let names: Vec<_> = test_name.captures_iter(&page).collect();
+    assert!(!names.is_empty());
+    for name in names {
+        let name = &name[1];
+        assert!(sources.contains(&format!("fn {name}(")), "{name}");
+    }
+}
+
 /// Any other change that needs action from users would break the promise of compatibility.
 #[test]
 fn release_notes_demand_action_only_to_correct_a_wrong_result() {
