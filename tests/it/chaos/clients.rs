@@ -15,7 +15,7 @@ use super::requests::{fetch, field, last_document};
 use crate::drivers::multipart::{self, DIRECTORY, Part};
 
 /// With chunks of this size, even a small file has several blocks.
-const CHUNKER: &str = "chunker=size-1024";
+pub(super) const CHUNKER: &str = "chunker=size-1024";
 const FILE_BYTES: usize = 2000;
 
 const PAUSE: Duration = Duration::from_millis(150);
@@ -173,19 +173,7 @@ impl<'a> Client<'a> {
     }
 
     async fn add_directory(&mut self, via: &Machine) -> Result<(), String> {
-        let mut parts = Vec::new();
-        for path in ["top", "top/inner"] {
-            parts.push(Part {
-                path: path.to_owned(),
-                content_type: DIRECTORY,
-                ..Part::unnamed(Vec::new())
-            });
-            parts.push(Part {
-                path: format!("{path}/file"),
-                ..Part::unnamed(self.text().into_bytes())
-            });
-        }
-
+        let parts = directory(&mut self.chance);
         let target = format!("/add?recursive=true&{}", self.factors());
         let cid = field(multipart::attach(via.rest("POST", &target), &parts), "/cid").await?;
         self.acknowledge(cid, via, &target, None);
@@ -362,16 +350,35 @@ impl<'a> Client<'a> {
     }
 
     fn text(&mut self) -> String {
-        let letters: Vec<char> = ('a'..='z').collect();
-        (0..FILE_BYTES)
-            .map(|_| self.chance.pick(&letters))
-            .collect()
+        random_text(&mut self.chance)
     }
 
     fn factors(&mut self) -> String {
         let (min, max) = self.chance.pick(&FACTORS);
         format!("replication-min={min}&replication-max={max}")
     }
+}
+
+pub(super) fn random_text(chance: &mut Chance) -> String {
+    let letters: Vec<char> = ('a'..='z').collect();
+    (0..FILE_BYTES).map(|_| chance.pick(&letters)).collect()
+}
+
+/// Returns an upload of two nested directories with a file in each.
+pub(super) fn directory(chance: &mut Chance) -> Vec<Part> {
+    let mut parts = Vec::new();
+    for path in ["top", "top/inner"] {
+        parts.push(Part {
+            path: path.to_owned(),
+            content_type: DIRECTORY,
+            ..Part::unnamed(Vec::new())
+        });
+        parts.push(Part {
+            path: format!("{path}/file"),
+            ..Part::unnamed(random_text(chance).into_bytes())
+        });
+    }
+    parts
 }
 
 fn allows_one_replica(request: &str) -> bool {

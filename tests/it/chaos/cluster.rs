@@ -56,7 +56,8 @@ impl Cluster {
         self.machines.borrow().clone()
     }
 
-    /// Returns the machine that the operator uses. It is never restarted, so that leaks add up.
+    /// Returns the machine that the operator uses. Only the power cut restarts it, so that leaks
+    /// add up.
     pub(super) fn first(&self) -> Rc<Machine> {
         Rc::clone(&self.machines.borrow()[0])
     }

@@ -4,23 +4,33 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster_compat::testing::chance::Chance;
+use futures::future::join_all;
 use rustix::process::Signal;
+use test_support::with_file;
 use tokio::time::{Instant, sleep};
 
+use super::clients::random_text;
+use super::clock::Clock;
 use super::cluster::Cluster;
-use super::judge::{Judge, watch_outage};
+use super::judge::{Judge, Promise, wait_for_clock_warning, watch_outage};
 use super::ledger::Fate;
 use super::machine::Machine;
 use super::operator;
 use super::plan::Build;
-use super::requests::fetch;
+use super::requests::{fetch, field};
 use super::survey::Inventory;
+use super::writes::{Write, Writer};
 
 /// The number of replicas in which one incident changes a bit.
 const N_DAMAGED_REPLICAS: usize = 20;
 
-#[derive(Debug, Clone, Copy)]
+/// By how many seconds a wrong clock is off: an hour, two days, or more than a year.
+const CLOCK_ERRORS: [i64; 3] = [3600, 2 * 86_400, 400 * 86_400];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Incident {
+    /// All machines stop at once, and their disks lose what was not synced.
+    PowerCut,
     /// One or two machines are killed.
     Crash,
     /// One or two machines are cut off from the others, and keep serving clients.
@@ -42,10 +52,18 @@ pub(super) enum Incident {
     RestoredDisk,
     /// Kubo is killed under its running peer.
     DaemonCrash,
+    /// All Kubos are restarted together, and must then fetch from each other.
+    DaemonRestart,
+    /// For each kind of write, the machine that acknowledges it stops at that moment, and the others
+    /// must have the write. The last of these machines is erased, and replaced.
+    LossAtResponse,
+    /// A peer starts with a clock that is ahead or behind. It jumps the other way, and is set right.
+    WrongClock,
 }
 
 impl Incident {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 15] = [
+        Self::PowerCut,
         Self::Crash,
         Self::Partition,
         Self::Upgrade,
@@ -57,6 +75,9 @@ impl Incident {
         Self::LostMachine,
         Self::RestoredDisk,
         Self::DaemonCrash,
+        Self::DaemonRestart,
+        Self::LossAtResponse,
+        Self::WrongClock,
     ];
 
     pub(super) fn named(name: &str) -> Self {
@@ -66,9 +87,13 @@ impl Incident {
 
     fn can_hit(self, machine: &Machine) -> bool {
         match self {
-            Self::Crash | Self::Partition | Self::Storm | Self::LostMachine => true,
+            Self::PowerCut | Self::Crash | Self::Partition | Self::Storm | Self::LostMachine => {
+                true
+            }
             Self::Upgrade => machine.build() == Build::Released,
-            Self::DaemonCrash => machine.has_kubo(),
+            Self::DaemonCrash | Self::DaemonRestart => machine.has_kubo(),
+            // The promise is for current peers.
+            Self::LossAtResponse | Self::WrongClock => machine.build() == Build::Tested,
             // Other builds neither check their disks nor say which blocks they have.
             Self::ChangedBits
             | Self::Retirement
@@ -82,14 +107,20 @@ impl Incident {
 pub(super) struct Incidents<'a, 'j> {
     cluster: &'a Cluster,
     judge: &'a mut Judge<'j>,
+    guest_token: &'a str,
     chance: Chance,
 }
 
 impl<'a, 'j> Incidents<'a, 'j> {
-    pub(super) fn new(cluster: &'a Cluster, judge: &'a mut Judge<'j>) -> Self {
+    pub(super) fn new(
+        cluster: &'a Cluster,
+        judge: &'a mut Judge<'j>,
+        guest_token: &'a str,
+    ) -> Self {
         Self {
             cluster,
             judge,
+            guest_token,
             chance: cluster.plan.chance(0),
         }
     }
@@ -101,9 +132,12 @@ impl<'a, 'j> Incidents<'a, 'j> {
             self.go_through(*incident).await?;
         }
 
-        while Instant::now() < ends_at {
+        // A later power cut would hide the leaks of the first peer.
+        let mut repeated = plan.incidents.clone();
+        repeated.retain(|incident| *incident != Incident::PowerCut);
+        while Instant::now() < ends_at && !repeated.is_empty() {
             sleep(plan.poll_every).await;
-            let incident = self.chance.pick(&plan.incidents);
+            let incident = self.chance.pick(&repeated);
             self.go_through(incident).await?;
         }
         Ok(())
@@ -121,6 +155,7 @@ impl<'a, 'j> Incidents<'a, 'j> {
         let victim = self.chance.pick(&candidates);
         journal.note(format_args!("== {incident:?} of {}", victim.name));
         match incident {
+            Incident::PowerCut => self.cut_power().await,
             Incident::Crash => self.crash(victim).await,
             Incident::Partition => self.partition(victim).await,
             Incident::Upgrade => operator::upgrade(self.cluster, &victim).await?,
@@ -132,12 +167,41 @@ impl<'a, 'j> Incidents<'a, 'j> {
             Incident::LostMachine => self.lose_machine(&victim).await?,
             Incident::RestoredDisk => self.restore_disk(&victim).await?,
             Incident::DaemonCrash => self.crash_daemon(&victim).await,
+            Incident::DaemonRestart => self.restart_daemons(&candidates).await?,
+            Incident::LossAtResponse => self.lose_at_response(&victim, &candidates).await?,
+            Incident::WrongClock => self.shift_clock(&victim).await?,
         }
 
         journal.note("the faults have ended");
         let result = self.judge.wait_for_recovery().await;
         journal.count(&format!("incident: {incident:?}"), &result);
         result
+    }
+
+    async fn cut_power(&mut self) {
+        let (tested, others): (Vec<_>, Vec<_>) = self
+            .cluster
+            .machines()
+            .into_iter()
+            .partition(|machine| machine.build() == Build::Tested);
+
+        // The disks of other builds have no faults.
+        join_all(others.iter().map(|machine| machine.kill())).await;
+        for machine in &tested {
+            machine.halt();
+        }
+
+        join_all(tested.iter().map(async |machine| {
+            machine.disk.fail().await;
+            machine.kill().await;
+            machine.disk.remount().await;
+            self.judge.distrust(machine);
+        }))
+        .await;
+
+        for machine in self.cluster.machines() {
+            machine.resume();
+        }
     }
 
     async fn crash(&mut self, victim: Rc<Machine>) {
@@ -163,6 +227,80 @@ impl<'a, 'j> Incidents<'a, 'j> {
         victim.kubo.stop(Signal::KILL).await;
         self.outage().await;
         victim.resume();
+    }
+
+    async fn restart_daemons(&mut self, machines: &[Rc<Machine>]) -> Result<(), String> {
+        for machine in machines {
+            machine.begin_fault();
+            machine.kubo.stop(Signal::KILL).await;
+        }
+        for machine in machines {
+            machine.resume();
+        }
+
+        // A Go peer neither protects an upload nor renews the connections of its daemon.
+        let tested = || machines.iter().filter(|it| it.build() == Build::Tested);
+        for source in tested() {
+            for target in machines.iter().filter(|other| other.id != source.id) {
+                self.transfer(source, target).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a file to the daemon of `source`, and waits until that of `target` has fetched it.
+    async fn transfer(&mut self, source: &Machine, target: &Rc<Machine>) -> Result<(), String> {
+        let cluster = self.cluster;
+        let add = format!(
+            "/add?local=true&user-allocations={},{}",
+            source.id, target.id
+        );
+        let upload = async || {
+            let text = random_text(&mut self.chance);
+            let request = with_file(source.rest("POST", &add), text.as_bytes());
+            let cid = field(request, "/cid").await?;
+            cluster.ledger.set_fate(&cid, Fate::Pinned, &add);
+
+            // A peer whose daemon has not responded yet gets no pins.
+            let pin = fetch(source.rest("GET", &format!("/allocations/{cid}"))).await?;
+            if !String::from_utf8_lossy(&pin).contains(&target.id) {
+                return Err(format!("{cid} is allocated to other peers"));
+            }
+            Ok(cid)
+        };
+        let cid = cluster.retry("a file is added", upload).await?;
+
+        let has_fetched = async || {
+            let daemon = Inventory::of(Rc::clone(target)).await;
+            daemon.is_ok_and(|daemon| daemon.pins.contains(&cid))
+        };
+        let goal = format!("{} fetches {cid} from {}", target.name, source.name);
+        cluster.wait_until(&goal, has_fetched).await
+    }
+
+    async fn shift_clock(&mut self, victim: &Machine) -> Result<(), String> {
+        let cluster = self.cluster;
+        let Some(clock) = Clock::new(cluster.work_dir()) else {
+            return Ok(());
+        };
+        let error = self.chance.pick(&CLOCK_ERRORS) * self.chance.pick(&[1, -1]);
+
+        clock.set_offset(error);
+        victim.kill_peer().await;
+        victim.clock.replace(Some(clock.clone()));
+        victim.resume();
+        wait_for_clock_warning(cluster).await?;
+
+        for offset in [error, -error] {
+            let note = format_args!("the clock is off by {offset} s");
+            cluster.journal.note(note);
+            clock.set_offset(offset);
+            sleep(cluster.plan.max_outage / 2).await;
+        }
+
+        clock.set_offset(0);
+        victim.clock.take();
+        Ok(())
     }
 
     async fn storm(&mut self, drained: &Machine) -> Result<(), String> {
@@ -293,17 +431,66 @@ impl<'a, 'j> Incidents<'a, 'j> {
     }
 
     async fn lose_machine(&mut self, victim: &Machine) -> Result<(), String> {
-        self.judge.kill_with_data(victim).await?;
+        let survey = self.judge.check_losses().await?;
+        self.judge.kill_with_data(victim, &survey).await;
         self.cluster.erase(victim).await;
         self.outage().await;
         operator::replace(self.cluster, self.judge, victim).await
+    }
+
+    /// A replacement takes long, so all machines but the last return after their write is checked.
+    async fn lose_at_response(
+        &mut self,
+        victim: &Machine,
+        candidates: &[Rc<Machine>],
+    ) -> Result<(), String> {
+        let last = self.chance.pick(&Write::ALL);
+        for write in Write::ALL.into_iter().filter(|write| *write != last) {
+            let via = self.chance.pick(candidates);
+            let (promise, event) = self.write_and_halt(&via, write).await?;
+            self.judge.check_survival(&promise, &via, &event).await?;
+            via.resume();
+        }
+
+        let survey = self.judge.check_losses().await?;
+        let (promise, event) = self.write_and_halt(victim, last).await?;
+        self.judge.kill_with_data(victim, &survey).await;
+        self.cluster.erase(victim).await;
+        self.judge.check_survival(&promise, victim, &event).await?;
+
+        // Unlike after `lose_machine`, repair restores the replicas without a drain.
+        self.judge.remove_lost_pins().await?;
+        let software = victim.software.borrow().clone();
+        operator::remove(self.cluster, victim).await?;
+        self.cluster.join(software).await.map(drop)
+    }
+
+    /// Returns what the write has promised, and a description of it.
+    async fn write_and_halt(
+        &mut self,
+        via: &Machine,
+        write: Write,
+    ) -> Result<(Promise, String), String> {
+        let writer = Writer {
+            cluster: self.cluster,
+            via,
+            guest_token: self.guest_token,
+            chance: &mut self.chance,
+        };
+        let promise = writer.write_and_halt(write).await?;
+
+        let event = format!("{write:?} through {}", via.name);
+        let journal = &self.cluster.journal;
+        journal.note(format_args!("halted at the response to {event}"));
+        Ok((promise, event))
     }
 
     async fn restore_disk(&mut self, victim: &Machine) -> Result<(), String> {
         victim.disk.take_snapshot().await;
         sleep(self.cluster.plan.max_outage / 2).await;
 
-        self.judge.kill_with_data(victim).await?;
+        let survey = self.judge.check_losses().await?;
+        self.judge.kill_with_data(victim, &survey).await;
         victim.disk.restore_snapshot().await;
         victim.resume();
         Ok(())

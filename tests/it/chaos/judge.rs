@@ -4,13 +4,15 @@
 mod convergence;
 mod health;
 mod losses;
+mod promises;
 
 use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value;
 
-pub(super) use self::health::watch_outage;
+pub(super) use self::health::{wait_for_clock_warning, watch_outage};
 use self::losses::Risk;
+pub(super) use self::promises::{Claim, Promise};
 use super::cluster::Cluster;
 use super::machine::Machine;
 use super::requests::documents;

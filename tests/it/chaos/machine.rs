@@ -14,6 +14,7 @@ use test_support::hosts::Host;
 use tokio::process::{Child, Command};
 use tokio::sync::{Mutex, RwLock};
 
+use super::clock::Clock;
 use super::cluster::Cluster;
 use super::disk::Disk;
 use super::plan::{Build, Software};
@@ -87,6 +88,8 @@ pub(super) struct Machine {
     pub(super) takes_requests: RwLock<bool>,
     /// Held during a garbage collection. A client takes it to protect blocks that have no pin yet.
     pub(super) gc_lock: Mutex<()>,
+    /// The clock that the peer gets at its next start, instead of the right one.
+    pub(super) clock: RefCell<Option<Clock>>,
     /// Counts the faults of the machine's programs and disk.
     n_faults: Cell<u64>,
     is_faulty: Cell<bool>,
@@ -113,6 +116,7 @@ impl Machine {
             api_ip,
             takes_requests: RwLock::new(false),
             gc_lock: Mutex::default(),
+            clock: RefCell::default(),
             n_faults: Cell::new(0),
             is_faulty: Cell::new(false),
             bootstrap,
@@ -145,6 +149,9 @@ impl Machine {
             command.args(["--loglevel", &format!("{levels},service:debug"), "daemon"]);
             if let Some(address) = &self.bootstrap {
                 command.args(["--bootstrap", address]);
+            }
+            if let Some(clock) = &*self.clock.borrow() {
+                clock.attach(&mut command);
             }
             self.peer.start(&mut command);
         }
@@ -184,10 +191,17 @@ impl Machine {
         self.peer.signal(Signal::STOP);
     }
 
+    /// Freezes the peer and Kubo at once. To the other machines, this one is as good as destroyed.
+    pub(super) fn halt(&self) {
+        self.freeze();
+        self.kubo.signal(Signal::STOP);
+    }
+
     /// Lets the programs that were stopped or frozen run again.
     pub(super) fn resume(&self) {
         self.is_faulty.set(false);
         self.peer.signal(Signal::CONT);
+        self.kubo.signal(Signal::CONT);
         self.peer.is_enabled.set(true);
         self.kubo.is_enabled.set(true);
         self.supervise();

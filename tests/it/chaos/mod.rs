@@ -9,6 +9,7 @@
 //! but not the timing.
 
 mod clients;
+mod clock;
 mod cluster;
 mod disk;
 mod incidents;
@@ -22,6 +23,7 @@ mod plan;
 mod requests;
 mod resources;
 mod survey;
+mod writes;
 
 use std::sync::{Mutex, PoisonError};
 
@@ -85,7 +87,7 @@ async fn run_phases(cluster: &Cluster) -> Result<(), String> {
     cluster.form(&cluster.plan.machines).await?;
     let token = operator::create_guest_token(cluster).await?;
 
-    tokio::try_join!(inject_incidents(cluster, &mut judge), async {
+    tokio::try_join!(inject_incidents(cluster, &mut judge, &token), async {
         work(cluster, &token).await;
         Ok(())
     })?;
@@ -100,13 +102,17 @@ async fn run_phases(cluster: &Cluster) -> Result<(), String> {
     judge.wait_for_recovery().await
 }
 
-async fn inject_incidents(cluster: &Cluster, judge: &mut Judge<'_>) -> Result<(), String> {
+async fn inject_incidents(
+    cluster: &Cluster,
+    judge: &mut Judge<'_>,
+    guest_token: &str,
+) -> Result<(), String> {
     let has_content = async || cluster.ledger.kept().len() >= cluster.plan.n_pins / 10;
     cluster
         .wait_until("the clients store content", has_content)
         .await?;
 
-    Incidents::new(cluster, judge).run().await?;
+    Incidents::new(cluster, judge, guest_token).run().await?;
 
     // A kind of work that never succeeds would test nothing.
     let operations = clients::ROUND.map(|operation| format!("{operation:?}"));

@@ -58,7 +58,7 @@ pub(super) struct Plan {
     /// The first machine runs the tested build with an embedded node.
     pub(super) machines: Vec<Software>,
     pub(super) has_default_timers: bool,
-    /// Each happens once. They are then repeated until `duration` has passed.
+    /// Each happens once. All but the power cut are then repeated until `duration` has passed.
     pub(super) incidents: Vec<Incident>,
     pub(super) duration: Duration,
     pub(super) n_faults_in_storm: usize,
@@ -101,10 +101,22 @@ impl Plan {
         if kubo::runs_all_tests() {
             machines[2..].fill(Software::tested(kubo::program()));
         }
-        let incidents = match consensus {
-            Consensus::Crdt => vec![Incident::Storm, Incident::Retirement],
-            Consensus::Raft => vec![Incident::Storm, Incident::FailedDisk],
+        let mut incidents = match consensus {
+            Consensus::Crdt => vec![
+                Incident::Storm,
+                Incident::Retirement,
+                Incident::LossAtResponse,
+            ],
+            Consensus::Raft => vec![
+                Incident::Storm,
+                Incident::PowerCut,
+                Incident::FailedDisk,
+                Incident::WrongClock,
+            ],
         };
+        if kubo::runs_all_tests() {
+            incidents.push(Incident::DaemonRestart);
+        }
 
         Self {
             consensus,

@@ -4,13 +4,18 @@ use std::process::Stdio;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use reqwest::RequestBuilder;
+use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
 use tokio::process::Command;
 
 /// Returns the body of a successful response.
 pub(super) async fn fetch(request: RequestBuilder) -> Result<Bytes, String> {
     let response = request.send().await.map_err(|cause| format!("{cause:?}"))?;
+    body_of(response).await
+}
+
+/// Returns the body of a response, if it is successful.
+pub(super) async fn body_of(response: Response) -> Result<Bytes, String> {
     let status = response.status();
     let url = response.url().clone();
 

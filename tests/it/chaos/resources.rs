@@ -1,4 +1,4 @@
-//! Checks that the memory, files, connections and tasks of a peer that never restarts level off.
+//! Checks that the memory, files, connections and tasks of a long-running peer level off.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -37,16 +37,27 @@ impl Resource {
 
 pub(super) async fn watch(cluster: &Cluster) {
     let first = cluster.first();
-    let pid = first.peer.pid().unwrap();
+    let mut period = first.working_period();
+    let mut pid = first.peer.pid();
     let mut samples: BTreeMap<Resource, Vec<usize>> = BTreeMap::new();
     while cluster.continues_after(SAMPLE_EVERY).await {
-        if first.peer.pid() != Some(pid) {
+        if first.working_period() != period {
+            // The power cut has stopped or restarted the peer.
+            period = first.working_period();
+            pid = first.peer.pid();
+            samples.clear();
+        }
+        if period.is_none() {
+            continue;
+        }
+
+        if first.peer.pid() != pid {
             let violation = format!("{} has exited by itself", first.name);
             return cluster.journal.violation(violation);
         }
 
         let log = fs::read(cluster.journal.log_path(&first.name)).unwrap();
-        let sample = measure(pid, &String::from_utf8_lossy(&log));
+        let sample = measure(pid.unwrap(), &String::from_utf8_lossy(&log));
         for (resource, value) in sample.into_iter().flatten() {
             samples.entry(resource).or_default().push(value);
         }

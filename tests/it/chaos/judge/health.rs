@@ -42,6 +42,18 @@ pub(in crate::chaos) async fn watch_outage(cluster: &Cluster, duration: Duration
     }
 }
 
+/// Waits until the health reports a wrong clock.
+pub(in crate::chaos) async fn wait_for_clock_warning(cluster: &Cluster) -> Result<(), String> {
+    let check = async || {
+        let summary = summary(&cluster.first()).await?;
+        if summary.to_string().contains("clock_skew") {
+            return Ok(());
+        }
+        Err(describe(&summary))
+    };
+    cluster.retry("the health reports the clock", check).await
+}
+
 /// Checks that the health reports a pin whose only replica was destroyed.
 pub(super) async fn expect_data_unavailable(cluster: &Cluster) {
     let deadline = Instant::now() + 2 * MAX_LAG;

@@ -24,7 +24,7 @@ pub(super) enum Risk {
 }
 
 /// The first peer's pinset, and what the daemons listed after it was read.
-pub(super) struct Survey {
+pub(in crate::chaos) struct Survey {
     pub(super) started_at: Instant,
     pub(super) pinset: Pinset,
     pub(super) daemons: Vec<Inventory>,
@@ -32,12 +32,9 @@ pub(super) struct Survey {
 
 impl Judge<'_> {
     /// Kills a machine whose disk is about to be lost, and notes what may be lost with it.
-    pub(in crate::chaos) async fn kill_with_data(
-        &mut self,
-        victim: &Machine,
-    ) -> Result<(), String> {
+    /// `survey` is from shortly before.
+    pub(in crate::chaos) async fn kill_with_data(&mut self, victim: &Machine, survey: &Survey) {
         let cluster = self.cluster;
-        let survey = self.check_losses().await?;
         victim.kill().await;
         self.distrust(victim);
 
@@ -61,7 +58,6 @@ impl Judge<'_> {
                 self.at_risk.insert(cid, Risk::OnlyReplica);
             }
         }
-        Ok(())
     }
 
     /// Reads and hashes all acknowledged content anew.
@@ -84,7 +80,7 @@ impl Judge<'_> {
         self.check_losses().await.map(drop)
     }
 
-    pub(super) async fn check_losses(&self) -> Result<Survey, String> {
+    pub(in crate::chaos) async fn check_losses(&self) -> Result<Survey, String> {
         let cluster = self.cluster;
         let search = async || self.find_missing().await;
         let (survey, missing) = cluster.retry("all daemons respond", search).await?;

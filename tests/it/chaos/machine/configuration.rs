@@ -54,6 +54,9 @@ fn configure_kubo(machine: &Machine, config: &mut Value) {
     config["Addresses"]["API"] = api_address(machine, 5001);
     config["Addresses"]["Gateway"] = api_address(machine, 9098);
 
+    // This is Kubo's default. It connects daemons that start together before they can use the link.
+    config["Discovery"]["MDNS"]["Enabled"] = true.into();
+
     // `doctor` asks for this, because Kubo otherwise loses its newest blocks in a power cut.
     config["Datastore"]["Spec"]["mounts"][0]["sync"] = true.into();
 }
@@ -76,6 +79,7 @@ fn configure_peer(machine: &Machine, config: &mut Value) {
     if machine.build() != Build::Go {
         config["cluster"]["disable_repinning"] = false.into();
         config["api"]["ipfsproxy"]["mode"] = "kubo".into();
+        config["pin_tracker"]["writes"] = json!({ "acknowledgement": "two_machines" });
     }
 
     if machine.has_kubo() {
