@@ -279,7 +279,7 @@ impl Raft {
             progress: Arc::default(),
             gate: Arc::clone(&gate),
             transport: Arc::clone(&transport),
-            disk_stall_timeout: config.heartbeat_timeout.to_std(),
+            disk_stall_timeout: config.election_timeout.to_std(),
             max_entries: usize::try_from(config.max_append_entries)
                 .unwrap_or(1)
                 .max(1),
@@ -292,6 +292,7 @@ impl Raft {
         let local = Arc::new(RaftNode::new(RaftNodeArgs {
             peer,
             heartbeat_timeout: config.heartbeat_timeout.to_std(),
+            election_timeout: config.election_timeout.to_std(),
             leader_lease: config.leader_lease_timeout.to_std(),
             network_timeout: config.network_timeout.to_std(),
             engine,
@@ -311,7 +312,6 @@ impl Raft {
             transport: Arc::clone(&transport),
             gate,
             writes,
-            election_timeout: config.election_timeout.to_std(),
             removed: removed_tx,
             logged: LoggedLeader::default(),
             led_at: tokio::time::Instant::now(),

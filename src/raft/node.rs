@@ -93,6 +93,7 @@ pub(super) struct RaftNode {
     pub(super) peer: PeerId,
     pub(super) contact: LeaderContact,
     pub(super) heartbeat_timeout: Duration,
+    pub(super) election_timeout: Duration,
     pub(super) leader_lease: Duration,
     pub(super) network_timeout: Duration,
     /// The current openraft instance, which is replaced after a disk failure.
@@ -119,6 +120,7 @@ pub(super) struct RaftNode {
 pub(super) struct RaftNodeArgs {
     pub(super) peer: PeerId,
     pub(super) heartbeat_timeout: Duration,
+    pub(super) election_timeout: Duration,
     pub(super) leader_lease: Duration,
     pub(super) network_timeout: Duration,
     pub(super) engine: watch::Receiver<Engine>,
@@ -138,6 +140,7 @@ impl RaftNode {
             peer: args.peer,
             contact: LeaderContact::new(),
             heartbeat_timeout: args.heartbeat_timeout,
+            election_timeout: args.election_timeout,
             leader_lease: args.leader_lease,
             network_timeout: args.network_timeout,
             engine: args.engine,
@@ -240,7 +243,7 @@ impl RaftNode {
     }
 
     /// Resolves when a node other than `leader` leads, or when no leader has been known for two
-    /// heartbeat timeouts.
+    /// election timeouts.
     pub(super) async fn wait_until_deposed(&self, leader: PeerId) {
         let mut missing_since = None;
         loop {
@@ -249,7 +252,7 @@ impl RaftNode {
                 Some(_) => return,
                 None => {
                     let since = *missing_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() > self.heartbeat_timeout * 2 {
+                    if since.elapsed() > self.election_timeout * 2 {
                         return;
                     }
                 }

@@ -33,7 +33,6 @@ pub(super) struct ElectionTimer {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) gate: Arc<IncarnationGate>,
     pub(super) writes: WriteQueue,
-    pub(super) election_timeout: Duration,
     /// Set to true when this node learns that it has been removed from the cluster.
     pub(super) removed: watch::Sender<bool>,
     /// The leader (or lack of one) that the last log message reported, so that each change is
@@ -150,7 +149,7 @@ impl ElectionTimer {
     }
 
     fn randomized_election_timeout(&self) -> Duration {
-        self.election_timeout.mul_f32(1.0 + rng::fraction())
+        self.local.election_timeout.mul_f32(1.0 + rng::fraction())
     }
 
     fn randomized_leader_timeout(&self) -> Duration {

@@ -84,6 +84,15 @@ async fn slow_disks_elect_a_leader_with_the_default_timers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn raising_only_the_election_timeout_is_enough_for_slower_disks() {
+    let timers = Timers {
+        election: 10_000,
+        ..DEFAULT_TIMERS
+    };
+    check_failover(timers, [2000, 2000], 1).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn vote_may_take_as_long_as_the_election_timeout_allows() {
     let timers = Timers {
         heartbeat: 3000,
