@@ -21,6 +21,9 @@ use super::view::ClusterView;
 /// A return ends when the handover has found no further copy for this long.
 const QUIET_PERIOD: Duration = Duration::from_secs(15);
 
+/// A return ends after this long at the latest, so that failed moves are not repeated for ever.
+const MAX_RETURN_DURATION: Duration = Duration::from_hours(1);
+
 /// A peer is fuller than this one if it has less than this share of its free space. Smaller
 /// differences are not worth a move.
 const FULLER_PERCENT: u128 = 90;
@@ -31,17 +34,31 @@ pub(super) struct Failback(Mutex<Outage>);
 struct Outage {
     /// When this peer started, or noticed that it was cut off. Later pins are not affected.
     began: Time,
-    /// When the outage last showed, or the handover last found one of its copies.
-    felt_at: Instant,
+    /// When this peer was last seen to be cut off, or else when it started.
+    ended_at: Instant,
+    /// The same, or when the handover last found a copy that the outage has left.
+    active_at: Instant,
+}
+
+impl Outage {
+    fn beginning_now() -> Self {
+        Self {
+            began: Time::now(),
+            ended_at: Instant::now(),
+            active_at: Instant::now(),
+        }
+    }
+
+    /// Returns whether the outage or the return from it is still going on.
+    fn is_current(&self) -> bool {
+        self.active_at.elapsed() < QUIET_PERIOD && self.ended_at.elapsed() < MAX_RETURN_DURATION
+    }
 }
 
 impl Failback {
     /// Begins with an outage, because the peer has not been running.
     pub(super) fn new() -> Self {
-        Self(Mutex::new(Outage {
-            began: Time::now(),
-            felt_at: Instant::now(),
-        }))
+        Self(Mutex::new(Outage::beginning_now()))
     }
 
     /// Records whether the other members would take this peer for offline.
@@ -57,14 +74,19 @@ impl Failback {
         }
 
         let mut outage = self.0.lock();
-        if outage.felt_at.elapsed() >= QUIET_PERIOD {
-            outage.began = Time::now();
-        }
-        outage.felt_at = Instant::now();
+        let began = if outage.is_current() {
+            outage.began
+        } else {
+            Time::now()
+        };
+        *outage = Outage {
+            began,
+            ..Outage::beginning_now()
+        };
     }
 
     /// Returns whether this peer keeps its copy of a pin that is allocated to others, because it is
-    /// taking that replica back.
+    /// taking that replica back, or cannot decide that yet.
     pub(super) async fn takes_back(&self, context: &Context, pin: &Pin) -> bool {
         if !context.is_repair_enabled() || context.config.repair.dry_run {
             return false;
@@ -79,11 +101,14 @@ impl Failback {
         let Some(from) = replacement_of(&context.peer, pin, &context.view()) else {
             return false;
         };
-        if !is_fuller(context, from).await {
-            return false;
+        match is_fuller(context, from).await {
+            Some(true) => {}
+            Some(false) => return false,
+            // The handover offers the copy again.
+            None => return true,
         }
 
-        self.0.lock().felt_at = Instant::now();
+        self.0.lock().active_at = Instant::now();
         request_move(context, pin, from).await
     }
 
@@ -92,9 +117,9 @@ impl Failback {
         let is_first_offer = context.tracker.retained(&pin.cid).is_none();
 
         let mut outage = self.0.lock();
-        let is_affected = outage.felt_at.elapsed() < QUIET_PERIOD && pin.timestamp <= outage.began;
+        let is_affected = outage.is_current() && pin.timestamp <= outage.began;
         if is_affected && is_first_offer {
-            outage.felt_at = Instant::now();
+            outage.active_at = Instant::now();
         }
         is_affected
     }
@@ -103,8 +128,10 @@ impl Failback {
 /// Returns the peer that repair has added to a pin, if `own` can take its place.
 fn replacement_of(own: &PeerId, pin: &Pin, view: &ClusterView) -> Option<PeerId> {
     let Replication { max, peers, .. } = Replication::of(pin)?;
+    // The view may still show this peer's daemon as offline.
+    let may_hold = view.peer(own).is_eligible && !view.peer(own).is_departing();
     // While an operator moves pins, this copy may be the source of a move.
-    if peers.len() != max || view.are_others_moving || !view.peer(own).is_target() {
+    if !may_hold || peers.len() != max || view.are_others_moving {
         return None;
     }
 
@@ -112,17 +139,17 @@ fn replacement_of(own: &PeerId, pin: &Pin, view: &ClusterView) -> Option<PeerId>
     added.filter(|_| !view.has_twin_among(own, peers))
 }
 
-/// Asks the daemons, because a full peer publishes no metric of its free space.
-async fn is_fuller(context: &Context, peer: PeerId) -> bool {
+/// Asks the daemons, because a full peer publishes no metric of its free space. Returns `None` if
+/// one of them does not respond.
+async fn is_fuller(context: &Context, peer: PeerId) -> Option<bool> {
     let free_bytes = async |peer| {
         let stat = context.repo_stats.recent(context, peer).await?;
         Some(u128::from(stat.storage_max.saturating_sub(stat.repo_size)))
     };
 
-    match (free_bytes(peer).await, free_bytes(context.peer).await) {
-        (Some(other), Some(own)) => other * 100 < own * FULLER_PERCENT,
-        _ => false,
-    }
+    let other = free_bytes(peer).await?;
+    let own = free_bytes(context.peer).await?;
+    Some(other * 100 < own * FULLER_PERCENT)
 }
 
 /// Stores the move of a replica to this peer, and returns whether that has worked.

@@ -12,10 +12,10 @@ use tokio::time::{Instant, timeout};
 use super::context::Context;
 
 /// How long a response, or the lack of one, is reused.
-const LIFETIME: Duration = Duration::from_secs(10);
+const LIFETIME: Duration = Duration::from_secs(5);
 
 /// How long a member may take to respond.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 type Response = Arc<OnceCell<Option<IpfsRepoStat>>>;
 

@@ -64,6 +64,7 @@ async fn go_through(sim: &mut Sim, outage: Outage, contents: &[Content]) {
         Outage::DaemonDown => sim.ipfs.stop(2),
     }
     sim.until_on(contents, &[0, 1], mins(10)).await;
+    sleep(mins(2)).await;
 
     sim.partition(&[]);
     sim.start(2);
