@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::config::Config;
+use cluster_compat::config::{Config, Writes};
 use cluster_compat::go::time;
 use cluster_compat::testing::chance::Chance;
 
@@ -18,6 +18,13 @@ const MANY_PINS_SEED: u64 = 499;
 
 /// In one history of this many, daemons start with deaf connections.
 const DEAF_EVERY: u64 = 4;
+
+/// In one history of this many, writes wait for a second machine.
+const TWO_MACHINES_EVERY: u64 = 3;
+
+/// In one history of this many, the focus has far more free space than the other machines, and so
+/// takes its replicas back after an outage.
+const LARGE_FOCUS_EVERY: u64 = 5;
 
 /// A kind of step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -152,6 +159,8 @@ pub(super) struct Swarm {
     pub(super) has_high_minimums: bool,
     /// Whether a restarted daemon asks nobody for blocks until its connections are renewed.
     pub(super) starts_deaf: bool,
+    waits_for_second_machine: bool,
+    has_large_focus: bool,
     /// The default replication factor, which applies to the roots of MFS.
     default_factor: i64,
 }
@@ -199,6 +208,8 @@ impl Swarm {
             focus: chance.below(n_machines),
             has_high_minimums: peers == Peers::LastSharesDaemon || chance.one_in(2),
             starts_deaf: peers == Peers::Rust && seed % DEAF_EVERY == DEAF_EVERY - 1,
+            waits_for_second_machine: seed % TWO_MACHINES_EVERY == 1,
+            has_large_focus: seed % LARGE_FOCUS_EVERY == 2,
             default_factor: [-1, 1, 2][chance.below(3)],
         };
         swarm.choose_steps(chance);
@@ -264,6 +275,9 @@ impl Swarm {
         if self.lists_members {
             sim.list_members();
         }
+        if self.has_large_focus {
+            sim.ipfs.set_storage_max(self.focus, 1 << 40);
+        }
         sim
     }
 
@@ -273,6 +287,9 @@ impl Swarm {
         config.cluster.replication_factor_max = self.default_factor;
         if self.has(Step::WriteMfs) {
             config.ipfsproxy.value.mode = "kubo".into();
+        }
+        if self.waits_for_second_machine {
+            config.writes.value = Writes::with_two_machines();
         }
         if self.has(Step::FillQueue) {
             config.stateless.value.concurrent_pins = 1;
