@@ -11,6 +11,10 @@ use cluster_types::headers::ONE_MACHINE;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::HeaderValue;
+use tokio::time::Instant;
+
+/// The wait leaves this fraction of a request's timeout for the response.
+const MARGIN_DIVISOR: u32 = 5;
 
 tokio::task_local! {
     static CURRENT: Notice;
@@ -18,38 +22,57 @@ tokio::task_local! {
 
 /// Whether a write of one request may be on one machine only.
 #[derive(Debug, Clone, Default)]
-pub struct Notice(Arc<AtomicBool>);
+pub struct Notice {
+    is_set: Arc<AtomicBool>,
+    wait_until: Option<Instant>,
+}
 
 impl Notice {
+    /// Creates the notice of a request that fails at `deadline`. The wait for a second machine ends
+    /// somewhat earlier, so that the response still arrives.
+    pub fn before(deadline: Option<Instant>) -> Self {
+        let margin = |at: Instant| at.saturating_duration_since(Instant::now()) / MARGIN_DIVISOR;
+        Self {
+            is_set: Arc::default(),
+            wait_until: deadline.map(|at| at - margin(at)),
+        }
+    }
+
     /// Returns the notice of the request that the current task handles, or else a new one.
     pub fn current() -> Self {
         CURRENT.try_with(Self::clone).unwrap_or_default()
     }
 
+    /// Makes this the current notice of a future, which may be polled after its handler has ended.
+    pub fn scope<F: Future>(&self, request: F) -> impl Future<Output = F::Output> + use<F> {
+        CURRENT.scope(self.clone(), request)
+    }
+
+    /// Returns when the wait for a second machine must end, if the request has a timeout.
+    pub const fn wait_until(&self) -> Option<Instant> {
+        self.wait_until
+    }
+
     /// Records that no second machine has confirmed a write.
     pub fn set(&self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.is_set.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether [`Notice::set`] has been called.
     pub fn is_set(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.is_set.load(Ordering::Relaxed)
     }
 }
 
-/// Runs a request, and returns whether it has set its notice.
-pub async fn watch<T>(request: impl Future<Output = T>) -> (T, bool) {
-    let notice = Notice::default();
-    let result = CURRENT.scope(notice.clone(), request).await;
-    (result, notice.is_set())
-}
-
-/// Wraps a handler that has not been polled, and adds [`ONE_MACHINE`] to its response if it sets
-/// its notice.
-pub fn around(handler: BoxFuture<'static, Response>) -> BoxFuture<'static, Response> {
+/// Runs a handler that has not been polled, and adds [`ONE_MACHINE`] to its response if it sets
+/// `notice`.
+pub fn around(
+    notice: Notice,
+    handler: BoxFuture<'static, Response>,
+) -> BoxFuture<'static, Response> {
     async move {
-        let (mut response, is_on_one_machine) = watch(handler).await;
-        if is_on_one_machine {
+        let mut response = notice.scope(handler).await;
+        if notice.is_set() {
             let value = HeaderValue::from_static("true");
             response.headers_mut().insert(ONE_MACHINE, value);
         }

@@ -32,7 +32,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::access::{self, Caller, Guard, OwnRoutes, Permission, Reject};
-use crate::{ClusterApi, acknowledgement};
+use crate::ClusterApi;
+use crate::acknowledgement::{self, Notice};
 
 /// A request that has matched a route.
 pub struct Call {
@@ -427,7 +428,7 @@ impl<E: Copy> Router<E> {
             },
         );
         if is_write {
-            answer = acknowledgement::around(answer);
+            answer = acknowledgement::around(Notice::default(), answer);
         }
 
         let custom = Arc::clone(&self.custom);

@@ -63,7 +63,7 @@ impl Cluster {
 
         let acknowledger = &self.inner.writer.acknowledger;
         if has_content {
-            acknowledger.wait_for_local_content(&pin).await;
+            acknowledger.wait_for_content(&pin, true).await;
         } else {
             acknowledger.wait_for_record(pin.cid).await;
         }

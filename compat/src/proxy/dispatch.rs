@@ -4,10 +4,11 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use cluster_api::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
+use cluster_api::acknowledgement::{self, Notice};
 use cluster_api::omissions::OmissionMarker;
 use cluster_api::rpc::commands;
 use cluster_api::rpc::signature::Signature;
-use cluster_api::{ClusterApi, MfsWrite, Requester, UNTRUSTED_HEADER, acknowledgement};
+use cluster_api::{ClusterApi, MfsWrite, Requester, UNTRUSTED_HEADER};
 use cluster_http::conn::{PeerAddr, Request, boxed};
 use cluster_http::mux::{self, Found, Mux, Route};
 use cluster_http::respond::Response;
@@ -197,14 +198,17 @@ impl Dispatcher {
                 self.intercept_untrusted(matched, request, peer)
             }
             Handling::Intercept(matched) => {
-                acknowledgement::around(self.intercept(matched, request, peer))
+                acknowledgement::around(notice_of(&request), self.intercept(matched, request, peer))
             }
             Handling::Read(path) => {
                 admission::download(boxed(reads::read(shared, path, request, peer)))
             }
             Handling::Provide(path) => boxed(provide::forward(shared, path, request, peer)),
             Handling::Version => boxed(reads::version(shared, request, peer)),
-            Handling::WriteMfs => acknowledgement::around(boxed(write_mfs(shared, request, peer))),
+            Handling::WriteMfs => acknowledgement::around(
+                notice_of(&request),
+                boxed(write_mfs(shared, request, peer)),
+            ),
             Handling::Forward => forward(shared, request, peer),
         };
         let handled = marker.around(handled);
@@ -365,6 +369,15 @@ impl Dispatcher {
             }
         }
     }
+}
+
+/// Returns the notice of a request. Its handler reports an invalid `timeout`.
+fn notice_of(request: &Request) -> Notice {
+    let query = long_query::of(request);
+    if !query.contains("timeout") {
+        return Notice::default();
+    }
+    Notice::before(options::deadline(&Query::parse(&query)).ok().flatten())
 }
 
 fn is_upload_to_daemon(request: &Request) -> bool {

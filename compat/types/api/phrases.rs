@@ -30,7 +30,7 @@ pub const INCOMPLETE_LIST: &str = "the list is incomplete";
 /// The error in the activity of a Go peer. No other response tells the implementations apart.
 pub const UNSUPPORTED_BY_GO_PEER: &str = "it is a Go peer, which does not report its activity";
 
-/// The warning on the last result of an upload that has waited for a second machine in vain.
+/// The warning on the last result of an upload or a pin that has waited for a second machine in vain.
 pub const ON_ONE_MACHINE: &str = "only one machine has this write so far";
 
 /// The metadata key of an MFS root that lacks unavailable entries. Its value names them.

@@ -25,6 +25,7 @@ use cluster_api::{Error, Result};
 use cluster_types::{Cid, PeerId, Pin, PinType};
 use placement::Placement;
 use state::consensus::Consensus;
+use tokio::time::timeout_at;
 
 use self::content::ContentWatch;
 use self::record::RecordSender;
@@ -106,9 +107,10 @@ impl Acknowledger {
         self.wait(Write::of_record(cid), &Notice::current()).await;
     }
 
-    /// Waits until a second machine has a pin, and the content that this peer's daemon has.
-    pub(crate) async fn wait_for_local_content(&self, pin: &Pin) {
-        let holders = vec![self.peer];
+    /// Waits until two machines have a pin and its content. `is_here` says whether this peer's daemon
+    /// is known to keep that content.
+    pub(crate) async fn wait_for_content(&self, pin: &Pin, is_here: bool) {
+        let holders = Vec::from_iter(is_here.then_some(self.peer));
         let write = Write {
             content: Some(Content { pin, holders }),
             ..Write::of_record(pin.cid)
@@ -118,10 +120,16 @@ impl Acknowledger {
 
     /// Waits until a second machine has a write. Sets `notice` if none confirms it.
     pub(crate) async fn wait(&self, write: Write<'_>, notice: &Notice) {
-        if self.requires_second_machine()
-            && Box::pin(self.has_other_member()).await
-            && !Box::pin(self.is_confirmed(write)).await
-        {
+        if !self.requires_second_machine() || !Box::pin(self.has_other_member()).await {
+            return;
+        }
+
+        let confirmed = Box::pin(self.is_confirmed(write));
+        let is_confirmed = match notice.wait_until() {
+            Some(deadline) => timeout_at(deadline, confirmed).await.unwrap_or(false),
+            None => confirmed.await,
+        };
+        if !is_confirmed {
             notice.set();
         }
     }

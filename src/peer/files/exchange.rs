@@ -28,6 +28,9 @@ use crate::membership::members::MemberClient;
 /// Timeout of one call. It is short, because the next batch waits for the slowest member.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Pause after sending changes, during which more accumulate. Each call costs every member a sync.
+const SEND_PAUSE: Duration = Duration::from_millis(100);
+
 /// How long a member is left out after a failed call.
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
@@ -70,9 +73,13 @@ impl Exchange {
                 let Some(mut changes) = changes else { return };
                 let mut cids = Vec::new();
                 while changes.recv_many(&mut cids, MAX_RECORDS).await > 0 {
+                    let is_backlog = cids.len() == MAX_RECORDS;
                     exchange
                         .exchange(&exchange.partners(), std::mem::take(&mut cids))
                         .await;
+                    if !is_backlog {
+                        tokio::time::sleep(SEND_PAUSE).await;
+                    }
                 }
             });
 

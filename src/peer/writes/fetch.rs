@@ -155,10 +155,11 @@ impl PinFetcher {
         let written = self.write_in_task(write).await?;
 
         let acknowledger = &self.writer.acknowledger;
-        if has_fetched {
-            acknowledger.wait_for_local_content(&written).await;
-        } else {
+        if request.party.upper_peer().is_some() {
+            // An upper peer would take the wait for a second copy for a stalled download.
             acknowledger.wait_for_record(written.cid).await;
+        } else {
+            acknowledger.wait_for_content(&written, has_fetched).await;
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ async fn pair() -> Members {
         Peer::init_member(daemon, SECRET, |config| {
             tolerate_stalls(config);
             config["pin_tracker"]["writes"] = json!({ "acknowledgement": "two_machines" });
+            config["api"]["ipfsproxy"]["mode"] = "kubo".into();
             config["consensus"]["crdt"]["batching"] =
                 json!({ "max_batch_size": 1000, "max_batch_age": "1h" });
         })
@@ -99,6 +100,9 @@ async fn writes_succeed_with_a_warning_while_the_second_peer_is_down() {
         buffered.head.to_lowercase().contains(HEADER),
         "{buffered:?}"
     );
+    let target = format!("/api/v0/pin/add?arg={}&progress=true", cid(1));
+    let with_progress = upload(peer, "proxy", &target, b"").await;
+    assert!(with_progress.body.contains(WARNING), "{with_progress:?}");
     let unpinned = upload(peer, "proxy", &format!("/api/v0/pin/rm?arg={pinned}"), b"").await;
     assert!(
         unpinned.head.to_lowercase().contains(HEADER),

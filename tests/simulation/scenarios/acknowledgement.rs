@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::api::acknowledgement::watch;
+use cluster_compat::api::acknowledgement::Notice;
 use cluster_compat::api::{
     ClusterApi as _, FetchLimits, NameApi as _, PinRequest, Publication, Requester,
 };
@@ -86,6 +86,20 @@ fn content_on(sim: &Sim, at: usize, n: usize, copy_time: Duration) -> Content {
     content
 }
 
+/// Runs a request, and returns whether the client is told that only one machine has its write.
+async fn watch<T>(request: impl Future<Output = T>) -> (T, bool) {
+    let notice = Notice::default();
+    let result = notice.scope(request).await;
+    (result, notice.is_set())
+}
+
+/// Pins content as the proxy does in `kubo` mode.
+async fn fetch_and_pin(sim: &Sim, via: usize, pin: Pin) {
+    let request = PinRequest::new(pin, Requester::User);
+    let progress = sim.peer(via).fetch_and_pin(request, FetchLimits::default());
+    progress.try_collect::<Vec<_>>().await.unwrap();
+}
+
 async fn publish(sim: &Sim, via: usize, content: &Content) {
     let pin = Box::new(Pin::new(content.cid));
     let published = sim.peer(via).publish(NAME, None, Publication::Cid(pin));
@@ -125,11 +139,7 @@ impl Kind {
         match self {
             Self::Pin => drop(peer.pin(pin).await.unwrap()),
             Self::StoredBlocks => drop(peer.pin_stored_block(pin).await.unwrap()),
-            Self::FetchedPin => {
-                let request = PinRequest::new(pin, Requester::User);
-                let progress = peer.fetch_and_pin(request, FetchLimits::default());
-                progress.try_collect::<Vec<_>>().await.unwrap();
-            }
+            Self::FetchedPin => fetch_and_pin(sim, via, pin).await,
             Self::MfsFlush => {
                 sim.write_mfs(via, content).await;
                 peer.on_mfs_flush().await;
@@ -303,6 +313,34 @@ fn write_waits_for_a_long_copy_only_while_that_makes_progress() {
         sim.ipfs.set_block_time(1, mins(60));
         let (took, has_notice) = store_small(&sim, 1).await;
         assert!(took < secs(30) && has_notice, "{took:?}");
+    });
+}
+
+#[test]
+fn repeated_pin_waits_for_the_second_copy_again() {
+    simulate(0, async {
+        let sim = started(2).await;
+        sim.ipfs.set_block_time(1, mins(60));
+        let content = content_on(&sim, 0, 0, Duration::ZERO);
+
+        for attempt in 0..2 {
+            let ((), has_notice) = watch(fetch_and_pin(&sim, 0, Pin::new(content.cid))).await;
+            assert!(has_notice, "attempt {attempt}");
+        }
+    });
+}
+
+#[test]
+fn wait_ends_before_the_timeout_of_the_request() {
+    simulate(0, async {
+        let sim = started(2).await;
+        let content = content_on(&sim, 0, 0, mins(3));
+        let deadline = Instant::now() + secs(5);
+
+        let notice = Notice::before(Some(deadline));
+        let pinned = fetch_and_pin(&sim, 0, Pin::new(content.cid));
+        notice.scope(pinned).await;
+        assert!(notice.is_set() && Instant::now() < deadline);
     });
 }
 

@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_api::acknowledgement::Notice;
 use cluster_api::rpc::call::Call;
 use cluster_api::rpc::reply::Reply;
 use cluster_api::{
     ClusterApi, DaemonResponse, ErrorKind, FetchLimits, FetchProgress, PinRequest, Requester,
 };
+use cluster_types::api::phrases::ON_ONE_MACHINE;
 use cluster_types::rpc::{Failure, NOT_PINNED};
 use cluster_types::{Cid, PeerId, Pin, PinMode, PinOptions};
 use futures::future::BoxFuture;
@@ -44,6 +46,8 @@ struct Line {
     progress: u64,
     #[serde(skip_serializing_if = "is_zero")]
     bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<&'static str>,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -55,6 +59,7 @@ fn pins_line(format: Format, cids: &[Cid], text: impl FnOnce(&[String]) -> Strin
     let pins = cids.iter().map(|cid| format.encoder.text(cid)).collect();
     let line = Line {
         pins,
+        warning: Notice::current().is_set().then_some(ON_ONE_MACHINE),
         ..Line::default()
     };
     format.encode(&line, |line| text(&line.pins))
@@ -165,6 +170,7 @@ pub(super) async fn add(
     if !call.flag("progress") {
         return Ok(Reply::One(pin_all.await?));
     }
+    let pin_all = Notice::current().scope(pin_all);
     Ok(with_progress(pin_all.boxed(), state, format))
 }
 

@@ -326,7 +326,7 @@ impl MfsReplicator {
         }
 
         match self.pin_current_root().await {
-            Ok(Some(pin)) => acknowledger.wait_for_local_content(&pin).await,
+            Ok(Some(pin)) => acknowledger.wait_for_content(&pin, true).await,
             Ok(None) => {}
             Err(_) => acknowledger.report_unconfirmed(),
         }
