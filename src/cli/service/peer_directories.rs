@@ -133,6 +133,7 @@ fn resolve(path: &Path) -> PathBuf {
     }
 }
 
+#[allow(clippy::expect_used, reason = "the hash function is a constant")]
 fn record_name(path: &Path) -> String {
     let hash = ipld::hash::digest(SHA2_256, 32, path.as_os_str().as_bytes());
     hex::encode(hash.expect("SHA-256 is supported").digest())

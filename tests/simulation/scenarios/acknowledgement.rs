@@ -145,8 +145,10 @@ impl Kind {
                 peer.on_mfs_flush().await;
             }
             Self::Edit => {
-                let mut edit = PinEdit::default();
-                edit.name = Some(NAME.to_owned());
+                let edit = PinEdit {
+                    name: Some(NAME.to_owned()),
+                    ..PinEdit::default()
+                };
                 peer.edit(cid, edit).await.unwrap();
             }
             Self::FileName => {
