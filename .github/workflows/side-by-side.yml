@@ -36,9 +36,10 @@ jobs:
       # Namespaces and mounts need root.
       - name: Run the comparison
         run: |
-          sudo -E env "PATH=$PATH" "HOME=$HOME" "TMPDIR=$RUNNER_TEMP" SIDE_BY_SIDE_MINUTES=60 \
+          sudo -E env "PATH=$PATH" "HOME=$HOME" "TMPDIR=$RUNNER_TEMP" SIDE_BY_SIDE_MINUTES=60 COST_SECONDS=120 \
             "KUBO_BIN=$RUNNER_TEMP/ipfs" "IPFS_CLUSTER_SERVICE=$PWD/target/release/ipfs-cluster-service" \
-            cargo test --workspace --locked --test it node_keeps_up_with_kubo -- --nocapture | tee "$RUNNER_TEMP/test.log"
+            cargo test --workspace --locked --test it -- --nocapture --test-threads=1 \
+            node_keeps_up_with_kubo node_costs_strangers | tee "$RUNNER_TEMP/test.log"
       - name: Show the tables, and fail if the test was skipped
         if: ${{ !cancelled() }}
         run: |

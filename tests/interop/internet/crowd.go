@@ -37,7 +37,7 @@ func startCrowd(args []string) {
 	nLive := flags.Int("live", 100, "the number of servers that run")
 	nDead := flags.Int("dead", 0, "the number of servers that exist only in routing tables")
 	reservation := flags.Duration("reservation", time.Hour, "the lifetime of a relay reservation")
-	socket := flags.String("socket", "crowd.sock", "the Unix socket for questions about records")
+	socket := flags.String("socket", "crowd.sock", "the Unix socket for requests")
 	check(flags.Parse(args))
 
 	var servers []*dht.IpfsDHT
@@ -58,11 +58,14 @@ func startCrowd(args []string) {
 	for _, server := range servers {
 		fillRoutingTable(server, listed)
 	}
-	serveRecords(*socket, servers)
+	serveNames()
+	serveContent(servers)
+	serveRecords(servers)
+	serveRequests(*socket)
 
 	for _, server := range listed[:bootstrapServers] {
 		for _, address := range must(peer.AddrInfoToP2pAddrs(&server)) {
-			fmt.Println(address)
+			fmt.Println(byName(address))
 		}
 	}
 }
@@ -130,6 +133,7 @@ func fillRoutingTable(server *dht.IpfsDHT, listed []peer.AddrInfo) {
 		}
 		if isAdded, _ := server.RoutingTable().TryAddPeer(other.ID, true, false); isAdded {
 			server.Host().Peerstore().AddAddrs(other.ID, other.Addrs, peerstore.PermanentAddrTTL)
+			server.Host().Peerstore().AddAddr(other.ID, autoTLSAddress(other), peerstore.PermanentAddrTTL)
 		}
 	}
 }

@@ -24,7 +24,11 @@ type packet struct {
 func startDelay(args []string) {
 	flags := flag.NewFlagSet("delay", flag.ExitOnError)
 	delay := flags.Duration("by", 0, "the delay of each packet")
+	socket := flags.String("socket", "delay.sock", "the Unix socket for requests")
 	check(flags.Parse(args))
+
+	meter := startMeter()
+	serveRequests(*socket)
 
 	// A second thread would have to be woken for each packet.
 	runtime.GOMAXPROCS(1)
@@ -35,6 +39,7 @@ func startDelay(args []string) {
 		buffer := make([]byte, 1<<16)
 		for {
 			length := must(device.Read(buffer))
+			meter.count(buffer[:length])
 			queue <- packet{time.Now().Add(*delay), bytes.Clone(buffer[:length])}
 		}
 	}()

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
+	"net/http"
 	"os"
 )
 
@@ -25,6 +27,12 @@ func main() {
 
 	// The input ends with the test, even if that is killed.
 	must(io.Copy(io.Discard, os.Stdin))
+}
+
+// serveRequests serves the handlers that the command has registered.
+func serveRequests(socket string) {
+	listener := must(net.Listen("unix", socket))
+	go func() { check(http.Serve(listener, nil)) }()
 }
 
 func check(err error) {

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"net"
 	"net/http"
 	"time"
 
@@ -21,9 +20,9 @@ const (
 	pollEvery = 25 * time.Millisecond
 )
 
-// serveRecords responds to GET /announced/CID as soon as the CID is announced.
-func serveRecords(socket string, servers []*dht.IpfsDHT) {
-	http.HandleFunc("GET /announced/{cid}", func(_ http.ResponseWriter, request *http.Request) {
+// serveRecords responds to POST /announced/CID as soon as the CID is announced.
+func serveRecords(servers []*dht.IpfsDHT) {
+	http.HandleFunc("POST /announced/{cid}", func(_ http.ResponseWriter, request *http.Request) {
 		ctx := request.Context()
 		key := must(cid.Decode(request.PathValue("cid"))).Hash()
 		closest := closestTo(key, servers)
@@ -31,9 +30,6 @@ func serveRecords(socket string, servers []*dht.IpfsDHT) {
 			time.Sleep(pollEvery)
 		}
 	})
-
-	listener := must(net.Listen("unix", socket))
-	go func() { check(http.Serve(listener, nil)) }()
 }
 
 func closestTo(key []byte, servers []*dht.IpfsDHT) []*dht.IpfsDHT {

@@ -4,6 +4,7 @@
 //! This file has the helpers that the tests share.
 
 mod addresses;
+mod costs;
 mod internet;
 mod joining;
 mod latency;

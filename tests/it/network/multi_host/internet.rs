@@ -13,6 +13,7 @@
 pub(super) mod crowd;
 pub(super) mod daemon;
 pub(super) mod home;
+pub(super) mod meter;
 mod simulator;
 
 use std::fs;

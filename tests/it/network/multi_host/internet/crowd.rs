@@ -1,8 +1,8 @@
-//! Adds hundreds of DHT servers to the simulated network. They also offer AutoNAT and relaying.
+//! Adds hundreds of DHT servers to the simulated network. They have DNS names, and also offer
+//! Bitswap, AutoNAT and relaying.
 
 use std::time::Duration;
 
-use super::daemon::unix_client;
 use super::simulator::Simulator;
 use super::{Internet, add_ipv6};
 
@@ -12,8 +12,16 @@ pub(crate) const RESERVATION_LIFETIME: Duration = Duration::from_secs(120);
 
 /// The servers, which all run in one process.
 pub(crate) struct Crowd {
-    _simulator: Simulator,
-    client: reqwest::Client,
+    simulator: Simulator,
+}
+
+/// How a server provides a DAG.
+#[derive(Clone, Copy)]
+pub(crate) enum Provider {
+    Fast,
+    /// It sends one leaf every two seconds.
+    Slow,
+    RootOnly,
 }
 
 impl Crowd {
@@ -35,25 +43,39 @@ impl Crowd {
              ip route add blackhole 15.0.0.0/8 && ip route add blackhole 2a03::/16"
         ));
 
-        let socket = internet.lab.dir().join("crowd-socket");
+        internet.lab.set_resolv_conf("nameserver 14.255.255.53\n");
+
         let flags = [
             format!("-live={n_live}"),
             format!("-dead={n_dead}"),
             format!("-reservation={}s", RESERVATION_LIFETIME.as_secs()),
-            format!("-socket={}", socket.display()),
         ];
         let simulator = Simulator::start(internet, &host, "crowd", &flags).await?;
         internet.bootstrap.clone_from(&simulator.output);
 
-        Some(Self {
-            _simulator: simulator,
-            client: unix_client(&socket),
-        })
+        Some(Self { simulator })
     }
 
     /// Waits, without a timeout, until five of the ten closest live servers have a provider record.
     pub(crate) async fn wait_until_announced(&self, cid: &str) {
-        let request = self.client.get(format!("http://crowd/announced/{cid}"));
-        request.send().await.unwrap().error_for_status().unwrap();
+        self.simulator.post(&format!("announced/{cid}")).await;
+    }
+
+    /// Has the next server provide a new DAG with leaves of 16 KiB, and returns its root.
+    pub(crate) async fn provide(&self, provider: Provider, n_leaves: u32) -> String {
+        let kind = match provider {
+            Provider::Fast => "fast",
+            Provider::Slow => "slow",
+            Provider::RootOnly => "root-only",
+        };
+        self.simulator
+            .post(&format!("provide/{kind}/{n_leaves}"))
+            .await
+    }
+
+    /// Returns the number of Bitswap messages that a peer has sent since the last call.
+    pub(crate) async fn take_message_count(&self, peer: &str) -> u64 {
+        let count = self.simulator.post(&format!("take/{peer}")).await;
+        count.parse().unwrap()
     }
 }

@@ -12,6 +12,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
 use super::Internet;
+use super::daemon::unix_client;
 use crate::drivers::go_build;
 
 static PROGRAM: LazyLock<Result<PathBuf, String>> =
@@ -20,6 +21,7 @@ static PROGRAM: LazyLock<Result<PathBuf, String>> =
 /// A running command of the program. Dropping it kills the process.
 pub(super) struct Simulator {
     _process: Child,
+    client: reqwest::Client,
     /// The lines that it printed before it was ready.
     pub(super) output: Vec<String>,
 }
@@ -41,9 +43,11 @@ impl Simulator {
             }
         };
 
+        let socket = internet.lab.dir().join(format!("{command}-socket"));
         let mut process = Command::from(host.command(program))
             .arg(command)
             .args(flags)
+            .arg(format!("-socket={}", socket.display()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(File::create(internet.log_path(command)).unwrap())
@@ -57,11 +61,19 @@ impl Simulator {
             if line == "ready" {
                 return Some(Self {
                     _process: process,
+                    client: unix_client(&socket),
                     output,
                 });
             }
             output.push(line);
         }
         panic!("the {command} has exited before it was ready");
+    }
+
+    /// Sends a request to the command, and returns the response. There is no timeout.
+    pub(super) async fn post(&self, path: &str) -> String {
+        let request = self.client.post(format!("http://simulator/{path}"));
+        let response = request.send().await.unwrap().error_for_status().unwrap();
+        response.text().await.unwrap()
     }
 }
