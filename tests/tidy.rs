@@ -93,8 +93,9 @@ fn crates_keep_to_their_layers() {
 }
 
 /// The facade and the crates behind it.
-const COMPAT_CRATES: [&str; 7] = [
+const COMPAT_CRATES: [&str; 8] = [
     "compat",
+    "compat/outbound",
     "compat/types",
     "compat/config",
     "compat/http",
@@ -182,6 +183,20 @@ fn consensus_and_placement_have_no_errors_as_text() {
     found.retain(|path| text_error.is_match(&fs::read_to_string(path).unwrap()));
 
     assert!(found.is_empty(), "use an error type in {found:#?}");
+}
+
+/// Any other client would send requests for this machine to the proxy in `http_proxy`.
+#[test]
+fn http_clients_for_outside_urls_are_built_in_one_place() {
+    let construction = Regex::new(r"reqwest::get\(|\bClient(Builder)?::(builder|new)\(\)").unwrap();
+    let directories = ["src", "compat", "repl"].map(|name| root().join(name));
+
+    let mut found = all_rust_files();
+    found.retain(|path| directories.iter().any(|dir| path.starts_with(dir)));
+    found.retain(|path| !path.ends_with("tests.rs"));
+    found.retain(|path| construction.is_match(&fs::read_to_string(path).unwrap()));
+
+    assert_eq!(found, [root().join("compat/outbound/lib.rs")]);
 }
 
 /// Otherwise `cargo test -p NAME` would build a crate again, and everything that depends on it.

@@ -22,7 +22,7 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
         tracing::error!(target: "config", "{} for {shown}", reason.without_url());
         Error::Fetch(url.to_owned())
     };
-    let client = reqwest::Client::builder()
+    let client = cluster_outbound::client_builder()
         .timeout(FETCH_TIMEOUT)
         .build()
         .map_err(unreachable)?;

@@ -34,6 +34,7 @@ mod manifest;
 mod multipart;
 mod pack;
 mod progress;
+mod proxy;
 mod prune;
 mod requests;
 mod restore;

@@ -10,9 +10,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_outbound::ProxyRules;
 use cluster_types::file::{close_to_others, sync_directory};
 use futures::TryStreamExt as _;
-use object_store::client::{HttpConnector, ReqwestConnector};
+use object_store::client::HttpConnector;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
@@ -121,7 +122,8 @@ impl Archive {
     /// Opens a directory or `s3://BUCKET/PREFIX`. A missing directory is created if `creates` is
     /// set. Performs blocking I/O.
     pub fn open(location: &str, creates: bool, env: Env<'_>) -> Result<Self> {
-        Self::open_with(location, creates, env, ReqwestConnector::default())
+        let http = crate::proxy::Connector(ProxyRules::from_env(env));
+        Self::open_with(location, creates, env, http)
     }
 
     pub(crate) fn open_with(

@@ -1,10 +1,8 @@
 //! Selects the HTTP proxy for a remote daemon from environment variables, by the rules of Go's
 //! `net/http`.
 
-use std::net::IpAddr;
-
 use cluster_http::dial::Endpoint;
-use http::uri::Authority;
+use cluster_outbound::ProxyRules;
 use http::{HeaderValue, Uri};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tracing::warn;
@@ -19,50 +17,25 @@ pub(super) struct HttpProxy {
 
 impl HttpProxy {
     /// Returns the proxy in `HTTP_PROXY`, unless `NO_PROXY` excludes the daemon. A daemon on a
-    /// loopback address or a Unix socket is always contacted directly. Go:
-    /// `golang.org/x/net/http/httpproxy`.
+    /// loopback address or a Unix socket is always contacted directly.
     pub(super) fn of(daemon: &Endpoint, env: impl Fn(&str) -> Option<String>) -> Option<Self> {
         if matches!(daemon, Endpoint::Unix(_)) {
             return None;
         }
 
-        let authority: Authority = daemon.authority().parse().ok()?;
-        let host = authority
-            .host()
-            .trim_matches(['[', ']'])
-            .trim_end_matches('.');
-        let is_loopback = host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        if is_loopback || host.eq_ignore_ascii_case("localhost") {
-            return None;
-        }
+        let target: Uri = format!("http://{}/", daemon.authority()).parse().ok()?;
+        let rules = ProxyRules::from_env(&env);
+        let proxy = rules.go_proxy_for(&target)?;
 
-        let proxy = variable(&env, "HTTP_PROXY", "http_proxy")?;
-        let no_proxy = variable(&env, "NO_PROXY", "no_proxy").unwrap_or_default();
-        let excluded: Vec<&str> = no_proxy
-            .split(',')
-            .filter_map(|entry| to_curl_syntax(entry, host, authority.port_u16()))
-            .collect();
-
-        let target = Uri::builder()
-            .scheme("http")
-            .authority(authority.clone())
-            .path_and_query("/")
-            .build()
-            .ok()?;
-        let found = Matcher::builder().http(&proxy).build().intercept(&target);
-        let Some(parsed) = found.as_ref().and_then(Self::from_intercept) else {
+        let found = Matcher::builder().http(proxy).build().intercept(&target);
+        let parsed = found.as_ref().and_then(Self::from_intercept);
+        if parsed.is_none() {
             warn!(
                 target: "ipfshttp",
                 "HTTP_PROXY is not the URL of an HTTP proxy; the IPFS daemon is asked directly"
             );
-            return None;
-        };
-
-        let with_exclusions = Matcher::builder()
-            .http(proxy)
-            .no(excluded.join(","))
-            .build();
-        with_exclusions.intercept(&target).map(|_| parsed)
+        }
+        parsed
     }
 
     fn from_intercept(found: &Intercept) -> Option<Self> {
@@ -76,45 +49,6 @@ impl HttpProxy {
             authorization: found.basic_auth().cloned(),
         })
     }
-}
-
-/// Returns the first of two environment variables that is set and not empty.
-fn variable(env: &dyn Fn(&str) -> Option<String>, upper: &str, lower: &str) -> Option<String> {
-    [upper, lower]
-        .into_iter()
-        .filter_map(env)
-        .find(|text| !text.is_empty())
-}
-
-/// Translates a `NO_PROXY` entry from Go's syntax to curl's, which the matcher implements. Returns
-/// `None` if Go would not apply the entry to this daemon: an entry may name another port, and
-/// `.example.org` and `*.example.org` match subdomains only.
-fn to_curl_syntax<'a>(entry: &'a str, host: &str, port: Option<u16>) -> Option<&'a str> {
-    let entry = entry.trim();
-    let name = match entry.rsplit_once(':') {
-        Some((name, digits)) if !name.contains(':') || name.ends_with(']') => {
-            let is_other_port = digits
-                .parse()
-                .is_ok_and(|its_port: u16| Some(its_port) != port);
-            if is_other_port {
-                return None;
-            }
-            name
-        }
-        _ => entry,
-    };
-
-    let name = name.trim_matches(['[', ']']);
-    let name = if name == "*" {
-        name
-    } else {
-        name.trim_start_matches('*')
-    };
-
-    let is_domain = name
-        .strip_prefix('.')
-        .is_some_and(|domain| domain.eq_ignore_ascii_case(host));
-    (!is_domain).then_some(name)
 }
 
 /// Reads an environment variable of this process.

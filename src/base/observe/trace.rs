@@ -247,7 +247,7 @@ pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
         );
     }
 
-    let client = reqwest::Client::builder()
+    let client = cluster_outbound::client_builder()
         .default_headers(headers(args.env))
         .build()
         .map_err(|cause| Error::Endpoint {

@@ -101,10 +101,10 @@ impl HttpClient {
 
         // A proxy would resolve the name itself, out of the filter's sight.
         let builder = || match self.filter.clone() {
-            Some(filter) => Client::builder()
+            Some(filter) => cluster_outbound::client_builder()
                 .no_proxy()
                 .dns_resolver(FilteredNames(filter)),
-            None => Client::builder(),
+            None => cluster_outbound::client_builder(),
         };
         let client = if url.starts_with("https:") {
             self.secure.get_or_init(|| self.build(builder()))

@@ -148,7 +148,7 @@ impl Remote {
             ));
         }
 
-        let client = Client::builder()
+        let client = cluster_outbound::client_builder()
             .user_agent("ipfs-cluster-ctl")
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(READ_TIMEOUT);

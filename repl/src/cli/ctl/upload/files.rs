@@ -578,9 +578,9 @@ fn url_base(url: &str) -> String {
 /// Requests a URL and returns the response body as a stream. Like Go's HTTP client, it removes a
 /// gzip content encoding, which object stores apply even if the request does not ask for it.
 async fn fetch(url: &str) -> Result<BoxStream<'static, Result<Bytes, String>>, String> {
-    let response = reqwest::get(url)
-        .await
-        .map_err(|error| web_error(url, &error))?;
+    let failed = |error| web_error(url, &error);
+    let client = cluster_outbound::client_builder().build().map_err(failed)?;
+    let response = client.get(url).send().await.map_err(failed)?;
     if !response.status().is_success() {
         return Err(format!(
             "got non-2XX status code {}: {url}",
