@@ -7,11 +7,9 @@ use cluster_types::backoff::Policy;
 use cluster_types::{PeerId, Pin, TrackerStatus};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use net::rpc::Call;
 use placement::Placement;
 use state::consensus::Consensus;
 use tokio::time::{Instant, sleep};
-use wire::msgpack::Writer;
 
 use crate::handles::Handles;
 use crate::membership::members::MemberClient;
@@ -146,10 +144,7 @@ impl ContentWatch {
             return None;
         }
 
-        let argument = Writer::one(|out| out.cid(&pin.cid));
-        let asked = self
-            .members
-            .request(peer, Call::Why, &argument, Some(PROGRESS_EVERY));
-        wire::why::decode(&asked.await.ok()?, peer).ok()?.blocks
+        let asked = self.members.progress_on(peer, pin.cid, PROGRESS_EVERY);
+        asked.await.map(|(n_blocks, _)| n_blocks)
     }
 }

@@ -23,7 +23,6 @@ use tracing::debug;
 use tracker::Tracker;
 use wire::files::MAX_RECORDS;
 use wire::merge::{self, MergeRequest};
-use wire::msgpack::Writer;
 
 use crate::files::Exchange;
 use crate::handles::Handles;
@@ -269,13 +268,9 @@ impl Worker {
 
     /// Waits until a peer's status of a CID agrees with this peer's pinset on whether it is pinned.
     async fn wait_for_status(&self, peer: PeerId, cid: Cid) -> Result<(), rpc::Error> {
-        let argument = Writer::one(|out| out.cid(&cid));
         let mut backoff = STATUS_POLL.start();
         loop {
-            let called = self
-                .members
-                .request(peer, Call::Status, &argument, Some(CONFIRM_TIMEOUT));
-            let status = wire::status::decode(&called.await?, peer)?.short.status;
+            let status = self.members.status_on(peer, cid, CONFIRM_TIMEOUT).await?;
 
             let is_known = status != TrackerStatus::CLUSTER_ERROR;
             let is_removed_there = REMOVED.0 & status.0 != 0;

@@ -196,14 +196,36 @@ impl MemberClient {
 
     /// Returns whether a member responds that it has pinned a CID. Go peers can be asked too.
     pub(crate) async fn has_pinned(&self, peer: PeerId, cid: Cid) -> bool {
-        let argument = wire::msgpack::Writer::one(|out| out.cid(&cid));
-        let request = self.request(peer, Call::Status, &argument, Some(REQUEST_TIMEOUT));
-        let Ok(reply) = request.await else {
-            return false;
-        };
+        let status = self.status_on(peer, cid, REQUEST_TIMEOUT).await;
+        status.is_ok_and(|status| status == TrackerStatus::PINNED)
+    }
 
-        let row = wire::status::decode(&reply, peer);
-        row.is_ok_and(|row| row.short.status == TrackerStatus::PINNED)
+    /// Asks a member for its status of a CID.
+    pub(crate) async fn status_on(
+        &self,
+        peer: PeerId,
+        cid: Cid,
+        limit: Duration,
+    ) -> Result<TrackerStatus, rpc::Error> {
+        let argument = wire::msgpack::Writer::one(|out| out.cid(&cid));
+        let request = self.request(peer, Call::Status, &argument, Some(limit));
+        Ok(wire::status::decode(&request.await?, peer)?.short.status)
+    }
+
+    /// Returns the blocks and the bytes that a member has fetched, if it is fetching `cid`.
+    pub(crate) async fn progress_on(
+        &self,
+        peer: PeerId,
+        cid: Cid,
+        limit: Duration,
+    ) -> Option<(u64, Option<u64>)> {
+        let argument = wire::msgpack::Writer::one(|out| out.cid(&cid));
+        let request = self.request(peer, Call::Why, &argument, Some(limit));
+        let reply = request.await.ok()?;
+
+        let n_blocks = wire::why::decode(&reply, peer).ok()?.blocks?;
+        let n_bytes = wire::why::decode_bytes(&reply).ok()?;
+        Some((n_blocks, n_bytes))
     }
 
     /// Makes one call to a member. If `limit` is `None`, a trusted member has no timeout as long as

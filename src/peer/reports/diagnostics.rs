@@ -201,15 +201,7 @@ impl Diagnostics {
             return Some((Fetching { peer, blocks }, self.ipfs.fetched_bytes(&cid)));
         }
 
-        let argument = Writer::one(|out| out.cid(&cid));
-        let reply = self
-            .members
-            .request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT))
-            .await
-            .ok()?;
-
-        let blocks = wire::why::decode(&reply, peer).ok()?.blocks?;
-        let n_bytes = wire::why::decode_bytes(&reply).ok()?;
+        let (blocks, n_bytes) = self.members.progress_on(peer, cid, REQUEST_TIMEOUT).await?;
         Some((Fetching { peer, blocks }, n_bytes))
     }
 
