@@ -246,6 +246,10 @@ impl Context {
         if cids.is_empty() || !self.membership.is_online(&peer) {
             return unknown(OFFLINE);
         }
+        // A removed member still responds until it notices its removal.
+        if self.membership.is_removed(&peer) {
+            return unknown(OFFLINE);
+        }
         if peer != self.peer {
             let mut replicas = self.probe.replicas(peer, cids).await;
             for (cid, evidence) in cids.iter().zip(&mut replicas) {

@@ -602,6 +602,12 @@ impl Consensus for Raft {
     async fn rm_peer(&self, peer: PeerId) -> Result<(), Error> {
         self.change_members(peer, true).await?;
         info!(target: "raft", "peer removed from Raft: {peer}");
+
+        // The leader's reply can overtake its entry, and the caller would take the peer for one
+        // that has joined again. A removed peer itself may never get the entry.
+        if peer != self.local.peer {
+            self.local.wait_until_removed(peer).await;
+        }
         Ok(())
     }
 

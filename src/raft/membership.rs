@@ -263,6 +263,17 @@ impl RaftNode {
         let _ = caught_up.await;
     }
 
+    /// Waits briefly until the local membership no longer has a peer.
+    pub(super) async fn wait_until_removed(&self, peer: PeerId) {
+        let mut metrics = self.engine().metrics();
+        let removed = metrics.wait_for(|metrics| {
+            let members = metrics.membership_config.membership();
+            members.get_node(&Member(peer)).is_none()
+        });
+        // The removal is committed, even if this node lags or has stopped.
+        let _ = tokio::time::timeout(self.heartbeat_timeout, removed).await;
+    }
+
     /// Waits briefly until a joining peer is reachable. If the peer asked another member to add it,
     /// that member may not have forwarded the peer's address yet.
     async fn wait_until_reachable(&self, member: &Member) -> Result<(), Reply> {

@@ -2,7 +2,7 @@
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::config::Config;
-use cluster_compat::types::{HealthState, PinEdit};
+use cluster_compat::types::{HealthState, PinEdit, Purpose};
 use tokio::time::sleep;
 
 use crate::harness::{Content, Lower, Removal, Shape, Sim, mins, on, replicas, secs, simulate};
@@ -199,6 +199,24 @@ fn running_peer_with_the_only_copy_is_not_removed_although_repair_is_off() {
         assert_eq!(sim.remove_peer(1, 0).await, Removal::Refused);
         sim.ipfs.stop(0);
         assert_eq!(sim.remove_peer(1, 0).await, Removal::Warned);
+    });
+}
+
+#[test]
+fn replica_of_a_removed_peer_does_not_count_while_that_peer_still_runs() {
+    simulate(0, async {
+        let mut sim = Sim::new(3);
+        sim.list_members();
+        for at in 0..3 {
+            sim.config(at).cluster.disable_repinning = true;
+        }
+        sim.start_all(&[0, 1, 2]).await;
+        let cids = [sim.store(0, 0..1, on(&[0])).await[0].cid];
+
+        sim.peer(1).force_peer_rm(sim.ids[0]).await.unwrap();
+
+        let counts = sim.peer(1).replica_counts(&cids, Purpose::Release).await;
+        assert_eq!(counts.unwrap()[0].confirmed, 0);
     });
 }
 
