@@ -10,6 +10,7 @@ pub(crate) mod ctl;
 mod first_start;
 mod follow;
 mod get;
+mod http_proxy;
 mod missing_directory;
 mod service_user;
 mod shell;
