@@ -1,6 +1,7 @@
 //! Selects the addresses to listen on, to announce and to store. Go: `clusterhost.go`,
 //! `makeAddrsFactory`.
 
+mod auto_tls;
 mod guessed;
 mod selection;
 
@@ -11,6 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use cluster_types::{Multiaddr, PeerId};
 use libp2p::multiaddr::Protocol;
 
+pub(super) use self::auto_tls::{repeats_tcp_port, resolve_auto_tls};
 pub use self::guessed::guessed_addresses;
 pub use self::selection::most_useful;
 use super::Error;
@@ -283,15 +285,9 @@ pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
     }
 }
 
-/// Classifies the remote address of a connection. A DNS name may stand for a private address, so it
-/// counts as one.
-pub(super) fn reach_of_connection(seen: &Multiaddr) -> Reach {
-    match ip(seen) {
-        Some(ip) => reach(ip),
-        None if is_dns(seen) && !is_relayed(seen) => Reach::Site,
-        // An inbound relayed connection has neither an IP address nor a name.
-        None => Reach::World,
-    }
+/// Classifies a connection by the IP address that it has reached. An inbound relayed one has none.
+pub(super) fn reach_of_connection(reached: &Multiaddr) -> Reach {
+    ip(reached).map_or(Reach::World, reach)
 }
 
 /// The scope in which an IP address is reachable.
@@ -319,7 +315,7 @@ pub(super) fn reach(ip: IpAddr) -> Reach {
             || (ip.octets()[0] == 100 && ip.octets()[1] & 0xc0 == 64)
     }
 
-    match ip {
+    match ip.to_canonical() {
         ip if ip.is_loopback() => Reach::Host,
         IpAddr::V4(ip) if is_site4(ip) => Reach::Site,
         IpAddr::V6(ip) if is_site6(ip) => Reach::Site,

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::swarm::behaviour::toggle::Toggle;
-use libp2p::{autonat, connection_limits, identify, ping, relay, upnp};
+use libp2p::{autonat, connection_limits, identify, ping, relay};
 
 use super::dht::records::Records;
-use super::dht::{Dht, Scope};
+use super::dht::{Dht, PublicOnly, Scope};
 use super::observed::Identify;
 use super::plan::{GossipSettings, Plan};
 use super::streams::{self, Streams};
-use super::{Error, addrs, dht, gossip, limits};
+use super::{Error, dht, gossip, limits};
 
 /// Interval between pings on a connection. Pings only detect peers that vanished without closing
 /// the connection.
@@ -43,10 +43,9 @@ pub(super) struct Behaviour {
     pub(super) streams: streams::Behaviour,
     pub(super) ping: ping::Behaviour,
     pub(super) gossip: Toggle<gossip::Gossip>,
-    pub(super) wan: Dht,
+    pub(super) wan: PublicOnly,
     pub(super) lan: Dht,
     pub(super) autonat: autonat::v1::Behaviour,
-    pub(super) upnp: Toggle<upnp::tokio::Behaviour>,
     pub(super) relay: Toggle<relay::Behaviour>,
     pub(super) relay_client: relay::client::Behaviour,
 }
@@ -92,10 +91,6 @@ impl Behaviour {
             relay
         });
 
-        // UPnP port mapping is useless for a peer that listens only on loopback.
-        let is_reachable = !plan.settings.listen.iter().all(addrs::is_loopback);
-        let opens_ports = is_reachable && !plan.settings.options.skips_port_mapping;
-
         let gossip = |settings: &GossipSettings| gossip::behaviour(keypair, settings);
         let dht = |scope| {
             let records = Records::new(local_peer, plan.content.clone());
@@ -108,10 +103,9 @@ impl Behaviour {
             identify: Identify::new(identify),
             ping: ping::Behaviour::new(ping::Config::new().with_interval(PING_EVERY)),
             gossip: plan.gossip.as_ref().map(gossip).transpose()?.into(),
-            wan: dht(Scope::Wan),
+            wan: PublicOnly(dht(Scope::Wan)),
             lan: dht(Scope::Lan),
             autonat: autonat::v1::Behaviour::new(local_peer, autonat),
-            upnp: opens_ports.then(upnp::tokio::Behaviour::default).into(),
             relay: relay.into(),
             relay_client,
             streams: streams::Behaviour::new(streams),

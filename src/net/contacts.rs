@@ -64,22 +64,28 @@ pub struct Identity {
     pub addrs: Vec<Multiaddr>,
 }
 
+/// The other end of a connection.
+#[derive(Clone)]
+pub(super) struct RemoteEnd {
+    /// The remote address, with the IP address in place of a dialled name.
+    pub(super) reached: Multiaddr,
+    pub(super) is_outbound: bool,
+}
+
 /// The table of open connections. Its lock is held only briefly.
 #[derive(Default)]
 pub(super) struct Contacts {
     by_id: RwLock<HashMap<ConnectionId, Connection>>,
+    ends: RwLock<HashMap<PeerId, BTreeMap<ConnectionId, RemoteEnd>>>,
     /// The address at which the peer of each direct connection sees this node.
     observed: RwLock<BTreeMap<ConnectionId, Multiaddr>>,
 }
 
 impl Contacts {
-    pub(super) fn opened(
-        &self,
-        id: ConnectionId,
-        peer: PeerId,
-        addr: &Multiaddr,
-        is_outbound: bool,
-    ) {
+    pub(super) fn opened(&self, id: ConnectionId, peer: PeerId, addr: &Multiaddr, end: RemoteEnd) {
+        let is_outbound = end.is_outbound;
+        self.ends.write().entry(peer).or_default().insert(id, end);
+
         let addr = addrs::without_peer_id(addr);
         let mut by_id = self.by_id.write();
         let identity = by_id
@@ -99,9 +105,25 @@ impl Contacts {
         );
     }
 
-    pub(super) fn closed(&self, id: ConnectionId) {
+    pub(super) fn closed(&self, peer: PeerId, id: ConnectionId) {
         self.by_id.write().remove(&id);
         self.observed.write().remove(&id);
+
+        let mut ends = self.ends.write();
+        let of_peer = ends.entry(peer).or_default();
+        of_peer.remove(&id);
+        if of_peer.is_empty() {
+            ends.remove(&peer);
+        }
+    }
+
+    pub(super) fn remote_ends(&self, peer: &PeerId) -> Vec<RemoteEnd> {
+        let ends = self.ends.read();
+        ends.get(peer)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+            .cloned()
+            .collect()
     }
 
     pub(super) fn record_observed(&self, id: ConnectionId, addr: &Multiaddr) {

@@ -4,7 +4,7 @@
 //! The cluster's swarm uses the DHTs only to find the addresses of a peer that it cannot dial
 //! otherwise. It drops the values and provider records that others send. The embedded node also
 //! uses content routing with the `records` of other peers. Both run their `queries` and `publish`
-//! through `client`, which drives a `lookup`.
+//! through `client`, which drives a `lookup`. So does the `refresh` of the WAN table.
 //!
 //! The pure functions here decide which peers and addresses enter a routing table. libp2p would
 //! insert every peer and cannot filter its responses, so addresses that must not appear in a
@@ -14,9 +14,11 @@ mod client;
 mod dead;
 mod lookup;
 mod providers;
+mod public_only;
 mod publish;
 mod queries;
 pub(super) mod records;
+mod refresh;
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -28,6 +30,7 @@ use libp2p::kad::{self, BucketInserts, Mode, StoreInserts};
 use wire::dht_pb::MAX_MESSAGE_BYTES;
 
 pub(super) use self::client::{Client, LocalView};
+pub(super) use self::public_only::PublicOnly;
 use self::records::Records;
 use super::addrs::{self, Reach};
 
@@ -69,6 +72,17 @@ pub enum Scope {
 impl Scope {
     pub(super) const ALL: [Self; 2] = [Self::Wan, Self::Lan];
 
+    /// Whether an address that a server of this DHT names may be dialled. Strangers must not send
+    /// this node into its own network.
+    fn may_name(self, addr: &Multiaddr) -> bool {
+        let resolved = addrs::resolve_auto_tls(addr);
+        let addr = resolved.as_ref().unwrap_or(addr);
+
+        let is_public = |ip: IpAddr| !ip.is_unspecified() && addrs::reach(ip) == Reach::World;
+        self == Self::Lan
+            || (is_routable_addr(self, false, addr) && addrs::ips(addr).all(is_public))
+    }
+
     /// Returns the protocol id of the DHT.
     pub(super) const fn protocol(self) -> StreamProtocol {
         StreamProtocol::new(self.protocol_name())
@@ -96,7 +110,7 @@ pub(super) fn behaviour(
         .set_parallelism(PARALLELISM)
         .set_query_timeout(query_timeout)
         .set_max_packet_size(MAX_MESSAGE_BYTES)
-        .set_periodic_bootstrap_interval(Some(REFRESH_EVERY))
+        .set_periodic_bootstrap_interval((scope == Scope::Lan).then_some(REFRESH_EVERY))
         .set_replication_interval(None)
         .set_publication_interval(None)
         .set_provider_publication_interval(None);
@@ -219,10 +233,7 @@ mod tests {
             enters(Scope::Lan, "/ip4/127.0.0.1/tcp/5", &[]),
             claimed[..3]
         );
-        assert_eq!(
-            enters(Scope::Lan, "/dns4/cluster-0/tcp/5", &[]),
-            claimed[..3]
-        );
+        assert_eq!(enters(Scope::Lan, "/dns4/example.com/tcp/5", &[]), []);
         assert_eq!(enters(Scope::Lan, "/ip4/203.0.113.9/tcp/5", &[]), []);
         // A peer with our own public IP address is behind the same NAT gateway, so it enters the
         // LAN table.
@@ -235,6 +246,25 @@ mod tests {
             claimed[..3]
         );
         assert_eq!(enters(Scope::Wan, &relayed, &[]), []);
+    }
+
+    #[test]
+    fn public_servers_may_name_only_public_addresses() {
+        for addr in addrs(&[
+            "/ip4/10.0.0.7/tcp/1",
+            "/ip4/0.0.0.0/tcp/1",
+            "/ip6/::ffff:10.0.0.7/tcp/1",
+            "/dns4/router.lan/tcp/1",
+            "/dns4/10-0-0-7.k51.libp2p.direct/tcp/1/tls/ws",
+        ]) {
+            assert!(
+                !Scope::Wan.may_name(&addr) && Scope::Lan.may_name(&addr),
+                "{addr}"
+            );
+        }
+        for addr in addrs(&["/ip4/11.1.0.1/tcp/1", "/dns4/example.com/tcp/1"]) {
+            assert!(Scope::Wan.may_name(&addr), "{addr}");
+        }
     }
 
     #[test]

@@ -19,7 +19,7 @@ use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
 use tracing::debug;
 
-use super::{AddressFilter, addrs};
+use super::{AddressFilter, addrs, reached};
 
 /// How long a resolver and its cache are used. Containers get new addresses and new name servers at
 /// any time.
@@ -100,17 +100,20 @@ where
         addr: Multiaddr,
         options: DialOpts,
     ) -> Result<Self::Dial, TransportError<Self::Error>> {
+        let is_filtered = self.sockets.filter.applies_to(&addr);
+        let addr = addrs::resolve_auto_tls(&addr).unwrap_or(addr);
+
         if addrs::is_dns(&addr) && self.created_at.elapsed() > RESOLVER_LIFETIME {
             self.resolving = with_resolver(self.sockets.with(AddressFilter::default()));
             self.filtering = None;
             self.created_at = Instant::now();
         }
 
-        let filter = &self.sockets.filter;
-        if !filter.applies_to(&addr) {
+        if !is_filtered {
             return self.resolving.dial(addr, options);
         }
 
+        let filter = &self.sockets.filter;
         let filtering = self
             .filtering
             .get_or_insert_with(|| with_resolver(self.sockets.with(filter.clone())));
@@ -196,6 +199,7 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
             options.port_use = PortUse::New;
         }
 
+        reached::note_attempt(&addr);
         state.inner.dial(addr, options)
     }
 

@@ -27,6 +27,7 @@ use tracing::{error, info};
 
 use super::dialer::resolver_config;
 use super::peerstore::RECENT_TTL;
+use super::reached::ReachedIps;
 use super::{Cmd, Error, Network, addrs};
 
 /// Timeout for resolving one address. Go: `pstoremgr`, `DNSTimeout`.
@@ -246,31 +247,36 @@ fn with_suffix(addr: Multiaddr, suffix: &Multiaddr) -> Option<Multiaddr> {
 }
 
 /// A transport that dials a `/dnsaddr` address at all the addresses that it stands for, and takes
-/// the first connection. The lock is held for one call at a time.
-pub(super) struct Expander<T>(Arc<Mutex<Boxed<T>>>);
+/// the first connection. It records the IP address that any dial of a name has reached.
+pub(super) struct Expander<T> {
+    /// The lock is held for one call at a time.
+    inner: Arc<Mutex<Boxed<(PeerId, T)>>>,
+    reached: ReachedIps,
+}
 
 impl<T> Expander<T> {
-    pub(super) fn new(inner: Boxed<T>) -> Self {
-        Self(Arc::new(Mutex::new(inner)))
+    pub(super) fn new(inner: Boxed<(PeerId, T)>, reached: ReachedIps) -> Self {
+        let inner = Arc::new(Mutex::new(inner));
+        Self { inner, reached }
     }
 }
 
 impl<T: Send + 'static> Transport for Expander<T> {
-    type Output = T;
+    type Output = (PeerId, T);
     type Error = io::Error;
-    type ListenerUpgrade = <Boxed<T> as Transport>::ListenerUpgrade;
-    type Dial = BoxFuture<'static, io::Result<T>>;
+    type ListenerUpgrade = <Boxed<(PeerId, T)> as Transport>::ListenerUpgrade;
+    type Dial = BoxFuture<'static, io::Result<(PeerId, T)>>;
 
     fn listen_on(
         &mut self,
         id: ListenerId,
         addr: Multiaddr,
     ) -> Result<(), TransportError<io::Error>> {
-        self.0.lock().listen_on(id, addr)
+        self.inner.lock().listen_on(id, addr)
     }
 
     fn remove_listener(&mut self, id: ListenerId) -> bool {
-        self.0.lock().remove_listener(id)
+        self.inner.lock().remove_listener(id)
     }
 
     fn dial(
@@ -280,11 +286,17 @@ impl<T: Send + 'static> Transport for Expander<T> {
     ) -> Result<Self::Dial, TransportError<io::Error>> {
         // The relay client dials its relay through the swarm, and so comes back here with the
         // relay's own address.
-        if !addrs::is_dnsaddr(&addr) || addrs::is_relayed(&addr) {
-            return self.0.lock().dial(addr, options);
+        if !addrs::is_dns(&addr) || addrs::is_relayed(&addr) {
+            return self.inner.lock().dial(addr, options);
         }
 
-        let inner = Arc::clone(&self.0);
+        let reached = self.reached.clone();
+        if !addrs::is_dnsaddr(&addr) {
+            let dial = self.inner.lock().dial(addr.clone(), options)?;
+            return Ok(reached.record(addr, dial).boxed());
+        }
+
+        let inner = Arc::clone(&self.inner);
         Ok(Box::pin(async move {
             let mut waiting = VecDeque::from(expand(&addr).await);
             let mut dials = FuturesUnordered::new();
@@ -293,9 +305,10 @@ impl<T: Send + 'static> Transport for Expander<T> {
 
             loop {
                 while dials.len() < MAX_CONCURRENT_DIALS
-                    && let Some(addr) = waiting.pop_front()
+                    && let Some(listed) = waiting.pop_front()
                 {
-                    dials.extend(inner.lock().dial(addr, options).ok());
+                    let dial = inner.lock().dial(listed, options);
+                    dials.extend(dial.map(|dial| reached.clone().record(addr.clone(), dial)));
                 }
 
                 match dials.next().await {
@@ -312,7 +325,7 @@ impl<T: Send + 'static> Transport for Expander<T> {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
-        Pin::new(&mut *self.0.lock()).poll(cx)
+        Pin::new(&mut *self.inner.lock()).poll(cx)
     }
 }
 

@@ -262,6 +262,7 @@ fn swarm(
         has_quic: role == Role::IpfsClient,
         traffic,
         relayed: libp2p::Transport::boxed(relayed),
+        reached: crate::reached::ReachedIps::default(),
         options: &OpenOptions::default(),
     })?;
 

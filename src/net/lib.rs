@@ -51,7 +51,9 @@ mod observed;
 mod peerstore;
 mod ping;
 mod plan;
+mod port_mapping;
 pub mod ports;
+mod reached;
 mod released;
 pub mod rpc;
 mod secret_mismatch;
@@ -209,6 +211,8 @@ enum Cmd {
     },
     /// Reports the result of testing the node's addresses.
     Reachability(autonat::Verdict),
+    /// Reports the public addresses from which the router forwards to this peer.
+    Mapped(BTreeSet<Multiaddr>),
     ReadDht {
         scope: Scope,
         key: RecordKey,
@@ -332,6 +336,7 @@ impl Network {
         let stop = plan.tasks.token();
         let tasks = plan.tasks.clone();
         let is_node = plan.content.is_some();
+        let maps_ports = !plan.settings.options.skips_port_mapping;
         let mut worker = Worker::new(plan, without_peer_id, inbox, network.clone())?;
 
         // Bitswap must be registered before the first connection, on which identify announces it.
@@ -343,6 +348,12 @@ impl Network {
         }
         worker.listen().await?;
 
+        if maps_ports {
+            tasks.spawn(
+                "port mapping",
+                port_mapping::run(network.clone(), stop.clone()),
+            );
+        }
         if !dnsaddrs.is_empty() {
             let import = dnsaddr::import(dnsaddrs, network.clone(), stop.clone());
             tasks.spawn("dnsaddr", import);
@@ -352,6 +363,7 @@ impl Network {
             let mdns = Mdns::new(service, local_peer, shared, network.commands.clone());
             tasks.spawn("mdns", mdns.run(stop.clone()));
         }
+        tasks.spawn_until_stopped("dht refresh", network.clone().keep_routing_table_fresh());
         tasks.spawn("network", worker.run(stop));
         Ok(network)
     }
@@ -434,8 +446,8 @@ impl Network {
         self.shared.protected.lock().extend(peers);
     }
 
-    /// Sets a callback that lists cluster members to exempt from connection trimming. Only the
-    /// first call takes effect.
+    /// Sets a callback that lists cluster members. They are exempt from connection trimming, and
+    /// Bitswap prefers them. Only the first call takes effect.
     pub fn protect_members(&self, members: Members) {
         let _ = self.shared.members.set(members);
     }

@@ -85,7 +85,7 @@ pub fn port(addr: &Multiaddr) -> Option<u16> {
     })
 }
 
-fn with_port(addr: &Multiaddr, new: u16) -> Multiaddr {
+pub(super) fn with_port(addr: &Multiaddr, new: u16) -> Multiaddr {
     let parts = addr.iter().map(|part| match part {
         Protocol::Tcp(_) => Protocol::Tcp(new),
         Protocol::Udp(_) => Protocol::Udp(new),

@@ -40,6 +40,7 @@ use self::frames::SplitFrames;
 use super::bandwidth::{Counted, Traffic};
 use super::dialer::Dialer;
 use super::dnsaddr::Expander;
+use super::reached::ReachedIps;
 use super::secret_mismatch::{Greeting, GreetingCheck, SecretMismatchLog};
 use super::websocket::WebSockets;
 use super::{Error, OpenOptions};
@@ -58,6 +59,10 @@ const CLUSTER_ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// instead, so after a crash, other nodes send their blocks into a dead connection for this long.
 const QUIC_IDLE_MILLIS: u32 = 10_000;
 
+/// A Go node sends a keep-alive after half the idle timeout. This one comes later, so that only one
+/// end sends them.
+const QUIC_KEEPALIVE_EVERY: Duration = Duration::from_secs(6);
+
 /// How long a TCP connection may be idle before it is probed, and how long sent data may stay
 /// unacknowledged. Go pings after 30 s of silence, and allows 10 s for the response.
 const DEAD_AFTER: Duration = Duration::from_secs(30);
@@ -72,8 +77,8 @@ const KEEPALIVE_PROBE_EVERY: Duration = Duration::from_secs(3);
 const MAX_STREAMS: usize = 3072;
 
 /// Maximum number of concurrent streams on one QUIC connection. The remote peer waits if it reaches
-/// the limit.
-const MAX_QUIC_STREAMS: u32 = 1024;
+/// the limit, which is Go's. Each possible stream takes memory, even during a dial.
+const MAX_QUIC_STREAMS: u32 = 256;
 
 /// Environment variable that, if set to 1, forbids running without a secret. Go: go-libp2p
 /// `core/pnet/env.go`.
@@ -98,6 +103,7 @@ pub(super) struct Args<'a> {
     pub(super) has_quic: bool,
     pub(super) traffic: Arc<Traffic>,
     pub(super) relayed: Boxed<relay::client::Connection>,
+    pub(super) reached: ReachedIps,
     pub(super) options: &'a OpenOptions,
 }
 
@@ -115,6 +121,7 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
         has_quic,
         traffic,
         relayed,
+        reached,
         options,
     } = args;
     if secret.is_none() && std::env::var_os(FORCE_PRIVATE).is_some_and(|value| value == "1") {
@@ -173,13 +180,14 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
     let all = unresolved
         .or_transport(direct)
         .map(|connected, _| connected.into_inner());
-    Ok(Expander::new(all.boxed()).boxed())
+    Ok(Expander::new(all.boxed(), reached).boxed())
 }
 
 fn quic_config(keypair: &Keypair, dial_timeout: Duration) -> quic::Config {
     let mut config = quic::Config::new(keypair);
     config.handshake_timeout = dial_timeout;
     config.max_idle_timeout = QUIC_IDLE_MILLIS;
+    config.keep_alive_interval = QUIC_KEEPALIVE_EVERY;
     config.max_concurrent_stream_limit = MAX_QUIC_STREAMS;
     config
 }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use cluster_types::{Multiaddr, PeerId};
 use futures::StreamExt as _;
 use libp2p::core::ConnectedPoint;
-use libp2p::core::transport::PortUse;
+use libp2p::core::transport::{ListenerId, PortUse};
 use libp2p::gossipsub::TopicHash;
 use libp2p::swarm::{ConnectionId, SwarmEvent};
 use libp2p::{Swarm, Transport as _, identify, ping, relay, swarm};
@@ -40,10 +40,12 @@ use self::topics::{RateLimit, Subscription};
 use super::behaviour::{Behaviour, BehaviourEvent};
 use super::bootstrap::{FIRST_PEERS, Round};
 use super::circuits::Circuits;
+use super::contacts::RemoteEnd;
 use super::dht::Scope;
 use super::limits::Connections;
 use super::peerstore::RECENT_TTL;
 use super::plan::{Plan, Settings};
+use super::reached::ReachedIps;
 use super::stagger::Stagger;
 use super::{Cmd, Error, Network, PeerEvent, Shared, addrs, hole_punch, transport};
 
@@ -69,6 +71,8 @@ pub(super) struct Worker {
     /// DNS addresses without a peer id. They are resolved on each dial.
     without_peer_id: Vec<Multiaddr>,
     listening: BTreeSet<Multiaddr>,
+    quic_listeners: HashSet<ListenerId>,
+    reached_ips: ReachedIps,
     subscriptions: HashMap<TopicHash, Subscription>,
     untrusted_gossip: RateLimit,
     direct_delivery: direct_delivery::DirectDelivery,
@@ -102,6 +106,8 @@ pub(super) struct Worker {
 struct Remote {
     peer: PeerId,
     addr: Multiaddr,
+    /// The same, with the IP address in place of a dialled name.
+    reached: Multiaddr,
     /// Whether this peer has opened the connection.
     is_dialled: bool,
     /// Whether the other end is a Go peer that did not serve the cluster's RPC yet when it last
@@ -116,10 +122,11 @@ struct Remote {
 }
 
 impl Remote {
-    const fn new(peer: PeerId, addr: Multiaddr, is_dialled: bool) -> Self {
+    const fn new(peer: PeerId, addr: Multiaddr, reached: Multiaddr, is_dialled: bool) -> Self {
         Self {
             peer,
             addr,
+            reached,
             is_dialled,
             is_starting: false,
             has_refused_gossip: false,
@@ -144,6 +151,7 @@ impl Worker {
             .counts
             .set_limits(plan.resources.limits(plan.settings.marks));
 
+        let reached_ips = ReachedIps::default();
         let transport = transport::build(transport::Args {
             keypair: &plan.keypair,
             secret: plan.secret,
@@ -152,6 +160,7 @@ impl Worker {
             has_quic: plan.settings.has_quic,
             traffic: Arc::clone(&shared.traffic),
             relayed: Circuits::new(relayed, network.clone()).boxed(),
+            reached: reached_ips.clone(),
             options: &plan.settings.options,
         })?;
         let transport = Stagger::new(transport, Arc::clone(&shared.streams)).boxed();
@@ -172,6 +181,8 @@ impl Worker {
             config: plan.settings,
             without_peer_id,
             listening: BTreeSet::new(),
+            quic_listeners: HashSet::new(),
+            reached_ips,
             subscriptions: HashMap::new(),
             direct_delivery,
             untrusted_gossip: RateLimit::new(Instant::now()),
@@ -258,6 +269,7 @@ impl Worker {
                 }
             }
             Cmd::Reachability(verdict) => self.on_verdict(verdict),
+            Cmd::Mapped(public) => self.on_mapped(public),
             Cmd::ReadDht {
                 scope,
                 key,
@@ -347,8 +359,13 @@ impl Worker {
             } => {
                 self.on_listener_closed(listener_id, &addresses, reason);
             }
-            SwarmEvent::ListenerError { error, .. } => {
-                warn!(target: "cluster", "listener: {error}");
+            SwarmEvent::ListenerError { listener_id, error } => {
+                // QUIC reports each invalid first packet of a stranger in this way.
+                if self.quic_listeners.contains(&listener_id) {
+                    debug!(target: "swarm2", "listener: {error}");
+                } else {
+                    warn!(target: "cluster", "listener: {error}");
+                }
             }
             _ => {}
         }
@@ -371,7 +388,6 @@ impl Worker {
             BehaviourEvent::Wan(event) => self.on_dht_event(Scope::Wan, event),
             BehaviourEvent::Lan(event) => self.on_dht_event(Scope::Lan, event),
             BehaviourEvent::Autonat(event) => self.on_autonat(event),
-            BehaviourEvent::Upnp(event) => self.on_upnp(event),
             BehaviourEvent::Relay(event) => self.reach.on_relay_service(&event),
             BehaviourEvent::RelayClient(event) => self.on_relay_client(event),
             BehaviourEvent::Ping(event) => match event.result {
@@ -395,8 +411,10 @@ impl Worker {
         self.connections.opened(connection, peer, now);
         self.reach.opened(connection, endpoint);
         self.probe_older_connections(peer, addr);
-        self.seen
-            .insert(connection, Remote::new(peer, addr.clone(), is_dialer));
+
+        let reached = self.reached_ips.take(peer, addr);
+        let remote = Remote::new(peer, addr.clone(), reached.clone(), is_dialer);
+        self.seen.insert(connection, remote);
         self.shared.traffic.counts.connected(is_dialer, 1);
         self.unidentified.insert(connection, is_dialer);
         if self.has_contacts {
@@ -405,9 +423,11 @@ impl Worker {
                 ConnectedPoint::Listener { local_addr, .. } if endpoint.is_relayed() => local_addr,
                 _ => addr,
             };
-            self.shared
-                .contacts
-                .opened(connection, peer, shown, is_dialer);
+            let end = RemoteEnd {
+                reached,
+                is_outbound: is_dialer,
+            };
+            self.shared.contacts.opened(connection, peer, shown, end);
         }
 
         {
@@ -452,7 +472,7 @@ impl Worker {
         self.connections.closed(connection);
         self.reach.closed(peer, connection, was_last);
         self.seen.remove(&connection);
-        self.shared.contacts.closed(connection);
+        self.shared.contacts.closed(peer, connection);
         if !was_last {
             return;
         }

@@ -91,26 +91,27 @@ fn assign(due: Vec<Multiaddr>, network: &Network) -> Vec<(Multiaddr, PeerId)> {
         return Vec::new();
     }
 
-    let mut servers = network.connections();
-    servers.retain(|server| {
-        let is_direct = addrs::is_public(&server.addr) && addrs::is_direct(&server.addr);
-        is_direct
-            && protocol::REQUESTS
-                .iter()
-                .any(|protocol| network.speaks(&server.peer, protocol))
-    });
+    let mut servers: Vec<(PeerId, Multiaddr)> = Vec::new();
+    for peer in network.connected_peers() {
+        if protocol::REQUESTS
+            .iter()
+            .any(|protocol| network.speaks(&peer, protocol))
+        {
+            let ends = network.shared.contacts.remote_ends(&peer);
+            servers.extend(ends.into_iter().map(|end| (peer, end.reached)));
+        }
+    }
+    servers.retain(|(_, at)| addrs::is_public(at) && addrs::is_direct(at));
     servers.shuffle(&mut rand::rng());
 
     let is_v4 = |addr: &Multiaddr| addrs::ip(addr).map(|ip| ip.is_ipv4());
     let mut tests = Vec::new();
     for addr in due {
-        let fits = |server: &Multiaddr| is_v4(server).is_none() || is_v4(server) == is_v4(&addr);
-        let Some(server) = servers.iter().find(|server| fits(&server.addr)) else {
+        let Some(&(peer, _)) = servers.iter().find(|(_, at)| is_v4(at) == is_v4(&addr)) else {
             continue;
         };
 
-        let peer = server.peer;
-        servers.retain(|server| server.peer != peer);
+        servers.retain(|(server, _)| *server != peer);
         tests.push((addr, peer));
     }
     tests

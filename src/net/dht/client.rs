@@ -11,7 +11,7 @@ use cluster_types::PeerId;
 use futures::stream::FuturesUnordered;
 use futures::{AsyncWriteExt as _, StreamExt as _};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{timeout, timeout_at};
 use tracing::debug;
 use wire::dht_pb::{self, MAX_MESSAGE_BYTES, Request, Response};
@@ -20,7 +20,7 @@ use super::Scope;
 use super::dead::DeadServers;
 use super::lookup::{Goal, Lookup, Step};
 use super::queries::Slots;
-use crate::{Admission, Cmd, Contact, Error, Network, Quota, Stream, addrs, framing};
+use crate::{Admission, Cmd, Contact, Error, Network, Quota, Stream, framing};
 
 /// Time for which a request waits for a connection. Go allows as long for the first packet of a
 /// server. The dial itself continues, so a slower server is available to the next request.
@@ -37,6 +37,8 @@ const REQUESTS_PER_SERVER: Quota = Quota::each(8);
 pub(crate) struct Client {
     /// The lock is held briefly, also by the swarm's event loop.
     pub(crate) dead: Mutex<DeadServers>,
+    /// Notified when a server enters the public routing table.
+    pub(crate) new_server: Notify,
     pub(super) slots: Slots,
     requests: Admission,
     lookup_timeout: Duration,
@@ -63,6 +65,7 @@ impl Client {
     pub(crate) fn new(lookup_timeout: Duration) -> Self {
         Self {
             dead: Mutex::default(),
+            new_server: Notify::new(),
             slots: Slots::default(),
             requests: Admission::new(REQUESTS_PER_SERVER, REQUESTS_PER_SERVER),
             lookup_timeout,
@@ -144,7 +147,11 @@ impl Network {
             };
 
             match timeout_at(wake_at.into(), requests.next()).await {
-                Ok(Some((server, took, Ok(response)))) => {
+                Ok(Some((server, took, Ok(mut response)))) => {
+                    for named in response.closer.iter_mut().chain(&mut response.providers) {
+                        named.addrs.retain(|addr| query.scope.may_name(addr));
+                    }
+
                     lookup.on_response(server, took);
                     on_response(&response);
                     for closer in &response.closer {
@@ -163,17 +170,16 @@ impl Network {
         lookup.into_closest()
     }
 
-    fn add_candidate(&self, lookup: &mut Lookup, scope: Scope, mut server: Contact) {
+    fn add_candidate(&self, lookup: &mut Lookup, scope: Scope, server: Contact) {
         if server.peer == self.local_peer {
             return;
         }
 
-        // Strangers must not send this node to addresses in its own network.
-        if scope == Scope::Wan {
-            server.addrs.retain(addrs::is_public);
+        let dead = self.shared.dht.dead.lock();
+        let is_presumed_dead = dead.contains(&server.peer);
+        if scope == Scope::Lan || dead.may_dial(&server.peer, Instant::now()) {
+            lookup.add(server, is_presumed_dead);
         }
-        let is_presumed_dead = self.shared.dht.dead.lock().contains(&server.peer);
-        lookup.add(server, is_presumed_dead);
     }
 
     fn presume_dead(&self, silent: Vec<PeerId>) {

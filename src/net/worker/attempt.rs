@@ -298,7 +298,12 @@ impl Attempt {
         }
 
         let all = self.hints.iter().cloned().chain(known.into_iter().rev());
-        let untried = all.filter(|addr| !self.tried.contains(addr) && !self.taken.contains(addr));
+        let all: Vec<Multiaddr> = all.collect();
+        let untried = all
+            .iter()
+            .filter(|addr| !self.tried.contains(addr) && !self.taken.contains(addr))
+            .filter(|addr| !addrs::repeats_tcp_port(addr, &all))
+            .cloned();
         addrs::most_useful(untried, MAX_ADDRS_PER_PEER)
     }
 

@@ -76,24 +76,21 @@ impl Worker {
                 .key(is_dialer, info.public_key.key_type());
         }
 
-        let Some(Remote {
-            addr: seen,
-            is_dialled,
-            ..
-        }) = self.seen.get(&connection).cloned()
-        else {
+        let Some(remote) = self.seen.get(&connection).cloned() else {
             return;
         };
+        let is_direct = addrs::is_direct(&remote.addr);
+        let is_dialled = remote.is_dialled;
         let now = Instant::now();
 
-        if addrs::is_direct(&seen) && addrs::ip(&info.observed_addr).is_some() {
+        if is_direct && addrs::ip(&info.observed_addr).is_some() {
             self.shared
                 .contacts
                 .record_observed(connection, &info.observed_addr);
         }
         // On the public network, only AutoNAT may confirm an address.
         let is_believed = !self.has_contacts && self.shared.streams.has_trusted_quota(&peer);
-        if is_believed && addrs::is_direct(&seen) {
+        if is_believed && is_direct {
             self.on_observed(&info.observed_addr, is_dialled, now);
         }
         self.shared.contacts.identified(peer, &info);
@@ -106,30 +103,23 @@ impl Worker {
             self.update_gossip_support(peer, |remote| remote.announces_gossip = true);
         }
 
-        self.learn_addrs(peer, &info, &seen, is_dialled, now);
+        self.learn_addrs(&remote, &info, now);
     }
 
     /// Gives the addresses of an identified peer to the DHTs, the list of relays and the peerstore.
-    /// `seen` is the remote address of its connection, which counts too if this peer has dialled
-    /// it.
-    fn learn_addrs(
-        &mut self,
-        peer: PeerId,
-        info: &identify::Info,
-        seen: &Multiaddr,
-        is_dialled: bool,
-        now: Instant,
-    ) {
+    /// The remote address of its connection counts too if this peer has dialled it.
+    fn learn_addrs(&mut self, remote: &Remote, info: &identify::Info, now: Instant) {
+        let peer = remote.peer;
         let claimed: Vec<Multiaddr> = info
             .listen_addrs
             .iter()
             .filter_map(|addr| addrs::claimed_by(&peer, addr))
             .collect();
-        self.on_routable(peer, &info.protocols, &claimed, seen);
+        self.on_routable(peer, &info.protocols, &claimed, &remote.reached);
 
         let plausible: Vec<Multiaddr> = claimed
             .into_iter()
-            .filter(|addr| addrs::is_plausible(addr, seen))
+            .filter(|addr| addrs::is_plausible(addr, &remote.reached))
             .collect();
         self.track_relay(peer, &info.protocols, &plausible);
 
@@ -139,7 +129,9 @@ impl Worker {
         });
 
         let mut store = self.shared.peerstore();
-        if is_dialled && let Some(addr) = addrs::claimed_by(&peer, seen) {
+        if remote.is_dialled
+            && let Some(addr) = addrs::claimed_by(&peer, &remote.addr)
+        {
             store.add(peer, addr, Some(RECENT_TTL), now);
         }
         store.set_connected(&peer, self.swarm.is_connected(&peer), now);

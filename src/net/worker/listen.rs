@@ -107,6 +107,9 @@ impl Worker {
             match self.swarm.listen_on(addr.clone()) {
                 Ok(id) => {
                     listeners.insert(id);
+                    if addrs::is_quic(addr) {
+                        self.quic_listeners.insert(id);
+                    }
                 }
                 Err(e) if self.has_contacts && is_any_ipv6 => {
                     info!(
@@ -190,6 +193,7 @@ impl Worker {
             .listening
             .iter()
             .chain(&self.reach.confirmed)
+            .chain(&self.reach.mapped)
             .chain(&self.reach.tested)
             .chain(self.reach.relayed_addrs())
             .chain(self.observed.keys());

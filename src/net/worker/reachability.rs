@@ -1,4 +1,4 @@
-//! NAT traversal: tracks whether this peer is publicly reachable, and manages relays, UPnP and the
+//! NAT traversal: tracks whether this peer is publicly reachable, and manages relays and the
 //! WAN DHT mode.
 //!
 //! Until AutoNAT confirms a public address, the WAN DHT stays in client mode and the relay service
@@ -13,12 +13,12 @@ use libp2p::core::ConnectedPoint;
 use libp2p::core::transport::ListenerId;
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::ConnectionId;
-use libp2p::{StreamProtocol, autonat, kad, relay, upnp};
+use libp2p::{StreamProtocol, autonat, kad, relay};
 use tracing::{debug, error, info};
 
 use super::Worker;
-use crate::addrs;
 use crate::autonat::Verdict;
+use crate::{Scope, addrs};
 
 /// Protocol id that identifies a peer as a circuit relay.
 const HOP_PROTOCOL: StreamProtocol = StreamProtocol::new("/libp2p/circuit/relay/0.2.0/hop");
@@ -38,8 +38,10 @@ const MAX_CONFIRMED: usize = 16;
 /// The reachability of this peer and the state of its relays.
 #[derive(Debug, Default)]
 pub(super) struct Reachability {
-    /// External addresses confirmed by AutoNAT or a UPnP gateway.
+    /// External addresses confirmed by AutoNAT.
     pub(super) confirmed: BTreeSet<Multiaddr>,
+    /// The public addresses from which the router forwards.
+    pub(super) mapped: BTreeSet<Multiaddr>,
     /// The addresses of the embedded node that the `autonat` module has found reachable.
     pub(super) tested: BTreeSet<Multiaddr>,
     /// Whether AutoNAT found this peer unreachable over IPv4.
@@ -189,30 +191,22 @@ impl Worker {
         self.find_relays();
     }
 
-    pub(super) fn on_upnp(&mut self, event: upnp::Event) {
-        match event {
-            upnp::Event::NewExternalAddr {
-                local_addr,
-                external_addr,
-            } => {
-                info!(target: "nat", %local_addr, %external_addr, "a port is open on the gateway");
-            }
-            upnp::Event::ExpiredExternalAddr {
-                local_addr,
-                external_addr,
-            } => {
-                info!(
-                    target: "nat",
-                    %local_addr,
-                    %external_addr,
-                    "a port is closed on the gateway"
-                );
-            }
-            upnp::Event::GatewayNotFound => debug!(target: "nat", "no gateway to open ports on"),
-            upnp::Event::NonRoutableGateway => {
-                debug!(target: "nat", "the gateway has no public address");
-            }
+    /// Announces the addresses from which the router forwards, in place of the earlier ones.
+    pub(super) fn on_mapped(&mut self, public: BTreeSet<Multiaddr>) {
+        for addr in public.difference(&self.reach.mapped) {
+            info!(target: "nat", %addr, "a port is open on the gateway");
+            self.swarm
+                .behaviour_mut()
+                .autonat
+                .probe_address(addr.clone());
         }
+        for addr in self.reach.mapped.difference(&public) {
+            info!(target: "nat", %addr, "a port is closed on the gateway");
+            self.reach.confirmed.remove(addr);
+        }
+
+        self.reach.mapped = public;
+        self.announce();
     }
 
     pub(super) fn on_relay_client(&mut self, event: relay::client::Event) {
@@ -228,13 +222,18 @@ impl Worker {
 
             // Others ask the servers closest to this peer's ID for its addresses. The lookup
             // connects to those servers, so that they learn the new ones.
-            let local_peer = *self.swarm.local_peer_id();
-            self.swarm.behaviour_mut().wan.get_closest_peers(local_peer);
+            let network = self.network.clone();
+            self.shared
+                .tasks
+                .spawn_until_stopped("own lookup", async move {
+                    let key = network.local_peer.to_bytes();
+                    let _ = network.closest_servers(Scope::Wan, &key).await;
+                });
         }
     }
 
-    /// Announces an external address that AutoNAT or a UPnP gateway has confirmed. libp2p also
-    /// confirms one address of each relay, but [`Reachability::relayed_addrs`] has them all.
+    /// Announces an external address that AutoNAT has confirmed. libp2p also confirms one address
+    /// of each relay, but [`Reachability::relayed_addrs`] has them all.
     pub(super) fn on_confirmed(&mut self, addr: &Multiaddr) {
         let addr =
             addrs::claimed_by(self.swarm.local_peer_id(), addr).unwrap_or_else(|| addr.clone());
@@ -261,7 +260,7 @@ impl Worker {
         };
 
         let behaviour = self.swarm.behaviour_mut();
-        behaviour.wan.set_mode(Some(mode));
+        behaviour.wan.0.set_mode(Some(mode));
         if let Some(relay) = behaviour.relay.as_mut() {
             relay.set_status(Some(status));
         }

@@ -45,11 +45,16 @@ impl Worker {
 
             // The routing table never drops a peer's old addresses, so reset its entry before it
             // has too many.
-            if addrs_in_table(dht, &peer).len() + addrs.len() > MAX_ADDRS_PER_PEER {
+            let n_known = addrs_in_table(dht, &peer).len();
+            if n_known + addrs.len() > MAX_ADDRS_PER_PEER {
                 dht.remove_peer(&peer);
             }
             for addr in addrs {
                 dht.add_address(&peer, addr);
+            }
+
+            if scope == Scope::Wan && n_known == 0 {
+                self.shared.dht.new_server.notify_one();
             }
         }
     }
@@ -58,7 +63,8 @@ impl Worker {
     /// named to others. A lookup must have missed it too, which shows that this peer is online. The
     /// LAN table keeps its few servers, which usually return.
     pub(super) fn drop_if_dead(&mut self, server: &PeerId) {
-        if self.shared.dht.dead.lock().contains(server) {
+        let now = Instant::now();
+        if self.shared.dht.dead.lock().on_failed_dial(server, now) {
             self.dht(Scope::Wan).remove_peer(server);
         }
     }
@@ -151,7 +157,7 @@ impl Worker {
     pub(super) fn dht(&mut self, scope: Scope) -> &mut Dht {
         let behaviour = self.swarm.behaviour_mut();
         match scope {
-            Scope::Wan => &mut behaviour.wan,
+            Scope::Wan => &mut behaviour.wan.0,
             Scope::Lan => &mut behaviour.lan,
         }
     }

@@ -132,7 +132,9 @@ async fn peer_that_was_dialled_during_its_start_is_dialled_again() {
     let addr = full_addr(&other);
     let dialler = start(|worker| {
         let early = ConnectionId::new_unchecked(usize::MAX);
-        worker.seen.insert(early, Remote::new(peer, addr, true));
+        worker
+            .seen
+            .insert(early, Remote::new(peer, addr.clone(), addr, true));
         let rpc = [libp2p::StreamProtocol::new(crate::rpc::PROTOCOL)];
         worker.redial_after_start(early, &rpc);
         worker.redial_after_start(early, &[]);
@@ -162,7 +164,7 @@ async fn peer_that_refused_gossip_during_its_start_is_disconnected() {
     let dialler = start(|worker| {
         worker.seen.insert(
             ConnectionId::new_unchecked(usize::MAX),
-            Remote::new(peer, addr.clone(), true),
+            Remote::new(peer, addr.clone(), addr.clone(), true),
         );
         worker.on_gossip(libp2p::gossipsub::Event::GossipsubNotSupported { peer_id: peer });
     })

@@ -9,6 +9,8 @@ mod internet;
 mod joining;
 mod latency;
 mod nat;
+#[cfg(target_os = "linux")]
+mod neighbours;
 mod provider_records;
 mod public_bitswap;
 mod public_dht;

@@ -15,6 +15,8 @@ pub(super) mod daemon;
 pub(super) mod home;
 pub(super) mod meter;
 mod simulator;
+#[cfg(target_os = "linux")]
+pub(super) mod upnp;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,6 +33,7 @@ use self::daemon::{Daemon, Program};
 use self::simulator::Simulator;
 
 const BRIDGE: &str = "backbone";
+const LOCAL_BRIDGE: &str = "lan";
 
 /// The addresses of the backbone router.
 const GATEWAY_V4: &str = "11.0.0.1";
@@ -62,6 +65,7 @@ impl Internet {
         }
 
         lab.bridge(BRIDGE);
+        lab.bridge(LOCAL_BRIDGE);
         let backbone = lab.host(BRIDGE, &format!("{GATEWAY_V4}/8"));
         backbone.run(FORWARD);
         backbone.run(&format!("ip address add {GATEWAY_V6}/16 dev eth0 nodad"));
@@ -117,6 +121,13 @@ impl Internet {
         let ip = self.new_ipv4();
         let host = self.lab.host(BRIDGE, &format!("{ip}/32"));
         host.run(&set_ipv4(&ip));
+        host
+    }
+
+    /// Creates the host 192.168.1.`n`, in a local network that has no link to the backbone.
+    pub(super) fn local_host(&self, n: u8) -> Host {
+        let host = self.lab.host(LOCAL_BRIDGE, &format!("192.168.1.{n}/24"));
+        host.run("ip route add default dev eth0");
         host
     }
 
