@@ -216,6 +216,7 @@ impl Plan {
             bitswap: bitswap::Options {
                 digest: args.digest,
                 bans_floods: true,
+                is_public: args.secret.is_none(),
                 blocks: Some(args.blocks),
             },
             query_timeout: LONG_QUERY,

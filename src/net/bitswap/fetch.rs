@@ -5,24 +5,31 @@
 //!
 //! A block is first requested from one peer: a likely provider, or else the peer that sent the last
 //! block. If that peer lacks the block, the other likely providers follow. If they all lack it, or
-//! one is slow, the want is broadcast to all peers. A peer is not slow as long as it delivers the
-//! blocks that were requested earlier. Peers that respond with HAVE are then asked for the block
-//! one at a time. The broadcast is repeated while the block is wanted, because a peer may have
-//! dropped the want or obtained the block since.
+//! one is slow, the want goes to the peers that `broadcast` selects. A peer is not slow as long as
+//! it delivers the blocks that were requested earlier. Peers that respond with HAVE are then asked
+//! for the block one at a time.
 //!
 //! A want may be limited to certain peers. No other peer is then sent anything about it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+mod broadcast;
+mod strangers;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use cluster_types::{Cid, PeerId};
 use wire::bitswap_pb::Want;
 
+use self::broadcast::Session;
+use self::strangers::Budget;
+use super::SessionId;
+use super::relations::Relation;
+
 /// Maximum number of outstanding requests to one peer. Go peers store the same number of wants for
 /// each peer.
 pub(super) const MAX_REQUESTS_PER_PEER: usize = 1024;
 
-/// How long to wait for the first peer that was asked for a block, before asking all peers. It
+/// How long to wait for the first peer that was asked for a block, before asking others. It
 /// allows for a few intercontinental round trips.
 const HEAD_START: Duration = Duration::from_millis(400);
 
@@ -34,7 +41,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// the interval at which each want is checked for timeouts.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Interval between rebroadcasts of a want. Each rebroadcast costs one wantlist entry per peer.
+/// Interval between rebroadcasts of a want.
 const REBROADCAST_EVERY: Duration = Duration::from_secs(15);
 
 /// Maximum number of peers that are treated as likely providers of one block, and so are asked
@@ -48,15 +55,22 @@ pub(super) enum Effect {
     Request {
         peer: PeerId,
         cid: Cid,
-        want: Want,
-        priority: i32,
+        terms: Terms,
     },
     /// Send a CANCEL to a peer.
     Cancel { peer: PeerId, cid: Cid },
     /// Remove the want from the outbox of the peer that sent the block. That peer needs no CANCEL.
     Forget { peer: PeerId, cid: Cid },
-    /// Report that every connected peer has responded with DONT_HAVE, or that no peer is connected.
+    /// Report that every recipient of a broadcast has responded with DONT_HAVE, or that it has none.
     Missing { cid: Cid },
+}
+
+/// How a peer is asked for a block.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Terms {
+    pub(super) want: Want,
+    pub(super) priority: i32,
+    pub(super) wants_dont_have: bool,
 }
 
 /// The blocks that this peer wants, and the state of the requests for them.
@@ -68,10 +82,18 @@ pub(super) struct Wants {
     n_wants: u64,
     /// The peer that sent the last block.
     last_sender: Option<PeerId>,
+    sessions: HashMap<SessionId, Session>,
+    /// When the probes are reviewed next, if there is a session.
+    probe_at: Option<Instant>,
+    budget: Budget,
+    /// The providers that are not connected yet, each with its block.
+    awaited_providers: VecDeque<(PeerId, Cid)>,
 }
 
 #[derive(Debug)]
 struct WantState {
+    /// The session that has asked for the block last.
+    session: SessionId,
     likely: Vec<PeerId>,
     /// The only peers that may be asked, or `None` for all.
     only: Option<BTreeSet<PeerId>>,
@@ -83,6 +105,9 @@ struct WantState {
     is_missing: bool,
     check_at: Instant,
     rebroadcast_at: Instant,
+    n_rebroadcasts: u64,
+    /// When a stranger was last asked.
+    posted_at: Option<Instant>,
 }
 
 impl WantState {
@@ -108,7 +133,7 @@ impl WantState {
                 RequestState::Open => true,
                 // The peer sent HAVE, but has not delivered the requested block.
                 RequestState::Have => ask.want == Want::Block,
-                RequestState::Late | RequestState::DontHave(_) => false,
+                RequestState::Late | RequestState::Posted | RequestState::DontHave(_) => false,
             };
 
             if is_unanswered && now >= ask.at + REQUEST_TIMEOUT {
@@ -128,8 +153,23 @@ struct Request {
     at: Instant,
 }
 
+impl Request {
+    /// Returns the effect that sends this request for the want with this number.
+    fn effect(self, peer: PeerId, cid: Cid, number: u64) -> Effect {
+        let terms = Terms {
+            want: self.want,
+            // Older wants get higher priorities, counting down as in the Go implementation.
+            priority: i32::MAX - i32::try_from(number % (1 << 30)).unwrap_or(0),
+            wants_dont_have: self.state != RequestState::Posted,
+        };
+        Effect::Request { peer, cid, terms }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RequestState {
+    /// The peer was asked to respond only if it has the block.
+    Posted,
     /// The peer has not responded to the block request yet.
     Open,
     /// The request timed out, but a late response is still accepted.
@@ -140,8 +180,19 @@ enum RequestState {
     DontHave(u64),
 }
 
+impl RequestState {
+    /// Whether the peer is taken not to have the block.
+    const fn is_negative(self) -> bool {
+        matches!(self, Self::Posted | Self::DontHave(_))
+    }
+}
+
 #[derive(Debug, Default)]
 struct Peer {
+    relation: Relation,
+    connected_at: Option<Instant>,
+    /// Whether the peer has had a wanted block, or was named as a provider of one.
+    is_promising: bool,
     requests: HashSet<Cid>,
     /// Requests that got a DONT_HAVE, oldest first. They are cancelled to free slots if the peer
     /// reaches its limit of outstanding requests.
@@ -156,6 +207,10 @@ struct Peer {
 }
 
 impl Peer {
+    fn is_stranger(&self) -> bool {
+        !self.is_promising && self.relation > Relation::Local
+    }
+
     /// Frees the slot of the request `ask` for a block.
     fn remove_request(&mut self, cid: &Cid, ask: Request) {
         self.requests.remove(cid);
@@ -175,30 +230,40 @@ impl Peer {
 impl Wants {
     /// Returns the time at which [`Wants::on_timer`] must be called next.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.timers.first().map(|(at, _)| *at)
+        let check_at = self.timers.first().map(|(at, _)| *at);
+        check_at.into_iter().chain(self.probe_at).min()
     }
 
     /// Starts to fetch a block. If the block is already wanted, adds the `likely` providers and
-    /// replaces the limit `only`.
+    /// replaces the session and the limit `only`.
     pub(super) fn wanted(
         &mut self,
         cid: Cid,
+        session: SessionId,
         likely: &[PeerId],
         only: Option<BTreeSet<PeerId>>,
         now: Instant,
         out: &mut Vec<Effect>,
     ) {
+        self.leave_session(&cid);
         if let Some(wanted) = self.wants.get_mut(&cid) {
+            wanted.session = session;
             for peer in likely {
                 if wanted.likely.len() < MAX_LIKELY && !wanted.likely.contains(peer) {
                     wanted.likely.push(*peer);
                 }
             }
+
+            let is_broadcast = wanted.is_broadcast;
             self.limit(&cid, only, now, out);
+            if is_broadcast {
+                self.broadcast(&cid, now, out);
+            }
             return;
         }
 
         let wanted = WantState {
+            session,
             only,
             likely: likely.iter().take(MAX_LIKELY).copied().collect(),
             number: self.n_wants,
@@ -207,6 +272,8 @@ impl Wants {
             is_missing: false,
             check_at: now + HEAD_START,
             rebroadcast_at: now + REBROADCAST_EVERY,
+            n_rebroadcasts: 0,
+            posted_at: None,
         };
 
         self.n_wants += 1;
@@ -248,7 +315,9 @@ impl Wants {
             });
         }
 
-        if wanted.is_broadcast {
+        let is_broadcast = wanted.is_broadcast;
+        self.leave_session(cid);
+        if is_broadcast {
             self.broadcast(cid, now, out);
         }
         self.advance_want(cid, now, out);
@@ -280,7 +349,10 @@ impl Wants {
             known.last_delivery = Some((now, wanted.number));
         }
 
+        let session = wanted.session;
         self.end(cid, Some(peer), now, out);
+        self.follow_sender(peer, session, now, out);
+        self.mark_promising(peer, now, out);
         true
     }
 
@@ -316,54 +388,56 @@ impl Wants {
         }
 
         self.advance_want(cid, now, out);
-        if !has {
+        if has {
+            self.mark_promising(peer, now, out);
+        } else {
             self.drain_backlog(peer, now, out);
             self.check_missing(cid, out);
         }
     }
 
-    /// Emits [`Effect::Missing`] if all peers responded with DONT_HAVE, at most once per broadcast
-    /// of the want.
+    /// Emits [`Effect::Missing`] if no recipient has the block, at most once per broadcast of the
+    /// want.
     fn check_missing(&mut self, cid: &Cid, out: &mut Vec<Effect>) {
-        let Some(wanted) = self.wants.get_mut(cid) else {
+        let Some(wanted) = self.wants.get(cid).filter(|wanted| !wanted.is_missing) else {
             return;
         };
 
-        let is_denied = |ask: &Request| matches!(ask.state, RequestState::DontHave(_));
-        let n_allowed = match &wanted.only {
-            Some(only) => only
-                .iter()
-                .filter(|peer| self.peers.contains_key(peer))
-                .count(),
-            None => self.peers.len(),
-        };
-
-        let is_missing =
-            wanted.requests.len() >= n_allowed && wanted.requests.values().all(is_denied);
-        if is_missing && !wanted.is_missing {
+        let is_missing = wanted.requests.values().all(|ask| ask.state.is_negative())
+            && !self
+                .peers
+                .keys()
+                .any(|peer| self.is_unasked(peer, cid, wanted));
+        if is_missing && let Some(wanted) = self.wants.get_mut(cid) {
             wanted.is_missing = true;
             out.push(Effect::Missing { cid: *cid });
         }
     }
 
-    /// Adds a peer, and sends it the wants that are being broadcast or have no outstanding request.
-    pub(super) fn peer_up(&mut self, peer: PeerId, now: Instant, out: &mut Vec<Effect>) {
-        if self.peers.contains_key(&peer) {
+    /// Adds a peer or changes its relation, and sends it the wants that are now meant for it.
+    pub(super) fn peer_up(
+        &mut self,
+        peer: PeerId,
+        relation: Relation,
+        now: Instant,
+        out: &mut Vec<Effect>,
+    ) {
+        let known = self.peers.entry(peer).or_default();
+        if known.connected_at.is_some() && known.relation == relation {
             return;
         }
+        known.connected_at.get_or_insert(now);
+        known.relation = relation;
 
-        self.peers.insert(peer, Peer::default());
-        let mut waiting: Vec<(u64, Cid)> = self
-            .wants
-            .iter()
-            .filter(|(_, wanted)| wanted.is_broadcast || wanted.requests.is_empty())
-            .map(|(cid, wanted)| (wanted.number, *cid))
-            .collect();
-        waiting.sort_unstable_by_key(|(number, _)| *number);
-
-        for (_, cid) in waiting {
-            self.ask(peer, &cid, now, out);
+        let (provided, others): (VecDeque<_>, _) = std::mem::take(&mut self.awaited_providers)
+            .into_iter()
+            .partition(|(provider, _)| *provider == peer);
+        self.awaited_providers = others;
+        for (_, cid) in provided {
+            self.on_provider(peer, cid, now, out);
         }
+
+        self.catch_up(peer, now, out);
     }
 
     /// Removes a disconnected peer and reschedules the requests that were sent to it.
@@ -412,6 +486,10 @@ impl Wants {
                 self.advance_want(&cid, now, out);
             }
         }
+
+        if self.probe_at.is_some_and(|at| at <= now) {
+            self.on_probe_timer(now, out);
+        }
     }
 
     /// Requests the block from the next preferred peer, or broadcasts the want if there is none
@@ -437,45 +515,6 @@ impl Wants {
         match preferred.copied() {
             Some(peer) => self.ask_for(peer, cid, Want::Block, now, out),
             None => self.broadcast(cid, now, out),
-        }
-    }
-
-    /// Sends the want to all peers that have not been asked yet.
-    fn broadcast(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
-        let Some(wanted) = self.wants.get_mut(cid) else {
-            return;
-        };
-
-        // If no peer is connected, the first peer that connects is asked for the block.
-        wanted.is_broadcast = !self.peers.is_empty();
-        let mut others: Vec<PeerId> = self
-            .peers
-            .keys()
-            .filter(|peer| !wanted.requests.contains_key(*peer))
-            .copied()
-            .collect();
-        others.sort_unstable();
-
-        for peer in others {
-            self.ask(peer, cid, now, out);
-        }
-        self.check_missing(cid, out);
-    }
-
-    /// Sends the want to all peers again, regardless of their earlier responses.
-    fn rebroadcast(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
-        let mut peers: Vec<PeerId> = self.peers.keys().copied().collect();
-        peers.sort_unstable();
-        for peer in peers {
-            let want = self
-                .wants
-                .get(cid)
-                .and_then(|wanted| wanted.requests.get(&peer))
-                .map(|ask| ask.want);
-            match want {
-                Some(want) => self.ask_for(peer, cid, want, now, out),
-                None => self.ask(peer, cid, now, out),
-            }
         }
     }
 
@@ -542,15 +581,7 @@ impl Wants {
             known.denied.remove(&place);
         }
 
-        // Older wants get higher priorities, counting down from `i32::MAX` as in the Go
-        // implementation.
-        let priority = i32::MAX - i32::try_from(number % (1 << 30)).unwrap_or(0);
-        out.push(Effect::Request {
-            peer,
-            cid: *cid,
-            want,
-            priority,
-        });
+        out.push(ask.effect(peer, *cid, number));
     }
 
     /// Continues to fetch a block: requests it from the next peer that sent HAVE, or else asks
@@ -598,6 +629,7 @@ impl Wants {
     }
 
     fn end(&mut self, cid: &Cid, last_sender: Option<PeerId>, now: Instant, out: &mut Vec<Effect>) {
+        self.leave_session(cid);
         let Some(wanted) = self.wants.remove(cid) else {
             return;
         };
@@ -627,5 +659,7 @@ impl Wants {
     }
 }
 
+#[cfg(test)]
+mod public_tests;
 #[cfg(test)]
 mod tests;

@@ -14,8 +14,9 @@
 //! - The memory that a peer can make us use is bounded: its wantlist, its unprocessed bytes, and
 //!   one response message.
 //! - A block is accepted only under the CID computed from its bytes.
-//! - Wants and responses are sent immediately. Those that arise during a write are batched into the
-//!   next message.
+//! - Wants and responses are sent immediately, except that blocks for members have precedence. Those
+//!   that arise during a write are batched into the next message.
+//! - The wants that strangers get do not grow with the number of waiting blocks.
 //! - Serving blocks never dials a peer.
 //!
 //! This module neither stores nor interprets blocks.
@@ -24,20 +25,24 @@ mod direct;
 mod fetch;
 mod frames;
 mod peer;
+mod relations;
 mod serve;
 mod stat;
 #[cfg(test)]
 mod tests;
 mod unwanted;
+mod uplink;
 mod worker;
 
+use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use cid::multihash::Multihash;
 use cluster_types::{Cid, PeerId};
 use multihash_codetable::{Code, MultihashDigest as _};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 pub use self::direct::{BlockResponse, DirectReader};
@@ -45,6 +50,7 @@ use self::peer::Server;
 use self::stat::Counters;
 pub use self::stat::Stat;
 pub(super) use self::unwanted::UNWANTED_BUDGET_BYTES;
+use self::uplink::Uplink;
 pub(super) use self::worker::start;
 use super::{Error, Network, Stream};
 
@@ -94,12 +100,26 @@ pub struct Fetched {
     pub from: Option<PeerId>,
 }
 
+/// Identifies a group of related fetches, usually those of one DAG.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct SessionId(u64);
+
+impl SessionId {
+    /// Returns an ID that no other session has.
+    pub fn unique() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
 /// Bitswap settings that differ between the cluster's swarm and the embedded node's swarm.
 pub(super) struct Options {
     /// The hash function that computes the CIDs of received blocks.
     pub(super) digest: Digest,
     /// Whether a peer that exceeds its budget of unwanted blocks is temporarily banned.
     pub(super) bans_floods: bool,
+    /// Whether the swarm is part of the public IPFS network, in which most peers are strangers.
+    pub(super) is_public: bool,
     /// The blocks to serve from startup, if any.
     pub(super) blocks: Option<Arc<dyn Blocks>>,
 }
@@ -109,6 +129,7 @@ impl Default for Options {
         Self {
             digest: default_digest,
             bans_floods: false,
+            is_public: false,
             blocks: None,
         }
     }
@@ -124,6 +145,10 @@ fn default_digest(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
 pub(super) struct Bitswap {
     digest: Digest,
     bans_floods: bool,
+    is_public: bool,
+    /// The nodes of the trusted members. The lock is held only briefly.
+    members: RwLock<HashSet<PeerId>>,
+    uplink: Uplink,
     counters: Counters,
     events: mpsc::Sender<Event>,
     cancelled: Arc<CancelledFetches>,
@@ -134,8 +159,14 @@ pub(super) struct Bitswap {
 enum Event {
     Fetch {
         cid: Cid,
+        session: SessionId,
         likely: Vec<PeerId>,
         waiter: Waiter,
+    },
+    /// A search has named a provider of a block.
+    Provider {
+        peer: PeerId,
+        cid: Cid,
     },
     /// Requests the local wantlist and the connected bitswap peers.
     Stat {
@@ -149,7 +180,7 @@ enum Event {
 /// A caller that waits for a block.
 struct Waiter {
     respond_to: oneshot::Sender<Fetched>,
-    /// Notified if no connected peer has the block.
+    /// Notified if none of the asked peers has the block.
     missing: Option<Arc<Notify>>,
     /// The only peers that may be asked for this caller, or `None` for all.
     only: Option<Arc<[PeerId]>>,
@@ -221,6 +252,9 @@ impl Bitswap {
         let bitswap = Self {
             digest: rules.digest,
             bans_floods: rules.bans_floods,
+            is_public: rules.is_public,
+            members: RwLock::default(),
+            uplink: Uplink::new(),
             counters: Counters::default(),
             events,
             cancelled: Arc::default(),
@@ -262,14 +296,34 @@ impl Network {
     }
 
     /// Like [`Network::fetch_block`], but also returns the sender. `missing` is notified if all
-    /// connected peers respond with DONT_HAVE, or if no peer is connected.
+    /// asked peers respond with DONT_HAVE, or if there is none.
     pub async fn fetch_block_from(
         &self,
         cid: Cid,
         likely: &[PeerId],
         missing: Option<Arc<Notify>>,
     ) -> Result<Fetched, Error> {
-        self.fetch(cid, likely, missing, None).await
+        self.fetch(cid, SessionId::unique(), likely, missing, None)
+            .await
+    }
+
+    /// Like [`Network::fetch_block_from`], for one of many related blocks. Only the peers that have
+    /// one of them are asked for all.
+    pub async fn fetch_block_in(
+        &self,
+        session: SessionId,
+        cid: Cid,
+        likely: &[PeerId],
+        missing: Arc<Notify>,
+    ) -> Result<Fetched, Error> {
+        self.fetch(cid, session, likely, Some(missing), None).await
+    }
+
+    /// Has a provider of a wanted block asked for it, as soon as that provider is connected.
+    pub async fn ask_provider(&self, peer: PeerId, cid: Cid) {
+        // Sending fails only during shutdown.
+        let events = &self.shared.bitswap.events;
+        let _ = events.send(Event::Provider { peer, cid }).await;
     }
 
     /// Like [`Network::fetch_block_from`], but sends the want only to the peers in `only`. Other
@@ -280,12 +334,14 @@ impl Network {
         likely: &[PeerId],
         only: Arc<[PeerId]>,
     ) -> Result<Fetched, Error> {
-        self.fetch(cid, likely, None, Some(only)).await
+        self.fetch(cid, SessionId::unique(), likely, None, Some(only))
+            .await
     }
 
     async fn fetch(
         &self,
         cid: Cid,
+        session: SessionId,
         likely: &[PeerId],
         missing: Option<Arc<Notify>>,
         only: Option<Arc<[PeerId]>>,
@@ -302,6 +358,7 @@ impl Network {
         let (respond_to, block) = oneshot::channel();
         let event = Event::Fetch {
             cid,
+            session,
             likely: likely.to_vec(),
             waiter: Waiter {
                 respond_to,

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
 use wire::bitswap_pb::{Builder, Entry, Message, Want};
 
+use super::fetch::Terms;
 use super::serve::{Item, Outcome, Wantlist};
 use super::{Blocks, Error, Network, PROTOCOLS, Stream, frames, prefix};
 
@@ -219,7 +220,9 @@ async fn deliver(
     // The stream may lead through a relay, or to a process that has been restarted.
     close(stream.take_if(|(open, _)| !streams.is_on_best_link(&peer, open))).await;
 
-    if let Err(e) = send(network, peer, stream, responses).await {
+    let write = send(network, peer, stream, responses);
+    let uplink = &network.shared.bitswap.uplink;
+    if let Err(e) = uplink.send(network.is_member(&peer), n_bytes, write).await {
         debug!(target: "bitswap", %peer, "cannot answer: {e}");
         *stream = None;
         return;
@@ -390,16 +393,16 @@ pub(super) struct Outbox {
 #[derive(Default)]
 struct OutboxState {
     /// Wantlist changes that have not been sent yet. `None` stands for a CANCEL.
-    pending: HashMap<Cid, Option<(Want, i32)>>,
+    pending: HashMap<Cid, Option<Terms>>,
     /// All blocks that we currently want from this peer.
-    all: HashMap<Cid, (Want, i32)>,
+    all: HashMap<Cid, Terms>,
     /// Wants that were sent to the peer. Only these need a CANCEL.
     sent: HashSet<Cid>,
 }
 
 impl OutboxState {
     /// Returns the pending changes, or all wants for a new stream, and records them as sent.
-    fn take_changes(&mut self, is_new_stream: bool) -> Vec<(Cid, Option<(Want, i32)>)> {
+    fn take_changes(&mut self, is_new_stream: bool) -> Vec<(Cid, Option<Terms>)> {
         let pending = std::mem::take(&mut self.pending);
         if is_new_stream {
             self.sent = self.all.keys().copied().collect();
@@ -421,10 +424,10 @@ impl OutboxState {
 }
 
 impl Outbox {
-    pub(super) fn ask(&self, cid: Cid, want: Want, priority: i32) {
+    pub(super) fn ask(&self, cid: Cid, terms: Terms) {
         let mut lines = self.lines();
-        lines.pending.insert(cid, Some((want, priority)));
-        lines.all.insert(cid, (want, priority));
+        lines.pending.insert(cid, Some(terms));
+        lines.all.insert(cid, terms);
     }
 
     pub(super) fn cancel(&self, cid: &Cid) {
@@ -460,7 +463,7 @@ impl Outbox {
             return None;
         }
 
-        lines.sort_unstable_by_key(|(cid, line)| (line.map(|(_, priority)| -priority), *cid));
+        lines.sort_unstable_by_key(|(cid, line)| (line.map(|terms| -terms.priority), *cid));
         let mut builder = Builder::default();
         if is_new_stream {
             builder.full();
@@ -469,13 +472,17 @@ impl Outbox {
         // Only version 1.2.0 has WANT_HAVE and DONT_HAVE.
         let has_presences = protocol == PROTOCOLS[0];
         for (cid, line) in lines {
-            let (want, priority) = line.unwrap_or_default();
+            let terms = line.unwrap_or_default();
             builder.entry(&Entry {
                 cid: &cid.to_bytes(),
-                priority,
+                priority: terms.priority,
                 is_cancelled: line.is_none(),
-                want: if has_presences { want } else { Want::Block },
-                wants_dont_have: has_presences && line.is_some(),
+                want: if has_presences {
+                    terms.want
+                } else {
+                    Want::Block
+                },
+                wants_dont_have: has_presences && terms.wants_dont_have,
             });
         }
         Some(builder.build())

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::fetch::MAX_REQUESTS_PER_PEER;
 
-/// The unrequested bytes that a peer may send within [`PERIOD`]. It is twice what the embedded node
+/// The unrequested bytes that a peer may send within [`PERIOD`]. It exceeds what the embedded node
 /// has in flight for pins and its gateway together.
 pub(crate) const UNWANTED_BUDGET_BYTES: usize = 256 << 20;
 

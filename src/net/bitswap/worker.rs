@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use base::task::Tasks;
 use bytes::Bytes;
@@ -28,6 +28,9 @@ const MAX_STREAMS: usize = 256;
 /// Maximum number of events handled before sending, so that a burst of wants is batched into one
 /// message.
 const MAX_BURST: usize = 256;
+
+/// Interval at which a public node classifies its peers again.
+const CLASSIFY_EVERY: Duration = Duration::from_secs(1);
 
 /// The two CID prefixes that a bitswap 1.0 block may have: CIDv0 and CIDv1, both with dag-pb and
 /// SHA2-256.
@@ -89,6 +92,10 @@ struct Peer {
 impl Worker {
     async fn run(mut self, stop: CancellationToken) {
         let cancelled = Arc::clone(&self.network.shared.bitswap.cancelled);
+        let is_public = self.network.shared.bitswap.is_public;
+        let mut classification = tokio::time::interval(CLASSIFY_EVERY);
+        classification.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
         loop {
             let next_deadline = self.wants.next_deadline();
             tokio::select! {
@@ -96,6 +103,7 @@ impl Worker {
                 () = stop.cancelled() => break,
                 event = self.peer_events.recv() => self.on_peer_event(event),
                 () = cancelled.wake.notified() => self.on_cancelled(cancelled.take()),
+                _ = classification.tick(), if is_public => self.classify_peers(),
                 () = until(next_deadline) => self.wants.on_timer(Instant::now(), &mut self.effects),
                 Some(event) = self.inbox.recv() => self.on_event(event),
             }
@@ -117,6 +125,7 @@ impl Worker {
             Event::Fetch { waiter, .. } if waiter.respond_to.is_closed() => {}
             Event::Fetch {
                 cid,
+                session,
                 likely,
                 waiter,
             } => {
@@ -124,11 +133,16 @@ impl Worker {
                 waiting.push(waiter);
                 self.wants.wanted(
                     cid,
+                    session,
                     &likely,
                     allowed_peers(waiting),
                     Instant::now(),
                     &mut self.effects,
                 );
+            }
+            Event::Provider { peer, cid } => {
+                self.wants
+                    .on_provider(peer, cid, Instant::now(), &mut self.effects);
             }
             Event::Stat { respond_to } => {
                 let mut peers: Vec<PeerId> = self.peers.keys().copied().collect();
@@ -311,7 +325,21 @@ impl Worker {
             was_announced: self.announces_bitswap(&peer),
         };
         self.peers.insert(peer, known);
-        self.wants.peer_up(peer, Instant::now(), &mut self.effects);
+
+        let relation = self.network.relation_of(&peer);
+        self.wants
+            .peer_up(peer, relation, Instant::now(), &mut self.effects);
+    }
+
+    /// Notices the peers that have become members, or whose relation has changed in another way.
+    fn classify_peers(&mut self) {
+        self.network.refresh_members();
+
+        let now = Instant::now();
+        for peer in self.peers.keys() {
+            let relation = self.network.relation_of(peer);
+            self.wants.peer_up(*peer, relation, now, &mut self.effects);
+        }
     }
 
     /// Unregisters a peer and stops the task that sends it our wants.
@@ -344,16 +372,11 @@ impl Worker {
             };
 
             match effect {
-                Effect::Request {
-                    cid,
-                    want,
-                    priority,
-                    ..
-                } => {
-                    if want == Want::Block {
+                Effect::Request { cid, terms, .. } => {
+                    if terms.want == Want::Block {
                         known.unwanted.on_request();
                     }
-                    known.outbox.ask(cid, want, priority);
+                    known.outbox.ask(cid, terms);
                 }
                 Effect::Cancel { cid, .. } => known.outbox.cancel(&cid),
                 Effect::Forget { cid, .. } => known.outbox.forget(&cid),

@@ -1,7 +1,7 @@
 //! Fetches missing blocks from other IPFS nodes, over Bitswap or HTTP.
 //!
 //! ```text
-//!   Session::block ─ byte budget ─┬─▶ Bitswap: recent senders, or else the pin's holders, then all peers ─┐
+//!   Session::block ─ byte budget ─┬─▶ Bitswap: recent senders, or else the pin's holders, then others ────┐
 //!                                 ├─▶ `gateways`: HTTP providers that have recently sent blocks ──────────┼─▶ `writer`
 //!                                 └─▶ `search`, if the session stalls: DHTs and `routers` ─▶ providers ───┘
 //! ```
@@ -13,8 +13,8 @@
 //! - Requests in flight are bounded by their estimated size, so thousands of small blocks or dozens
 //!   of large blocks are fetched concurrently. A stalled session takes nothing from the other
 //!   sessions' budget.
-//! - The gateway's sessions have their own budget and their own searches, so strangers cannot delay
-//!   replication.
+//! - Downloads from strangers have their own budget. So have the gateway's sessions, which also have
+//!   their own searches. Neither can delay replication.
 //! - A session that is limited to certain peers uses only Bitswap, asks no other peer, and does not
 //!   search.
 //! - Dropping a fetch future cancels its requests.
@@ -48,7 +48,7 @@ use super::swarm::Swarm;
 use crate::error::Error;
 
 /// Budget for the estimated size of the requested blocks. It applies to each session, and to all
-/// active sessions together.
+/// active sessions of one kind together.
 const MAX_IN_FLIGHT_KIB: usize = 64 << 10;
 
 /// Maximum number of blocks that the gateway waits for. It is half of the wants that a Bitswap peer
@@ -70,8 +70,11 @@ const MAX_ESTIMATE_KIB: u32 = (net::MAX_BLOCK_BYTES >> 10) as u32;
 /// `ProviderSearchDelay`.
 const STALL_AFTER: Duration = Duration::from_secs(1);
 
-/// The delays between two searches for the providers of a block.
+/// The delays between two searches of a stalled session.
 const SEARCH_BACKOFF: Policy = Policy::new(Duration::from_secs(10), Duration::from_secs(120));
+
+/// While blocks still arrive, the delay grows only this many times, to 40 s.
+const MAX_SLOW_BACKOFF_STEPS: u32 = 3;
 
 /// Number of peers that a session remembers as recent senders of blocks.
 const MAX_RECENT_SENDERS: usize = 8;
@@ -85,6 +88,7 @@ pub(crate) struct Fetcher {
     pub(crate) searcher: Searcher,
     pub(crate) holders: OnceLock<Holders>,
     byte_budget: Semaphore,
+    stranger_byte_budget: Semaphore,
     gateway_byte_budget: Semaphore,
     gateway_wants: Semaphore,
     writes: WriteQueue,
@@ -94,6 +98,7 @@ pub(crate) struct Fetcher {
 
 /// A group of related fetches, usually of one DAG.
 pub(crate) struct Session {
+    id: net::SessionId,
     fetcher: Arc<Fetcher>,
     /// The lock is never held across an await.
     state: Mutex<SessionState>,
@@ -119,6 +124,10 @@ struct SessionState {
     /// When the last block arrived, or the session started.
     active_at: Instant,
     expected_kib: u32,
+    /// When the last search began, unless a new provider has sent a block since.
+    searched_at: Option<Instant>,
+    /// The position in [`SEARCH_BACKOFF`].
+    n_searches: u32,
 }
 
 /// Where a block came from.
@@ -139,6 +148,7 @@ impl Fetcher {
             searcher,
             holders: OnceLock::new(),
             byte_budget,
+            stranger_byte_budget: Semaphore::new(MAX_IN_FLIGHT_KIB),
             gateway_byte_budget: Semaphore::new(MAX_IN_FLIGHT_KIB),
             gateway_wants: Semaphore::new(MAX_GATEWAY_WANTS),
             writes,
@@ -154,8 +164,11 @@ impl Fetcher {
             gateway: None,
             active_at: Instant::now(),
             expected_kib: INITIAL_ESTIMATE_KIB,
+            searched_at: None,
+            n_searches: 0,
         };
         Session {
+            id: net::SessionId::unique(),
             fetcher: Arc::clone(self),
             state: Mutex::new(state),
             byte_budget: Semaphore::new(MAX_IN_FLIGHT_KIB),
@@ -169,6 +182,17 @@ impl Fetcher {
 }
 
 impl SessionState {
+    fn is_search_due(&self) -> bool {
+        let pause = SEARCH_BACKOFF.delay(self.n_searches.saturating_sub(1));
+        self.active_at.elapsed() >= STALL_AFTER
+            && self.searched_at.is_none_or(|at| at.elapsed() >= pause)
+    }
+
+    fn begin_search(&mut self) {
+        self.searched_at = Some(Instant::now());
+        self.n_searches = self.n_searches.saturating_add(1);
+    }
+
     fn record_block(&mut self, from: Sender, n_bytes: usize) {
         self.active_at = Instant::now();
 
@@ -182,6 +206,14 @@ impl SessionState {
             old - (old - kib).div_ceil(8)
         };
         self.expected_kib = new.clamp(MIN_ESTIMATE_KIB, MAX_ESTIMATE_KIB);
+
+        // A slow provider stalls the session again and again. Not every stall is worth a search.
+        if matches!(&from, Sender::Peer(peer) if self.recent_senders.contains(peer)) {
+            self.n_searches = self.n_searches.min(MAX_SLOW_BACKOFF_STEPS);
+        } else {
+            self.n_searches = 0;
+            self.searched_at = None;
+        }
 
         match from {
             Sender::Gateway(gateway) => self.gateway = Some(gateway),
@@ -223,23 +255,12 @@ impl Session {
             .acquire_many(expected_kib)
             .await
             .map_err(|_| Error::Stopped)?;
-        let Fetcher {
-            byte_budget,
-            gateway_byte_budget,
-            gateway_wants,
-            ..
-        } = &*self.fetcher;
         let _want = if self.is_for_gateway {
-            gateway_wants.acquire().await.ok()
+            self.fetcher.gateway_wants.acquire().await.ok()
         } else {
             None
         };
-        let shared_budget = if self.is_for_gateway {
-            gateway_byte_budget
-        } else {
-            byte_budget
-        };
-        let shared_budget = shared_budget.acquire_many(expected_kib).await;
+        let shared_budget = self.shared_budget().acquire_many(expected_kib).await;
         let mut shared_budget = Some(shared_budget.map_err(|_| Error::Stopped)?);
 
         let (root, gateway) = {
@@ -271,6 +292,22 @@ impl Session {
         self.state.lock().record_block(from, data.len());
 
         self.store(cid, data).await
+    }
+
+    /// Returns the budget that this session shares with the others of its kind.
+    fn shared_budget(&self) -> &Semaphore {
+        let fetcher = &*self.fetcher;
+        if self.is_for_gateway {
+            return &fetcher.gateway_byte_budget;
+        }
+
+        let state = self.state.lock();
+        let is_stranger = |peer| !fetcher.swarm.network().is_member(peer);
+        if state.gateway.is_some() || state.recent_senders.front().is_some_and(is_stranger) {
+            &fetcher.stranger_byte_budget
+        } else {
+            &fetcher.byte_budget
+        }
     }
 
     /// Stores a fetched block and returns it. A session for reading gets it even if the write is
@@ -348,7 +385,11 @@ impl Session {
         let swarm = &self.fetcher.swarm;
         let fetched = match &self.only {
             Some(only) => swarm.fetch_only_from(cid, &likely, Arc::clone(only)).await,
-            None => swarm.fetch(cid, &likely, Arc::clone(missing)).await,
+            None => {
+                swarm
+                    .fetch(self.id, cid, &likely, Arc::clone(missing))
+                    .await
+            }
         };
         let fetched = fetched.map_err(|cause| Error::message(cause.to_string()))?;
 
@@ -368,7 +409,7 @@ impl Session {
         match first {
             None => missing.notified().await,
             Some(gateway) => {
-                match gateways.ask(gateway, cid).await {
+                match Box::pin(gateways.ask(gateway, cid)).await {
                     Ok(block) => return (block, Arc::clone(gateway)),
                     Err(Miss::Absent) => own = None,
                     Err(Miss::Paused) => {}
@@ -383,21 +424,19 @@ impl Session {
     /// Searches for providers of a block, with backoff, while the session is stalled. Returns only
     /// if a search gets the block over HTTP.
     async fn search(&self, cid: Cid, root: Cid) -> (Bytes, Arc<Gateway>) {
-        let mut backoff = SEARCH_BACKOFF.start();
         loop {
             let _only_search = self.search_lock.acquire().await;
             // The previous search may have found a provider that has this block too.
-            if self.state.lock().active_at.elapsed() < STALL_AFTER {
+            while !self.state.lock().is_search_due() {
                 self.stall().await;
             }
 
-            let searcher = &self.fetcher.searcher;
-            if let Some(fetched) = searcher.search(cid, root, self.is_for_gateway).await {
+            self.state.lock().begin_search();
+            // Thousands of fetches may wait, so the futures that few of them need are boxed.
+            let search = Box::pin(self.fetcher.searcher.search(cid, root, self.is_for_gateway));
+            if let Some(fetched) = search.await {
                 return fetched;
             }
-
-            // During the backoff, Bitswap asks the newly connected providers for the block.
-            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

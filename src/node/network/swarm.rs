@@ -147,6 +147,12 @@ impl Swarm {
     /// Sets the function that names the members' IPFS nodes. Only the first call has an effect.
     pub(crate) fn set_members(&self, members: Members) {
         let _ = self.members.set(members);
+
+        let members = Arc::clone(&self.members);
+        self.network.protect_members(Arc::new(move || {
+            let nodes = list_members(&members);
+            nodes.iter().map(|node| node.peer).collect()
+        }));
     }
 
     /// Returns the IPFS nodes of the cluster's other online members. A node without a cluster peer
@@ -308,15 +314,16 @@ impl Swarm {
         self.network.check_verifiable(cid)
     }
 
-    /// Fetches a block from any connected peer that has it; see [`Network::fetch_block_from`].
+    /// Fetches a block from any connected peer that has it; see [`Network::fetch_block_in`].
     pub(crate) async fn fetch(
         &self,
+        session: net::SessionId,
         cid: Cid,
         likely: &[PeerId],
         missing: Arc<Notify>,
     ) -> Result<Fetched, net::Error> {
         self.network
-            .fetch_block_from(cid, likely, Some(missing))
+            .fetch_block_in(session, cid, likely, missing)
             .await
     }
 

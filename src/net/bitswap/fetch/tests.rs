@@ -1,10 +1,10 @@
-//! Tests of bitswap request scheduling.
+//! Tests of bitswap request scheduling among members.
 
 use multihash_codetable::{Code, MultihashDigest as _};
 
 use super::*;
 
-fn cid(n: usize) -> Cid {
+pub(super) fn cid(n: usize) -> Cid {
     Cid::new_v1(0x70, Code::Sha2_256.digest(&n.to_be_bytes()))
 }
 
@@ -16,14 +16,14 @@ fn peers<const N: usize>() -> [PeerId; N] {
 
 /// Drives the scheduler with a simulated clock. `sent` shows each effect as one character: `B` for
 /// WANT_BLOCK, `H` for WANT_HAVE, `-` for CANCEL, and `.` for a want that the peer has satisfied.
-struct Harness {
-    wants: Wants,
-    now: Instant,
-    out: Vec<Effect>,
+pub(super) struct Harness {
+    pub(super) wants: Wants,
+    pub(super) now: Instant,
+    pub(super) out: Vec<Effect>,
 }
 
 impl Harness {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             wants: Wants::default(),
             now: Instant::now(),
@@ -34,28 +34,36 @@ impl Harness {
     fn with(peers: &[PeerId]) -> Self {
         let mut harness = Self::new();
         for peer in peers {
-            harness.wants.peer_up(*peer, harness.now, &mut harness.out);
+            harness
+                .wants
+                .peer_up(*peer, Relation::Member, harness.now, &mut harness.out);
         }
         harness
     }
 
-    fn wants(&mut self, cid: Cid, likely: &[PeerId]) -> &mut Self {
-        self.wants
-            .wanted(cid, likely, None, self.now, &mut self.out);
+    pub(super) fn wants(&mut self, cid: Cid, likely: &[PeerId]) -> &mut Self {
+        self.wants.wanted(
+            cid,
+            SessionId::unique(),
+            likely,
+            None,
+            self.now,
+            &mut self.out,
+        );
         self
     }
 
-    fn on_presence(&mut self, peer: PeerId, cid: Cid, has: bool) -> &mut Self {
+    pub(super) fn on_presence(&mut self, peer: PeerId, cid: Cid, has: bool) -> &mut Self {
         self.wants
             .on_presence(peer, &cid, has, self.now, &mut self.out);
         self
     }
 
-    fn received(&mut self, peer: PeerId, cid: Cid) -> bool {
+    pub(super) fn received(&mut self, peer: PeerId, cid: Cid) -> bool {
         self.wants.received(peer, &cid, self.now, &mut self.out)
     }
 
-    fn after(&mut self, pause: Duration) -> &mut Self {
+    pub(super) fn after(&mut self, pause: Duration) -> &mut Self {
         let until = self.now + pause;
         while let Some(at) = self.wants.next_deadline()
             && at <= until
@@ -69,16 +77,8 @@ impl Harness {
 
     fn sent(&mut self) -> Vec<(PeerId, char)> {
         let sent = self.out.drain(..).filter_map(|effect| match effect {
-            Effect::Request {
-                peer,
-                want: Want::Block,
-                ..
-            } => Some((peer, 'B')),
-            Effect::Request {
-                peer,
-                want: Want::Have,
-                ..
-            } => Some((peer, 'H')),
+            Effect::Request { peer, terms, .. } if terms.want == Want::Block => Some((peer, 'B')),
+            Effect::Request { peer, .. } => Some((peer, 'H')),
             Effect::Cancel { peer, .. } => Some((peer, '-')),
             Effect::Forget { peer, .. } => Some((peer, '.')),
             Effect::Missing { .. } => None,
@@ -196,12 +196,20 @@ fn wants_are_rebroadcast_and_sent_to_new_peers() {
     let [a, b, c] = peers();
     let mut harness = Harness::new();
     assert_eq!(harness.wants(cid(1), &[c]).after(HEAD_START).sent(), []);
-    harness.wants.peer_up(a, harness.now, &mut harness.out);
+    harness
+        .wants
+        .peer_up(a, Relation::Member, harness.now, &mut harness.out);
     assert_eq!(harness.sent(), [(a, 'B')]);
     harness.on_presence(a, cid(1), false);
-    harness.wants.peer_up(b, harness.now, &mut harness.out);
-    harness.wants.peer_up(c, harness.now, &mut harness.out);
-    harness.wants.peer_up(c, harness.now, &mut harness.out);
+    harness
+        .wants
+        .peer_up(b, Relation::Member, harness.now, &mut harness.out);
+    harness
+        .wants
+        .peer_up(c, Relation::Member, harness.now, &mut harness.out);
+    harness
+        .wants
+        .peer_up(c, Relation::Member, harness.now, &mut harness.out);
     assert_eq!(harness.sent(), [(b, 'H'), (c, 'B')]);
     harness
         .on_presence(b, cid(1), false)
@@ -318,6 +326,7 @@ fn limited_want_reaches_other_peers_only_while_an_unlimited_fetch_shares_it() {
     harness.out.clear();
     harness.wants.wanted(
         cid(1),
+        SessionId::unique(),
         &[stranger],
         only.clone(),
         harness.now,
@@ -325,7 +334,9 @@ fn limited_want_reaches_other_peers_only_while_an_unlimited_fetch_shares_it() {
     );
     harness.on_presence(member, cid(1), false);
     assert!(harness.out.contains(&Effect::Missing { cid: cid(1) }));
-    harness.wants.peer_up(late, harness.now, &mut harness.out);
+    harness
+        .wants
+        .peer_up(late, Relation::Member, harness.now, &mut harness.out);
     assert_eq!(Some(asked(&mut harness)), only);
 
     harness.wants(cid(1), &[]);

@@ -144,7 +144,7 @@ impl Gateways {
         loop {
             let next = self.next_to_ask(cid, own, &recent.borrow_and_update(), &lacking);
             match next {
-                Some((gateway, Duration::ZERO)) => match self.ask(&gateway, cid).await {
+                Some((gateway, Duration::ZERO)) => match Box::pin(self.ask(&gateway, cid)).await {
                     Ok(block) => return (block, gateway),
                     Err(Miss::Absent) => lacking.push(gateway.url.clone()),
                     Err(Miss::Paused) => {}

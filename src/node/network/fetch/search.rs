@@ -284,6 +284,8 @@ impl Searcher {
         let has_only_http = addrs.is_empty() && !http_addrs.is_empty();
         if peer != self.swarm.local_peer() && !has_only_http {
             attempts.push(Box::pin(async move {
+                self.swarm.network().ask_provider(peer, cid).await;
+
                 let contact = Contact { peer, addrs };
                 let dialled = tokio::time::timeout(DIAL_TIMEOUT, self.swarm.dial(&contact)).await;
                 if let Ok(Err(cause)) = dialled {
