@@ -18,9 +18,6 @@ use super::{Error, dht, gossip, limits};
 /// the connection.
 const PING_EVERY: Duration = Duration::from_secs(60);
 
-/// Number of peers whose addresses the identify protocol caches for dials by peer id.
-const IDENTIFY_CACHE_PEERS: usize = 1000;
-
 /// The period to which [`MAX_DIAL_BACKS`] and [`MAX_DIAL_BACKS_PER_PEER`] apply.
 const DIAL_BACK_PERIOD: Duration = Duration::from_secs(60);
 
@@ -69,8 +66,7 @@ impl Behaviour {
         // Listen addresses are hidden because the `addrs` module decides what is announced.
         let identify = identify
             .with_agent_version(plan.agent.to_owned())
-            .with_hide_listen_addrs(true)
-            .with_cache_size(IDENTIFY_CACHE_PEERS);
+            .with_hide_listen_addrs(true);
 
         // As a server, libp2p reads requests of only 1 KiB, where Go reads 4 KiB. A client takes
         // such a failure for no verdict, and asks another server.

@@ -1,11 +1,15 @@
-//! Limits the number of observed addresses, which are our own addresses as other peers report them.
+//! Limits the addresses that the identify protocol passes to other behaviours.
 //!
-//! The identify protocol passes each observed address to all behaviours, and libp2p's AutoNAT
+//! libp2p would dial any address that a peer has claimed, even one in this node's own network. Its
+//! cache is therefore replaced by one that gets only the plausible addresses.
+//!
+//! Observed addresses are our own addresses as other peers report them, and libp2p's AutoNAT
 //! stores every one. Without a limit, a peer could exhaust our memory by reporting a new address
 //! each time. Hole punching and the embedded node's tests are not affected, because they take the
 //! current observations from `contacts`.
 
 use std::collections::HashSet;
+use std::num::NonZeroUsize;
 use std::task::{Context, Poll};
 
 use cluster_types::{Multiaddr, PeerId};
@@ -13,31 +17,65 @@ use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;
 use libp2p::identify;
 use libp2p::swarm::{
-    ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, THandler, THandlerInEvent,
-    THandlerOutEvent, ToSwarm,
+    ConnectionDenied, ConnectionId, DialError, DialFailure, FromSwarm, NetworkBehaviour,
+    PeerAddresses, THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
 
 /// Maximum number of distinct observed addresses. Later ones add little, because an AutoNAT server
 /// dials the IP address that it sees itself.
 const MAX_OBSERVED: usize = 64;
 
-/// The identify behaviour, wrapped to limit the number of observed addresses.
+/// Number of peers whose addresses are cached for dials by peer id.
+const MAX_CACHED_PEERS: NonZeroUsize = NonZeroUsize::new(1000).unwrap();
+
+/// The identify behaviour, wrapped to limit the addresses that it passes on.
 pub(super) struct Identify {
     inner: identify::Behaviour,
+    claimed: PeerAddresses,
     observed: HashSet<Multiaddr>,
 }
 
 impl Identify {
     pub(super) fn new(config: identify::Config) -> Self {
         Self {
-            inner: identify::Behaviour::new(config),
+            inner: identify::Behaviour::new(config.with_cache_size(0)),
+            claimed: PeerAddresses::new(MAX_CACHED_PEERS),
             observed: HashSet::new(),
+        }
+    }
+
+    /// Lets libp2p's behaviours dial a peer at these addresses.
+    pub(super) fn cache(&mut self, peer: PeerId, plausible: &[Multiaddr]) {
+        for addr in plausible {
+            self.claimed.add(peer, addr.clone());
         }
     }
 
     /// Sends this peer's current addresses to `peers`.
     pub(super) fn push(&mut self, peers: Vec<PeerId>) {
         self.inner.push(peers);
+    }
+
+    /// Drops the cached addresses that a dial has tried in vain.
+    fn forget_failed(&mut self, event: &FromSwarm<'_>) {
+        match event {
+            FromSwarm::ConnectionEstablished(established) => {
+                for addr in established.failed_addresses {
+                    self.claimed.remove(&established.peer_id, addr);
+                }
+            }
+            FromSwarm::DialFailure(DialFailure {
+                peer_id: Some(peer),
+                error: DialError::WrongPeerId { address, .. } | DialError::LocalPeerId { address },
+                ..
+            }) => {
+                self.claimed.remove(peer, address);
+            }
+            FromSwarm::DialFailure(_) => {
+                self.claimed.on_swarm_event(event);
+            }
+            _ => {}
+        }
     }
 
     fn lets_through(&mut self, addr: &Multiaddr) -> bool {
@@ -75,13 +113,13 @@ impl NetworkBehaviour for Identify {
 
     fn handle_pending_outbound_connection(
         &mut self,
-        id: ConnectionId,
+        _id: ConnectionId,
         peer: Option<PeerId>,
-        addrs: &[Multiaddr],
-        role: Endpoint,
+        _addrs: &[Multiaddr],
+        _role: Endpoint,
     ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
-        self.inner
-            .handle_pending_outbound_connection(id, peer, addrs, role)
+        let cached = peer.map(|peer| self.claimed.get(&peer).collect());
+        Ok(cached.unwrap_or_default())
     }
 
     fn handle_established_outbound_connection(
@@ -97,6 +135,7 @@ impl NetworkBehaviour for Identify {
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        self.forget_failed(&event);
         self.inner.on_swarm_event(event);
     }
 

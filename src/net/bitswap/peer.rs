@@ -212,7 +212,7 @@ async fn deliver(
     }
 
     let activity = network.shared.streams.activity(&peer);
-    let _transfer = (n_blocks > 0).then(|| activity.begin());
+    let transfer = (n_blocks > 0).then(|| activity.begin());
     let streams = &network.shared.streams;
     if n_bytes > MAX_RELAYED_BYTES {
         let _ = tokio::time::timeout(HOLE_PUNCH_WAIT, streams.until_direct(&peer)).await;
@@ -220,9 +220,14 @@ async fn deliver(
     // The stream may lead through a relay, or to a process that has been restarted.
     close(stream.take_if(|(open, _)| !streams.is_on_best_link(&peer, open))).await;
 
-    let write = send(network, peer, stream, responses);
     let uplink = &network.shared.bitswap.uplink;
-    if let Err(e) = uplink.send(network.is_member(&peer), n_bytes, write).await {
+    let is_member = network.is_member(&peer);
+    if is_member {
+        uplink.reserve(n_bytes);
+    }
+
+    let began_at = Instant::now();
+    if let Err(e) = send(network, peer, stream, responses).await {
         debug!(target: "bitswap", %peer, "cannot answer: {e}");
         *stream = None;
         return;
@@ -231,6 +236,11 @@ async fn deliver(
     network.shared.bitswap.counters.sent(n_blocks, n_bytes);
     if n_blocks > 0 {
         activity.record_block(Instant::now());
+    }
+    drop(transfer);
+
+    if !is_member {
+        uplink.make_way(n_bytes, began_at.elapsed()).await;
     }
 }
 

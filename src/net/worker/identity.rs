@@ -122,6 +122,7 @@ impl Worker {
             .filter(|addr| addrs::is_plausible(addr, &remote.reached))
             .collect();
         self.track_relay(peer, &info.protocols, &plausible);
+        self.swarm.behaviour_mut().identify.cache(peer, &plausible);
 
         self.network.remember(&Contact {
             peer,

@@ -70,11 +70,10 @@ const MAX_ESTIMATE_KIB: u32 = (net::MAX_BLOCK_BYTES >> 10) as u32;
 /// `ProviderSearchDelay`.
 const STALL_AFTER: Duration = Duration::from_secs(1);
 
-/// The delays between two searches of a stalled session.
-const SEARCH_BACKOFF: Policy = Policy::new(Duration::from_secs(10), Duration::from_secs(120));
-
-/// While blocks still arrive, the delay grows only this many times, to 40 s.
-const MAX_SLOW_BACKOFF_STEPS: u32 = 3;
+/// The delays between two searches of a stalled session. The first is short, because the content
+/// may just have been added. The others are those of Go: boxo's `RebroadcastDelay`.
+const SEARCH_BACKOFF: Policy =
+    Policy::new(Duration::from_secs(10), Duration::from_secs(60)).with_factor(6.0);
 
 /// Number of peers that a session remembers as recent senders of blocks.
 const MAX_RECENT_SENDERS: usize = 8;
@@ -208,9 +207,8 @@ impl SessionState {
         self.expected_kib = new.clamp(MIN_ESTIMATE_KIB, MAX_ESTIMATE_KIB);
 
         // A slow provider stalls the session again and again. Not every stall is worth a search.
-        if matches!(&from, Sender::Peer(peer) if self.recent_senders.contains(peer)) {
-            self.n_searches = self.n_searches.min(MAX_SLOW_BACKOFF_STEPS);
-        } else {
+        let is_known = matches!(&from, Sender::Peer(peer) if self.recent_senders.contains(peer));
+        if !is_known {
             self.n_searches = 0;
             self.searched_at = None;
         }

@@ -37,6 +37,8 @@ enum Work {
     Fetching,
     /// Half of the providers are slow, and the others have only the root.
     Stalled,
+    /// Nobody has the content.
+    Searching,
     Announcing,
 }
 
@@ -60,6 +62,7 @@ async fn node_costs_strangers_no_more_than_kubo() {
         Work::Idle,
         Work::Fetching,
         Work::Stalled,
+        Work::Searching,
         Work::Announcing,
     ] {
         let costs = tokio::join!(node.measure(work, length), kubo.measure(work, length));
@@ -134,9 +137,11 @@ impl<'a> Side<'a> {
             Work::Stalled => {
                 let provider = [Provider::Slow, Provider::RootOnly][n as usize % 2];
                 let root = crowd.provide(provider, 1000).await;
-                // The rest of the time is for the cancellations.
-                let pinned = timeout(length * 19 / 20, self.daemon.pin(&root)).await;
-                assert!(pinned.is_err(), "the pin of {root} has not stalled");
+                self.pin_in_vain(&root, length).await;
+            }
+            Work::Searching => {
+                let absent = format!("f01551220{:064x}", rand::random::<u128>());
+                self.pin_in_vain(&absent, length).await;
             }
             Work::Announcing => {
                 sleep(pause).await;
@@ -144,6 +149,12 @@ impl<'a> Side<'a> {
                 within(&file.cid, crowd.wait_until_announced(&file.cid)).await;
             }
         }
+    }
+
+    async fn pin_in_vain(&self, root: &str, length: Duration) {
+        // The rest of the time is for the cancellations.
+        let pinned = timeout(length * 19 / 20, self.daemon.pin(root)).await;
+        assert!(pinned.is_err(), "the pin of {root} has not stalled");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests how a bare node treats its router, its local network and strangers.
 
-use std::net::UdpSocket;
+use std::net::{TcpListener, UdpSocket};
 
 use cluster_compat::testing::wait::within;
 use rustix::process::Signal;
@@ -32,6 +32,12 @@ async fn mapped_ports(node: &Daemon, router: &UpnpRouter, outside_ip: &str) -> V
         .await
         .unwrap();
     router.ports_of(&node.host)
+}
+
+/// Returns whether a node has stored an IP address for any other node.
+async fn knows(node: &Daemon, ip: &str) -> bool {
+    let addrs = node.rpc.call("swarm/addrs", &[]).await;
+    addrs.to_string().contains(ip)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,19 +120,45 @@ async fn private_address_of_a_named_node_counts_only_if_the_name_is_local() {
             ))
             .await;
 
-            let knows = async |ip| {
-                node.rpc
-                    .call("swarm/addrs", &[])
-                    .await
-                    .to_string()
-                    .contains(ip)
-            };
-            eventually("identify", async || knows("11.99.0.1").await)
+            eventually("identify", async || knows(&node, "11.99.0.1").await)
                 .await
                 .unwrap();
-            assert_eq!(knows("10.9.9.9").await, is_local, "{transport}");
+            assert_eq!(knows(&node, "10.9.9.9").await, is_local, "{transport}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn private_address_that_a_stranger_claims_is_not_dialled() {
+    let Some(internet) = Internet::new() else {
+        return;
+    };
+    let node = Daemon::start_public(&internet, Program::Node, "node").await;
+    node.host.run("ip address add 10.9.9.9/32 dev lo");
+    let private = node
+        .host
+        .enter(|| TcpListener::bind("10.9.9.9:80").unwrap());
+    private.set_nonblocking(true).unwrap();
+
+    let mut stranger = Daemon::init(&internet, Program::Node, "other", &internet.public_host())
+        .with(
+            "ipfs_connector.network.append_announce_multiaddress",
+            ["/ip4/10.9.9.9/tcp/80", "/ip4/11.99.0.1/tcp/1"],
+        )
+        .started()
+        .await;
+    node.connect(&stranger.address()).await;
+    eventually("identify", async || knows(&node, "11.99.0.1").await)
+        .await
+        .unwrap();
+
+    stranger.stop(Signal::TERM).await;
+    node.disconnect(&stranger).await;
+    let arguments = [("arg", &*format!("/p2p/{}", stranger.id))];
+    let dial = within("the dial", node.rpc.call_raw("swarm/connect", &arguments)).await;
+
+    assert!(dial.is_err());
+    assert!(private.accept().is_err(), "the private address was dialled");
 }
 
 #[tokio::test(flavor = "multi_thread")]
