@@ -181,6 +181,9 @@ impl Worker {
         if let Some(members) = self.shared.members.get() {
             protected.extend(members());
         }
+        if self.has_contacts {
+            protected.extend(self.distant_dht_servers());
+        }
 
         let neighbours = self.dht_neighbours();
         let is_protected =

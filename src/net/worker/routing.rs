@@ -16,6 +16,10 @@ use crate::{Contact, addrs, dht};
 /// Number of servers from which a lookup starts. Those beyond twenty replace dead ones.
 const FIRST_SERVERS: usize = 3 * REPLICATION;
 
+/// Number of the most distant buckets whose servers stay connected. Go: go-libp2p-kad-dht
+/// `protectedBuckets`.
+const PROTECTED_BUCKETS: u32 = 2;
+
 impl Worker {
     /// Adds an identified peer to the routing table of each DHT whose protocol it supports, and
     /// removes it from the others.
@@ -77,6 +81,18 @@ impl Worker {
             .take(REPLICATION)
             .map(KBucketKey::into_preimage)
             .collect()
+    }
+
+    /// Returns the servers of the public DHT at which three of four lookups start.
+    pub(super) fn distant_dht_servers(&mut self) -> Vec<PeerId> {
+        let mut servers = Vec::new();
+        for bucket in self.dht(Scope::Wan).kbuckets() {
+            let (min_distance, _) = bucket.range();
+            if min_distance.0.leading_zeros() < PROTECTED_BUCKETS {
+                servers.extend(bucket.iter().map(|entry| *entry.node.key.preimage()));
+            }
+        }
+        servers
     }
 
     pub(super) fn read_dht(&mut self, scope: Scope, key: &RecordKey) -> LocalView {

@@ -26,6 +26,10 @@ const MAX_CHUNK_BYTES: usize = 4 << 20;
 /// Maximum number of concurrent fetches for one pin. The fetcher separately limits the bytes of all
 /// fetches.
 const MAX_WANTS: usize = 512;
+/// A pin begins with as many concurrent fetches as in Go, and each block that arrives allows some
+/// more (slow start). A provider that has only the root thus gets few wants.
+const FIRST_WANTS: usize = 32;
+const WANTS_PER_BLOCK: usize = 16;
 /// Time after a write during which a new pin does not read the block again, so that an upload is
 /// hashed only once.
 const TRUST_LEAVES_FOR: Duration = Duration::from_secs(3600);
@@ -92,7 +96,7 @@ struct Step {
 
 /// Fetches all missing blocks of the DAG at `root`. The traversal is depth first, which keeps the
 /// frontier small. Fetches run concurrently with local lookups, so a slow block delays only its own
-/// descendants. Until the first fetch has succeeded, at most `max_wants` run at a time.
+/// descendants. At first at most `max_wants` run at a time, and more with each that has succeeded.
 pub(crate) async fn walk(
     source: &Source,
     root: Cid,
@@ -138,7 +142,7 @@ pub(crate) async fn walk(
         if step.was_local {
             has_lookup = false;
         } else {
-            max_wants = MAX_WANTS;
+            max_wants = MAX_WANTS.min(max_wants + WANTS_PER_BLOCK);
         }
 
         let mut children = LinkList::with_limit(MAX_PIN_LINK_BYTES);
@@ -273,7 +277,7 @@ pub(crate) async fn fetch_and_pin(
 ) -> Result<(), Error> {
     let _lease = source.repo().leases().protect_dag(cid);
     match pin.kind {
-        PinKind::Recursive => walk(source, cid, Leaves::Verify, MAX_WANTS, progress).await?,
+        PinKind::Recursive => walk(source, cid, Leaves::Verify, FIRST_WANTS, progress).await?,
         PinKind::Direct => {
             let repo = source.repo().clone();
             blocking(move || Ok(gc::protect(&repo, cid)?)).await?;
@@ -304,7 +308,7 @@ pub(crate) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
     }
 
     let _lease = source.repo().leases().protect_dag(to);
-    walk(source, to, Leaves::Trust, MAX_WANTS, &Progress::default()).await?;
+    walk(source, to, Leaves::Trust, FIRST_WANTS, &Progress::default()).await?;
     let repo = source.repo().clone();
     blocking(move || Ok(repo.pins().update(from, to, unpins)?)).await
 }
