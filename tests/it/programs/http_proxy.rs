@@ -60,3 +60,12 @@ async fn only_requests_for_other_machines_go_to_the_proxy() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ctl_reaches_its_peer_without_the_proxy() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let peer = Peer::init(&daemon, |_| {});
+
+    // This address leads to this machine, but is not a loopback address.
+    assert!(!uses_proxy(&peer, "--host URL id", "0.0.0.0").await);
+}
