@@ -251,6 +251,11 @@ impl Network {
     }
 
     pub(super) async fn open_to_server(&self, scope: Scope, server: PeerId) -> io::Result<Stream> {
+        if scope == Scope::Wan {
+            let activity = self.shared.streams.activity(&server);
+            activity.record_lookup(Instant::now());
+        }
+
         match self.open_connected(server, &[scope.protocol_name()]).await {
             Ok((stream, _)) => Ok(stream),
             Err(cause @ Error::OpenTimeout { .. }) => {

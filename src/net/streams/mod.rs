@@ -249,7 +249,7 @@ impl Streams {
             .unwrap_or_default()
     }
 
-    /// Whether a transfer with a peer is in progress, or a block was exchanged recently.
+    /// Whether a transfer with a peer is in progress, or has ended recently.
     pub(super) fn is_busy(&self, peer: &PeerId, now: Instant) -> bool {
         self.read()
             .peers

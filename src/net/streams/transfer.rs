@@ -10,12 +10,16 @@ use parking_lot::Mutex;
 /// follow.
 const LINGER: Duration = Duration::from_secs(60);
 
-/// The number of running transfers with one peer, and the time of the last block sent or received.
+/// How long a public DHT server counts as busy after a request, because the next lookup would dial it
+/// again. It is as long as the grace period of a new connection.
+const LOOKUP_LINGER: Duration = Duration::from_secs(20);
+
+/// The number of running transfers with one peer, and until when earlier ones keep it busy.
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     n_transfers: AtomicUsize,
-    /// The time at which a block was last sent or received. The lock is held briefly.
-    last_block_at: Mutex<Option<Instant>>,
+    /// The lock is held briefly.
+    busy_until: Mutex<Option<Instant>>,
 }
 
 /// Guard that marks a peer as busy until it is dropped.
@@ -31,14 +35,23 @@ impl Activity {
 
     /// Records that a block was sent or received.
     pub(crate) fn record_block(&self, now: Instant) {
-        *self.last_block_at.lock() = Some(now);
+        self.extend(now + LINGER);
     }
 
-    /// Whether a transfer is in progress, or a block was exchanged within [`LINGER`].
+    /// Records that this node has sent the peer a request of the public DHT.
+    pub(crate) fn record_lookup(&self, now: Instant) {
+        self.extend(now + LOOKUP_LINGER);
+    }
+
+    /// Whether a transfer is in progress, or has ended recently.
     pub(crate) fn is_busy(&self, now: Instant) -> bool {
-        let last_block_at = *self.last_block_at.lock();
-        self.n_transfers.load(Ordering::Relaxed) > 0
-            || last_block_at.is_some_and(|at| now.saturating_duration_since(at) < LINGER)
+        let busy_until = *self.busy_until.lock();
+        self.n_transfers.load(Ordering::Relaxed) > 0 || busy_until.is_some_and(|until| now < until)
+    }
+
+    fn extend(&self, until: Instant) {
+        let mut busy_until = self.busy_until.lock();
+        *busy_until = Some(until).max(*busy_until);
     }
 }
 
@@ -69,5 +82,18 @@ mod tests {
         assert!(!activity.is_busy(now));
         activity.record_block(now);
         assert!(activity.is_busy(now + LINGER / 2) && !activity.is_busy(now + LINGER));
+    }
+
+    #[test]
+    fn lookup_keeps_a_peer_busy_and_does_not_shorten_the_time_of_a_block() {
+        let now = Instant::now();
+        let activity = Activity::default();
+
+        activity.record_lookup(now);
+        assert!(activity.is_busy(now) && !activity.is_busy(now + LOOKUP_LINGER));
+
+        activity.record_block(now);
+        activity.record_lookup(now);
+        assert!(activity.is_busy(now + LOOKUP_LINGER));
     }
 }
