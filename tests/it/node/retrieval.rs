@@ -359,20 +359,24 @@ async fn unavailable_content_does_not_block_other_pins() {
     let node = LocalNode::start().await;
     node.connect(&source).await;
     let absent = |n: u32| json!({"/": Cid::new_v1(0x55, Code::Sha2_256.digest(&n.to_be_bytes())).to_string()});
-    let links = Value::from_iter((0..400).map(absent))
-        .to_string()
-        .into_bytes();
-    let stuck = node.rpc.send("dag/put", &[], vec![links]).await[0]["Cid"]["/"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+
+    // Each pin begins with 32 wants, so eight use up the budget that all share.
+    let mut stuck = Vec::new();
+    for first in (0..400).step_by(50) {
+        let links = Value::from_iter((first..first + 50).map(absent));
+        let block = links.to_string().into_bytes();
+        let put = node.rpc.send("dag/put", &[], vec![block]).await;
+        stuck.push(put[0]["Cid"]["/"].as_str().unwrap().to_owned());
+    }
+    let stuck_pins = stuck.iter().map(|root| pin_forever(&node, root));
+
     let other_pin = async {
         let n_wants = async || {
             node.rpc.call("bitswap/wantlist", &[]).await["Keys"]
                 .as_array()
                 .map_or(0, Vec::len)
         };
-        eventually("the first pin uses up its budget", async || {
+        eventually("the first pins use up the budget", async || {
             n_wants().await >= 256
         })
         .await
@@ -380,7 +384,7 @@ async fn unavailable_content_does_not_block_other_pins() {
         assert_pins(&node, &cid, &content).await;
     };
     tokio::select! {
-        () = pin_forever(&node, &stuck) => {}
+        _ = futures::future::join_all(stuck_pins) => {}
         () = other_pin => {}
     }
 }
