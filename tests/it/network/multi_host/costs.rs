@@ -24,9 +24,6 @@ const DEAD_SERVERS: u32 = 30;
 /// The number of pins or files in each kind of work.
 const N_JOBS: u32 = 10;
 
-/// The node may need this share of Kubo's bytes, dials and DNS queries.
-const MAX_PERCENT: u64 = 120;
-
 /// The dials and DNS queries that one lookup more or less can cause.
 const NOISE: u64 = 20;
 
@@ -40,6 +37,17 @@ enum Work {
     /// Nobody has the content.
     Searching,
     Announcing,
+}
+
+impl Work {
+    /// Returns the share of Kubo's bytes, dials and DNS queries that the node may need.
+    fn max_percent(self) -> u64 {
+        match self {
+            // The node repeats its first search after 10 s, and Kubo only after a minute.
+            Self::Searching => 250,
+            Self::Starting | Self::Idle | Self::Fetching | Self::Stalled | Self::Announcing => 120,
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -161,11 +169,11 @@ impl<'a> Side<'a> {
 impl Cost {
     /// Returns each figure with its name. If this cost is Kubo's, the third value is the limit for
     /// the node.
-    fn figures(&self) -> [(&'static str, u64, Option<u64>); 8] {
+    fn figures(&self, work: Work) -> [(&'static str, u64, Option<u64>); 8] {
         let sum = |figure: fn(&Traffic) -> u64| self.sent.iter().map(figure).sum::<u64>();
         let max = |figure: fn(&Traffic) -> u64| self.sent.iter().map(figure).max().unwrap_or(0);
         let limited = |name, value, noise| {
-            let limit = u64::max(value * MAX_PERCENT / 100, noise);
+            let limit = u64::max(value * work.max_percent() / 100, noise);
             (name, value, Some(limit))
         };
 
@@ -185,7 +193,8 @@ impl Cost {
 /// Prints the rows of a Markdown table, and describes each figure that exceeds its limit.
 fn compare(work: Work, node: &Cost, kubo: &Cost) -> Vec<String> {
     let mut failures = Vec::new();
-    for ((name, ours, _), (_, theirs, limit)) in node.figures().into_iter().zip(kubo.figures()) {
+    let rows = node.figures(work).into_iter().zip(kubo.figures(work));
+    for ((name, ours, _), (_, theirs, limit)) in rows {
         println!("| {work:?} | {name} | {ours} | {theirs} |");
         if limit.is_some_and(|limit| ours > limit) {
             failures.push(format!("{work:?}: {ours} {name}, but Kubo has {theirs}"));

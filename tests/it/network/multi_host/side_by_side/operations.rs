@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::conditions::Condition;
 use crate::network::multi_host::internet::Internet;
@@ -12,6 +12,9 @@ use crate::network::multi_host::internet::home::{Home, Nat};
 
 /// The timeout of each step of an operation.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// After a download, the reader cancels its wants. Kubo redials a peer that it loses meanwhile.
+const CANCELLATION_TIME: Duration = Duration::from_secs(1);
 
 /// A file has several blocks, and exceeds the 128 KiB that a relay forwards.
 const FILE_BYTES: usize = 300_000;
@@ -209,6 +212,7 @@ async fn ensure_key(daemon: &Daemon, key: &str) -> String {
 async fn transfer(file: &AddedFile, provider: &Daemon, reader: &Daemon) -> Outcome {
     let outcome = timed(&format!("read {}", file.cid), reader.fetch(file)).await;
 
+    sleep(CANCELLATION_TIME).await;
     provider.disconnect(reader).await;
     reader.disconnect(provider).await;
     outcome
