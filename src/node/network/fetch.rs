@@ -41,6 +41,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::gateways::{DownloadError, download_once, is_http};
 use self::gateways::{Gateway, Miss};
+use self::search::Outcome;
 pub(crate) use self::search::Searcher;
 pub use self::search::router_lists;
 use self::writer::{Put, WriteQueue};
@@ -74,6 +75,10 @@ const STALL_AFTER: Duration = Duration::from_secs(1);
 /// may just have been added. The others are those of Go: boxo's `RebroadcastDelay`.
 const SEARCH_BACKOFF: Policy =
     Policy::new(Duration::from_secs(10), Duration::from_secs(60)).with_factor(6.0);
+
+/// The same delays while providers are known, but none has sent a block. A dial may fail by chance,
+/// and the second search can come before it has.
+const REDIAL_BACKOFF: Policy = Policy::new(Duration::from_secs(10), Duration::from_secs(60));
 
 /// Number of peers that a session remembers as recent senders of blocks.
 const MAX_RECENT_SENDERS: usize = 8;
@@ -125,8 +130,10 @@ struct SessionState {
     expected_kib: u32,
     /// When the last search began, unless a new provider has sent a block since.
     searched_at: Option<Instant>,
-    /// The position in [`SEARCH_BACKOFF`].
+    /// The position in [`SEARCH_BACKOFF`] or [`REDIAL_BACKOFF`].
     n_searches: u32,
+    /// Whether the last search has found a provider.
+    knows_provider: bool,
 }
 
 /// Where a block came from.
@@ -157,19 +164,10 @@ impl Fetcher {
 
     /// Starts a session, in which related blocks are fetched.
     pub(crate) fn session(self: &Arc<Self>) -> Session {
-        let state = SessionState {
-            root: None,
-            recent_senders: VecDeque::new(),
-            gateway: None,
-            active_at: Instant::now(),
-            expected_kib: INITIAL_ESTIMATE_KIB,
-            searched_at: None,
-            n_searches: 0,
-        };
         Session {
             id: net::SessionId::unique(),
             fetcher: Arc::clone(self),
-            state: Mutex::new(state),
+            state: Mutex::new(SessionState::new()),
             byte_budget: Semaphore::new(MAX_IN_FLIGHT_KIB),
             search_lock: Semaphore::new(1),
             only: None,
@@ -181,8 +179,31 @@ impl Fetcher {
 }
 
 impl SessionState {
+    fn new() -> Self {
+        Self {
+            root: None,
+            recent_senders: VecDeque::new(),
+            gateway: None,
+            active_at: Instant::now(),
+            expected_kib: INITIAL_ESTIMATE_KIB,
+            searched_at: None,
+            n_searches: 0,
+            knows_provider: false,
+        }
+    }
+
+    /// Returns the time between the last search and the next one.
+    fn search_pause(&self) -> Duration {
+        let backoff = if self.knows_provider && self.recent_senders.is_empty() {
+            REDIAL_BACKOFF
+        } else {
+            SEARCH_BACKOFF
+        };
+        backoff.delay(self.n_searches.saturating_sub(1))
+    }
+
     fn is_search_due(&self) -> bool {
-        let pause = SEARCH_BACKOFF.delay(self.n_searches.saturating_sub(1));
+        let pause = self.search_pause();
         self.active_at.elapsed() >= STALL_AFTER
             && self.searched_at.is_none_or(|at| at.elapsed() >= pause)
     }
@@ -432,9 +453,12 @@ impl Session {
             self.state.lock().begin_search();
             // Thousands of fetches may wait, so the futures that few of them need are boxed.
             let search = Box::pin(self.fetcher.searcher.search(cid, root, self.is_for_gateway));
-            if let Some(fetched) = search.await {
-                return fetched;
-            }
+            let knows_provider = match search.await {
+                Outcome::Fetched(block, gateway) => return (block, gateway),
+                Outcome::Dialled => true,
+                Outcome::NoProvider => false,
+            };
+            self.state.lock().knows_provider = knows_provider;
         }
     }
 
@@ -445,5 +469,22 @@ impl Session {
             tokio::time::sleep_until(deadline).await;
             deadline = self.state.lock().active_at + STALL_AFTER;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn provider_that_was_not_reached_is_tried_again_within_a_minute() {
+        let mut state = SessionState::new();
+        state.begin_search();
+        state.begin_search();
+        let without_provider = state.search_pause();
+
+        state.knows_provider = true;
+        assert!(state.search_pause() < Duration::from_secs(30));
+        assert!(without_provider > Duration::from_secs(30));
     }
 }

@@ -43,6 +43,15 @@ const MAX_HTTP_ADDRS: usize = 10;
 /// An attempt to reach a provider. Only an attempt over HTTP can return the block.
 type Attempt<'a> = BoxFuture<'a, Option<(Bytes, Arc<Gateway>)>>;
 
+/// How a search has ended.
+pub(super) enum Outcome {
+    /// An HTTP provider has sent the block.
+    Fetched(Bytes, Arc<Gateway>),
+    /// Providers were found and dialled.
+    Dialled,
+    NoProvider,
+}
+
 /// What the log and `doctor` say if a bootstrap list of public addresses turns the public router
 /// off.
 const AUTO_IS_OFF: &str = "The public delegated router is off, because the bootstrap list has none \
@@ -202,14 +211,8 @@ impl Searcher {
     }
 
     /// Contacts the providers of a block and those of its DAG's root, because many nodes announce
-    /// only roots. Returns the block if an HTTP provider sends it. Bitswap asks the other providers
-    /// as soon as they are connected.
-    pub(super) async fn search(
-        &self,
-        cid: Cid,
-        root: Cid,
-        is_for_gateway: bool,
-    ) -> Option<(Bytes, Arc<Gateway>)> {
+    /// only roots. Bitswap asks the providers as soon as they are connected.
+    pub(super) async fn search(&self, cid: Cid, root: Cid, is_for_gateway: bool) -> Outcome {
         let searches = if is_for_gateway {
             &self.gateway_searches
         } else {
@@ -226,11 +229,13 @@ impl Searcher {
         let mut queue = VecDeque::new();
         let mut attempts = FuturesUnordered::new();
         let mut seen = HashSet::new();
+        let mut outcome = Outcome::NoProvider;
         loop {
             while attempts.len() < MAX_ATTEMPTS
                 && let Some(attempt) = queue.pop_front()
             {
                 attempts.push(attempt);
+                outcome = Outcome::Dialled;
             }
 
             tokio::select! {
@@ -238,10 +243,10 @@ impl Searcher {
                     Some(provider) => queue.extend(self.attempts(provider, cid, &mut seen)),
                     None => searching = None,
                 },
-                Some(outcome) = attempts.next() => if outcome.is_some() {
-                    return outcome;
+                Some(fetched) = attempts.next() => if let Some((block, gateway)) = fetched {
+                    return Outcome::Fetched(block, gateway);
                 },
-                else => return None,
+                else => return outcome,
             }
         }
     }
