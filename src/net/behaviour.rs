@@ -9,7 +9,7 @@ use libp2p::{autonat, connection_limits, identify, ping, relay};
 
 use super::dht::records::Records;
 use super::dht::{Dht, PublicOnly, Scope};
-use super::observed::Identify;
+use super::identify_filter::Identify;
 use super::plan::{GossipSettings, Plan};
 use super::streams::{self, Streams};
 use super::{Error, dht, gossip, limits};

@@ -19,7 +19,7 @@ use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
 use tracing::debug;
 
-use super::{AddressFilter, addrs, reached};
+use super::{AddressFilter, addrs, dialled_ip};
 
 /// How long a resolver and its cache are used. Containers get new addresses and new name servers at
 /// any time.
@@ -199,7 +199,7 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
             options.port_use = PortUse::New;
         }
 
-        reached::note_attempt(&addr);
+        dialled_ip::note_attempt(&addr);
         state.inner.dial(addr, options)
     }
 

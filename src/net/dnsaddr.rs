@@ -26,8 +26,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use super::dialer::resolver_config;
+use super::dialled_ip::ReachedIps;
 use super::peerstore::RECENT_TTL;
-use super::reached::ReachedIps;
 use super::{Cmd, Error, Network, addrs};
 
 /// Timeout for resolving one address. Go: `pstoremgr`, `DNSTimeout`.

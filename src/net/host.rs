@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use super::bandwidth::Traffic;
-use super::observed::Identify;
+use super::identify_filter::Identify;
 use super::plan::CLUSTER_AGENT;
 use super::ports::check_free;
 use super::streams::{self, NegotiationError, Stream, Streams};
@@ -262,7 +262,7 @@ fn swarm(
         has_quic: role == Role::IpfsClient,
         traffic,
         relayed: libp2p::Transport::boxed(relayed),
-        reached: crate::reached::ReachedIps::default(),
+        reached: crate::dialled_ip::ReachedIps::default(),
         options: &OpenOptions::default(),
     })?;
 

@@ -42,10 +42,10 @@ use super::bootstrap::{FIRST_PEERS, Round};
 use super::circuits::Circuits;
 use super::contacts::RemoteEnd;
 use super::dht::Scope;
+use super::dialled_ip::ReachedIps;
 use super::limits::Connections;
 use super::peerstore::RECENT_TTL;
 use super::plan::{Plan, Settings};
-use super::reached::ReachedIps;
 use super::stagger::Stagger;
 use super::{Cmd, Error, Network, PeerEvent, Shared, addrs, hole_punch, transport};
 

@@ -660,6 +660,6 @@ impl Wants {
 }
 
 #[cfg(test)]
-mod public_tests;
+mod stranger_tests;
 #[cfg(test)]
 mod tests;
