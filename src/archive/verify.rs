@@ -2,12 +2,12 @@
 
 use serde::Serialize;
 
-use crate::Result;
 use crate::load::{Purpose, load};
 use crate::lock::{Access, Context};
 use crate::manifest::{self, COPIES, Manifest};
-use crate::storage::{Archive, CAR, DAMAGE_MARK, INDEX};
+use crate::storage::{Archive, CAR, DAMAGE_MARK, Found, INDEX};
 use crate::walk::find_gap;
+use crate::{Error, Result};
 
 /// The result of [`verify`].
 #[derive(Debug, Default, Serialize)]
@@ -79,7 +79,12 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
         progress.advance(1, 0);
     }
 
+    let mut intact_pack = None;
     for pack in catalog.packs() {
+        if pack.damage.is_none() && pack.n_bytes.is_some() {
+            intact_pack = Some(pack.name.clone()).zip(pack.n_bytes);
+        }
+
         let mut report = |file: String, fault: &str| {
             progress.on_damaged_file(&file, fault);
             verified.damaged_files += 1;
@@ -109,7 +114,27 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
     for name in marks {
         mark_as_damaged(context, &name).await;
     }
+    if let Some((name, n_bytes)) = intact_pack {
+        check_ranged_read(archive, &name, n_bytes).await?;
+    }
     Ok(verified)
+}
+
+/// Fails if the storage serves whole files but no parts of them, which a restore reads.
+async fn check_ranged_read(archive: &Archive, pack: &str, n_bytes: u64) -> Result<()> {
+    let middle = n_bytes / 2;
+    let fault = match archive.get_range(CAR, pack, middle..middle + 1).await? {
+        Found::Present(part) if part.len() == 1 => return Ok(()),
+        Found::Present(part) => format!("arrives with {} bytes instead of 1", part.len()),
+        Found::Missing => "is not found".to_owned(),
+        Found::Unreadable(fault) => fault,
+    };
+
+    Err(Error::Storage(format!(
+        "a restore would fail, because it needs ranged reads, and a range of {} {fault}; copy the \
+         archive to a directory or to another server",
+        CAR.file(pack)
+    )))
 }
 
 /// Returns whether an earlier command has marked a file as damaged, and no run has replaced it

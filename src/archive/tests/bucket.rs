@@ -101,6 +101,8 @@ pub(super) struct State {
     /// Once this many bytes are stored, not even an empty object is accepted.
     pub(super) quota: Option<usize>,
     pub(super) is_append_only: bool,
+    /// The response to every read of a part of an object.
+    pub(super) range_refusal: Option<Refusal>,
     /// The elements that precede the rows of each list.
     pub(super) list_header: &'static str,
     /// With Object Lock, an upload needs a checksum.
@@ -403,6 +405,10 @@ impl State {
         else {
             return refusal((404, "NoSuchKey"), None);
         };
+        if let Some(error) = range.and(self.range_refusal) {
+            return refusal(error, None);
+        }
+
         let mut response = Response::builder().header("etag", "\"0\"");
         let mut part = 0..bytes.len();
         if let Some((first, last)) =

@@ -59,6 +59,22 @@ async fn unreadable_file_costs_only_its_pins_and_the_next_run_replaces_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn verify_fails_if_the_server_cannot_serve_the_ranges_of_a_restore() {
+    for refusal in [
+        (500, "InternalError"),
+        (501, "NotImplemented"),
+        (416, "InvalidRange"),
+    ] {
+        let (bucket, world) = archived().await;
+        bucket.state().range_refusal = Some(refusal);
+
+        let archive = world.archive();
+        crate::verify(&world.context(&archive)).await.unwrap_err();
+        assert_eq!(bucket.keys("damaged"), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn bad_sector_costs_only_its_blocks() {
     let (bucket, world) = archived().await;
     make_unreadable(&bucket, &bucket.keys("cars")[0], 1500..1501, READ_ERRORS[0]);
