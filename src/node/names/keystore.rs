@@ -318,9 +318,20 @@ impl Keystore {
     /// Loads all keys, sorted by name.
     pub fn list(&self) -> Result<Vec<(String, PrivateKey)>, Error> {
         let mut keys = Vec::new();
+        for name in self.names()? {
+            if let Some(key) = self.get(&name)? {
+                keys.push((name, key));
+            }
+        }
+        Ok(keys)
+    }
+
+    /// Returns the sorted names of all keys, whether or not they can be loaded.
+    pub fn names(&self) -> Result<Vec<String>, Error> {
+        let mut names = Vec::new();
         let files = match std::fs::read_dir(&self.dir) {
             Ok(files) => files,
-            Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(keys),
+            Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(names),
             Err(cause) => return Err(failed(&self.dir, cause)),
         };
 
@@ -330,17 +341,13 @@ impl Keystore {
                 .to_str()
                 .and_then(|name| Base::Base32Lower.decode(name.strip_prefix("key_")?).ok());
             // Files whose names are not encoded key names are ignored.
-            let Some(Ok(name)) = name.map(String::from_utf8) else {
-                continue;
-            };
-
-            if let Some(key) = self.get(&name)? {
-                keys.push((name, key));
+            if let Some(Ok(name)) = name.map(String::from_utf8) {
+                names.push(name);
             }
         }
 
-        keys.sort_by(|one, other| one.0.cmp(&other.0));
-        Ok(keys)
+        names.sort();
+        Ok(names)
     }
 
     /// Stores a key durably under a name that is not in use.

@@ -296,12 +296,14 @@ fn existing_peer_is_switched_and_damage_is_reported_and_kept() {
     fs::write(lab.repo().join("denylists/bad.deny"), "/ipns/example.org\n").unwrap();
     let corrupt = block_files(&lab).remove(0);
     fs::write(&corrupt, "rot").unwrap();
+    fs::write(lab.repo().join("keystore/key_mjqwi"), "no key").unwrap();
     fs::remove_file(lab.home.path().join("outside")).unwrap();
 
     let (code, printed) = lab.adopt(&["--delete-blocks"]);
     assert_eq!(code, Some(4), "{printed}");
     for part in [
         "does not match its hash",
+        "the IPNS key \"bad\"",
         "/outside: ",
         "lacks at least the block",
         "kubo-pins.json",

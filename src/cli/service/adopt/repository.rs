@@ -77,9 +77,7 @@ impl Repository {
         });
         let identity = Identity::parse(&identity.to_string()).map_err(in_file(&config_path))?;
 
-        let keys = Keystore::new(dir)
-            .list()
-            .map_err(|cause| cause.to_string())?;
+        let keys = read_keys(dir, left)?;
         let as_node = Embedded {
             folder: dir.to_owned(),
             ..Embedded::default()
@@ -115,6 +113,19 @@ impl Repository {
             _lock,
         })
     }
+}
+
+/// Returns the IPNS keys that the node can use. The others are left over.
+fn read_keys(dir: &Path, left: &mut Leftovers) -> Result<Vec<(String, PrivateKey)>, String> {
+    let keystore = Keystore::new(dir);
+    let mut keys = Vec::new();
+    for name in keystore.names().map_err(|cause| cause.to_string())? {
+        match keystore.get(&name) {
+            Ok(key) => keys.extend(key.map(|key| (name, key))),
+            Err(cause) => left.lose(format!("the IPNS key {name:?}: {cause}")),
+        }
+    }
+    Ok(keys)
 }
 
 /// Fails unless `dir` is a repository of one of the supported versions.
