@@ -97,6 +97,13 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
         return Err(format!("no line has a CID{}", first.unwrap_or_default()));
     }
 
+    if saved::has_options(&text) {
+        note(
+            "Warning: the metadata, expiry and replication factors of these pins are not imported. \
+             To keep them, add --restore.",
+        );
+    }
+
     let mut labels = Labels::default();
     let is_json = json::is_json(&text);
     let pages = if is_json {

@@ -274,15 +274,42 @@ fn has_pin_types<'a>(lines: impl Iterator<Item = (usize, &'a str)>) -> bool {
     is_certain
 }
 
+/// Splits the text after a CID into a size, as `ipfs ls` prints it, and a name.
+fn split_size(rest: &str) -> Option<(&str, &str)> {
+    let (size, name) = rest.split_once(' ')?;
+    let is_size = size == "-" || size.bytes().all(|byte| byte.is_ascii_digit());
+    is_size.then(|| (size, name.trim_start()))
+}
+
+/// Returns whether the lines are the output of `ipfs ls`: a CID, a size and a name, in aligned
+/// columns.
+fn has_sizes<'a>(lines: impl Iterator<Item = (usize, &'a str)>) -> bool {
+    let name_column = |line: &str| {
+        let (_, rest) = line
+            .split_once(' ')
+            .filter(|(word, _)| cid(word).is_some())?;
+        let (_, name) = split_size(rest.trim_start())?;
+        Some(line.len() - name.len())
+    };
+
+    let rows = lines.filter(|(_, line)| has_cid(line));
+    let mut columns = rows.map(|(_, line)| name_column(line));
+    let first = columns.next().flatten();
+    first.is_some() && columns.all(|column| column == first)
+}
+
 /// Reads lines of a CID and an optional name.
 fn parse_plain<'a>(lines: impl Iterator<Item = (usize, &'a str)> + Clone, labels: &mut Labels) {
     let has_types = has_pin_types(lines.clone());
+    let has_sizes = has_sizes(lines.clone());
 
     for (at, line) in lines {
         match split_plain(line) {
             Some((cid, rest)) => {
                 let (kind, name) = if has_types {
                     rest.split_once(char::is_whitespace).unwrap_or((rest, ""))
+                } else if let Some((_, name)) = split_size(rest).filter(|_| has_sizes) {
+                    ("", name.trim_end_matches('/'))
                 } else if rest.starts_with("# ") {
                     ("", "")
                 } else {

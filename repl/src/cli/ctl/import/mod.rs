@@ -90,9 +90,10 @@ of them, also supply the content.
 Records that an export marks as removed are skipped.
 Standard error names each field that supplied or excluded pins.
 
-With --restore, the file comes from \"backup\" or \"state export\". Its pins get their
-options, claims and published versions back. Expired pins are skipped. An existing
-pin fails if it expires sooner or has lower replication factors than in the file.
+With --restore, the file comes from \"backup\", \"state export\" or \"--enc json pin ls\".
+Its pins get their options, claims and published versions back. Expired pins are
+skipped. An existing pin fails if it expires sooner or has lower replication
+factors than in the file.
 
 The exit code is 4 if a pin did not arrive, part of the source was unreadable, or
 an export shows that pages are missing.
@@ -132,7 +133,7 @@ an export shows that pages are missing.
             ),
             Flag::bool(
                 "restore",
-                "Keep the options and claims of a backup or a state export",
+                "Keep the options and claims of a backup, a state export or pin ls",
             ),
             Flag::bool("no-wait", "Add the pins, but do not wait for their content"),
             Flag::duration(

@@ -1,10 +1,10 @@
-//! Reads whole pins from the file of a `backup` or a `state export`.
+//! Reads whole pins from the file of a `backup`, a `state export` or a `pin ls` in JSON.
 
 use std::collections::HashMap;
 
 use cluster_types::backup::{MAGIC, Verifier};
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Pin, PinType};
+use cluster_types::{Cid, Pin, PinType, expires};
 
 use super::listing::{Entry, Listing};
 
@@ -17,47 +17,73 @@ pub(super) fn parse(
     listing: &mut Listing,
     note: &mut dyn FnMut(&str),
 ) -> Result<SavedPins, String> {
-    let mut verifier = text.as_bytes().starts_with(MAGIC).then(Verifier::default);
     let mut pins = SavedPins::new();
-
-    let lines = (1_usize..).zip(text.lines());
-    for (number, line) in lines.filter(|(_, line)| !line.trim().is_empty()) {
-        let is_pin = match &mut verifier {
-            Some(verifier) => verifier.check(line.as_bytes()),
-            None => Ok(true),
-        };
-        if !is_pin.map_err(|cause| cause.to_string())? {
-            continue;
-        }
-
-        let pin = parse_pin(line).map_err(|cause| {
-            format!("line {number} is not a pin of a backup or a state export: {cause}")
-        })?;
+    let mut add = |pin: Pin| {
         list(&pin, listing)?;
-        if let Some(first) = pins.insert(pin.cid, pin) {
-            return Err(format!(
-                "line {number} repeats {}; restore one export at a time",
+        match pins.insert(pin.cid, pin) {
+            Some(first) => Err(format!(
+                "it repeats {}; restore one export at a time",
                 first.cid
-            ));
+            )),
+            None => Ok(()),
         }
+    };
+
+    if text.as_bytes().starts_with(MAGIC) {
+        read_backup(text, add, note)?;
+    } else {
+        exported(text).try_for_each(|pin| add(pin?))?;
     }
 
-    if let Some(verifier) = verifier {
-        let summary = verifier.finish().map_err(|cause| cause.to_string())?;
-        for remark in [summary.warning, summary.note] {
-            if !remark.is_empty() {
-                note(&format!("Warning from the time of the backup: {remark}"));
-            }
-        }
-    }
     if pins.is_empty() {
         return Err("it has no pins".to_owned());
     }
     Ok(pins)
 }
 
-fn parse_pin(line: &str) -> Result<Pin, String> {
-    let pin: Pin = serde_json::from_str(line).map_err(|cause| cause.to_string())?;
+/// Returns whether a text has whole pins, of which some have metadata or an expiry.
+pub(super) fn has_options(text: &str) -> bool {
+    let has_options =
+        |pin: Pin| expires(&pin) || pin.options.metadata.is_some_and(|all| !all.is_empty());
+    text.as_bytes().starts_with(MAGIC) || exported(text).map_while(Result::ok).any(has_options)
+}
+
+fn read_backup(
+    text: &str,
+    mut add: impl FnMut(Pin) -> Result<(), String>,
+    note: &mut dyn FnMut(&str),
+) -> Result<(), String> {
+    let mut verifier = Verifier::default();
+    let lines = (1_usize..).zip(text.lines());
+    for (number, line) in lines.filter(|(_, line)| !line.trim().is_empty()) {
+        let is_pin = verifier.check(line.as_bytes());
+        if is_pin.map_err(|cause| cause.to_string())? {
+            let pin = whole(serde_json::from_str(line));
+            add(pin.map_err(|cause| format!("line {number} is not a pin of a backup: {cause}"))?)?;
+        }
+    }
+
+    let summary = verifier.finish().map_err(|cause| cause.to_string())?;
+    for remark in [summary.warning, summary.note] {
+        if !remark.is_empty() {
+            note(&format!("Warning from the time of the backup: {remark}"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the pins of JSON documents that follow each other, indented or not.
+fn exported(text: &str) -> impl Iterator<Item = Result<Pin, String>> {
+    let documents = serde_json::Deserializer::from_str(text).into_iter();
+    (1_usize..).zip(documents).map(|(number, document)| {
+        whole(document).map_err(|cause| {
+            format!("record {number} is not a pin of a backup, a state export or pin ls: {cause}")
+        })
+    })
+}
+
+fn whole(parsed: serde_json::Result<Pin>) -> Result<Pin, String> {
+    let pin = parsed.map_err(|cause| cause.to_string())?;
     if pin.cid == Cid::default() || pin.pin_type == PinType::Bad {
         return Err("it needs a CID and a type".to_owned());
     }
@@ -91,6 +117,19 @@ mod tests {
 
     fn parsed(text: &str) -> Result<String, String> {
         parse(text, &mut Listing::default(), &mut |_| {}).map(|pins| format!("{pins:?}"))
+    }
+
+    #[test]
+    fn indented_pins_are_read_with_their_options() {
+        let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
+        let mut pin = Pin::new(cid);
+        assert!(!has_options(&serde_json::to_string_pretty(&pin).unwrap()));
+
+        pin.options.metadata = Some([("user".to_owned(), "42".to_owned())].into());
+        let text = serde_json::to_string_pretty(&pin).unwrap();
+        assert!(has_options(&text));
+        assert!(parsed(&text).unwrap().contains(r#""user": "42""#));
+        assert!(parsed(&text[..text.len() - 1]).is_err());
     }
 
     #[test]

@@ -40,6 +40,18 @@ fn check(text: &str, expected: &[&str]) {
 }
 
 #[test]
+fn sizes_of_ipfs_ls_are_no_part_of_the_names() {
+    check(
+        &format!("{ONE:<60} 12345 a b.txt\n{TWO:<60} -     photos/"),
+        &["@1=a b.txt", "@2=photos"],
+    );
+    check(
+        "@1 2024 holiday\n@2 7 dwarfs",
+        &["@1=2024 holiday", "@2=7 dwarfs"],
+    );
+}
+
+#[test]
 fn usual_forms_give_the_same_pins() {
     for text in [
         "@1 a, b\n@2",
