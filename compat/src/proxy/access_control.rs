@@ -11,6 +11,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use cluster_api::ClusterApi;
 use cluster_api::access::{self, Caller, Guard, Permission, Refusal, Reject, Secret};
 use cluster_api::admission;
@@ -19,13 +20,15 @@ use cluster_config as config;
 use cluster_http::admission::Admission;
 use cluster_http::conn::{Handler, PeerAddr, Request};
 use cluster_http::cors::{Cors, CorsOptions};
-use cluster_http::respond::Response;
+use cluster_http::respond::{Body, Response};
 use cluster_types::Scope;
 use cluster_types::go::quote::quote;
+use futures::future::BoxFuture;
 use http::header::{
-    AUTHORIZATION, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT, WWW_AUTHENTICATE,
+    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION, CONTENT_LENGTH,
+    HOST, HeaderMap, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT, WWW_AUTHENTICATE,
 };
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, Uri};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 use tracing::warn;
@@ -38,6 +41,14 @@ const EXPOSED_HEADERS: [&str; 4] = [
     "x-chunked-output",
     "x-content-length",
     "x-stream-error",
+];
+
+/// The headers on which the answer to a preflight depends.
+const PREFLIGHT_HEADERS: [HeaderName; 4] = [
+    HOST,
+    ORIGIN,
+    ACCESS_CONTROL_REQUEST_METHOD,
+    ACCESS_CONTROL_REQUEST_HEADERS,
 ];
 
 /// Builds the guard that checks the credentials configured for the proxy.
@@ -63,7 +74,12 @@ pub(super) fn layer(
 ) -> Handler {
     let secret = daemon.secret.clone();
     let reject = reject(!config.basic_auth_credentials.is_empty());
+    let is_guarded = !guard.is_open();
     let with_secret: Handler = Arc::new(move |mut request, peer| {
+        if is_guarded && Caller::of(&request).is_none() {
+            return answer_preflight(&handler, request.headers(), peer);
+        }
+
         if Caller::of(&request).is_some() {
             let may_write = access::rpc_permission(&request) != Permission::Needs(Scope::Read);
             if may_write && request.method() != Method::OPTIONS {
@@ -83,6 +99,30 @@ pub(super) fn layer(
     let handler = guard.layer(admitted, access::rpc_permission, Arc::clone(&reject));
     let handler = origin_layer(handler, &config.cors_allowed_origins, Arc::clone(&reject));
     access::host_layer(handler, &config.allowed_hosts, reject)
+}
+
+/// Answers a preflight, which is the only request that is admitted without credentials. The daemon
+/// is asked for its CORS rules at a fixed path, because Kubo serves its debug pages for any method.
+fn answer_preflight(
+    handler: &Handler,
+    asked: &HeaderMap,
+    peer: PeerAddr,
+) -> BoxFuture<'static, Response> {
+    let mut question = Request::new(Bytes::new().into());
+    *question.method_mut() = Method::OPTIONS;
+    *question.uri_mut() = Uri::from_static("/api/v0/version");
+    for name in PREFLIGHT_HEADERS {
+        for value in asked.get_all(&name) {
+            question.headers_mut().append(&name, value.clone());
+        }
+    }
+
+    let verdict = handler(question, peer);
+    Box::pin(async move {
+        let (mut head, _) = verdict.await.into_parts();
+        head.headers.remove(CONTENT_LENGTH);
+        Response::from_parts(head, Body::empty())
+    })
 }
 
 /// Builds rejections in Kubo's format. If passwords are configured, a 401 carries a Basic

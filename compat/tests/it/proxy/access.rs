@@ -69,6 +69,19 @@ async fn secret_authorizes_its_paths_and_is_not_forwarded() {
 }
 
 #[tokio::test]
+async fn preflight_without_credentials_reaches_no_page_of_the_daemon() {
+    let kubo = kubo().await;
+    let server = configured(&kubo, json!({ "basic_auth_credentials": { "a": "b" } })).await;
+    let headers = "Origin: http://page.example\r\nAccess-Control-Request-Method: POST\r\n";
+
+    for path in ["/debug/stack", "/logs", "/api/v0/log/tail"] {
+        let response = send(&server, "OPTIONS", path, headers, b"").await;
+        assert_eq!(response.status, 204, "{path}");
+        assert_eq!(kubo.n_requests(path), 0, "{path}");
+    }
+}
+
+#[tokio::test]
 async fn chained_proxy_enforces_upstream_authorization() {
     let kubo = kubo().await;
     let authorizations =
