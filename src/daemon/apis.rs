@@ -150,13 +150,20 @@ impl ApiSockets {
 
 /// Returns the settings of the REST API on the addresses of `api.remote`.
 fn remote_settings(config: &Config) -> HttpApi {
-    HttpApi {
+    let mut settings = HttpApi {
         http_listen_multiaddress: config.remote.listen_multiaddress.clone(),
         require_token: true,
         // The host check stops DNS rebinding, which gains nothing without credentials.
         allowed_hosts: Vec::new(),
         ..config.restapi.value.clone()
+    };
+
+    let remote = &config.remote;
+    if !remote.ssl_cert_file.is_empty() {
+        settings.ssl_cert_file.clone_from(&remote.ssl_cert_file);
+        settings.ssl_key_file.clone_from(&remote.ssl_key_file);
     }
+    settings
 }
 
 pub(super) async fn bind(

@@ -22,6 +22,7 @@ pub(crate) mod database_marker;
 pub mod demo;
 mod embedded;
 pub(crate) mod exposure;
+pub(crate) mod judgement;
 pub mod lock;
 mod members_file;
 mod metrics;

@@ -4,16 +4,19 @@
 //! A follower takes free ports instead, because its ports come from a template that its user cannot
 //! edit.
 
-use std::io::ErrorKind::AddrInUse;
+use std::io::ErrorKind::{AddrInUse, AddrNotAvailable};
+use std::net::{IpAddr, UdpSocket};
 
 use cluster_compat::config::Config;
 use cluster_compat::http::Error as HttpError;
+use cluster_compat::http::dial::{Endpoint, endpoint};
 use cluster_compat::types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use net::ports::{check_free, moved};
 use tracing::info;
 
 use super::Error;
+use super::judgement::{Fault, NODE_STEP};
 
 /// Configuration key of the libp2p listen addresses. Their port conflicts get a different error
 /// message than those of HTTP listeners.
@@ -21,6 +24,7 @@ const SWARM: &str = "cluster.listen_multiaddress";
 
 /// A setting with listen addresses: the startup step named in its error message, and its
 /// configuration key, environment variable and value.
+#[derive(Clone, Copy)]
 struct ListenSetting<'a> {
     step: &'static str,
     key: &'static str,
@@ -48,6 +52,121 @@ pub(super) fn check_follower(config: &Config) -> Result<(), Error> {
     let mut settings = listen_settings(config);
     settings.retain(|setting| setting.key != SWARM);
     check_settings(config, settings)
+}
+
+/// Returns the listen addresses that cannot work, whatever other programs do.
+pub(super) fn faults(config: &Config, has_node: bool) -> Vec<Fault> {
+    let mut settings = listen_settings(config);
+    if has_node {
+        settings.extend(node_settings(config));
+    }
+
+    let mut faults = Vec::new();
+    for (at, setting) in settings.iter().enumerate() {
+        for addr in setting.addrs {
+            let cause =
+                overlap(setting.key, addr, &settings[..at]).or_else(|| setting.refusal(addr));
+            let step = setting.step;
+            faults.extend(cause.map(|cause| Fault { step, cause }));
+        }
+    }
+
+    if has_node {
+        faults.extend(node_overlaps(config, &settings));
+    }
+    faults
+}
+
+/// The node's gateway and swarm leave a port only if it is in use before the peer starts.
+fn node_overlaps(config: &Config, settings: &[ListenSetting<'_>]) -> Vec<Fault> {
+    let node = &config.embedded;
+    let gateway = ListenSetting {
+        step: NODE_STEP,
+        key: "ipfs_connector.embedded.gateway_listen_multiaddress",
+        variable: "CLUSTER_EMBEDDED_GATEWAYLISTENMULTIADDRESS",
+        addrs: &node.gateway_listen_multiaddress,
+    };
+    let swarm = ListenSetting {
+        step: NODE_STEP,
+        key: "ipfs_connector.embedded.swarm_listen_multiaddress",
+        variable: "CLUSTER_EMBEDDED_SWARMLISTENMULTIADDRESS",
+        addrs: &node.swarm_listen_multiaddress,
+    };
+
+    let mut others = settings.to_vec();
+    others.retain(|setting| setting.key.starts_with("api."));
+    let mut faults = Vec::new();
+    for setting in [gateway, swarm] {
+        for addr in setting.addrs {
+            let step = setting.step;
+            let cause = overlap(setting.key, addr, &others);
+            faults.extend(cause.map(|cause| Fault { step, cause }));
+        }
+        others.push(setting);
+    }
+    faults
+}
+
+impl ListenSetting<'_> {
+    /// Returns why an HTTP server cannot listen on `addr`. The swarm skips such an address.
+    fn refusal(&self, addr: &Multiaddr) -> Option<String> {
+        if self.key == SWARM {
+            return None;
+        }
+
+        let ip = match endpoint(addr) {
+            Ok(Endpoint::Ip(ip, _)) => ip,
+            Ok(_) => return None,
+            Err(cause) => return Some(cause.to_string()),
+        };
+        let source = UdpSocket::bind((ip, 0)).err()?;
+        let is_foreign = source.kind() == AddrNotAvailable;
+        let address = addr.clone();
+        is_foreign.then(|| HttpError::Bind { address, source }.to_string())
+    }
+}
+
+/// Describes the conflict if one of the `others` needs the port of `addr` too.
+fn overlap(key: &str, addr: &Multiaddr, others: &[ListenSetting<'_>]) -> Option<String> {
+    let (ip, port) = fixed_socket(addr)?;
+    let overlaps = |(other_ip, other_port): (IpAddr, u16)| {
+        let has_wildcard = ip.is_unspecified() || other_ip.is_unspecified();
+        let is_same_family = ip.is_ipv4() == other_ip.is_ipv4();
+        port == other_port && (ip == other_ip || has_wildcard && is_same_family)
+    };
+
+    let other = others
+        .iter()
+        .find(|other| other.addrs.iter().filter_map(fixed_socket).any(overlaps))?;
+    Some(format!(
+        "{} and {key} both listen on port {port}; give one of them another port",
+        other.key
+    ))
+}
+
+fn fixed_socket(addr: &Multiaddr) -> Option<(IpAddr, u16)> {
+    match endpoint(addr) {
+        Ok(Endpoint::Ip(ip, port @ 1..)) => Some((ip, port)),
+        _ => None,
+    }
+}
+
+/// Returns the listeners of the embedded node that do not move to a free port by themselves.
+fn node_settings(config: &Config) -> [ListenSetting<'_>; 2] {
+    [
+        ListenSetting {
+            step: NODE_STEP,
+            key: "ipfs_connector.embedded.api_listen_multiaddress",
+            variable: "CLUSTER_EMBEDDED_APILISTENMULTIADDRESS",
+            addrs: &config.embedded.api_listen_multiaddress,
+        },
+        ListenSetting {
+            step: NODE_STEP,
+            key: "ipfs_connector.names.listen_multiaddress",
+            variable: "CLUSTER_NAMES_LISTENMULTIADDRESS",
+            addrs: &config.names.listen_multiaddress,
+        },
+    ]
 }
 
 fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> Result<(), Error> {

@@ -159,6 +159,27 @@ impl From<&Config> for NodeOptions {
     }
 }
 
+/// Fails if a node cannot start with a configuration, or with the files that it names. Changes
+/// nothing. Performs blocking I/O.
+pub fn check_settings(config: &Config) -> Result<(), Error> {
+    let dir = &config.folder;
+    let network = &config.network;
+
+    ImportSettings::new(&config.import).map_err(error::Error::Start)?;
+    config.embedded.router_urls().map_err(error::Error::Start)?;
+    swarm_key::read(&[&config.embedded.path(dir), dir], network.private)?;
+    if !network.denylists.is_empty() {
+        Denylist::load(dir, &network.denylists)?;
+    }
+
+    if let Some((chain, key)) = network.tls_paths(dir) {
+        swarm_options::check_secure_listener(&config.embedded)?;
+        cluster_http::tls::Server::load(&chain, &key)
+            .map_err(|cause| error::Error::Start(format!("network.ssl_cert_file: {cause}")))?;
+    }
+    Ok(())
+}
+
 /// State of the node that all RPC and gateway requests share.
 struct Core {
     config: Embedded,

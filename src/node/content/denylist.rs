@@ -60,31 +60,34 @@ impl Denylist {
             return Ok(None);
         }
 
+        let config_dir = config_dir.to_owned();
+        let paths = paths.to_vec();
+        let denylist = blocking(move || Self::load(&config_dir, &paths)).await?;
+        Ok(Some(Arc::new(denylist)))
+    }
+
+    /// Performs blocking I/O.
+    pub(crate) fn load(config_dir: &Path, paths: &[String]) -> Result<Self, Error> {
+        let failed = |cause: &str| Error::Start(format!("network.denylists: {cause}"));
         let paths: Arc<[PathBuf]> = paths.iter().map(|path| config_dir.join(path)).collect();
+        let first_snapshot = files::scan(&paths);
+        let lists = Lists::load(&first_snapshot, &Lists::default());
+        if let Some(cause) = lists.unreadable_list(&paths) {
+            return Err(failed(cause));
+        }
+
         let record = Record::new(config_dir);
-        let opened = blocking(move || {
-            let first_snapshot = files::scan(&paths);
-            let lists = Lists::load(&first_snapshot, &Lists::default());
-            if let Some(cause) = lists.unreadable_list(&paths) {
-                return Err(Error::message(cause));
-            }
-            let lifted = record
-                .check(&first_snapshot, &lists)
-                .map_err(Error::message)?;
-
-            Ok(Some(Arc::new(Self {
-                lists: RwLock::new(Arc::new(lists)),
-                members: OnceLock::new(),
-                paths,
-                first_snapshot,
-                record,
-                lifted,
-            })))
-        });
-
-        opened
-            .await
-            .map_err(|cause| Error::Start(format!("network.denylists: {cause}")))
+        let lifted = record
+            .check(&first_snapshot, &lists)
+            .map_err(|cause| failed(&cause))?;
+        Ok(Self {
+            lists: RwLock::new(Arc::new(lists)),
+            members: OnceLock::new(),
+            paths,
+            first_snapshot,
+            record,
+            lifted,
+        })
     }
 
     /// Starts reloading the lists when their files change.

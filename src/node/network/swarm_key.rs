@@ -87,7 +87,7 @@ pub(crate) fn load(dirs: &[&Path], is_required: bool) -> Result<Option<[u8; 32]>
 
 /// Reads `swarm.key` from the first directory that has it. `None` means that the node joins the
 /// public network.
-fn read(dirs: &[&Path], is_required: bool) -> Result<Option<[u8; 32]>, Error> {
+pub(crate) fn read(dirs: &[&Path], is_required: bool) -> Result<Option<[u8; 32]>, Error> {
     for path in dirs.iter().map(|dir| dir.join(FILE)) {
         let failed = |cause: &str| {
             Error::Start(format!(

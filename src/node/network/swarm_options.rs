@@ -36,18 +36,7 @@ pub(crate) async fn load(
     options.filter = AddressFilter::new(network.filtered_ranges().map_err(Error::Start)?);
 
     if let Some((chain, key)) = network.tls_paths(dir) {
-        let is_secure = |addr: &Multiaddr| {
-            addr.iter()
-                .any(|part| matches!(part, Protocol::Tls | Protocol::Wss(_)))
-        };
-        if !config.swarm_listen_multiaddress.iter().any(is_secure) {
-            return Err(Error::Start(
-                "network.ssl_cert_file is set, but nothing uses it: add an address such as \
-                 /ip4/0.0.0.0/tcp/4002/tls/ws to embedded.swarm_listen_multiaddress"
-                    .to_owned(),
-            ));
-        }
-
+        check_secure_listener(config)?;
         let certificate = Certificate::watch(chain, key, tasks).await;
         options.certificate = Some(
             certificate.map_err(|cause| Error::Start(format!("network.ssl_cert_file: {cause}")))?,
@@ -55,4 +44,21 @@ pub(crate) async fn load(
     }
 
     Ok(options)
+}
+
+/// Fails if no listener would use a certificate.
+pub(crate) fn check_secure_listener(config: &Embedded) -> Result<(), Error> {
+    let is_secure = |addr: &Multiaddr| {
+        addr.iter()
+            .any(|part| matches!(part, Protocol::Tls | Protocol::Wss(_)))
+    };
+    if config.swarm_listen_multiaddress.iter().any(is_secure) {
+        return Ok(());
+    }
+
+    Err(Error::Start(
+        "network.ssl_cert_file is set, but nothing uses it: add an address such as \
+         /ip4/0.0.0.0/tcp/4002/tls/ws to embedded.swarm_listen_multiaddress"
+            .to_owned(),
+    ))
 }

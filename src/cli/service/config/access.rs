@@ -1,98 +1,86 @@
-//! Keeps a change from opening the peer to everyone by surprise.
+//! Keeps a change from opening the peer to everyone, or from stopping it, by surprise.
 
 use cluster_compat::config::Config;
 
 use super::NAME;
-use crate::daemon::exposure::{
-    is_proxy_guarded, needs_credentials, open_addresses, open_private_gateways,
-};
+use crate::daemon::exposure::{Opening, is_proxy_guarded, needs_credentials};
+use crate::daemon::judgement::{Judgement, judge};
 
-/// Fails if `after` lets strangers in by a way that `before` does not. `before` is `None` if the
-/// earlier configuration was invalid.
-pub(super) fn check(before: Option<&Config>, after: &Config) -> Result<(), String> {
-    let accepted = before.map(openings).unwrap_or_default();
-    let opening = openings(after)
-        .into_iter()
-        .find(|opening| !accepted.contains(opening));
+/// Judges the configuration `after` a change, and returns warnings. Unless the change `is_forced`,
+/// it fails for a fault or an opening that is new. `before` is `None` if the earlier configuration
+/// was invalid. Performs blocking I/O.
+pub(super) fn check(
+    before: Option<&Config>,
+    after: &Config,
+    is_forced: bool,
+) -> Result<Vec<String>, String> {
+    let judge = |config: &Config| judge(config, config.embedded.present);
+    let old = before.map(judge).unwrap_or_default();
+    let mut new = judge(after);
+    if before.is_none() {
+        new.openings.retain(Opening::is_notable);
+    }
 
-    match opening.or_else(|| opened_domain(before?, after)) {
-        Some(opening) => Err(format!(
-            "{opening}\nIf you do want access without credentials, add --force."
+    if !is_forced {
+        check_faults(&old, &new)?;
+        before.map_or(Ok(()), |before| check_credentials(before, after))?;
+        check_openings(&old, &new)?;
+    }
+
+    let mut warnings = Vec::new();
+    for fault in &new.faults {
+        let cause = &fault.cause;
+        warnings.push(format!("Warning: the peer will not start: {cause}"));
+    }
+    for opening in &new.openings {
+        if opening.is_notable() && !old.openings.contains(opening) {
+            warnings.push(format!("Warning: {opening}."));
+        }
+    }
+    Ok(warnings)
+}
+
+fn check_faults(old: &Judgement, new: &Judgement) -> Result<(), String> {
+    match new.faults.iter().find(|fault| !old.faults.contains(fault)) {
+        Some(fault) => Err(format!(
+            "the peer would not start: {}\nNothing was saved. If you will correct that before the \
+             next start, add --force.",
+            fault.cause
         )),
         None => Ok(()),
     }
 }
 
-/// Describes an API that loses its credentials while it accepts a domain name. A reverse proxy may
-/// then bring strangers to a local address.
-fn opened_domain(before: &Config, after: &Config) -> Option<String> {
-    let mut opened = Vec::new();
-    for (old, new) in [
-        (&before.restapi, &after.restapi),
-        (&before.pinsvcapi, &after.pinsvcapi),
-    ] {
-        if needs_credentials(old) && !needs_credentials(new) {
-            opened.push((new.key, &new.allowed_hosts));
-        }
+fn check_openings(old: &Judgement, new: &Judgement) -> Result<(), String> {
+    let is_new = |opening: &&Opening| !old.openings.iter().any(|old| old.includes(opening));
+    match new.openings.iter().find(is_new) {
+        Some(opening) => Err(refusal(&format!("{opening}. {}", opening.remedy()))),
+        None => Ok(()),
     }
-    if is_proxy_guarded(before) && !is_proxy_guarded(after) {
-        opened.push(("ipfsproxy", &after.ipfsproxy.allowed_hosts));
-    }
-
-    opened.into_iter().find_map(|(api, hosts)| {
-        let domain = hosts.iter().find(|host| host.contains('.'))?;
-        Some(format!(
-            "if a reverse proxy serves {domain}, everyone who can reach it could change the \
-             cluster. To get in without a token, set a password instead:\n  {NAME} config set \
-             api.{api}.basic_auth_credentials.admin PASSWORD"
-        ))
-    })
 }
 
-/// Describes each way in which other machines can control the peer, or read private content,
-/// without credentials.
-fn openings(config: &Config) -> Vec<String> {
-    let mut openings = Vec::new();
-    for (api, addr) in open_addresses(config) {
-        let remedy = match api {
-            "restapi" => format!(
-                "Open a port that needs a token instead:\n  {NAME} config set \
-                 api.remote.listen_multiaddress /ip4/0.0.0.0/tcp/9093"
-            ),
-            _ => format!("Append `api.{api}.require_token true` to the command."),
-        };
-        openings.push(format!(
-            "everyone who can reach {addr} could change the cluster. {remedy}"
-        ));
-    }
+/// Fails if an API loses its last credential. A reverse proxy may bring strangers to any address.
+fn check_credentials(before: &Config, after: &Config) -> Result<(), String> {
+    let guarded = |config: &Config| {
+        [
+            ("restapi", needs_credentials(&config.restapi)),
+            ("pinsvcapi", needs_credentials(&config.pinsvcapi)),
+            ("ipfsproxy", is_proxy_guarded(config)),
+        ]
+    };
 
-    for addr in open_private_gateways(config) {
-        openings.push(format!(
-            "everyone who can reach the gateway at {addr} could read this private cluster's \
-             content by its CID. To serve only published sites, set \
-             ipfs_connector.names.listen_multiaddress instead."
-        ));
-    }
-
-    for (api, users) in [
-        ("restapi", config.restapi.basic_auth_credentials.as_ref()),
-        (
-            "pinsvcapi",
-            config.pinsvcapi.basic_auth_credentials.as_ref(),
-        ),
-        ("ipfsproxy", Some(&config.ipfsproxy.basic_auth_credentials)),
-    ] {
-        for (user, password) in users.into_iter().flatten() {
-            if password.is_empty() {
-                openings.push(format!(
-                    "with an empty password, everyone could use api.{api} as {user:?}."
-                ));
-            }
+    for ((api, was_guarded), (_, is_guarded)) in guarded(before).into_iter().zip(guarded(after)) {
+        if was_guarded && !is_guarded {
+            return Err(refusal(&format!(
+                "api.{api} would need no credentials, so everyone who reaches it, also through a \
+                 reverse proxy, could change the cluster. To replace a credential, set a \
+                 password:\n  {NAME} config set api.{api}.basic_auth_credentials.admin PASSWORD"
+            )));
         }
     }
+    Ok(())
+}
 
-    if config.cluster.secret.is_none() {
-        openings.push("with an empty cluster.secret, everyone could join the cluster.".to_owned());
-    }
-    openings
+fn refusal(cause: &str) -> String {
+    format!("{cause}\nIf you do want access without credentials, add --force.")
 }

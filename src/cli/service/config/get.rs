@@ -69,7 +69,7 @@ pub(super) fn select(
         *slot = if setting.is_secret && !values::is_empty(&setting.value) {
             HIDDEN.into()
         } else {
-            setting.value.clone()
+            values::without_passwords(&setting.value)
         };
         selection.notes.extend(override_note(setting, env));
     }

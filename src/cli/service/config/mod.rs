@@ -29,13 +29,13 @@ const GET: &str = "
 Prints the value that the peer would start with, including defaults and the
 CLUSTER_* environment variables. A key is a path such as cluster.peername. A
 section, or without a key the whole configuration, is printed as JSON. A secret
-is printed only if you ask for its own key.
+or a password in a URL is printed only if you ask for its own key.
 ";
 
 const SET: &str = "
 Changes keys of service.json, and leaves the rest of the file as it is. Nothing
-is written unless all values are valid. The peer may be running, and uses the
-new values after a restart.
+is written unless the peer can start with the result. The peer may be running,
+and uses the new values after a restart.
 
 Write a list as a,b. KEY.NAME is one entry of a map, and an empty value removes
 the entry.
@@ -85,7 +85,7 @@ pub(super) fn commands() -> Command {
                     Flag::bool("json", "read the values as JSON"),
                     Flag::bool(
                         "force",
-                        "allow access without credentials, or turn on a missing section",
+                        "allow access without credentials, a missing file, or a section that is off",
                     ),
                 ],
                 ..Command::default()

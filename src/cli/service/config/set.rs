@@ -58,8 +58,8 @@ pub(super) fn change(context: &Context, run: &Run) -> Result<Report, String> {
     };
 
     let new = apply(&old, &assignments, &defaults, is_forced(run))?;
-    let saved = validate(&old, &new, &Env::default(), is_forced(run))?;
-    let effective = validate(&old, &new, &context.env, is_forced(run))
+    let (saved, _) = validate(&old, &new, &Env::default(), is_forced(run))?;
+    let (effective, warnings) = validate(&old, &new, &context.env, is_forced(run))
         .map_err(|cause| format!("with the CLUSTER_* environment variables, {cause}"))?;
 
     let mut report = Report::default();
@@ -74,6 +74,7 @@ pub(super) fn change(context: &Context, run: &Run) -> Result<Report, String> {
             .extend(advice(assignment.target.setting, &effective));
     }
     report.notes.dedup();
+    report.notes.extend(warnings);
 
     let is_running = Lock::is_held(folder)?;
     let has_changed = new.text != old.text;
@@ -164,13 +165,13 @@ fn check_applies(file: &Value, setting: &Setting, is_forced: bool) -> Result<(),
     Ok(())
 }
 
-/// Returns the new configuration if a peer can safely start with it.
+/// Returns the new configuration if a peer can safely start with it, and the warnings about it.
 fn validate(
     old: &Draft<'_>,
     new: &Draft<'_>,
     env: &Env,
     is_forced: bool,
-) -> Result<Config, String> {
+) -> Result<(Config, Vec<String>), String> {
     let invalid = |cause| {
         format!(
             "{cause}\nNothing was saved. Correct the value, or set related keys in one command, \
@@ -180,10 +181,8 @@ fn validate(
     let config = new.load(env).map_err(invalid)?;
     check_sections(&config).map_err(|failure| invalid(failure.line))?;
 
-    if !is_forced {
-        access::check(old.load(env).ok().as_ref(), &config)?;
-    }
-    Ok(config)
+    let warnings = access::check(old.load(env).ok().as_ref(), &config, is_forced)?;
+    Ok((config, warnings))
 }
 
 /// Describes the value that the peer reads from the new file. Fails if the peer would take an empty
@@ -198,7 +197,7 @@ fn read_back(assignment: &Assignment<'_>, settings: &[Setting]) -> Result<String
     let shown = if target.setting.is_secret {
         HIDDEN.to_owned()
     } else {
-        values::display_inline(actual)
+        values::display_inline(&values::without_passwords(actual))
     };
     if !value.is_null() && values::is_empty(value) && !values::is_empty(actual) {
         return Err(format!(
@@ -221,6 +220,10 @@ fn advice(setting: &Setting, config: &Config) -> Option<String> {
         {
             "Clients on this machine will need credentials too. Without a password, create an \
              admin token first: ipfs-cluster-ctl token create --name admin --scope admin"
+        }
+        ("api.restapi", "ssl_cert_file") if !config.restapi.ssl_cert_file.is_empty() => {
+            "Commands on this machine will need --host https://NAME:PORT too. To encrypt only \
+             remote access, set api.remote.ssl_cert_file and api.remote.ssl_key_file instead."
         }
         ("api.restapi", "cors_allowed_origins")
             if config.restapi.cors_allowed_origins.is_empty() =>
@@ -251,7 +254,8 @@ fn remote_advice(config: &Config) -> Option<String> {
         return None;
     };
 
-    let (scheme, encryption) = match config.restapi.tls_paths(&config.folder) {
+    let own_paths = config.remote.tls_paths(&config.folder);
+    let (scheme, encryption) = match own_paths.or(config.restapi.tls_paths(&config.folder)) {
         Some(_) => ("https", "TLS"),
         None => ("http", "unencrypted HTTP"),
     };

@@ -178,9 +178,91 @@ fn api_behind_a_reverse_proxy_is_opened_only_by_force() {
             .unwrap();
 
         let error = peer.set(&format!("{key} false")).unwrap_err();
-        assert!(error.contains("serves a.example"), "{error}");
+        assert!(error.contains("reverse proxy"), "{error}");
         peer.set(&format!("--force {key} false")).unwrap();
     }
+}
+
+#[test]
+fn last_credential_of_any_api_is_removed_only_by_force() {
+    for api in ["restapi", "pinsvcapi", "ipfsproxy"] {
+        let peer = Peer::new();
+        let user = format!("api.{api}.basic_auth_credentials.ann");
+        peer.set(&format!("{user} a")).unwrap();
+
+        let error = peer.set(&format!("{user} ")).unwrap_err();
+        assert!(error.contains("would need no credentials"), "{error}");
+        peer.set(&format!("--force {user} ")).unwrap();
+    }
+}
+
+#[test]
+fn public_host_name_needs_credentials() {
+    let peer = Peer::new();
+    let key = "api.restapi.allowed_hosts";
+
+    let narrowed = peer.set(&format!("{key} a.example")).unwrap();
+    assert!(narrowed.notes[0].starts_with("Warning: if a reverse proxy serves a.example"));
+    peer.set(&format!("{key} localhost,nas.local")).unwrap();
+
+    for hosts in ["b.example", ""] {
+        let error = peer.set(&format!("{key} {hosts}")).unwrap_err();
+        assert!(error.contains("without credentials"), "{error}");
+    }
+    peer.set(&format!("{key} b.example api.restapi.require_token true"))
+        .unwrap();
+}
+
+#[test]
+fn change_that_stops_the_peer_needs_force() {
+    for (pairs, expected) in [
+        (
+            "api.remote.listen_multiaddress /ip4/0.0.0.0/tcp/9094",
+            "both listen on port 9094",
+        ),
+        (
+            "api.remote.listen_multiaddress /ip4/127.0.0.1/udp/1",
+            "127.0.0.1:1",
+        ),
+        (
+            "ipfs_connector.embedded.gateway_listen_multiaddress /ip4/127.0.0.1/tcp/9095",
+            "port 9095",
+        ),
+        (
+            "ipfs_connector.embedded.gateway_listen_multiaddress /ip4/127.0.0.1/tcp/4001",
+            "port 4001",
+        ),
+        ("ipfs_connector.network.denylists absent", "absent"),
+        ("ipfs_connector.network.private true", "swarm.key"),
+        (
+            "api.ipfsproxy.ssl_cert_file a.pem api.ipfsproxy.ssl_key_file b.pem",
+            "a.pem",
+        ),
+        ("api.restapi.http_log_file absent/log", "absent/log"),
+    ] {
+        let peer = Peer::new();
+        peer.set("--force ipfs_connector.embedded.mdns false")
+            .unwrap();
+
+        let error = peer.set(pairs).unwrap_err();
+        assert!(error.contains(expected), "{pairs}: {error}");
+
+        peer.set(&format!("--force {pairs}")).unwrap();
+        let later = peer.set("cluster.peername unrelated").unwrap();
+        assert!(later.notes[0].contains("will not start"), "{later:?}");
+    }
+}
+
+#[test]
+fn password_in_a_url_is_printed_only_for_its_own_key() {
+    let peer = Peer::new();
+    let key = "ipfs_connector.embedded.delegated_routers";
+    let url = "https://ann:s3cret@router.example/a@b";
+
+    let report = peer.set(&format!("--force {key} {url}")).unwrap();
+    let shown = format!("{report:?} {}", peer.get("ipfs_connector"));
+    assert!(shown.contains("@router.example/a@b") && !shown.contains("s3cret"));
+    assert_eq!(peer.get(key), json!([url]));
 }
 
 #[test]

@@ -60,6 +60,30 @@ pub(super) fn display_inline(value: &Value) -> String {
     }
 }
 
+/// Returns a value without the credentials in its URLs.
+pub(super) fn without_passwords(value: &Value) -> Value {
+    match value {
+        Value::String(text) => hide_password(text).map_or_else(|| value.clone(), Value::from),
+        Value::Array(items) => items.iter().map(without_passwords).collect(),
+        Value::Object(entries) => entries
+            .iter()
+            .map(|(name, entry)| (name.clone(), without_passwords(entry)))
+            .collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => value.clone(),
+    }
+}
+
+/// Returns `None` unless the text is a URL with credentials. A user without a password is a token.
+fn hide_password(text: &str) -> Option<String> {
+    let (scheme, rest) = text.split_once("://")?;
+    let authority = rest.split('/').next()?;
+    let (credentials, _) = authority.rsplit_once('@')?;
+
+    let user = credentials.find(':').map_or("", |at| &credentials[..=at]);
+    let location = &rest[credentials.len()..];
+    Some(format!("{scheme}://{user}{HIDDEN}{location}"))
+}
+
 /// Returns whether a value is missing, zero, false or without content.
 pub(super) fn is_empty(value: &Value) -> bool {
     match value {

@@ -16,6 +16,7 @@ use rustix::fs::Access;
 use super::probe::probe;
 use super::{Finding, dialable};
 use crate::cli::service::invite::fixed_listeners;
+use crate::daemon::judgement::judge;
 use crate::daemon::{check_ports, database_path};
 
 /// Free space below which a disk counts as full.
@@ -33,21 +34,30 @@ const EARLIEST_TIME: Duration = Duration::from_secs(1_735_689_600);
 /// How far in the future a file's modification time may be.
 const MAX_FILE_SKEW: Duration = Duration::from_mins(5);
 
-/// Looks for risky settings in the configuration, which was loaded from `path`.
+/// Judges the configuration, which was loaded from `path`.
 pub(super) fn configuration(config: &Config, path: &Path) -> Vec<Finding> {
     let cluster = &config.cluster;
-    let rest = &config.restapi;
     let file = path.display();
-    let mut findings = vec![Finding::ok("configuration", format!("{file} is valid"))];
+    let judgement = judge(config, config.embedded.present);
+
+    let mut findings = Vec::new();
+    for fault in &judgement.faults {
+        let text = format!("the peer cannot start: {}", fault.cause);
+        let fix = format!("Correct {file}, or the file that it names.");
+        findings.push(Finding::failure("configuration", text, fix));
+    }
+    if findings.is_empty() {
+        findings.push(Finding::ok("configuration", format!("{file} is valid")));
+    }
+
     let mut warn =
         |text: &str, fix: &str| findings.push(Finding::warning("configuration", text, fix));
+    for opening in judgement.openings.iter().filter(|found| found.is_notable()) {
+        warn(&opening.to_string(), &opening.remedy());
+    }
 
-    if cluster.secret.is_none() {
-        warn(
-            "the cluster has no secret, so anyone who can reach it can join",
-            "Set cluster.secret to the same 64 hexadecimal digits on every peer.",
-        );
-    } else if std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0) {
+    let is_readable = |file: std::fs::Metadata| file.permissions().mode() & 0o004 != 0;
+    if cluster.secret.is_some() && std::fs::metadata(path).is_ok_and(is_readable) {
         warn(
             "every user may read the file with the cluster secret",
             &format!("chmod 600 {file}"),
@@ -74,14 +84,6 @@ pub(super) fn configuration(config: &Config, path: &Path) -> Vec<Finding> {
                 "Set api.ipfsproxy.node_multiaddress, or CLUSTER_IPFSPROXY_NODEMULTIADDRESS, to \
                  {connector}."
             ),
-        );
-    }
-
-    let is_exposed = rest.present && !rest.http_listen_multiaddress.iter().all(is_local);
-    if is_exposed && rest.basic_auth_credentials.is_none() && !rest.require_token {
-        warn(
-            "other machines can use the REST API without credentials",
-            "Set api.restapi.basic_auth_credentials or require_token, or listen on 127.0.0.1.",
         );
     }
     findings
@@ -237,17 +239,6 @@ pub(super) fn privacy(config: &Config, is_running: bool) -> Finding {
         ""
     };
     Finding::ok("network", format!("{text}{note}"))
-}
-
-/// Warns if the gateway gives other machines the content of a private node.
-pub(super) fn open_gateway(config: &Config) -> Option<Finding> {
-    let addr = *crate::daemon::exposure::open_private_gateways(config).first()?;
-    Some(Finding::warning(
-        "network",
-        format!("everyone who can reach the gateway at {addr} can read private content by its CID"),
-        "Unless you want that, set ipfs_connector.embedded.gateway_listen_multiaddress to \
-         /ip4/127.0.0.1/tcp/9098.",
-    ))
 }
 
 /// Checks that the IPFS daemon responds and is below its storage limit.

@@ -182,7 +182,6 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
     report.add(go_data::check(&config, is_running));
     report.add(local::daemon(&config, is_running).await);
     report.add([local::privacy(&config, is_running)]);
-    report.add(local::open_gateway(&config));
     if is_running {
         report.add(dht::check(&config).await);
     }
