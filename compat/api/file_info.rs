@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use cluster_types::{Capacity, Cid, FetchPercentage, FilePin, FileQuery, Page};
 use serde::Serialize;
 
-use super::Result;
+use super::{Items, Result};
 
 /// The host names under which a peer's gateway serves content to the public.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -24,6 +24,11 @@ pub struct PublicHosts {
 pub trait FileInfoApi: Send + Sync {
     /// Returns one page of the pins that match `query`.
     async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>>;
+    /// Streams all matches of a query without a limit. Returns `None` if asking for one page after
+    /// another is as fast.
+    fn every_page(&self, _query: &FileQuery) -> Option<Items<Vec<FilePin>>> {
+        None
+    }
     /// Returns the pins of `cids` in the same order, without those that are not pinned. No other
     /// peer is asked.
     async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>>;

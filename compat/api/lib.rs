@@ -203,6 +203,11 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn unpin_sparing_guests(&self, cid: Cid) -> Result<Pin> {
         self.unpin(cid).await
     }
+    /// Ends the claim of `party` on a pin, and no other. Returns the pin as it was. Fails with
+    /// [`ErrorKind::NotFound`] if the party has no claim on it.
+    async fn end_claim(&self, _cid: Cid, _party: Party) -> Result<Pin> {
+        Err(Error::internal("this peer cannot end single claims"))
+    }
     /// Resolves an IPFS path with the IPFS daemon and pins the resulting CID. `path` must start
     /// with `/ipfs/`, `/ipns/` or `/ipld/`.
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin>;
@@ -760,6 +765,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Returns the admission control that the HTTP APIs apply to their requests, if there is any.
     fn admission(&self) -> Option<Arc<cluster_http::admission::Admission>> {
         None
+    }
+
+    /// Waits until the current request has the memory to read some of these pins. Returns how many
+    /// it may read at a time, which is at least one.
+    async fn admit_pins(&self, cids: &[Cid]) -> usize {
+        cids.len().max(1)
     }
 
     /// Like [`add`](Self::add), with the options of Kubo's `add` that [`AddParams`] lacks. The

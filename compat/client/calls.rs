@@ -99,6 +99,23 @@ impl RestClient {
         self.document(Method::DELETE, &target).await
     }
 
+    /// Ends the claim of `party` on a pin (`DELETE /pins/{cid}/claims`). Returns the pin as it was,
+    /// or `None` if the party has no claim on it.
+    pub async fn end_claim(&self, cid: Cid, party: &Party) -> Result<Option<Pin>> {
+        let party = cluster_types::go::query::escape(&party.to_string());
+        let target = format!("/pins/{cid}/claims?party={party}");
+        match self.document(Method::DELETE, &target).await {
+            Ok(pin) => Ok(Some(pin)),
+            Err(error) if error.message.trim() == cluster_types::api::PIN_NOT_FOUND => Ok(None),
+            Err(error) if matches!(error.code, 404 | 405) => Err(super::Error {
+                code: 404,
+                message: "this peer cannot end single claims; contact one of a later release"
+                    .into(),
+            }),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns the party whose claims this client's requests make (`GET /about`). Go peers and
     /// older Rust peers do not say, so that is taken to be the users.
     pub async fn party(&self) -> Result<Party> {
@@ -110,6 +127,16 @@ impl RestClient {
                 .as_str()
                 .map_or_else(Party::users, |party| party.to_owned().into())),
             Err(error) if error.code == 404 => Ok(Party::users()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns whether this client's token has the scope `own` (`GET /about`).
+    pub async fn sees_only_own_pins(&self) -> Result<bool> {
+        let about = self.document::<serde_json::Value>(Method::GET, "/about");
+        match about.await {
+            Ok(about) => Ok(about["own"] == true),
+            Err(error) if error.code == 404 => Ok(false),
             Err(error) => Err(error),
         }
     }

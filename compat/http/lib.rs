@@ -18,6 +18,7 @@
 pub mod admission;
 pub mod attentive;
 pub mod client;
+pub mod collected;
 pub mod conn;
 pub mod cors;
 pub mod dial;

@@ -9,7 +9,6 @@
 //!
 //! Responses to direct clients that state no preference are unchanged.
 
-use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::StatusCode;
 use http::header::{CONNECTION, CONTENT_TYPE, HeaderMap, HeaderValue, TRAILER, USER_AGENT};
@@ -19,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::admission::Spool;
 use super::respond::{Body, BodyError, Lines, MAX_COLLECTED_BYTES, Response, X_STREAM_ERROR};
 
 /// The preference (RFC 7240) for a [`StreamEnd`] line.
@@ -157,20 +157,25 @@ fn is_from_nginx(headers: &HeaderMap) -> bool {
 
 /// Buffers `body` until the request has been read, the body has ended, or `max_bytes` are buffered.
 async fn hold(mut body: Body, max_bytes: usize, request_read: &CancellationToken) -> Body {
-    let mut held = Vec::new();
-    let mut n_bytes = 0;
-    while n_bytes < max_bytes {
-        match request_read.run_until_cancelled(body.frame()).await {
-            None => break,
-            Some(Some(Ok(frame))) => {
-                n_bytes += size_of::<Frame<Bytes>>() + frame.data_ref().map_or(0, Bytes::len);
-                held.push(Ok(frame));
-            }
-            Some(last) => return Body::frames(stream::iter(held.into_iter().chain(last))),
+    let mut held = Spool::default();
+    let rest = loop {
+        if held.n_bytes() >= max_bytes {
+            break BodyStream::new(body).left_stream();
         }
-    }
 
-    Body::frames(stream::iter(held).chain(BodyStream::new(body)))
+        let data = match request_read.run_until_cancelled(body.frame()).await {
+            None => break BodyStream::new(body).left_stream(),
+            Some(Some(Ok(frame))) if frame.is_data() => frame.into_data().unwrap_or_default(),
+            Some(last) => break stream::iter(last).right_stream(),
+        };
+        if let Err(cause) = held.push(data).await {
+            warn!(target: "restapi", "aborting a response: {cause}");
+            return Body::frames(stream::iter([Err(cause.into())]));
+        }
+    };
+
+    let held = held.into_stream().map(|data| Ok(Frame::data(data?)));
+    Body::frames(held.chain(rest))
 }
 
 /// Appends a [`StreamEnd`] line to `body`, before its trailers.
@@ -228,6 +233,7 @@ fn aborting_on_error(body: Body) -> Body {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use cluster_types::api;
     use futures::FutureExt as _;
 

@@ -24,11 +24,6 @@ use super::upstream::Upstream;
 /// files. The limit is needed because a small upload can produce long paths in the response.
 pub const MAX_COLLECTED_BYTES: usize = 512 << 20;
 
-/// Returns the error message for a buffered response that exceeds `limit` bytes.
-pub fn too_large_to_collect(limit: usize) -> String {
-    format!("the answer has more than {limit} bytes: ask for stream-channels=true")
-}
-
 /// Maximum size of a body that is sent with `Content-Length`. As in Go, longer bodies use chunked
 /// encoding.
 const MAX_LENGTH: usize = 2048;
@@ -243,7 +238,7 @@ pub fn empty_json(status: StatusCode) -> Response {
     with_json_body(status, Body::empty())
 }
 
-fn with_json_body(status: StatusCode, body: Body) -> Response {
+pub(super) fn with_json_body(status: StatusCode, body: Body) -> Response {
     let mut response = HttpResponse::new(body);
     *response.status_mut() = status;
     response

@@ -425,6 +425,20 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
+    delete:
+      operationId: endClaim
+      tags: [pins]
+      summary: Ends the claim of one party
+      description: Needs the scope `write`. The pin stays if another party needs it. The response is 404 if the party has no claim.
+      parameters:
+        - { name: party, in: query, required: true, description: "`token/NAME`, `secret/NAME` or `cluster/ID`", schema: { type: string }, example: token/eva }
+      responses:
+        "200": { description: The pin as it was, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
   /replicas:
     get:
       operationId: replicas

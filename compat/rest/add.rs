@@ -5,9 +5,10 @@ mod lines;
 use cluster_api::rpc::add::rest_options;
 use cluster_api::server::ReplacesConfigured;
 use cluster_api::{self as api, ErrorKind, Items, LocalBlocks, PREFERS_REASONS};
+use cluster_http::collected::CollectedArray;
 use cluster_http::multipart::Multipart;
 use cluster_http::relay::{Relay, STREAM_END, prefers};
-use cluster_http::respond::{self, Body, MAX_COLLECTED_BYTES, Response};
+use cluster_http::respond::{self, Body, Response};
 use cluster_types::go::json;
 use cluster_types::go::quote::quote;
 use cluster_types::{AddParams, ImportEvent, PinOptions};
@@ -62,7 +63,7 @@ pub(super) async fn add(call: Call) -> Answer {
     let mut response = if is_streamed {
         start_stream(&head, outputs).await?
     } else {
-        buffered(outputs, MAX_COLLECTED_BYTES).await?
+        buffered(outputs).await?
     };
 
     let headers = response.headers_mut();
@@ -114,18 +115,17 @@ fn streamed(lines: impl Stream<Item = Line> + Send + 'static) -> Response {
     response
 }
 
-/// Responds with one JSON array of at most `limit` bytes, or with only the first error.
-async fn buffered(mut outputs: Items<ImportEvent>, limit: usize) -> Answer {
-    let mut body = Vec::new();
+/// Responds with one JSON array, or with only the first error.
+async fn buffered(mut outputs: Items<ImportEvent>) -> Answer {
+    let mut array = CollectedArray::default();
+    let mut element = Vec::new();
 
     while let Some(output) = outputs.next().await {
         match output {
             Ok(output) => {
-                body.push(if body.is_empty() { b'[' } else { b',' });
-                json::write_into(&mut body, &Entry::of(&output));
-                if body.len() > limit {
-                    return Err(Failure::bad_request(respond::too_large_to_collect(limit)));
-                }
+                element.clear();
+                json::write_into(&mut element, &Entry::of(&output));
+                array.push(&element).await?;
             }
             Err(error) if error.kind == ErrorKind::BadRequest => return Err(error.into()),
             Err(error) => {
@@ -140,26 +140,5 @@ async fn buffered(mut outputs: Items<ImportEvent>, limit: usize) -> Answer {
         }
     }
 
-    body.extend_from_slice(if body.is_empty() { b"null\n" } else { b"]\n" });
-    Ok(respond::document(StatusCode::OK, body))
-}
-
-#[cfg(test)]
-mod tests {
-    use cluster_types::AddedOutput;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn buffered_response_is_bounded() {
-        let outputs = |n: usize| {
-            let output = AddedOutput {
-                name: "n".repeat(100),
-                ..AddedOutput::default()
-            };
-            stream::iter(vec![Ok(ImportEvent::of_add(output, false)); n]).boxed()
-        };
-        assert!(buffered(outputs(8), 1000).await.is_ok());
-        assert!(buffered(outputs(9), 1000).await.is_err());
-    }
+    Ok(array.into_response())
 }

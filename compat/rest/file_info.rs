@@ -3,11 +3,13 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Error, FileInfoApi};
+use cluster_api::{Error, FileInfoApi, Items};
 use cluster_http::respond;
 use cluster_types::go::quote::quote;
-use cluster_types::{FileQuery, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES, PinTypes, excerpt, parse_cid};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use cluster_types::{
+    Cid, FilePin, FileQuery, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES, PinTypes, excerpt, parse_cid,
+};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 
 use super::error::Failure;
@@ -43,6 +45,10 @@ pub(super) async fn list(call: Call) -> Answer {
         return Ok(page_response(stream::iter(page.items).map(Ok).boxed(), page.next).await);
     }
 
+    if let Some(pages) = api.every_page(&query) {
+        return Ok(page_response(items_of(pages), None).await);
+    }
+
     query.pins.limit = Some(PAGE_PINS);
     let pages = stream::try_unfold(Some(query), move |query| {
         let api = Arc::clone(&api);
@@ -56,10 +62,10 @@ pub(super) async fn list(call: Call) -> Answer {
                 query.pins.cursor = cursor;
                 query
             });
-            Ok::<_, Error>(Some((stream::iter(page.items).map(Ok), next)))
+            Ok::<_, Error>(Some((page.items, next)))
         }
     });
-    Ok(page_response(pages.try_flatten().boxed(), None).await)
+    Ok(page_response(items_of(pages), None).await)
 }
 
 async fn of_cids(call: &Call, query: &FileQuery) -> Answer {
@@ -75,10 +81,22 @@ async fn of_cids(call: &Call, query: &FileQuery) -> Answer {
             |cause| Failure::bad_request(format!("invalid CID {}: {cause}", quote(&excerpt(text))));
         parse_cid(text).map_err(refused)
     };
-    let cids = texts.into_iter().map(parse).collect::<Result<_, _>>()?;
+    let cids: Vec<Cid> = texts.into_iter().map(parse).collect::<Result<_, _>>()?;
 
-    let files = api(call)?.files_of(cids).await?;
-    Ok(page_response(stream::iter(files).map(Ok).boxed(), None).await)
+    let api = api(call)?;
+    let n_at_a_time = call.api.admit_pins(&cids).await;
+    let batches = stream::iter(cids).chunks(n_at_a_time).then(move |cids| {
+        let api = Arc::clone(&api);
+        async move { api.files_of(cids).await }
+    });
+    Ok(page_response(items_of(batches), None).await)
+}
+
+fn items_of(
+    pages: impl Stream<Item = Result<Vec<FilePin>, Error>> + Send + 'static,
+) -> Items<FilePin> {
+    let pages = pages.map_ok(|page| stream::iter(page).map(Ok));
+    pages.try_flatten().boxed()
 }
 
 /// Handles `GET /files/{hash}`: returns one pin with its size, kind and file name.

@@ -45,9 +45,9 @@ use cluster_http::conn::{Layer, Request};
 use cluster_http::log::Facility;
 use cluster_http::mux::Params;
 use cluster_http::respond::{self, Response};
-use cluster_types::Scope;
 use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
+use cluster_types::{Cid, Scope, parse_cid};
 use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;
 
@@ -87,6 +87,15 @@ impl Call {
         match self.request.extensions().get::<WholeCluster>() {
             Some(whole) => Arc::clone(&whole.0),
             None => Arc::clone(&self.api),
+        }
+    }
+
+    /// Returns the CID in the URL path, if the request is about one pin.
+    fn named_pin(&self) -> Option<Cid> {
+        match (self.params.get("hash"), self.params.get("keyType")) {
+            ("", "") => None,
+            ("", _) => parse_cid(self.params.get("path")).ok(),
+            (hash, _) => parse_cid(hash).ok(),
         }
     }
 
@@ -185,10 +194,11 @@ enum Endpoint {
     RenameFile,
     Capacity,
     Replicas,
+    EndClaim,
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 77] = [
+const ROUTES: [(&str, &str, Endpoint); 78] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -284,6 +294,7 @@ const ROUTES: [(&str, &str, Endpoint); 77] = [
     ("GET", "/replicas", Endpoint::Replicas),
     ("GET", "/archive", Endpoint::Archive),
     ("PUT", "/archive/runs/{run}", Endpoint::RecordRun),
+    ("DELETE", "/pins/{hash}/claims", Endpoint::EndClaim),
 ];
 
 impl Endpoint {
@@ -294,7 +305,7 @@ impl Endpoint {
         Permission::Needs(match self {
             Health | Ready => return Permission::Public,
             Files | File | Capacity | Replicas => Scope::Read,
-            RenameFile => Scope::Write,
+            RenameFile | EndClaim => Scope::Write,
             Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph
             | Alerts | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary
             | Fetching | MissingPeers | Audit | Activity | Orphans | Drained | Events | About
@@ -358,6 +369,7 @@ impl Endpoint {
             Self::AssumeSynced => health::assume_synced(call).boxed(),
             Self::Raft => health::raft(call).boxed(),
             Self::Claims => pins::claims(call).boxed(),
+            Self::EndClaim => pins::end_claim(call).boxed(),
             Self::Removed => removed::list(call).boxed(),
             Self::Restore => removed::restore(call).boxed(),
             Self::RestoreRecent => removed::restore_recent(call).boxed(),
@@ -465,10 +477,15 @@ fn handle(
     };
     let marker = OmissionMarker::new(api, call.request.headers())
         .omitting_offline_members(endpoint.omits_offline_members(&call));
+    let named_pin = call.named_pin();
     let answer = endpoint.answer(call);
 
     let cluster = Arc::clone(api);
     let handler = async move {
+        if let Some(cid) = named_pin {
+            cluster.admit_pins(&[cid]).await;
+        }
+
         match answer.await {
             Ok(mut response) if is_ignored => {
                 let value = http::HeaderValue::from_static("true");

@@ -5,7 +5,7 @@ use cluster_api::access::Caller;
 use cluster_api::{self as api, resolve_allocations};
 use cluster_http::respond;
 use cluster_types::go::path::ContentPath;
-use cluster_types::{Cid, NOT_UTF8, Pin, PinEdit, PinMode, PinOptions, parse_cid};
+use cluster_types::{Cid, NOT_UTF8, Party, Pin, PinEdit, PinMode, PinOptions, excerpt, parse_cid};
 use http::StatusCode;
 
 use super::error::{Failure, document};
@@ -104,6 +104,21 @@ pub(super) async fn unpin_path(call: Call) -> Answer {
 pub(super) async fn claims(call: Call) -> Answer {
     let pin = call.api.allocation(cid(&call)?).await?;
     Ok(respond::json(StatusCode::OK, &pin.claims()))
+}
+
+/// Handles `DELETE /pins/{hash}/claims`: ends the claim of one party.
+pub(super) async fn end_claim(call: Call) -> Answer {
+    let cid = cid(&call)?;
+    let party = Party::from(call.query.get("party").to_owned());
+    if !party.can_leave() {
+        return Err(Failure::bad_request(format!(
+            "invalid party {:?}: it must be token/NAME, secret/NAME or cluster/ID",
+            excerpt(&party.to_string())
+        )));
+    }
+
+    let pin = call.api.end_claim(cid, party).await?;
+    Ok(respond::json(StatusCode::OK, &pin))
 }
 
 /// Handles `GET /ipfs/orphans`: lists pins on IPFS daemons that the pinset does not allocate to the

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use cluster_api::{Class, ClusterApi, Error, Items, Result};
 use cluster_http::respond::{self, X_FILTERED, X_NEXT_CURSOR};
 use cluster_types::{
-    Cid, Document, FileQuery, GlobalPinInfo, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, PinTypes,
-    Shortlist, TrackerStatus,
+    Cid, Document, FilePin, FileQuery, GlobalPinInfo, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery,
+    PinTypes, Shortlist, TrackerStatus,
 };
 use futures::{StreamExt, TryStreamExt, future, stream};
 use http::HeaderValue;
@@ -203,6 +203,14 @@ impl Source {
 
     /// Streams all pages of a query.
     fn every_page(self, query: PinQuery) -> Items<Vec<Pin>> {
+        // A search in files would also match the text against their names.
+        let is_plain = self.candidates.is_none() && query.text.is_empty();
+        let files = self.api.file_info().filter(|_| is_plain);
+        if let Some(pages) = files.and_then(|files| files.every_page(&query.clone().into())) {
+            let pins_of = |page: Vec<FilePin>| page.into_iter().map(|file| file.pin).collect();
+            return pages.map_ok(pins_of).boxed();
+        }
+
         let pages = stream::try_unfold(Some(query.cursor.clone()), move |cursor| {
             let source = self.clone();
             let query = query.clone();

@@ -50,13 +50,14 @@ async fn status_cids(call: &Call, cids: &str) -> Answer {
     let cids = parse_cids(cids)?;
     let api = call.api.clone();
     let is_local = call.is_local();
+    let n_at_a_time = call.api.admit_pins(&cids).await;
 
     let items = stream::iter(cids)
         .map(move |cid| {
             let api = api.clone();
             async move { api.status(cid, is_local).await }
         })
-        .buffer_unordered(MAX_CONCURRENT)
+        .buffer_unordered(n_at_a_time.min(MAX_CONCURRENT))
         // A token with the scope `own` gets no status of a CID that it has not pinned.
         .filter(|status| {
             let is_hidden = status
@@ -89,7 +90,11 @@ pub(super) async fn replicas(call: Call) -> Answer {
         )));
     }
 
-    let counts = call.api.replica_counts(&cids, purpose).await?;
+    let mut counts = Vec::new();
+    let n_at_a_time = call.api.admit_pins(&cids).await;
+    for some in cids.chunks(n_at_a_time) {
+        counts.extend(call.api.replica_counts(some, purpose).await?);
+    }
     Ok(respond::json(StatusCode::OK, &counts))
 }
 

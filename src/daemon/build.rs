@@ -28,6 +28,7 @@ use tracker::{Tracker, TrackerArgs};
 use super::addresses::{Addresses, WEB_UI};
 use super::apis::{ApiSockets, bind};
 use super::consensus::{self, ConsensusDeps, StartedConsensus};
+use super::judgement::judge;
 use super::peerstore::PeerstoreWriter;
 use super::takeover::{self, GoDatastore};
 use super::{Error, OnReady, RunArgs, data, database_marker, members_file, metrics, notify, ports};
@@ -72,13 +73,18 @@ pub(super) struct RunningPeer {
     pub(super) addresses: Addresses,
 }
 
-/// Builds and starts a peer. Port conflicts are checked first, before anything listens or writes to
-/// disk.
+/// Builds and starts a peer. Its configuration and its ports are checked first, before anything
+/// listens or writes to disk.
 pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     if args.follows {
         ports::check_follower(&args.config)?;
     } else {
         ports::check(&args.config)?;
+
+        let has_node = args.config.embedded.present || args.embedded;
+        if let Some(fault) = judge(&args.config, has_node).faults.into_iter().next() {
+            return Err(fault.into());
+        }
     }
 
     takeover::start::run(&args)
@@ -194,7 +200,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
     };
     let memory = Memory::new(config.cluster.memory_limit - queue_bytes);
-    let admission = Admission::new(memory.pool(), config.limits.value.clone());
+    let admission = Admission::new(memory.pool(), config.limits.value.clone())
+        .spilling_to(store::Storage::scratch_directory(&db));
     let peer_args = PeerArgs {
         config: config.cluster.clone(),
         allocate_by: config.balanced.allocate_by.clone(),

@@ -29,6 +29,7 @@ use wire::moves::MovesRequest;
 use wire::orphan::Wanted;
 
 use super::membership::removal::LastBlocks;
+use super::memory::charging_large_pins;
 use super::uploads::add::Client;
 use super::writes::fetch::Origin;
 use super::writes::{Change, Guests, Options, Request, Source};
@@ -187,6 +188,11 @@ impl ClusterApi for Cluster {
             .await
     }
 
+    async fn end_claim(&self, cid: Cid, party: Party) -> Result<Pin> {
+        self.end_claims(cid, Requester::User, Change::RemoveClaim(party))
+            .await
+    }
+
     async fn merge_pin(&self, request: PinRequest) -> Result<Pin> {
         let source = if request.is_stored {
             Source::LocalBlock
@@ -261,7 +267,8 @@ impl ClusterApi for Cluster {
     }
 
     fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
-        self.list(move |cluster| cluster.inner.undo.list(since))
+        let removed = self.list(move |cluster| cluster.inner.undo.list(since));
+        charging_large_pins(removed, |removed| removed.pin.excess_bytes())
     }
 
     async fn restore_pin(&self, cid: Cid) -> Result<RestoredPin> {
@@ -462,9 +469,10 @@ impl ClusterApi for Cluster {
         {
             n_bytes += self.inner.consensus.pinset().len().unwrap_or(0) * LISTED_PIN_BYTES;
         }
-        self.list_of_size(n_bytes, move |cluster| {
+        let infos = self.list_of_size(n_bytes, move |cluster| {
             cluster.inner.statuses.status_all(filter, local)
-        })
+        });
+        charging_large_pins(infos, GlobalPinInfo::excess_bytes)
     }
 
     async fn pinset_outline(&self) -> Result<Option<PinsetOutline>> {
@@ -482,7 +490,8 @@ impl ClusterApi for Cluster {
     }
 
     fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
-        self.list(move |cluster| cluster.inner.statuses.differing(peer))
+        let infos = self.list(move |cluster| cluster.inner.statuses.differing(peer));
+        charging_large_pins(infos, GlobalPinInfo::excess_bytes)
     }
 
     async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
@@ -490,7 +499,8 @@ impl ClusterApi for Cluster {
     }
 
     fn recover_all(&self, local: bool) -> Items<GlobalPinInfo> {
-        self.list(move |cluster| cluster.inner.statuses.recover_all(local))
+        let infos = self.list(move |cluster| cluster.inner.statuses.recover_all(local));
+        charging_large_pins(infos, GlobalPinInfo::excess_bytes)
     }
 
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
@@ -793,6 +803,10 @@ impl ClusterApi for Cluster {
         if let Some(token) = &self.caller {
             self.inner.feed.record(Event::write(&token.name, request));
         }
+    }
+
+    async fn admit_pins(&self, cids: &[Cid]) -> usize {
+        self.inner.reader.admit(cids).await
     }
 
     fn admission(&self) -> Option<Arc<Admission>> {

@@ -1,11 +1,22 @@
 //! The memory budget of uploads, lists and downloads (`cluster.memory_limit`).
 //!
-//! A request that needs a lot of memory first reserves a share of the limit, and releases the share
-//! when it ends. The [`Pool`] decides the order of the requests that do not fit, and ends those of
+//! A request that needs a lot of memory first takes a share of the limit, which may then grow or
+//! shrink, and releases the share when it ends. The [`Pool`] decides the order of the requests that do not fit, and ends those of
 //! stalled clients.
 
-use cluster_http::admission::Pool;
+use cluster_api::Items;
 pub use cluster_http::admission::Share;
+use cluster_http::admission::{self, Pool};
+use futures::{StreamExt as _, TryStreamExt as _};
+
+use crate::LIST_BYTES;
+
+/// A list holds up to this multiple of its largest pin: in the pages that are read ahead, and
+/// escaped in the response.
+const N_LISTED_COPIES: u64 = 16;
+
+/// The share of an ordinary list covers pins with up to this many excess bytes.
+const MAX_COVERED_BYTES: usize = 32 << 10;
 
 /// A peer's memory budget for large requests. Clones share the budget.
 #[derive(Clone)]
@@ -49,6 +60,25 @@ impl Memory {
             None => Share::default(),
         }
     }
+}
+
+/// Waits until the current request's list may have a pin with this many excess bytes.
+pub(crate) async fn hold_large_pin(n_excess_bytes: usize) {
+    if n_excess_bytes > MAX_COVERED_BYTES {
+        admission::hold(LIST_BYTES + N_LISTED_COPIES * n_excess_bytes as u64).await;
+    }
+}
+
+/// Delays each large pin of a list until there is memory for it.
+pub(crate) fn charging_large_pins<T: Send + 'static>(
+    items: Items<T>,
+    excess_bytes: fn(&T) -> usize,
+) -> Items<T> {
+    let charged = items.and_then(move |item| async move {
+        hold_large_pin(excess_bytes(&item)).await;
+        Ok(item)
+    });
+    charged.boxed()
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 //! This type passes on a few calls and refuses the rest, so a new call of [`ClusterApi`] shows such
 //! a token nothing. The pins of other parties look like CIDs that are not pinned.
 
+mod sorted;
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -225,6 +227,10 @@ impl ClusterApi for OwnView {
 
     fn record_write(&self, request: &str) {
         self.0.record_write(request);
+    }
+
+    async fn admit_pins(&self, cids: &[Cid]) -> usize {
+        self.0.admit_pins(cids).await
     }
 
     async fn version(&self) -> Result<Version> {
@@ -541,6 +547,12 @@ impl FileInfoApi for OwnView {
             items: self.with_files(page.items).await?,
             next: page.next,
         })
+    }
+
+    fn every_page(&self, query: &FileQuery) -> Option<Items<Vec<FilePin>>> {
+        // `find_files` refuses the other orders.
+        let is_supported = query.sort.is_none();
+        is_supported.then(|| self.sorted_pages(query.clone()))
     }
 
     async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>> {

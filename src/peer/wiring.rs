@@ -74,6 +74,8 @@ pub(super) struct Components {
     pub(super) sync: Arc<PinsetSync>,
     pub(super) feed: Feed,
     pub(super) list_memory: Memory,
+    /// The directory for temporary files.
+    pub(super) scratch: std::path::PathBuf,
     pub(super) transfers: Arc<Transfers>,
     pub(super) members: Arc<MemberClient>,
     pub(super) reader: Arc<PinReader>,
@@ -303,7 +305,7 @@ impl Components {
             &successors,
             &name_directory,
         );
-        let backups = Backups::new(&handles, &writer, scratch);
+        let backups = Backups::new(&handles, &writer, scratch.clone());
 
         let files = Arc::new(Files {
             acknowledger,
@@ -369,6 +371,7 @@ impl Components {
             sync: handles.sync,
             feed: handles.feed,
             list_memory: handles.list_memory,
+            scratch,
             transfers: handles.transfers,
             members,
             reader,

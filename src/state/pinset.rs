@@ -146,6 +146,15 @@ impl Pinset {
         })
     }
 
+    /// Returns the stored size of a pin without decoding it, or 0 if the CID is not pinned.
+    #[doc(hidden)]
+    pub fn stored_len(&self, cid: &Cid) -> Result<usize, Error> {
+        read(&*self.source, |view| {
+            let value = view.get(Table::Values, key::of_cid(cid).as_bytes())?;
+            Ok(value.map_or(0, <[u8]>::len))
+        })
+    }
+
     /// Whether a CID is part of the pinset. Takes microseconds.
     pub fn contains(&self, cid: &Cid) -> Result<bool, Error> {
         read(&*self.source, |view| {

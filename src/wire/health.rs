@@ -9,9 +9,9 @@ use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 use super::text::shorten;
 
-const KEYS: [&str; 21] = [
+const KEYS: [&str; 22] = [
     "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a", "r",
-    "o", "j",
+    "o", "j", "y",
 ];
 
 /// Maximum number of failing operations in a report.
@@ -72,6 +72,9 @@ pub struct Report {
     pub denylist_fault: String,
     /// Which jobs of the peer wait because it cannot rely on its pinset, and why. Empty if none.
     pub waits: String,
+    /// The client that uses the most memory, if a request has waited long for some. Empty if none
+    /// has.
+    pub largest_memory_user: String,
     pub adopted: Adopted,
     /// The members whose IPFS daemons run, but do not respond to the peer's daemon.
     pub unreachable: Vec<UnreachableDaemon>,
@@ -186,6 +189,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("i", &report.ipns_fault);
         record.text("l", &report.denylist_fault);
         record.text("j", &report.waits);
+        record.text("y", &report.largest_memory_user);
 
         if report.store != StoreReport::default() {
             write_store(record.field("k"), &report.store);
@@ -229,6 +233,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "i" => report.ipns_fault = read_fault_text(r)?,
             "l" => report.denylist_fault = read_fault_text(r)?,
             "j" => report.waits = read_fault_text(r)?,
+            "y" => report.largest_memory_user = read_text(r)?,
             "a" => report.adopted = read_adopted(r)?,
             "r" => report.unreachable = read_unreachable(r)?,
             "k" => report.store = read_store(r)?,
@@ -469,6 +474,7 @@ mod tests {
             }],
             ipns_fault: "docs: no key".into(),
             waits: "garbage collection waits".into(),
+            largest_memory_user: "token \"anna\"".into(),
             network_fault: "No bootstrap node responds.".into(),
             store: StoreReport {
                 n_corrupt_blocks: 1,

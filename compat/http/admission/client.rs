@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::Principal;
 use super::limits::Running;
 use super::pool::{Pool, Share};
+use super::spool::SpillArea;
 use crate::exchange::Shared;
 
 tokio::task_local! {
@@ -38,6 +39,7 @@ struct RequestState {
     principal: Principal,
     began_at: Option<Instant>,
     memory: Option<Pool>,
+    spill_area: Option<SpillArea>,
     /// The shares that last until the response is complete, at most one of each pool.
     reservations: Vec<Share>,
     _running: Option<Running>,
@@ -88,6 +90,7 @@ impl Client {
             principal,
             began_at: Some(Instant::now()),
             memory,
+            spill_area: None,
             reservations: Vec::new(),
             _running: running,
         };
@@ -108,6 +111,14 @@ impl Client {
     /// Returns the pool of `memory_limit`, if there is a limit.
     pub(super) fn memory(&self) -> Option<Pool> {
         self.0.admission.request.lock().memory.clone()
+    }
+
+    pub(super) fn set_spill_area(&self, area: Option<SpillArea>) {
+        self.0.admission.request.lock().spill_area = area;
+    }
+
+    pub(super) fn spill_area(&self) -> Option<SpillArea> {
+        self.0.admission.request.lock().spill_area.clone()
     }
 
     /// Returns the ticket of the request's reservation in `pool`.
@@ -156,6 +167,12 @@ impl Client {
             .map(|at| at.elapsed())
             .max()
             .unwrap_or_default()
+    }
+
+    /// Returns whether the request is waiting for its client to send or to read.
+    pub(super) fn is_awaited(&self) -> bool {
+        let is_paused = self.0.admission.paused_since.lock().is_some();
+        is_paused || self.unread_since().is_some()
     }
 
     pub(super) fn close(&self) {

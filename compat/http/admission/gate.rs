@@ -52,6 +52,15 @@ pub fn download(mut respond: BoxFuture<'static, Response>) -> BoxFuture<'static,
     })
 }
 
+/// Waits until the current request may hold `n_bytes` in all, until its response is complete. A few
+/// bytes need no share.
+pub async fn hold(n_bytes: u64) {
+    let memory = Client::current().and_then(|client| client.memory());
+    if let Some(memory) = memory.filter(|_| n_bytes > FREE_BYTES as u64 * DECODED_SIZE_FACTOR) {
+        let _kept_by_the_request = memory.reserve(n_bytes).await;
+    }
+}
+
 /// Reads a request body of up to `limit` bytes, which the caller then decodes. A long one is read
 /// only once there is memory for it, and the request keeps that until its response is complete.
 pub async fn read_whole<B>(body: B, limit: usize) -> Result<Bytes, BoxError>
@@ -67,12 +76,6 @@ where
     loop {
         let n_bytes = n_announced.max(whole.len() as u64);
         if let Some(memory) = memory.as_ref().filter(|_| n_bytes > FREE_BYTES as u64) {
-            // A reservation grows without waiting, so the first one must be generous.
-            let n_bytes = if n_announced == 0 {
-                n_bytes.max(TRANSFER_BYTES)
-            } else {
-                n_bytes
-            };
             let _share = memory.reserve(n_bytes * DECODED_SIZE_FACTOR).await;
         }
 

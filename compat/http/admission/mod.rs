@@ -10,6 +10,8 @@
 //!   [`Pool`] is shared fairly among principals.
 //! - The task of a connection knows its client, so a pool finds the principal without an argument.
 //!   Work in any other task counts as the peer's own, and is never ended.
+//! - Work of a known size waits for a share of that size. An upload's share grows with what it
+//!   holds. Output that is held back is in a [`Spool`], which spills to disk.
 //! - Capacity is released when the connection closes, at the latest.
 
 mod client;
@@ -17,7 +19,9 @@ mod gate;
 mod heads;
 mod limits;
 mod pool;
+mod spool;
 
+use std::path::Path;
 use std::sync::Arc;
 
 use cluster_config as config;
@@ -28,15 +32,18 @@ use tokio::time::Instant;
 pub(super) use self::client::{Client, ClientState};
 pub(super) use self::gate::Gate;
 pub use self::gate::TRANSFER_BYTES;
-pub use self::gate::{download, read_whole};
+pub use self::gate::{download, hold, read_whole};
 pub(super) use self::heads::{HeadBudget, HeadCharge};
 use self::limits::{Running, TokenLimiter};
-pub use self::pool::{Pool, Share};
+pub use self::pool::{LongestWait, Pool, Share};
+use self::spool::SpillArea;
+pub use self::spool::Spool;
 use super::respond::Response;
 
 /// The admission state that all APIs of a peer share.
 pub struct Admission {
     memory: Option<Pool>,
+    spill_area: Option<SpillArea>,
     tokens: TokenLimiter,
 }
 
@@ -46,7 +53,18 @@ impl Admission {
     pub fn new(memory: Option<Pool>, limits: config::Limits) -> Self {
         Self {
             memory,
+            spill_area: None,
             tokens: TokenLimiter::new(limits),
+        }
+    }
+
+    /// Puts the temporary files of requests into `directory`. The system's directory for them may
+    /// be in memory.
+    #[must_use]
+    pub fn spilling_to(self, directory: &Path) -> Self {
+        Self {
+            spill_area: Some(SpillArea::new(directory)),
+            ..self
         }
     }
 
@@ -66,6 +84,7 @@ impl Admission {
 
         let principal = Principal(Some(principal.into()));
         client.begin_request(principal, self.memory.clone(), running);
+        client.set_spill_area(self.spill_area.clone());
         Ok(Admitted(None))
     }
 }

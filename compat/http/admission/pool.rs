@@ -2,12 +2,16 @@
 //!
 //! - A quarter of the pool is headroom, which only principals that use little may take. So no
 //!   single principal can make the others wait.
+//! - A principal that uses nothing needs only one free unit. The pool can thus exceed its capacity
+//!   by one request.
 //! - The waiting principal that uses the least is served first (max-min fairness).
 //! - A waiting request closes the connections of stalled clients: those of its own principal, and
 //!   those of principals that use more. A client is stalled if it does not read its response, or
 //!   does not send its request body.
 //! - A principal's requests are served in arrival order. While connections are being closed, the
 //!   newest is served first (adaptive LIFO), because the older ones are probably stalled too.
+
+mod growth;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -19,6 +23,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
+use self::growth::Overdraft;
 use super::Principal;
 use super::client::Client;
 
@@ -49,7 +54,22 @@ pub struct Pool(Arc<Mutex<State>>);
 /// A part of a [`Pool`], which is released on drop. The default is a share of nothing.
 #[derive(Default)]
 #[must_use = "the capacity is released when the share is dropped"]
-pub struct Share(Option<(Pool, u64)>);
+pub struct Share {
+    /// The pool, and the ticket of the share in it.
+    held: Option<(Pool, u64)>,
+    /// Whether the share belongs to a client's request, so that dropping it releases nothing.
+    is_borrowed: bool,
+}
+
+/// The request that has waited longest.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct LongestWait {
+    /// How long it has waited.
+    pub duration: Duration,
+    /// The name of the principal that uses the most.
+    pub largest_user: String,
+}
 
 /// The lock around this state is never held across an await.
 struct State {
@@ -73,6 +93,7 @@ struct Account {
     used: u64,
     /// The waiting requests, by ticket.
     queue: BTreeMap<u64, (Claim, oneshot::Sender<()>)>,
+    overdraft: Option<Overdraft>,
 }
 
 struct Claim {
@@ -81,6 +102,8 @@ struct Claim {
     amount: u64,
     /// When the request arrived, or when it was admitted.
     since: Instant,
+    /// The time since which an admitted request has been waiting to grow, if it is.
+    growing_since: Option<Instant>,
 }
 
 /// An admitted request whose client makes no progress.
@@ -115,29 +138,56 @@ impl Pool {
         })))
     }
 
+    /// Returns the number of units in the pool.
+    pub fn capacity(&self) -> u64 {
+        self.0.lock().capacity
+    }
+
+    /// Returns the longest wait for a new or a larger share, or `None` if no request waits.
+    #[doc(hidden)]
+    pub fn longest_wait(&self) -> Option<LongestWait> {
+        let state = self.0.lock();
+        let queues = state.accounts.values().map(|account| &account.queue);
+        let queued = queues.filter_map(|queue| Some(queue.values().next()?.0.since));
+        let growing = state.holders.values().filter_map(|own| own.growing_since);
+
+        let since = queued.chain(growing).min()?;
+        let (largest_user, _) = state.accounts.iter().max_by_key(|(_, own)| own.used)?;
+        Some(LongestWait {
+            duration: since.elapsed(),
+            largest_user: largest_user.name().to_owned(),
+        })
+    }
+
+    /// Returns a share of one unit at once, which may then grow.
+    pub(super) fn empty_share(&self) -> Share {
+        let claim = Claim::of_current_request(1);
+
+        let mut state = self.0.lock();
+        let ticket = state.new_ticket();
+        state.admit(ticket, claim);
+        self.share(ticket)
+    }
+
+    fn share(&self, ticket: u64) -> Share {
+        Share {
+            held: Some((self.clone(), ticket)),
+            is_borrowed: false,
+        }
+    }
+
     /// Waits for `amount` units. A request for more than one principal may use gets as much as it
     /// may use.
     ///
     /// The caller must not hold another share of this pool, or it may wait forever.
     pub async fn take(&self, amount: u64) -> Share {
-        let client = Client::current();
-        let principal = client.as_ref().map(Client::principal).unwrap_or_default();
-        // A request that has already waited in another pool is not new here.
-        let since = client
-            .as_ref()
-            .and_then(Client::began_at)
-            .unwrap_or_else(Instant::now);
-        let claim = Claim {
-            principal,
-            client: client.clone(),
-            amount,
-            since,
-        };
+        let claim = Claim::of_current_request(amount);
+        let client = claim.client.clone();
 
         let (admit, mut admitted) = oneshot::channel();
         let ticket = self.0.lock().enqueue(claim, admit);
         // Dropping the share also leaves the queue.
-        let share = Share(Some((self.clone(), ticket)));
+        let share = self.share(ticket);
         if admitted.try_recv().is_ok() {
             return share;
         }
@@ -165,18 +215,43 @@ impl Pool {
     }
 
     /// Like [`Self::take`], but a client's request keeps the units until its response is complete,
-    /// because the response may still use them. A request waits only once. Later calls raise its
-    /// reservation to `amount` at once.
+    /// because the response may still use them. A request has one such reservation, which later
+    /// calls raise to `amount`. The returned share can change its size too.
     pub async fn reserve(&self, amount: u64) -> Share {
         let Some(client) = Client::current() else {
             return self.take(amount).await;
         };
 
-        match client.reservation_in(self) {
-            Some(ticket) => self.0.lock().raise(ticket, amount),
-            None => client.keep(self.take(amount).await),
+        if client.reservation_in(self).is_none() {
+            client.keep(self.take(amount).await);
         }
-        Share::default()
+
+        let ticket = client.reservation_in(self);
+        let share = Share {
+            held: ticket.map(|ticket| (self.clone(), ticket)),
+            is_borrowed: true,
+        };
+        let is_short = ticket.is_some_and(|ticket| self.0.lock().is_short_of(ticket, amount));
+        if is_short {
+            share.grow(amount).await;
+        }
+        share
+    }
+}
+
+impl Claim {
+    fn of_current_request(amount: u64) -> Self {
+        let client = Client::current();
+        // A request that has already waited in another pool is not new here.
+        let began_at = client.as_ref().and_then(Client::began_at);
+
+        Self {
+            principal: client.as_ref().map(Client::principal).unwrap_or_default(),
+            client,
+            amount,
+            since: began_at.unwrap_or_else(Instant::now),
+            growing_since: None,
+        }
     }
 }
 
@@ -184,7 +259,7 @@ impl Share {
     /// Changes the share to `amount` units at once, even if the pool then holds more than its
     /// capacity.
     pub fn resize(&self, amount: u64) {
-        if let Some((pool, ticket)) = &self.0 {
+        if let Some((pool, ticket)) = &self.held {
             pool.0.lock().resize(*ticket, amount);
         }
     }
@@ -192,7 +267,7 @@ impl Share {
     /// Like [`Self::resize`], but only if half of the pool then stays free. Returns whether the
     /// share has grown.
     pub fn grow_if_spare(&self, amount: u64) -> bool {
-        let Some((pool, ticket)) = &self.0 else {
+        let Some((pool, ticket)) = &self.held else {
             return false;
         };
 
@@ -205,7 +280,7 @@ impl Share {
     }
 
     pub(super) fn ticket_in(&self, pool: &Pool) -> Option<u64> {
-        self.0
+        self.held
             .as_ref()
             .filter(|(own, _)| Arc::ptr_eq(&own.0, &pool.0))
             .map(|(_, ticket)| *ticket)
@@ -214,7 +289,9 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        if let Some((pool, ticket)) = &self.0 {
+        if let Some((pool, ticket)) = &self.held
+            && !self.is_borrowed
+        {
             // The claim refers to its connection, which may own other shares, so it is dropped
             // outside the lock.
             let claim = pool.0.lock().release(*ticket);
@@ -228,10 +305,19 @@ impl State {
         self.capacity / HEADROOM_DIVISOR
     }
 
-    fn enqueue(&mut self, mut claim: Claim, admit: oneshot::Sender<()>) -> u64 {
-        claim.amount = claim.amount.clamp(1, self.capacity - self.headroom());
-        let ticket = self.next_ticket;
+    /// Returns the most that one principal may use.
+    const fn max_share(&self) -> u64 {
+        self.capacity - self.headroom()
+    }
+
+    const fn new_ticket(&mut self) -> u64 {
         self.next_ticket += 1;
+        self.next_ticket
+    }
+
+    fn enqueue(&mut self, mut claim: Claim, admit: oneshot::Sender<()>) -> u64 {
+        claim.amount = claim.amount.clamp(1, self.max_share());
+        let ticket = self.new_ticket();
 
         self.waiting.insert(ticket, claim.principal.clone());
         self.accounts
@@ -243,18 +329,13 @@ impl State {
         ticket
     }
 
-    fn raise(&mut self, ticket: u64, amount: u64) {
-        if self
-            .holders
-            .get(&ticket)
-            .is_some_and(|claim| claim.amount < amount)
-        {
-            self.resize(ticket, amount);
-        }
+    fn is_short_of(&self, ticket: u64, amount: u64) -> bool {
+        let claim = self.holders.get(&ticket);
+        claim.is_some_and(|claim| claim.amount < amount.min(self.max_share()))
     }
 
     fn resize(&mut self, ticket: u64, amount: u64) {
-        let amount = amount.clamp(1, self.capacity - self.headroom());
+        let amount = amount.clamp(1, self.max_share());
         let Some(claim) = self.holders.get_mut(&ticket) else {
             return;
         };
@@ -300,19 +381,19 @@ impl State {
                 return;
             };
 
-            account.used += claim.amount;
-            self.used += claim.amount;
-            self.holders.insert(
-                ticket,
-                Claim {
-                    since: Instant::now(),
-                    ..claim
-                },
-            );
-
+            self.admit(ticket, claim);
             // If the request is gone, its share is about to be dropped.
             let _ = admit.send(());
         }
+    }
+
+    fn admit(&mut self, ticket: u64, mut claim: Claim) {
+        let account = self.accounts.entry(claim.principal.clone()).or_default();
+        account.used += claim.amount;
+        self.used += claim.amount;
+
+        claim.since = Instant::now();
+        self.holders.insert(ticket, claim);
     }
 
     /// Returns the oldest request that fits, among the next requests of the waiting principals that
@@ -340,13 +421,23 @@ impl State {
             account.queue.first_key_value()?
         };
 
-        let uses_little = account.used == 0 || account.used + claim.amount <= self.headroom();
+        self.fits(account.used, claim.amount).then_some(*ticket)
+    }
+
+    /// Returns whether a principal that has `used` units may take `amount` more.
+    fn fits(&self, used: u64, amount: u64) -> bool {
+        // A first request is admitted unless the pool is full, so that others cannot keep it out.
+        if used == 0 {
+            return self.used < self.capacity;
+        }
+
+        let uses_little = used.saturating_add(amount) <= self.headroom();
         let limit = if uses_little {
             self.capacity
         } else {
-            self.capacity - self.headroom()
+            self.max_share()
         };
-        (self.used.saturating_add(claim.amount) <= limit).then_some(*ticket)
+        self.used.saturating_add(amount) <= limit
     }
 
     /// Evicts stalled clients unless that was just tried. Returns how long the caller should wait

@@ -78,17 +78,30 @@ pub(super) fn of_events(
     };
 
     let parts = stream::unfold(Some(upload), |upload| async move {
+        let only = |line| stream::iter([line]).left_stream();
         let mut upload = upload?;
-        Some(match upload.next_early_line().await {
-            Ok(Some(line)) => (vec![Line::Entry(line)], Some(upload)),
-            Ok(None) => (upload.held.into_lines().map(Line::Entry).collect(), None),
+        let line = match upload.next_early_line().await {
+            Ok(Some(line)) => return Some((only(Line::Entry(line)), Some(upload))),
+            Ok(None) => return Some((held_lines(upload.held).right_stream(), None)),
             Err(error) => {
                 let is_in_body = upload.has_cids && !upload.reads_errors;
-                (vec![Line::Failure { error, is_in_body }], None)
+                Line::Failure { error, is_in_body }
             }
-        })
+        };
+        Some((only(line), None))
     });
-    parts.flat_map(stream::iter).fuse().boxed()
+    parts.flatten().fuse().boxed()
+}
+
+fn held_lines(held: HeldLines) -> BoxStream<'static, Line> {
+    let lines = held.into_lines().map(|line| match line {
+        Ok(line) => Line::Entry(line),
+        Err(error) => Line::Failure {
+            error,
+            is_in_body: true,
+        },
+    });
+    lines.boxed()
 }
 
 /// A running upload.
@@ -106,7 +119,7 @@ impl Upload {
     /// Runs the import until there is a line that need not wait for its end.
     async fn next_early_line(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
-            if let Some(line) = self.held.pop_excess(MAX_HELD_BYTES) {
+            if let Some(line) = self.held.pop_excess(MAX_HELD_BYTES).await? {
                 return Ok(Some(line));
             }
             let Some(event) = self.events.try_next().await? else {
@@ -121,7 +134,7 @@ impl Upload {
             if self.reads_errors || is_progress || precedes_roots {
                 return Ok(Some(line));
             }
-            self.held.push(line, event.is_root);
+            self.held.push(line, event.is_root).await?;
         }
     }
 }

@@ -14,6 +14,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cluster_api::Items;
+use cluster_http::admission;
 use cluster_http::respond::{self, Body, BodyError, Coalesce, Response};
 use cluster_types::go::json;
 use cluster_types::go::time::Time;
@@ -33,6 +34,9 @@ use super::{Answer, Call, Shared, delegates};
 
 /// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
+
+/// A page takes up to this multiple of the size of its pins: decoded, and escaped in the response.
+const PAGE_SIZE_FACTOR: usize = 12;
 
 /// Maximum size of a page built in memory. It is also the largest limit that the API specification
 /// allows.
@@ -143,17 +147,23 @@ async fn page_response(shared: &Shared, mut page: PinList) -> Response {
 async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Failure> {
     let statuses = stream::iter(options.cids.iter().copied()).map(|cid| async move {
         let found = lookup.status(cid).await?;
-        Ok::<_, Failure>(
-            found.and_then(|found| entry(cid, found, &options.filters, options.before)),
-        )
+        let n_bytes = found.as_ref().map_or(0, |found| found.info.excess_bytes());
+        let status = found.and_then(|found| entry(cid, found, &options.filters, options.before));
+        Ok::<_, Failure>((status, n_bytes))
     });
-    let mut statuses = statuses.buffered(MAX_CONCURRENT);
+    let n_at_a_time = lookup.api.admit_pins(&options.cids).await;
+    let mut statuses = statuses.buffered(n_at_a_time.min(MAX_CONCURRENT));
+    let mut n_excess_bytes = 0;
 
     let mut results = Vec::<PinStatus>::new();
     let mut failures = Vec::new();
     while let Some(item) = statuses.next().await {
         match item {
-            Ok(status) => results.extend(status),
+            Ok((status, n_bytes)) => {
+                results.extend(status);
+                n_excess_bytes += n_bytes;
+                hold_page(n_excess_bytes).await;
+            }
             Err(failure) => failures.push(failure),
         }
     }
@@ -191,6 +201,7 @@ async fn next_page(
         };
         let keys = listing.keys[listing.n_used..].iter().take(n_wanted);
         let cids: Vec<Cid> = keys.map(|(_, cid)| *cid).collect();
+        lookup.api.admit_pins(&cids).await;
         let mut statuses = lookup.statuses(cids.clone()).fuse();
         let mut next = None;
 
@@ -212,12 +223,17 @@ async fn next_page(
             let Some(status) = status else { continue };
             results.push(status);
             n_excess_bytes += n_bytes;
+            hold_page(n_excess_bytes).await;
             if results.len() == page_size || n_excess_bytes >= MAX_PAGE_EXCESS_BYTES {
                 return Ok(results);
             }
         }
     }
     Ok(results)
+}
+
+async fn hold_page(n_excess_bytes: usize) {
+    admission::hold((PAGE_SIZE_FACTOR * n_excess_bytes) as u64).await;
 }
 
 /// Returns whether a listing has further pins, and finds their keys if it has used up its own.

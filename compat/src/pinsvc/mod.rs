@@ -40,7 +40,7 @@ use cluster_http::respond::{self, Response};
 use cluster_rest::openapi;
 use cluster_types::go::query::Query;
 pub use cluster_types::headers::PREFERS_SHARDED;
-use cluster_types::{Party, Scope};
+use cluster_types::{Party, Scope, parse_cid};
 use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;
 
@@ -180,6 +180,7 @@ fn handle(
     };
     let is_ignored = lookup.is_untrusted && !request.method().is_safe();
     let marker = OmissionMarker::new(&shared.api, request.headers());
+    let named_pin = parse_cid(call.params.get("requestID")).ok();
 
     let answer = endpoint.answer(Call {
         shared: Arc::clone(shared),
@@ -189,7 +190,12 @@ fn handle(
         query: call.query,
         request,
     });
+    let cluster = Arc::clone(&shared.api);
     let handler = async move {
+        if let Some(cid) = named_pin {
+            cluster.admit_pins(&[cid]).await;
+        }
+
         let mut response = answer.await.unwrap_or_else(Failure::into_response);
         if is_ignored {
             let value = http::HeaderValue::from_static("true");

@@ -12,14 +12,14 @@ use cluster_api::rpc::commands::ADD;
 use cluster_api::rpc::reply::{self, Reply};
 use cluster_api::rpc::signature::{Kind, Signature};
 use cluster_api::{self as api, Error, Items, LocalBlocks};
+use cluster_http::collected::CollectedArray;
 use cluster_http::conn::Request;
 use cluster_http::multipart::Multipart;
-use cluster_http::respond::{self, Body, BodyError, MAX_COLLECTED_BYTES, Response, X_STREAM_ERROR};
+use cluster_http::respond::{self, Body, BodyError, Response, X_STREAM_ERROR};
 use cluster_types::go::query::Query;
 use cluster_types::rpc::Failure;
 use cluster_types::{AddParams, Cid, ImportEvent, PinOptions};
-use futures::stream::BoxStream;
-use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::{CACHE_CONTROL, CONNECTION, HeaderMap, HeaderName, HeaderValue, TRAILER};
 use http::{StatusCode, Uri};
 use http_body::Frame;
@@ -280,23 +280,20 @@ impl Upload {
             };
 
             if let Some(line) = upload.next_early_line().await? {
-                let part: BoxStream<'static, Bytes> = stream::iter([line]).boxed();
+                let part: Items<Bytes> = stream::iter([Ok(line)]).boxed();
                 return Ok::<_, Error>(Some((part, Some(upload))));
             }
 
             let held = upload.finish().await?;
-            Ok(Some((stream::iter(held.into_lines()).boxed(), None)))
+            Ok(Some((held.into_lines(), None)))
         });
-        parts
-            .map_ok(|part| part.map(Ok::<Bytes, Error>))
-            .try_flatten()
-            .boxed()
+        parts.try_flatten().boxed()
     }
 
     /// Runs the import until there is a line that need not wait for its end.
     async fn next_early_line(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
-            if let Some(line) = self.held.pop_excess(MAX_HELD_BYTES) {
+            if let Some(line) = self.held.pop_excess(MAX_HELD_BYTES).await? {
                 return Ok(Some(line));
             }
 
@@ -307,7 +304,7 @@ impl Upload {
             let root = Output::root(&event);
             match self.output.event(event) {
                 Some(event) if event.is_progress() => return Ok(Some(reply::line(&event))),
-                Some(event) => self.held.push(reply::line(&event), root.is_some()),
+                Some(event) => self.held.push(reply::line(&event), root.is_some()).await?,
                 None => {}
             }
             self.roots.extend(root);
@@ -408,19 +405,12 @@ async fn streamed(lines: Items<Bytes>) -> Response {
 
 /// Responds with all events in one JSON array, or with an error in the REST API's format.
 async fn collected(lines: Items<Bytes>) -> Response {
-    let list = lines.try_fold(Vec::new(), |mut list, line| {
-        list.push(if list.is_empty() { b'[' } else { b',' });
-        list.extend_from_slice(line.trim_ascii_end());
-        future::ready(if list.len() > MAX_COLLECTED_BYTES {
-            Err(Error::bad_request(respond::too_large_to_collect(
-                MAX_COLLECTED_BYTES,
-            )))
-        } else {
-            Ok(list)
-        })
+    let array = lines.try_fold(CollectedArray::default(), |mut array, line| async move {
+        array.push(line.trim_ascii_end()).await?;
+        Ok(array)
     });
 
-    no_cache(match list.await {
+    no_cache(match array.await {
         Err(cause) => {
             let status = status_of(&cause);
             let body = ErrorBody {
@@ -429,8 +419,7 @@ async fn collected(lines: Items<Bytes>) -> Response {
             };
             respond::json(status, &body)
         }
-        Ok(list) if list.is_empty() => respond::document(StatusCode::OK, "null\n"),
-        Ok(list) => respond::document(StatusCode::OK, [&list[..], b"]\n"].concat()),
+        Ok(array) => array.into_response(),
     })
 }
 

@@ -18,7 +18,7 @@ use cluster_types::go::query::Query;
 use cluster_types::headers::{CLUSTER_ID, MERGES_PINS};
 use cluster_types::rpc::Failure;
 use cluster_types::rpc::encoder::Encoder;
-use cluster_types::{Party, parse_cid};
+use cluster_types::{Cid, Party, parse_cid};
 use futures::future::BoxFuture;
 use http::header::ORIGIN;
 use http::{HeaderValue, Method, StatusCode};
@@ -502,6 +502,12 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
     }
 
     let arg = Some(matched.arg.as_str()).filter(|arg| !arg.is_empty());
+    if matches!(matched.target, Target::Command(_)) {
+        for cid in named_cids(arg, &context.query) {
+            context.shared.api.admit_pins(&[cid]).await;
+        }
+    }
+
     let response = match matched.target {
         Target::Add => add::add(context, request).await,
         Target::Put(put) => {
@@ -517,6 +523,13 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
             }),
     };
     with_headers(permit.headers, response)
+}
+
+/// Returns the arguments of a command that are CIDs.
+fn named_cids(arg: Option<&str>, query: &Query) -> Vec<Cid> {
+    let args = arg.into_iter().chain(query.get_all("arg"));
+    args.filter_map(|arg| parse_cid(arg.trim_start_matches("/ipfs/")).ok())
+        .collect()
 }
 
 /// Handles a command in the default mode.

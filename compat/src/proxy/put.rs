@@ -7,8 +7,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_api::held_lines::spool_error;
 use cluster_api::rpc::lines::{lines, parse_line};
 use cluster_api::{self as api, ClusterApi, Items, PinRequest, Requester};
+use cluster_http::admission::Spool;
 use cluster_http::conn::{PeerAddr, Request};
 use cluster_http::respond::{Body, BodyError, Coalesce, Response, X_STREAM_ERROR, header_safe};
 use cluster_types::go::query::Query;
@@ -291,20 +293,18 @@ fn data_of(body: Frames) -> Items<Bytes> {
 
 /// Reads all lines before it yields the first.
 async fn hold_back(mut lines: Items<Bytes>) -> api::Result<Items<Bytes>> {
-    let mut held = Vec::new();
-    let mut n_bytes = 0;
+    let mut held = Spool::default();
     while let Some(line) = lines.try_next().await? {
-        n_bytes += line.len();
-        if n_bytes > MAX_HELD_BYTES {
+        if held.n_bytes() + line.len() > MAX_HELD_BYTES {
             let message = format!(
                 "the output of dag/put exceeds {MAX_HELD_BYTES} bytes; pin fewer nodes in one \
                  request"
             );
             return Err(api::Error::internal(message));
         }
-        held.push(Ok(line));
+        held.push(line).await.map_err(spool_error)?;
     }
-    Ok(stream::iter(held).boxed())
+    Ok(held.into_stream().map_err(spool_error).boxed())
 }
 
 /// Forwards the request like any other, so the daemon checks the client's access and chooses the

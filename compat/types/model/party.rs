@@ -185,6 +185,13 @@ impl Party {
         self.kind() == PartyKind::Users || self.is_restricted()
     }
 
+    /// Returns whether this party is a token, a secret or an upper cluster, whose claims the users
+    /// may end one by one.
+    pub fn can_leave(&self) -> bool {
+        let is_outsider = self.is_restricted() || self.kind() == PartyKind::UpperCluster;
+        is_outsider && !self.id().is_empty()
+    }
+
     /// Returns whether this party is a part of the cluster itself.
     pub fn is_internal(&self) -> bool {
         matches!(

@@ -286,7 +286,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
                 "pin",
                 "add" | "rm" | "update" | "edit" | "move" | "restore" | "forget"
             ]
-            | ["pin", "import"]
+            | ["pin", "import" | "release"]
             | ["orphans", "rm"]
             | ["recover"]
             | [
@@ -312,7 +312,7 @@ pub(crate) fn is_write(run: &Run) -> bool {
 /// Returns whether a command removes something, now or through an expiry time.
 pub(crate) fn removes(run: &Run) -> bool {
     let removes = match run.path[..] {
-        [_, "rm" | "forget" | "revoke" | "prune" | "gc"] => true,
+        [_, "rm" | "forget" | "release" | "revoke" | "prune" | "gc"] => true,
         ["pin", "edit"] => !matches!(run.flags.string("expire-in"), "" | "never"),
         _ => false,
     };
@@ -323,9 +323,12 @@ pub(crate) fn removes(run: &Run) -> bool {
 /// `errors retry` writes.
 pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
     // `rebalance` has its own `--dry-run` flag, which the peer implements.
-    // So have `pin import` and `archive prune`. The other `archive` commands send too many requests
-    // to print.
-    let is_excepted = matches!(path, ["rebalance"] | ["pin", "import"] | ["archive", ..]);
+    // So have `pin import`, `pin release` and `archive prune`. The other `archive` commands send too
+    // many requests to print.
+    let is_excepted = matches!(
+        path,
+        ["rebalance"] | ["pin", "import" | "release"] | ["archive", ..]
+    );
     (writes(path) && !is_excepted) || path == ["errors"]
 }
 

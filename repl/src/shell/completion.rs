@@ -558,7 +558,7 @@ mod tests {
             ("stat", "status"),
             (
                 "pin ",
-                "pin add rm update ls edit move removed restore forget import",
+                "pin add rm update ls edit move removed restore forget import release",
             ),
             ("status; pee", "status; peers"),
             ("status --fil", "status --filter"),
@@ -613,7 +613,10 @@ mod tests {
             ),
             ("pins where peer=a", "pins where peer=alpha"),
             ("pins | so", "pins | sort"),
-            ("pins | each pin r", "pins | each pin rm removed restore"),
+            (
+                "pins | each pin r",
+                "pins | each pin rm removed restore release",
+            ),
             ("watch pee", "watch peers"),
             ("@main pee", "@main peers"),
             ("use ", "use main"),
@@ -631,7 +634,7 @@ mod tests {
         assert_eq!(hint("why ", &app).as_deref(), Some("CID"));
         assert_eq!(
             hint("pin", &app).as_deref(),
-            Some(" add|rm|update|ls|edit|move|removed|restore|forget|import")
+            Some(" add|rm|update|ls|edit|move|removed|restore|forget|import|release")
         );
         assert_eq!(hint("wh", &app), None);
         assert_eq!(hint("why x", &app), None);

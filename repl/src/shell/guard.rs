@@ -124,6 +124,10 @@ fn question(run: &Run, names: &Names) -> Option<String> {
                 "Forget {pins} on every peer, which cannot be undone"
             ))
         }
+        ["pin", "release"] if run.args.len() == 1 => {
+            let owner = run.args[0].to_string_lossy();
+            Some(format!("End all pins of {}", excerpt(&owner, 64)))
+        }
         ["names", "rm"] if run.args.len() == 1 => {
             let name = run.args[0].to_string_lossy();
             Some(format!(

@@ -4,11 +4,14 @@
 //! does not skip them. The conditions of `pins where` are checked in `filter::ambiguity`.
 
 use cluster_client::RestClient;
-use cluster_types::{Cid, FileInfo, FilePin, Pin, PinQuery, PinTypes, parse_cid};
+use cluster_types::{
+    CLAIM_PREFIX, Cid, FileInfo, FilePin, Party, Pin, PinQuery, PinTypes, parse_cid,
+};
 use regex::Regex;
 
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::lookup::labels;
+use crate::cli::ctl::pinset::owners;
 use crate::cli::table::Run;
 use crate::render::view::View;
 use crate::shell::error::{CommandError, CommandResult};
@@ -75,6 +78,62 @@ impl Search {
     }
 }
 
+/// A selection of pins by their owners.
+struct OwnerSelection<'a> {
+    /// The conditions, in which the marks of claims may occur.
+    conditions: String,
+    /// The searches in rows that show the owners.
+    searches: &'a [Search],
+}
+
+impl<'a> OwnerSelection<'a> {
+    fn of(run: &Run, searches: &'a [Search]) -> Option<Self> {
+        let mut words: Vec<String> = run.flags.list("metadata").to_vec();
+        words.extend(run.args.iter().map(|arg| arg.to_string_lossy().into()));
+        if run.flags.is_set("owner") {
+            let owner = owners::parse(run.flags.string("owner"));
+            words.push(format!("{CLAIM_PREFIX}{owner}"));
+        }
+
+        let selection = Self {
+            conditions: words.join(" "),
+            searches: if run.flags.bool("owners") {
+                searches
+            } else {
+                &[]
+            },
+        };
+        let names_owner = selection.conditions.contains(CLAIM_PREFIX);
+        (names_owner || !selection.searches.is_empty()).then_some(selection)
+    }
+
+    fn selects(&self, owner: &Party) -> bool {
+        let name = owner.to_string();
+        self.conditions.contains(&format!("{CLAIM_PREFIX}{name}"))
+            || self.searches.iter().any(|search| search.matches(&name))
+    }
+
+    /// Fails if a pin of a selected owner also belongs to somebody else.
+    fn check(&self, pin: &Pin) -> Result<(), String> {
+        let is_selected = |owner: &Party| self.selects(owner);
+        let (selected, others): (Vec<_>, Vec<_>) =
+            owners::of(pin).into_iter().partition(is_selected);
+        let ([owner, ..], [other, ..]) = (&selected[..], &others[..]) else {
+            return Ok(());
+        };
+
+        let remedy = if owner.can_leave() {
+            format!("\"pin release {owner}\" ends the pins of that owner alone")
+        } else {
+            "Remove pins by their names to spare those of guests".to_owned()
+        };
+        Err(format!(
+            "{} is pinned for {owner} and for {other}, so nothing was removed. {remedy}",
+            pin.cid
+        ))
+    }
+}
+
 /// Returns whether a command and its stages select pins by their names, which a guest's pins can
 /// share with the operator's.
 pub(crate) fn is_by_name(run: &Run, stages: &[Vec<Word>]) -> bool {
@@ -108,7 +167,8 @@ pub(crate) async fn check_selection(
     }
 
     let searches = Search::all(run, stages).map_err(CommandError::Usage)?;
-    if searches.is_empty() || cids.is_empty() {
+    let owners = OwnerSelection::of(run, &searches);
+    if searches.is_empty() && owners.is_none() || cids.is_empty() {
         return Ok(());
     }
     if searches.iter().any(Search::is_empty) {
@@ -118,6 +178,9 @@ pub(crate) async fn check_selection(
     for batch in cids.chunks(MAX_BATCH) {
         let batch: Vec<Cid> = batch.iter().filter_map(|cid| parse_cid(cid).ok()).collect();
         for FilePin { pin, file } in labels::pins_of(client, &batch).await? {
+            if let Some(owners) = &owners {
+                owners.check(&pin).map_err(CommandError::Usage)?;
+            }
             for search in &searches {
                 check_shared(&pin, &file, |name| search.matches(name))
                     .map_err(CommandError::Usage)?;

@@ -62,6 +62,10 @@ impl Pool {
         }
     }
 
+    pub(super) fn n_idle_bytes(&self) -> usize {
+        self.free.lock().n_bytes
+    }
+
     fn recycle(&self, mut bytes: Vec<u8>) {
         bytes.clear();
         let mut free = self.free.lock();

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::completeness::Completeness;
+use super::meter::Meter;
 use super::omission::{self, Reason};
 use super::sink::Sink;
 use super::{Error, decode, paths};
@@ -28,8 +29,11 @@ const MAX_ROOTS: usize = 16384;
 /// Maximum number of sections that are being verified while the next section is read.
 const MAX_CHECKING: usize = 4;
 
-/// Maximum number of blocks among which missing ones are searched. They take about 4 MiB.
+/// Maximum number of blocks among which missing ones are searched.
 const MAX_TRACKED_BLOCKS: usize = 100_000;
+
+/// The memory of each such block.
+const TRACKED_BLOCK_BYTES: usize = 40;
 
 /// An incomplete file is accepted as in the Go implementation, because another upload or another
 /// IPFS node may have the rest.
@@ -41,9 +45,11 @@ const INCOMPLETE: &str = "the CAR file lacks some blocks, so the pin is stored o
 pub(super) async fn read(
     upload: &mut dyn Upload,
     sink: &mut Sink,
+    mut meter: Meter,
     outputs: &mpsc::Sender<ImportEvent>,
     reports_gaps: bool,
 ) -> Result<Vec<Cid>, Error> {
+    meter.charge(0, 0).await?;
     let Some(entry) = upload.next_entry().await? else {
         return Err(Error::NoParts);
     };
@@ -58,6 +64,7 @@ pub(super) async fn read(
     let sizes = roots.iter().map(|root| (*root, 0)).collect();
     let mut blocks = BlockWriter {
         sink,
+        meter,
         sizes,
         n_bytes: 0,
         n_blocks: 0,
@@ -71,6 +78,7 @@ pub(super) async fn read(
             continue;
         }
 
+        blocks.charge(section.len()).await?;
         if checking.len() == MAX_CHECKING {
             blocks.put_oldest(&mut checking).await?;
         }
@@ -146,6 +154,7 @@ fn check_root_count(n_roots: usize, sink: &Sink) -> Result<(), Error> {
 /// Forwards the verified blocks of a CAR file to the import's block sink, and counts them.
 struct BlockWriter<'a> {
     sink: &'a mut Sink,
+    meter: Meter,
     /// The UnixFS file size of each root. It is 0 if the root is not a file or its block has not
     /// arrived.
     sizes: HashMap<Cid, u64>,
@@ -156,6 +165,15 @@ struct BlockWriter<'a> {
 }
 
 impl BlockWriter<'_> {
+    /// Waits until the import may hold what it has. The sections that are being verified, and the
+    /// next one, are assumed to be as long as the latest.
+    async fn charge(&mut self, n_section_bytes: usize) -> Result<(), Error> {
+        let n_tracked = self.completeness.as_ref().map_or(0, Completeness::n_known);
+        let n_buffer_bytes = (MAX_CHECKING + 1) * n_section_bytes;
+        let n_entry_bytes = n_tracked * TRACKED_BLOCK_BYTES;
+        self.meter.charge(n_buffer_bytes, n_entry_bytes).await
+    }
+
     async fn put_oldest(&mut self, checking: &mut VecDeque<PendingCheck>) -> Result<(), Error> {
         let Some(oldest) = checking.pop_front() else {
             return Ok(());
@@ -175,7 +193,7 @@ impl BlockWriter<'_> {
             }
         }
 
-        self.sink.put(block).await
+        self.sink.put(self.meter.track(block)).await
     }
 }
 

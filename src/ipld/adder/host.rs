@@ -41,6 +41,16 @@ pub trait Guard: Send + Sync {
     fn submitted(self: Box<Self>);
 }
 
+/// The memory that an import holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemoryUse {
+    /// The size of its buffers, blocks and entries.
+    pub total_bytes: u64,
+    /// The size of its entries, which it keeps until its end.
+    pub entry_bytes: u64,
+}
+
 /// The services that an import needs from its peer: allocation, block transfer and pinning.
 #[async_trait]
 pub trait Host: Send + Sync {
@@ -80,6 +90,16 @@ pub trait Host: Send + Sync {
     /// have other CIDs than Go's.
     fn isolates_shards(&self) -> bool {
         false
+    }
+
+    /// Returns whether [`Host::charge`] should be called.
+    fn limits_memory(&self) -> bool {
+        false
+    }
+
+    /// Waits until the import may hold this much. An error ends the import. The call may be cancelled.
+    async fn charge(&self, _memory: MemoryUse) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Refuses the roots of an unsharded import before any of them is pinned.

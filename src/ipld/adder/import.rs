@@ -21,6 +21,7 @@ use super::directory::{DirectoryNodes, Step as DirectoryStep};
 use super::event_stream::Import;
 use super::extras::{self, Extras};
 use super::layout::{Balanced, Layout, MAX_LINKS, Trickle};
+use super::meter::Meter;
 use super::omission::{self, Reason};
 use super::paths::{self, Step, Walk};
 use super::placement::PinRollback;
@@ -53,7 +54,10 @@ const SYMLINK_MODE: u32 = (1 << 27) | 0o777;
 /// Estimated memory use of an import, excluding its chunks.
 const FIXED_BYTES: usize = 4 << 20;
 
-/// Estimates the memory that an import needs in bytes, excluding the names of its entries.
+/// The memory of a root until it is pinned: its CID, its description and its guard.
+const ROOT_BYTES: usize = 1024;
+
+/// Estimates the memory that an import needs at full speed, excluding the names of its entries.
 pub fn memory_of(params: &AddParams) -> u64 {
     // With an invalid chunker, the import fails at its first file, so no memory is counted for
     // chunks.
@@ -110,7 +114,8 @@ pub fn import_shaped(
         .boxed()
 }
 
-/// Like [`import`], with all options of Kubo's `add`. With `only_hash`, `host` is never called.
+/// Like [`import`], with all options of Kubo's `add`. With `only_hash`, `host` only limits the
+/// memory.
 pub fn import_with(
     params: AddParams,
     options: ImportOptions,
@@ -138,9 +143,10 @@ async fn run(
     let rollback = Arc::new(PinRollback::new(host.clone()));
     let sink = Sink::new(&params, &options, &rollback, starts, outputs.clone());
     let describer = Describer::new((!options.only_hash).then(|| host.clone()));
+    let meter = Meter::new(&host);
 
     let mut import = pin!(import_and_pin(
-        params, options, upload, sink, describer, outputs
+        params, options, upload, sink, describer, meter, outputs
     ));
     let mut transfers = pin!(transfer::run(host, started));
     let mut transfers_ended = false;
@@ -165,6 +171,7 @@ async fn import_and_pin(
     mut upload: Box<dyn Upload>,
     mut sink: Sink,
     describer: Describer,
+    meter: Meter,
     outputs: mpsc::Sender<ImportEvent>,
 ) -> Result<(), Error> {
     if params.format == Format::Car {
@@ -174,11 +181,11 @@ async fn import_and_pin(
 
         // A sharded upload refuses an incomplete file by itself.
         let reports_gaps = !params.no_pin && !params.shard;
-        let roots = car::read(&mut *upload, &mut sink, &outputs, reports_gaps).await?;
+        let roots = car::read(&mut *upload, &mut sink, meter, &outputs, reports_gaps).await?;
         return sink.finish(&roots).await;
     }
 
-    let mut importer = Importer::new(params, options, sink, describer, outputs)?;
+    let mut importer = Importer::new(params, options, sink, describer, meter, outputs)?;
     importer.read(&mut *upload).await?;
     importer.sink.finish(&importer.roots).await
 }
@@ -187,6 +194,9 @@ async fn import_and_pin(
 struct Importer {
     sink: Sink,
     describer: Describer,
+    meter: Meter,
+    /// The length of the longest path of the upload. Each queued event may have one.
+    max_path_bytes: usize,
     outputs: mpsc::Sender<ImportEvent>,
     cids: CidBuilder,
     /// The parsed chunker, or its parse error. As in Go, the error is reported only when the first
@@ -243,6 +253,7 @@ impl Importer {
         options: ImportOptions,
         sink: Sink,
         describer: Describer,
+        meter: Meter,
         outputs: mpsc::Sender<ImportEvent>,
     ) -> Result<Self, Error> {
         let cids =
@@ -267,6 +278,8 @@ impl Importer {
         Ok(Self {
             sink,
             describer,
+            meter,
+            max_path_bytes: 0,
             outputs,
             extras: Extras::new(cids),
             cids,
@@ -291,7 +304,11 @@ impl Importer {
 
     /// Imports all entries of the upload.
     async fn read(&mut self, upload: &mut dyn Upload) -> Result<(), Error> {
+        self.charge(0).await?;
         while let Some(entry) = upload.next_entry().await? {
+            self.max_path_bytes = self.max_path_bytes.max(entry.path.len());
+            self.charge(0).await?;
+
             debug_assert_eq!(
                 self.dirs.len(),
                 self.walk.depth(),
@@ -315,6 +332,14 @@ impl Importer {
         } else {
             Err(Error::NoParts)
         }
+    }
+
+    /// Waits until the import may hold what it has, and `n_bytes` more.
+    async fn charge(&mut self, n_bytes: usize) -> Result<(), Error> {
+        let n_event_bytes = MAX_QUEUED_OUTPUTS * self.max_path_bytes;
+        let n_buffer_bytes = n_bytes + n_event_bytes + self.buffers.n_idle_bytes();
+        let n_entry_bytes = self.tree.n_bytes() + self.roots.len() * ROOT_BYTES;
+        self.meter.charge(n_buffer_bytes, n_entry_bytes).await
     }
 
     /// Closes and opens directories until the parent of `entry` is the innermost one, and imports
@@ -527,6 +552,7 @@ impl Importer {
         let mut buffer = Buffer::default();
         let mut hashing = VecDeque::with_capacity(self.max_hashing);
         loop {
+            self.charge((hashing.len() + 1) * chunker.max()).await?;
             match chunks.next(&mut buffer).await? {
                 Next::Chunk(chunk) => {
                     if hashing.len() == self.max_hashing {
@@ -631,7 +657,7 @@ impl Importer {
 
     async fn put(&mut self, block: Block) -> Result<(), Error> {
         self.last = Some(block.clone());
-        self.sink.put(block).await
+        self.sink.put(self.meter.track(block)).await
     }
 
     /// Writes the directory `dir` at `path` and all its subdirectories, children first, and records
@@ -642,12 +668,14 @@ impl Importer {
         // The tree is moved out of `self` only temporarily, because a later part of the upload may
         // add to the same directory.
         let tree = std::mem::take(&mut self.tree);
+        let n_tree_bytes = tree.n_bytes();
         let root_path_len = path.len();
         let mut nodes = DirectoryNodes::new(&tree, dir, path, self.cids, &self.options)?;
         let mut to_resend = nodes.is_chain().then(Vec::new);
         let mut root = None;
 
         while let Some(step) = nodes.next()? {
+            self.charge(n_tree_bytes).await?;
             match step {
                 DirectoryStep::Node(node) => self.put(node.block).await?,
                 DirectoryStep::Directory {

@@ -14,7 +14,8 @@
 //! - Memory use of an unsharded import does not grow with file size. It consists of at most 16
 //!   chunks being hashed, 174 links per level of a file's DAG, and a channel of
 //!   `MAX_QUEUED_BATCHES` batches: about 10 MiB at the default chunk size. Each entry adds about 90
-//!   bytes plus its name, and up to 20 more while its directory is written.
+//!   bytes plus its name, and up to 20 more while its directory is written. The host is told
+//!   what an import holds, and can make it wait (see `meter`).
 //! - An import fails before it pins a root if it would leave out content (see `omission`).
 //! - A pin is submitted only after its blocks are stored. A sharded import that fails or is
 //!   cancelled rolls back the pins that it created.
@@ -37,6 +38,7 @@ mod fake_host;
 mod host;
 mod import;
 mod layout;
+mod meter;
 mod omission;
 mod paths;
 mod placement;
@@ -58,7 +60,7 @@ use cluster_types::api::{self, NO_DESTINATION};
 pub use self::chunker::check_chunker;
 pub use self::completeness::Completeness;
 pub use self::directory::{DirectoryEntry, directory_of};
-pub use self::host::{Batch, Guard, Hold, Host};
+pub use self::host::{Batch, Guard, Hold, Host, MemoryUse};
 pub use self::import::{Shape, import, import_shaped, import_with, memory_of};
 pub use self::root_finder::RootFinder;
 pub use self::shard_dag::{MAX_INDEX_LINKS, index_nodes, leaf_pin, shard_links};

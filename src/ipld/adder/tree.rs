@@ -271,11 +271,11 @@ impl Tree {
     }
 
     /// Returns the number of bytes that the tree has allocated.
-    #[cfg(test)]
     pub(super) fn n_bytes(&self) -> usize {
         self.segments.iter().map(Vec::capacity).sum::<usize>()
             + self.offsets.capacity() * size_of::<(u32, u32)>()
             + self.table.allocation_size()
+            + self.metadata.capacity() * size_of::<(Dir, FileMetadata)>()
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::task::Tasks;
+use cluster_http::admission::Pool;
 use cluster_types::go::time::{self, Time};
 use cluster_types::{Cid, PeerId, Replica, TrackerStatus};
 use futures::StreamExt as _;
@@ -43,6 +44,10 @@ const REPLICATION_DELAY: Duration = Duration::from_secs(1);
 
 /// A report that is older than this is ignored.
 const MAX_AGE: Duration = Duration::from_secs(20);
+
+/// A request that has waited this long for memory is reported. The connections of stalled clients
+/// are closed sooner.
+const LONG_MEMORY_WAIT: Duration = Duration::from_secs(15);
 
 /// Timeout for the local IPFS daemon to report its size.
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(8);
@@ -108,6 +113,8 @@ pub(super) struct Reports {
     mfs: Arc<MfsReplicator>,
     daemon_connector: Arc<DaemonConnector>,
     ipns: Arc<IpnsPublisher>,
+    /// The pool of `memory_limit`, if there is a limit.
+    memory: Option<Pool>,
     /// Unset if the peer has no embedded IPFS node.
     pub(super) store: OnceLock<StoreReporter>,
     /// Unset if the peer has no embedded IPFS node.
@@ -145,6 +152,7 @@ impl Reports {
             mfs: Arc::clone(mfs),
             daemon_connector: Arc::clone(daemon_connector),
             ipns: Arc::clone(&handles.ipns),
+            memory: handles.memory.pool(),
             store: OnceLock::new(),
             network_fault: OnceLock::new(),
             denylist_fault: OnceLock::new(),
@@ -211,6 +219,11 @@ impl Reports {
             .map(|fault| fault())
             .unwrap_or_default();
         report.waits = self.sync.waits();
+        if let Some(wait) = self.memory.as_ref().and_then(Pool::longest_wait)
+            && wait.duration >= LONG_MEMORY_WAIT
+        {
+            report.largest_memory_user = wait.largest_user;
+        }
         report.mfs_gaps = self.mfs.gaps();
         report.mfs_fault = self.mfs.fault();
         report.ipns_fault = self.ipns.fault();

@@ -493,6 +493,23 @@ fn a_node_that_is_cut_off_is_listed_and_leaves_the_cluster_healthy() {
 }
 
 #[test]
+fn long_wait_for_memory_is_a_warning_that_names_the_largest_user() {
+    let mut facts = facts(&[PeerId::random()], &[]);
+    let report = Report {
+        largest_memory_user: "token \"anna\"".into(),
+        ..report_with_space()
+    };
+    facts.members[0].report = Ok(Arc::new(MemberReport {
+        report,
+        ..MemberReport::default()
+    }));
+
+    let summary = summary(&facts);
+    assert_ne!(summary.state, HealthState::Healthy);
+    assert!(summary.problems[0].message.contains("token \"anna\""));
+}
+
+#[test]
 fn pin_without_a_type_or_peers_is_unavailable() {
     let untyped = Pin {
         pin_type: PinType::Bad,

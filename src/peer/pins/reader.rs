@@ -14,19 +14,27 @@ use state::consensus::Consensus;
 use tokio_util::sync::CancellationToken;
 
 use crate::handles::Handles;
-use crate::memory::Memory;
-use crate::{LIST_BYTES, internal_error};
+use crate::memory::{Memory, charging_large_pins, hold_large_pin};
+use crate::{LIST_BYTES, internal_error, with_memory};
 
 /// Page size of the query for expired pins.
 const PAGE_PINS: usize = 100;
 
-/// A list holds a large pin this often: in two pages that are read ahead, and in its output.
-const N_LISTED_COPIES: u64 = 3;
+/// The memory of the lookups for one pin in a request, apart from the pin itself.
+const LOOKUP_BYTES: u64 = 64 << 10;
+
+/// A request holds a pin up to this multiple of its stored size: decoded, in the rows of a status,
+/// and in the response.
+const N_LOOKUP_COPIES: u64 = 16;
+
+/// A request about pins needs no share below this size, so that ordinary ones never wait.
+const FREE_LOOKUP_BYTES: u64 = 256 << 10;
 
 /// Read access to the pinset.
 pub(crate) struct PinReader {
     consensus: Arc<dyn Consensus>,
     list_memory: Memory,
+    memory: Memory,
 }
 
 impl PinReader {
@@ -34,7 +42,27 @@ impl PinReader {
         Arc::new(Self {
             consensus: Arc::clone(&handles.consensus),
             list_memory: handles.list_memory.clone(),
+            memory: handles.memory.clone(),
         })
+    }
+
+    /// Waits until the current request may hold some of these pins, and returns how many at a time.
+    pub(crate) async fn admit(&self, cids: &[Cid]) -> usize {
+        if !self.memory.is_limited() {
+            return cids.len().max(1);
+        }
+
+        // The request itself reports a pin that cannot be read.
+        let pinset = self.consensus.pinset();
+        let sizes = cids.iter().filter_map(|cid| pinset.stored_len(cid).ok());
+        let largest = LOOKUP_BYTES + N_LOOKUP_COPIES * sizes.max().unwrap_or(0) as u64;
+
+        let n_at_a_time = (LIST_BYTES / largest).min(cids.len() as u64).max(1);
+        let n_bytes = n_at_a_time * largest;
+        if n_bytes > FREE_LOOKUP_BYTES {
+            let _kept_by_the_request = self.memory.take(n_bytes).await;
+        }
+        n_at_a_time as usize
     }
 
     /// Waits until this peer's pinset has every acknowledged write. In Raft mode this fails without
@@ -118,19 +146,9 @@ impl PinReader {
     }
 
     fn within_budget(&self, pins: Items<Pin>) -> Items<Pin> {
-        let memory = self.list_memory.clone();
-        let list = async move {
-            let share = memory.take(LIST_BYTES).await;
-            let mut n_largest = 0;
-
-            pins.inspect_ok(move |pin| {
-                if pin.excess_bytes() > n_largest {
-                    n_largest = pin.excess_bytes();
-                    share.resize(LIST_BYTES + N_LISTED_COPIES * n_largest as u64);
-                }
-            })
-        };
-        stream::once(list).flatten().boxed()
+        with_memory(&self.list_memory, LIST_BYTES, || {
+            charging_large_pins(pins, Pin::excess_bytes)
+        })
     }
 
     /// Returns one page of a query's results. It uses the index, or scans the whole pinset while
@@ -151,10 +169,15 @@ impl PinReader {
             .take(LIST_BYTES.saturating_add(n_bytes))
             .await;
 
-        if let Some(page) = self.indexed(query.clone()).await? {
-            return Ok(page);
-        }
+        let page = match self.indexed(query.clone()).await? {
+            Some(page) => page,
+            None => self.scanned(query).await?,
+        };
+        hold_large_pin(page.items.iter().map(Pin::excess_bytes).max().unwrap_or(0)).await;
+        Ok(page)
+    }
 
+    async fn scanned(&self, query: FileQuery) -> Result<Page<Pin>> {
         let pinset = self.consensus.pinset();
         let mut pages = pinset.pages();
         let mut shortlist = Shortlist::new(&query.pins).map_err(Error::bad_request)?;

@@ -18,7 +18,7 @@ use cluster_types::{
 use custody::Intent;
 use futures::{StreamExt as _, stream};
 use ipld::adder;
-use ipld::adder::{Batch, Error, Host, import_with};
+use ipld::adder::{Batch, Error, Host, MemoryUse, import_with};
 use kubo::AwaitedPins;
 use macros::outline_futures;
 use parking_lot::Mutex;
@@ -29,6 +29,7 @@ use tracing::{info, warn};
 use tracker::Tracker;
 
 use super::blocks::BlockSender;
+use super::charge::UploadCharge;
 use super::holders::Holders;
 use super::ingest::Ingest;
 use super::running::RunningUploads;
@@ -41,7 +42,6 @@ use crate::memory::Memory;
 use crate::names::draft::Draft;
 use crate::pins::allocate::{PinAllocator, SentBytes};
 use crate::pins::parts;
-use crate::with_memory;
 use crate::writes::protection::Protection;
 use crate::writes::{Change, Options, PinWriter, Request, Source, check_round_trip, check_size};
 
@@ -133,6 +133,7 @@ impl Uploads {
             restored: None,
             stored_by: Mutex::default(),
             has_all_content: false,
+            charge: None,
         }
     }
 
@@ -140,14 +141,18 @@ impl Uploads {
         &self,
         params: AddParams,
         options: ImportOptions,
-        host: UploadHost,
+        mut host: UploadHost,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
-        with_memory(&self.memory, adder::memory_of(&params), move || {
+        let memory = self.memory.clone();
+        let events = async move {
+            host.charge = UploadCharge::admit(&memory, &params, &host.client.party).await;
             import_with(params, options, upload, Arc::new(host))
-                .map(|item| item.map_err(Into::into))
-                .boxed()
-        })
+        };
+        stream::once(events)
+            .flatten()
+            .map(|item| item.map_err(Into::into))
+            .boxed()
     }
 
     /// Releases and removes the parts that the failed upload `party` has pinned. `done` is sent a
@@ -365,6 +370,8 @@ struct UploadHost {
     stored_by: Mutex<Vec<PeerId>>,
     /// Whether every block is made from bytes that the client has sent.
     has_all_content: bool,
+    /// `None` if the peer has no memory limit.
+    charge: Option<UploadCharge>,
 }
 
 impl UploadHost {
@@ -637,6 +644,17 @@ impl Host for UploadHost {
 
     fn isolates_shards(&self) -> bool {
         self.uploads.tracker.has_embedded_node()
+    }
+
+    fn limits_memory(&self) -> bool {
+        self.charge.is_some()
+    }
+
+    async fn charge(&self, memory: MemoryUse) -> Result<(), Error> {
+        match &self.charge {
+            Some(charge) => Ok(charge.follow(memory).await?),
+            None => Ok(()),
+        }
     }
 
     fn check_roots(&self, roots: &[Cid]) -> Result<(), Error> {

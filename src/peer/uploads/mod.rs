@@ -2,6 +2,7 @@
 
 pub(super) mod add;
 pub(super) mod blocks;
+mod charge;
 mod holders;
 pub(super) mod ingest;
 pub(super) mod received;

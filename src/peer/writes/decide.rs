@@ -315,6 +315,7 @@ fn claims_after(
         Change::Activate => activate(&mut claims, party, existing),
         Change::Expire(now) => claims.retain(|claim| !claim.is_expired_at(*now)),
         Change::Remove(guests) => removal::remove(&mut claims, *guests, existing)?,
+        Change::RemoveClaim(other) => removal::remove_claim(&mut claims, other)?,
     }
     Ok(claims)
 }

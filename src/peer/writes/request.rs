@@ -65,6 +65,8 @@ pub(crate) enum Change {
     /// Removes the pin, whoever needs it. The versions of published names stay, and so does content
     /// that MFS has just linked to, until MFS is replicated.
     Remove(Guests),
+    /// Ends the claim of another party.
+    RemoveClaim(Party),
     /// Writes a shard or a cluster DAG again, so that it outlives a concurrent removal, or writes
     /// this one if it is absent.
     KeepPart(Box<Pin>),

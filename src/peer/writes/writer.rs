@@ -195,7 +195,7 @@ impl PinWriter {
             }
 
             let removed = match request.change {
-                Change::Remove(_) => existing.cloned(),
+                Change::Remove(_) | Change::RemoveClaim(_) => existing.cloned(),
                 _ => None,
             };
             if !self.commit(request, read, &pin, action).await? {

@@ -6,6 +6,8 @@ mod credentials;
 mod daemons;
 mod fairness;
 mod limits;
+mod memory;
+mod owners;
 mod replication;
 mod revocation;
 mod scopes;

@@ -150,3 +150,51 @@ async fn request_has_one_reservation_until_it_ends() {
     client.0.admission.end_request();
     assert_eq!(pool.0.lock().used, 0);
 }
+
+async fn take_as(pool: &Pool, principal: &str, amount: u64) -> Option<Share> {
+    let client = Client(Arc::default());
+    client.begin_request(Principal(Some(principal.into())), None, None);
+
+    let mut share = None;
+    let take = async { share = timeout(MIN_STALL, pool.take(amount)).await.ok() };
+    client.serve(Box::pin(take)).await;
+    share
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_principals_cannot_keep_out_a_large_first_request() {
+    let pool = Pool::new("memory", 100);
+    let _greedy = take_as(&pool, "greedy", 75).await.unwrap();
+    let _second = take_as(&pool, "second", 20).await.unwrap();
+
+    let _first = take_as(&pool, "operator", 32).await.unwrap();
+    assert!(take_as(&pool, "operator", 32).await.is_none());
+    assert!(take_as(&pool, "late", 1).await.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn shares_that_all_need_more_grow_one_after_another() {
+    let pool = Pool::new("memory", 100);
+    let first = take_as(&pool, "a", 35).await.unwrap();
+    let second = take_as(&pool, "a", 35).await.unwrap();
+
+    first.grow(60).await;
+    timeout(MIN_STALL, second.grow(60)).await.unwrap_err();
+    let wait = pool.longest_wait().unwrap();
+    assert_eq!((wait.duration, &*wait.largest_user), (MIN_STALL, "a"));
+    drop(take_as(&pool, "b", 25).await.expect("the headroom is free"));
+
+    drop(first);
+    timeout(MIN_STALL, second.grow(60)).await.unwrap();
+    assert!(pool.longest_wait().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn unused_overdraft_passes_to_a_waiting_share() {
+    let pool = Pool::new("memory", 100);
+    let blocked = take_as(&pool, "a", 35).await.unwrap();
+    let waiting = take_as(&pool, "a", 35).await.unwrap();
+
+    blocked.grow(60).await;
+    timeout(MAX_STALL * 2, waiting.grow(60)).await.unwrap();
+}

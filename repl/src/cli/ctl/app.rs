@@ -76,6 +76,7 @@ pub fn app() -> App {
                     moves::pin_subcommands(),
                     removed::pin_subcommands(),
                     super::import::pin_subcommands(),
+                    super::pinset::owners::pin_subcommands(),
                 ]
                 .concat(),
             ),

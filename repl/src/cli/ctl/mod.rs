@@ -65,7 +65,7 @@ use self::cluster::{activity, events, health, mfs, peers, summary, tokens};
 use self::lookup::{names, peer_names};
 use self::output::{Failure, Output};
 pub(crate) use self::pinset::unpin::takedown_question;
-use self::pinset::{backup, file_info, pin, removed, status, unpin, why};
+use self::pinset::{backup, file_info, owners, pin, removed, status, unpin, why};
 use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
 use self::upload::{add, publish};
@@ -139,6 +139,7 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
         ["pin", "removed"] => removed::ls(&request, output).await,
         ["pin", "restore"] => removed::restore(&request, output).await,
         ["pin", "forget"] => removed::forget(&request, output).await,
+        ["pin", "release"] => owners::release(&request, output).await,
         ["status"] => status::status(&request, output).await,
         ["recover"] => status::recover(&request, output).await,
         ["sync"] => status::sync(&request, output).await,

@@ -33,6 +33,7 @@ pub(super) fn member_problems(
         }
         problems.extend(database_problem(&name, report));
         problems.extend(waiting_problem(&name, report));
+        problems.extend(memory_problem(&name, report));
     }
 
     if member.is_online
@@ -259,6 +260,25 @@ fn node_problems(name: &str, report: &Report) -> Vec<HealthProblem> {
         problems.push(doctor_problem(Severity::Warning, message));
     }
     problems
+}
+
+/// Returns a problem if a request to the member `name` has waited long for memory.
+fn memory_problem(name: &str, report: &Report) -> Option<HealthProblem> {
+    let user = &report.largest_memory_user;
+    if user.is_empty() {
+        return None;
+    }
+
+    let message = format!(
+        "Requests to {name} wait for memory, of which {user} uses the most. If that persists, \
+         raise cluster.memory_limit."
+    );
+    Some(problem(
+        ProblemKind::Other,
+        Severity::Warning,
+        message,
+        "token ls",
+    ))
 }
 
 /// Returns a problem if jobs of the member `name` wait. Their cause is a problem of its own.

@@ -98,6 +98,12 @@ pub(super) fn remove(claims: &mut Vec<Claim>, guests: Guests, existing: &Pin) ->
     }
 }
 
+pub(super) fn remove_claim(claims: &mut Vec<Claim>, party: &Party) -> Result<()> {
+    let at = claims.iter().position(|claim| claim.party == *party);
+    claims.remove(at.ok_or_else(Error::not_found)?);
+    Ok(())
+}
+
 /// Returns the claim that keeps what the `replaced` claims ask for, until `successor` is
 /// replicated.
 fn successor_claim(successor: Cid, party: &Party, replaced: &[Claim]) -> Option<Claim> {

@@ -8,33 +8,36 @@ use test_support::cid;
 
 use super::*;
 
+/// Returns the socket, the method, the path pattern and the declared permission of every route.
+pub(super) fn route_patterns() -> Vec<(&'static str, &'static str, String, Permission)> {
+    let mut routes = Vec::new();
+    for (method, pattern, needs) in Rest::permissions() {
+        routes.push(("rest", method, pattern.to_owned(), needs));
+    }
+    for (method, pattern, needs) in PinSvc::permissions() {
+        routes.push(("pinsvc", method, pattern.to_owned(), needs));
+    }
+    for (command, scope) in rpc_commands().chain([("not/declared", Scope::Admin)]) {
+        let path = format!("/api/v0/{command}");
+        routes.push(("proxy", "POST", path, Permission::Needs(scope)));
+    }
+    routes
+}
+
 /// Returns the socket, a request line and the declared permission of every route. Path parameters
 /// get dummy values.
 fn all_routes() -> Vec<(&'static str, String, Permission)> {
-    let line = |method: &str, pattern: &str| {
+    let mut routes = Vec::new();
+    for (socket, method, pattern, needs) in route_patterns() {
         let fill = |segment| match segment {
             "{keyType:ipfs|ipns|ipld}" => "ipfs",
             _ if segment.starts_with('{') => "nothing",
             _ => segment,
         };
-        format!(
-            "{method} {}",
-            pattern.split('/').map(fill).collect::<Vec<_>>().join("/")
-        )
-    };
-    let rest =
-        Rest::permissions().map(|(method, pattern, needs)| ("rest", line(method, pattern), needs));
-    let pinsvc = PinSvc::permissions()
-        .map(|(method, pattern, needs)| ("pinsvc", line(method, pattern), needs));
-    let commands = rpc_commands().chain([("not/declared", Scope::Admin)]);
-    let proxy = commands.map(|(command, scope)| {
-        (
-            "proxy",
-            format!("POST /api/v0/{command}"),
-            Permission::Needs(scope),
-        )
-    });
-    rest.chain(pinsvc).chain(proxy).collect()
+        let path: Vec<&str> = pattern.split('/').map(fill).collect();
+        routes.push((socket, format!("{method} {}", path.join("/")), needs));
+    }
+    routes
 }
 
 #[test]

@@ -74,7 +74,7 @@ A token with --publish can only publish, list and roll back the given names.
         "<name, id or secret>",
         "Revoke a token",
         "\nThe token stops working on running peers within seconds, and on offline peers when \
-         they return.\nIts running requests end too.\n",
+         they return.\nIts running requests end too. Its pins stay until \"pin release\" ends them.\n",
         vec![],
     );
 

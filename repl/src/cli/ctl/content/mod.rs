@@ -20,7 +20,7 @@ use self::tree::Node;
 use super::lookup::names;
 use super::output::format::{Lines, Text};
 use super::output::{Failure, Output};
-use super::pinset::file_info;
+use super::pinset::{file_info, owners};
 use super::request::Request;
 use crate::answer::{Cell, Rows};
 use crate::cli::declare::command;
@@ -40,7 +40,11 @@ The name can be a published name, the name of a pin, or the name of the file or
 directory that was added. If several versions have the same name, give the CID.
 The date is when a version was last pinned or restored.
 ",
-        vec![Flag::bool("recursive, r", "list subdirectories too")],
+        [
+            vec![Flag::bool("recursive, r", "list subdirectories too")],
+            owners::flags(),
+        ]
+        .concat(),
     )
 }
 
@@ -89,6 +93,11 @@ same command again to resume it.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     if request.args.is_empty() && !request.flags.bool("recursive") {
         return file_info::list_stored(request, output).await;
+    }
+    if owners::are_requested(request.flags) {
+        let cause =
+            "--owner and --owners apply to the list of all pins; \"why\" shows who needs one";
+        return Err(Failure::new("reading the arguments", cause));
     }
 
     let verb = if request.flags.bool("recursive") {

@@ -62,7 +62,7 @@ pub(crate) fn kinds(path: &[&str]) -> &'static [Argument] {
         ["add"] => &[Locals],
         ["publish"] => &[Published, Locals],
         ["names", _] => &[Published, Text],
-        ["token", "revoke"] => &[Token],
+        ["token", "revoke"] | ["pin", "release"] => &[Token],
         ["peers", "maintenance"] => &[SWITCH, Peer],
         [
             "peers",

@@ -6,7 +6,7 @@ use cluster_types::values::format_size;
 use cluster_types::{Capacity, FileInfo, FilePin, FileQuery, Page, Pin, PinQuery, PinTypes};
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use super::query;
+use super::{owners, query};
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
@@ -106,9 +106,11 @@ pub(crate) async fn list_stored(
         ..query
     };
 
-    output.stream(labels::pins(&request.client, &query)).await?;
+    let files = labels::pins(&request.client, &query);
+    owners::list(request, files, output).await?;
+
     let is_empty = !output.has_items() && request.client.omissions().is_empty();
-    if is_empty && !output.is_shell() {
+    if is_empty && !output.is_shell() && !request.flags.is_set("owner") {
         output.note("Nothing is stored yet. \"add -r PATH\" stores a file or a directory.");
     }
     Ok(())
@@ -127,39 +129,39 @@ pub(crate) fn all_names<'a>(pin: &'a Pin, file: Option<&'a FileInfo>) -> Vec<&'a
     names
 }
 
+/// The table columns of a pin with its file. Only `ls --owners` has the last one.
+pub(super) const COLUMNS: [&str; 8] = [
+    "cid", "name", "file", "kind", "size", "copies", "added", "owners",
+];
+
+pub(super) fn line(FilePin { pin, file }: &FilePin) -> String {
+    let kind = file.kind.map_or("unknown", |kind| kind.as_str());
+    let size = file.size.map_or_else(|| "unknown".to_owned(), format_size);
+    let written_at = pin.timestamp.truncate_to_secs();
+    let names = all_names(pin, Some(file)).join(", ");
+    format!("{} | {kind} | {size} | {written_at} | {names}", pin.cid)
+}
+
+pub(super) fn cells(FilePin { pin, file }: &FilePin) -> Vec<Cell> {
+    vec![
+        Cell::Cid(pin.cid),
+        Cell::text(&pin.options.name),
+        Cell::text(&file.name),
+        file.kind
+            .map_or(Cell::Empty, |kind| Cell::text(kind.as_str())),
+        file.size.map_or(Cell::Empty, Cell::Bytes),
+        Cell::text(replication_factor(pin)),
+        Cell::time(pin.timestamp),
+    ]
+}
+
 impl Text for FilePin {
     fn text(&self, _: Time, out: &mut Lines) {
-        let kind = self.file.kind.map_or("unknown", |kind| kind.as_str());
-        let size = self
-            .file
-            .size
-            .map_or_else(|| "unknown".to_owned(), format_size);
-        let written_at = self.pin.timestamp.truncate_to_secs();
-        let names = all_names(&self.pin, Some(&self.file));
-        put_line!(
-            out,
-            "{} | {kind} | {size} | {written_at} | {}",
-            self.pin.cid,
-            names.join(", ")
-        );
+        put_line!(out, "{}", line(self));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        let row = vec![
-            Cell::Cid(self.pin.cid),
-            Cell::text(&self.pin.options.name),
-            Cell::text(&self.file.name),
-            self.file
-                .kind
-                .map_or(Cell::Empty, |kind| Cell::text(kind.as_str())),
-            self.file.size.map_or(Cell::Empty, Cell::Bytes),
-            Cell::text(replication_factor(&self.pin)),
-            Cell::time(self.pin.timestamp),
-        ];
-        Some(Rows::one(
-            &["cid", "name", "file", "kind", "size", "copies", "added"],
-            row,
-        ))
+        Some(Rows::one(&COLUMNS[..7], cells(self)))
     }
 }
 

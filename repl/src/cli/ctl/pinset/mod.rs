@@ -6,6 +6,7 @@
 //! | [`removed`] | `pin removed`, `pin restore`, `pin forget` |
 //! | [`status`], [`empty_list`] | `status`, `recover`, `sync` |
 //! | [`why`], [`backup`] | `why`, `backup` |
+//! | [`owners`] | the owners in `ls`, `pin release` |
 //! | [`file_info`] | the file details of `pin ls`, `health capacity` |
 //!
 //! [`query`] and [`wait`] implement flags that several commands share.
@@ -13,6 +14,7 @@
 pub(super) mod backup;
 mod empty_list;
 pub(super) mod file_info;
+pub(crate) mod owners;
 pub(super) mod pin;
 pub(super) mod query;
 pub(super) mod removed;
