@@ -160,6 +160,15 @@ fn heap_bytes(peer: &Peer) -> u64 {
     kib.parse::<u64>().unwrap() << 10
 }
 
+/// Waits until the allocator has returned the pages of the previous burst, which takes it up to two
+/// seconds.
+async fn wait_for_freed_pages(peer: &Peer) {
+    let began = Instant::now();
+    while heap_bytes(peer) > LIMIT_BYTES / 2 && began.elapsed() < Duration::from_secs(3) {
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
 /// Sends a request, and returns its connection when the response begins. The rest stays unread.
 async fn begin(socket: PathBuf, request: Arc<[u8]>) -> UnixStream {
     let mut connection = UnixStream::connect(socket).await.unwrap();
@@ -243,6 +252,7 @@ async fn every_route_stays_within_the_memory_limit() {
     for (socket, method, pattern, _) in routes {
         for form in costly_forms(socket, method, &pattern, &file) {
             let line = cluster_compat::types::excerpt(&form.line);
+            wait_for_freed_pages(&peer).await;
             let began = Instant::now();
             let heap = burst(&peer, socket, form.to_bytes(&greedy)).await;
             println!(
