@@ -1,5 +1,5 @@
-//! `up --domain`: opens the embedded node to the public under a host name, behind a reverse proxy
-//! on the same machine.
+//! `up --domain`: opens the embedded node to the public under a host name or an IP address, behind
+//! a reverse proxy on the same machine.
 //!
 //! The gateway and the secure WebSocket share that name and port 443. The proxy tells them apart by
 //! `Upgrade`.
@@ -19,18 +19,41 @@ const WEBSOCKET_PORT: u16 = 4002;
 /// The directory of the denylists, in the configuration directory.
 const DENYLISTS: &str = "denylists";
 
-/// The value of `--domain`, in lower case.
-pub(super) struct Domain(String);
+/// The value of `--domain`.
+pub(super) enum Domain {
+    /// A host name, in lower case.
+    Name(String),
+    Ip(IpAddr),
+}
 
 impl Domain {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         if is_domain(text) {
-            Ok(Self(text.to_ascii_lowercase()))
-        } else {
-            Err(format!(
-                "--domain {text:?} is not a host name; write it as ipfs.example.org, without a \
-                 scheme or a port"
-            ))
+            return Ok(Self::Name(text.to_ascii_lowercase()));
+        }
+
+        let is_public =
+            |ip: IpAddr| net::is_public(&ip.into()) && !ip.is_unspecified() && !ip.is_multicast();
+        let parsed = text.trim_matches(['[', ']']).parse::<IpAddr>();
+        match parsed.map(|ip| ip.to_canonical()) {
+            Ok(ip) if is_public(ip) => Ok(Self::Ip(ip)),
+            Ok(_) => Err(format!(
+                "--domain {text} is not a public address, so it gets no certificate; give the \
+                 address under which the internet reaches this machine"
+            )),
+            Err(_) => Err(format!(
+                "--domain {text:?} is not a host name or an IP address; write it as \
+                 ipfs.example.org, without a scheme or a port"
+            )),
+        }
+    }
+
+    /// Returns the host as it is written in a URL.
+    fn host(&self) -> String {
+        match self {
+            Self::Name(name) => name.clone(),
+            Self::Ip(IpAddr::V4(ip)) => ip.to_string(),
+            Self::Ip(IpAddr::V6(ip)) => format!("[{ip}]"),
         }
     }
 
@@ -43,7 +66,7 @@ impl Domain {
         path: &Path,
         env: &Env,
     ) -> Result<String, String> {
-        let name = &self.0;
+        let name = &self.host();
         let mut sites = config.names.hosts.keys();
         if sites.any(|host| host.eq_ignore_ascii_case(name)) {
             return Err(format!(
@@ -81,19 +104,50 @@ impl Domain {
         } else {
             String::new()
         };
-        Ok(format!(
-            "{changed}To serve the public, point {name} at this machine, open ports 80, 443 and \
-             4001, and put this into /etc/caddy/Caddyfile:\n\n\
-             {name} {{\n\
-             \t@websocket header_regexp Upgrade (?i)^websocket$\n\
+        Ok(changed + &self.instructions(gateway, websocket))
+    }
+
+    fn instructions(&self, gateway: SocketAddr, websocket: SocketAddr) -> String {
+        let host = self.host();
+        let routes = format!(
+            "\t@websocket header_regexp Upgrade (?i)^websocket$\n\
              \treverse_proxy @websocket {websocket}\n\
-             \treverse_proxy {gateway}\n\
-             }}\n\n"
-        ))
+             \treverse_proxy {gateway}\n"
+        );
+
+        let Self::Ip(ip) = self else {
+            return format!(
+                "To serve the public, point {host} at this machine, open ports 80, 443 and 4001, \
+                 and put this into /etc/caddy/Caddyfile:\n\n\
+                 {host} {{\n{routes}}}\n\n"
+            );
+        };
+
+        // A browser names no server if it dials an address, which behind NAT is not the machine's
+        // own. Let's Encrypt certifies addresses only in its short-lived profile.
+        format!(
+            "To serve the public, open ports 80, 443 and 4001, install Caddy 2.11 or later, and \
+             put this into /etc/caddy/Caddyfile:\n\n\
+             {{\n\
+             \tdefault_sni {ip}\n\
+             }}\n\n\
+             {host} {{\n\
+             \ttls {{\n\
+             \t\tissuer acme {{\n\
+             \t\t\tprofile shortlived\n\
+             \t\t}}\n\
+             \t}}\n\
+             {routes}}}\n\n"
+        )
     }
 
     fn addresses(&self) -> [Multiaddr; 2] {
-        let port = Multiaddr::from(Protocol::Dns4(self.0.as_str().into())).with(Protocol::Tcp(443));
+        let host = match self {
+            Self::Name(name) => Multiaddr::from(Protocol::Dns4(name.into())),
+            Self::Ip(ip) => Multiaddr::from(*ip),
+        };
+
+        let port = host.with(Protocol::Tcp(443));
         [
             port.clone().with(Protocol::Https),
             port.with(Protocol::Tls).with(Protocol::Ws("/".into())),
@@ -111,8 +165,10 @@ impl Domain {
         add_missing(&mut network.denylists, [DENYLISTS.to_owned()]);
         add_missing(&mut network.address_filters, ["server".to_owned()]);
         add_missing(&mut network.append_announce_multiaddress, self.addresses());
-        if !network.gateway_allowed_hosts.is_empty() {
-            add_missing(&mut network.gateway_allowed_hosts, [self.0.clone()]);
+        if let Self::Name(name) = self
+            && !network.gateway_allowed_hosts.is_empty()
+        {
+            add_missing(&mut network.gateway_allowed_hosts, [name.clone()]);
         }
 
         let texts = |addrs: &[Multiaddr]| addrs.iter().map(ToString::to_string).collect::<Value>();
@@ -258,5 +314,32 @@ mod tests {
         domain.apply(&mut saved, &path, &env).unwrap();
         assert!(saved.network.address_filters.is_empty() && read_text(&path).unwrap() == text);
         assert!(Domain::parse("a.example {").is_err());
+    }
+
+    #[test]
+    fn only_a_public_address_stands_in_for_a_name() {
+        let socket = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
+        for (text, site, announced) in [
+            ("11.0.0.7", "11.0.0.7", "/ip4/11.0.0.7/tcp/443/https"),
+            ("2a00::7", "[2a00::7]", "/ip6/2a00::7/tcp/443/https"),
+        ] {
+            let domain = Domain::parse(text).unwrap();
+            assert_eq!(domain.addresses()[0].to_string(), announced);
+
+            let printed = domain.instructions(socket, socket);
+            assert!(printed.contains(&format!("\n{site} {{\n")), "{printed}");
+            assert!(printed.contains("profile shortlived"), "{printed}");
+        }
+
+        for text in [
+            "192.168.1.2",
+            "127.0.0.1",
+            "0.0.0.0",
+            "fd00::1",
+            "::ffff:10.0.0.1",
+        ] {
+            let refusal = Domain::parse(text).err().unwrap();
+            assert!(refusal.contains("not a public address"), "{refusal}");
+        }
     }
 }

@@ -52,8 +52,9 @@ The embedded node stores up to 10 GB and collects garbage automatically.
 share of the disk is saved as a number of bytes.
 
 --domain opens the embedded node to browsers and other HTTP clients under a host
-name. It saves the settings, even if the peer exists already, and prints a
-Caddyfile that exposes the gateway and the secure WebSocket, but no API.
+name or a public IP address. It saves the settings, even if the peer exists
+already, and prints a Caddyfile that exposes the gateway and the secure
+WebSocket, but no API.
 
 The embedded node joins the public IPFS network unless the first peer of the
 cluster was created with --private.

@@ -296,7 +296,7 @@ pub(super) fn app(folder: &Path) -> App {
                     ),
                     Flag::string(
                         "domain",
-                        "serve the public under the host `NAME`, and print a Caddyfile for it",
+                        "serve the public under a host `NAME` or address, and print a Caddyfile",
                         "",
                     ),
                     Flag::string(
