@@ -21,6 +21,7 @@ pub mod auth;
 mod direct;
 mod file_info;
 pub mod held_lines;
+mod links;
 #[doc(hidden)]
 pub mod listing;
 mod names;
@@ -60,6 +61,8 @@ pub use self::allocations::resolve_allocations;
 pub use self::archive::ArchiveApi;
 pub use self::direct::keep_recursive;
 pub use self::file_info::{FileInfoApi, PublicHosts};
+#[doc(hidden)]
+pub use self::links::LinkApi;
 pub use self::names::{NameApi, Publication};
 pub use self::session::Session;
 
@@ -715,6 +718,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Revokes the tokens that have the given name, ID or secret.
     async fn revoke_token(&self, _name_or_id: &str) -> Result<Revocation> {
         no_tokens()
+    }
+
+    /// Returns the operations on links, if this peer offers them.
+    #[doc(hidden)]
+    fn links(&self) -> Option<Arc<dyn LinkApi>> {
+        None
     }
 
     /// Verifies the secret of a scoped token and returns a session for the token.

@@ -118,11 +118,11 @@ impl Server {
             };
             (method, pattern, permission)
         });
-        Self::with_permissions(config, config_dir, site, None, permissions)
+        Self::with_permissions(config, config_dir, site, None, permissions, None)
     }
 
     /// As [`Server::new`], but accepts the scoped tokens of `cluster` for the routes that their
-    /// scopes permit.
+    /// scopes permit. `links` serves the requests for links, which carry their own credentials.
     #[doc(hidden)]
     pub fn with_permissions<E: Copy + Send + Sync>(
         config: &HttpApi,
@@ -130,6 +130,7 @@ impl Server {
         site: Site<E>,
         cluster: Option<Arc<dyn ClusterApi>>,
         permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>,
+        links: Option<Handler>,
     ) -> Result<Self, Error> {
         let admission = cluster.as_ref().and_then(|cluster| cluster.admission());
         let own_routes = match site.facility {
@@ -166,12 +167,26 @@ impl Server {
             max_header_bytes: usize::try_from(config.max_header_bytes).unwrap_or(4096),
             ..ConnOptions::default()
         };
+
+        let facility = site.facility;
+        let is_authenticated = !guard.is_open();
+        let api = handler(config, site, guard, admission, permissions);
+        let handler: Handler = match links {
+            None => api,
+            Some(links) => Arc::new(move |request: Request, peer| {
+                if cluster_types::is_link_path(request.uri().path()) {
+                    links(request, peer)
+                } else {
+                    api(request, peer)
+                }
+            }),
+        };
         Ok(Self {
             options,
             tls: tls.transpose()?,
-            facility: site.facility,
-            is_authenticated: !guard.is_open(),
-            handler: log.layer(handler(config, site, guard, admission, permissions)),
+            facility,
+            is_authenticated,
+            handler: log.layer(handler),
         })
     }
 

@@ -20,6 +20,7 @@ mod content;
 mod dry_run;
 mod failure;
 mod file_info;
+mod links;
 #[cfg(feature = "in-process")]
 mod local;
 mod methods;

@@ -272,6 +272,24 @@ impl Codec<u64> for Bytes {
     }
 }
 
+/// Like [`Bytes`], but zero or a missing key keeps the current value.
+pub(super) struct NonZeroBytes;
+
+impl Codec<u64> for NonZeroBytes {
+    type Stored = Size;
+
+    fn store(&self, value: &u64, _include_defaults: bool) -> Size {
+        Size(*value)
+    }
+
+    fn apply(&self, stored: Size, value: &mut u64, _at: KeyLocation<'_>) -> Result<(), String> {
+        if stored.0 != 0 {
+            *value = stored.0;
+        }
+        Ok(())
+    }
+}
+
 /// A codec for an integer key: if the file has zero, the wrapped number is used instead.
 pub(super) struct ZeroIs(pub(super) i64);
 

@@ -112,12 +112,16 @@ impl Embedded {
     /// form a network of their own even if their addresses are public, and a node that was kept off
     /// the public network must not reveal the CIDs that it looks for.
     pub fn router_urls(&self) -> Result<Vec<Url>, String> {
-        let is_public = self.bootstrap.iter().any(is_default_bootstrap_node);
+        let is_public = self.is_on_public_network();
         self.delegated_routers
             .iter()
             .filter(|text| is_public || *text != AUTO)
             .map(|text| parse_router_url(text))
             .collect()
+    }
+
+    pub(super) fn is_on_public_network(&self) -> bool {
+        self.bootstrap.iter().any(is_default_bootstrap_node)
     }
 
     /// Returns the effective gateway settings per host name. `localhost` is a subdomain gateway

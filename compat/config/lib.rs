@@ -332,6 +332,10 @@ impl Config {
             .names
             .check_against(&config.embedded)
             .map_err(Error::Value)?;
+        if config.network.private {
+            let checked = config.names.check_followed_are_not_served();
+            checked.map_err(Error::Value)?;
+        }
 
         if !config.balanced.present {
             config.balanced.value = Balanced::when_absent();

@@ -1,13 +1,14 @@
 //! The `ipfs_connector.names` section: the host names and IPNS keys under which a peer offers
-//! published names.
+//! published names, and the sources that it follows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_types::go::size::parse_bytes;
 use cluster_types::go::time::Duration;
-use cluster_types::{Multiaddr, check_published_name};
+use cluster_types::{Multiaddr, check_published_name, parse_peer_id};
 
 use super::Embedded;
-use super::declare::{AddrList, NonEmpty, Plain, section};
+use super::declare::{AddrList, NonEmpty, NonZeroBytes, Plain, section};
 use super::section::{Component, require};
 
 /// Maximum length of a domain name and of one of its labels. See RFC 1035, section 2.3.4.
@@ -31,10 +32,65 @@ section! {
         pub ipns_keys: BTreeMap<String, String> = BTreeMap::new() => "IPNSKeys" Plain unless_default;
         /// How long resolvers may cache these records. Default 1 minute, at most 24 hours.
         pub ipns_ttl: Duration = Duration::from_secs(60) => "IPNSTTL" NonEmpty;
+        /// Published names, each with the `/ipns/` path from which this peer takes its versions.
+        /// Default empty.
+        pub follow: BTreeMap<String, String> = BTreeMap::new() => "Follow" Plain unless_default;
+        /// How often the sources are checked. Default 1 hour, at least 1 second.
+        pub follow_interval: Duration = Duration::from_hours(1) => "FollowInterval" NonEmpty unless_default;
+        /// Maximum size of one version of a followed name, in bytes. Default 1 GB.
+        pub follow_max_size: u64 = 1_000_000_000 => "FollowMaxSize" NonZeroBytes unless_default;
+        /// Followed names, each with a size that replaces `follow_max_size`. Default empty.
+        pub follow_max_sizes: BTreeMap<String, String> = BTreeMap::new() => "FollowMaxSizes" Plain unless_default;
     }
 }
 
 impl Names {
+    /// Returns the size limit for one version of a followed name, in bytes.
+    pub fn follow_limit(&self, name: &str) -> u64 {
+        let own = self.follow_max_sizes.get(name);
+        own.and_then(|text| parse_bytes(text))
+            .unwrap_or(self.follow_max_size)
+    }
+
+    /// Fails if a host serves a followed name, which a private peer must not allow: the source
+    /// could link to private content whose CID it knows.
+    #[doc(hidden)]
+    pub fn check_followed_are_not_served(&self) -> Result<(), String> {
+        let mut hosts = self.hosts.iter();
+        match hosts.find(|(_, name)| self.follow.contains_key(*name)) {
+            Some((host, name)) => Err(format!(
+                "names.follow: a private peer cannot follow {name:?} while it serves that name as \
+                 {host}, because the source could publish private content there"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn validate_follow(&self) -> Result<(), String> {
+        for (name, source) in &self.follow {
+            check_published_name(name).map_err(|cause| format!("names.follow: {cause}"))?;
+            require(
+                is_ipns_path(source),
+                &format!(
+                    "names.follow: the source {source:?} is not a path such as \
+                     /ipns/docs.example.org or /ipns/k51..."
+                ),
+            )?;
+        }
+
+        for (name, size) in &self.follow_max_sizes {
+            require(
+                parse_bytes(size).is_some_and(|n_bytes| n_bytes > 0),
+                &format!("names.follow_max_sizes: {size:?} of {name:?} is not a size such as 5GB"),
+            )?;
+        }
+
+        require(
+            self.follow_interval >= Duration::from_secs(1),
+            &format!("names.follow_interval {} is below 1s", self.follow_interval),
+        )
+    }
+
     /// Fails if a host also has a meaning in the embedded node's own section, because only one
     /// could apply.
     pub(super) fn check_against(&self, embedded: &Embedded) -> Result<(), String> {
@@ -59,6 +115,16 @@ impl Names {
         }
         Ok(())
     }
+}
+
+/// Returns whether a text is `/ipns/` followed by a domain or a key, and optionally by a path.
+fn is_ipns_path(text: &str) -> bool {
+    let Some(rest) = text.strip_prefix("/ipns/") else {
+        return false;
+    };
+
+    let name = rest.split('/').next().unwrap_or_default();
+    is_domain(name) || parse_peer_id(name).is_ok()
 }
 
 /// Returns whether a text is a domain of at least two labels. An IP address is not.
@@ -123,6 +189,7 @@ impl Component for Names {
             }
         }
 
+        self.validate_follow()?;
         require(
             (Duration::from_secs(1)..=MAX_IPNS_TTL).contains(&self.ipns_ttl),
             &format!("names.ipns_ttl {} is not between 1s and 24h", self.ipns_ttl),
@@ -205,10 +272,34 @@ mod tests {
                 "both have the key \"k\"",
             ),
             (r#"{"ipns_ttl": "25h"}"#, "25h0m0s is not between"),
+            (r#"{"follow": {"a": "a.example"}}"#, "\"a.example\" is not"),
+            (r#"{"follow": {"a": "/ipns/k51"}}"#, "\"/ipns/k51\" is not"),
+            (r#"{"follow": {"A b": "/ipns/a.example"}}"#, "A b"),
+            (r#"{"follow_max_sizes": {"a": "big"}}"#, "\"big\" of \"a\""),
+            (r#"{"follow_interval": "5ms"}"#, "5ms is below"),
         ] {
             let message = parse(&format!("\"names\": {section}"), &[]).unwrap_err();
             assert!(message.contains(expected), "{section}: {message}");
         }
+    }
+
+    #[test]
+    fn name_can_have_its_own_size_limit() {
+        let section = r#""names": {"follow_max_sizes": {"maps": "20GB"}}"#;
+        let names = parse(section, &[]).unwrap().names.value;
+
+        assert_eq!(names.follow_limit("maps"), 20_000_000_000);
+        assert_eq!(names.follow_limit("docs"), 1_000_000_000);
+    }
+
+    #[test]
+    fn private_peer_serves_no_followed_name() {
+        let names =
+            r#""names": {"hosts": {"a.example": "docs"}, "follow": {"docs": "/ipns/b.example"}}"#;
+        parse(names, &[]).unwrap();
+
+        let refusal = parse(names, &[("CLUSTER_NETWORK_PRIVATE", "true")]).unwrap_err();
+        assert!(refusal.contains("cannot follow \"docs\""), "{refusal}");
     }
 
     #[test]

@@ -2,17 +2,25 @@
 //! public. The section does not select an IPFS connector. With an external daemon, only `private`
 //! has an effect.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use cluster_types::{Multiaddr, parse_multiaddr};
 use multiaddr::Protocol;
+use reqwest::Url;
 
+use super::Embedded;
 use super::declare::{AddrList, IfPresent, Plain, section};
 use super::hosts::check_hosts;
+use super::names::is_domain;
 use super::section::{Component, default_addr, require};
 
 /// The entry of `address_filters` that stands for [`SERVER_FILTERS`].
 const SERVER: &str = "server";
+
+/// The suffix that Kubo resolves through a service by default, and the URL of that service.
+const ETH_SUFFIX: &str = "eth";
+const ETH_RESOLVER: &str = "https://dns.eth.limo/dns-query";
 
 /// The special-purpose ranges of the IANA registries that are not routed on the internet.
 const SERVER_FILTERS: [&str; 21] = [
@@ -76,6 +84,10 @@ section! {
         /// the hosts of `public_gateways`, `dnslinks` and `names.hosts`. Default empty, which
         /// allows every name.
         pub gateway_allowed_hosts: Vec<String> = Vec::new() => "GatewayAllowedHosts" IfPresent unless_default;
+        /// Domain suffixes, each with the URL of the DNS-over-HTTPS service for its DNSLink
+        /// records, or `system`. The suffix `.` covers all domains. Default empty, which leaves
+        /// `eth` to a public service.
+        pub dns_resolvers: BTreeMap<String, String> = BTreeMap::new() => "DNSResolvers" Plain unless_default with_urls;
     }
 }
 
@@ -98,9 +110,43 @@ impl NodeNetwork {
         Ok(ranges)
     }
 
+    /// Returns the resolver of each suffix, which is `None` for the system's. The suffixes are in
+    /// lower case, without dots at their ends. As with the public router, the default for `eth`
+    /// applies only on the public IPFS network.
+    #[doc(hidden)]
+    pub fn resolver_urls(
+        &self,
+        embedded: &Embedded,
+    ) -> Result<BTreeMap<String, Option<Url>>, String> {
+        let mut urls = BTreeMap::new();
+        for (suffix, text) in &self.dns_resolvers {
+            let bare = suffix.trim_matches('.').to_ascii_lowercase();
+            require(
+                suffix == "." || is_domain(&format!("name.{bare}")),
+                &format!("network.dns_resolvers: {suffix:?} is not a suffix such as eth"),
+            )?;
+            urls.insert(bare, parse_resolver(text)?);
+        }
+
+        if embedded.is_on_public_network() && !urls.contains_key(ETH_SUFFIX) {
+            urls.insert(ETH_SUFFIX.to_owned(), parse_resolver(ETH_RESOLVER)?);
+        }
+        Ok(urls)
+    }
+
     /// Returns the paths of the certificate and the private key, if they are configured.
     pub fn tls_paths(&self, config_dir: &Path) -> Option<(PathBuf, PathBuf)> {
         super::api::tls_paths(config_dir, &self.ssl_cert_file, &self.ssl_key_file)
+    }
+}
+
+fn parse_resolver(text: &str) -> Result<Option<Url>, String> {
+    match Url::parse(text) {
+        Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(Some(url)),
+        _ if text == "system" => Ok(None),
+        _ => Err(format!(
+            "network.dns_resolvers: {text:?} is neither \"system\" nor an HTTP or HTTPS URL"
+        )),
     }
 }
 
@@ -123,6 +169,7 @@ impl Component for NodeNetwork {
 
     fn validate(&self) -> Result<(), String> {
         self.filtered_ranges()?;
+        self.resolver_urls(&Embedded::default())?;
         check_hosts("network.gateway_allowed_hosts", &self.gateway_allowed_hosts)?;
         require(
             !self.denylists.iter().any(String::is_empty),
@@ -165,8 +212,42 @@ mod tests {
     }
 
     #[test]
+    fn default_resolver_applies_only_on_the_public_network() {
+        let resolvers = |section: &str, embedded: &Embedded| -> Vec<String> {
+            let urls = parse(section).unwrap().network.resolver_urls(embedded);
+            let shown = |(suffix, url): (String, Option<Url>)| {
+                format!("{suffix}={}", url.map(String::from).unwrap_or_default())
+            };
+            urls.unwrap().into_iter().map(shown).collect()
+        };
+        let public = Embedded::default();
+        let isolated = Embedded {
+            bootstrap: Vec::new(),
+            ..Embedded::default()
+        };
+
+        assert_eq!(resolvers("{}", &public), [format!("eth={ETH_RESOLVER}")]);
+        assert!(resolvers("{}", &isolated).is_empty());
+
+        let own = r#"{"dns_resolvers": {"ETH.": "system", ".": "https://a.test/q"}}"#;
+        assert_eq!(resolvers(own, &public), ["=https://a.test/q", "eth="]);
+    }
+
+    #[test]
+    fn variable_takes_the_url_of_a_resolver() {
+        let mut config = parse("{}").unwrap();
+        let variable = ("CLUSTER_NETWORK_DNSRESOLVERS", "eth:https://a.test:8443/q");
+        let env = Env::from_iter([(variable.0.to_owned(), variable.1.to_owned())]);
+
+        config.apply_env(&env, false).unwrap();
+        assert_eq!(config.network.dns_resolvers["eth"], "https://a.test:8443/q");
+    }
+
+    #[test]
     fn invalid_values_are_rejected() {
         for (section, expected) in [
+            (r#"{"dns_resolvers": {"eth": "1.1.1.1"}}"#, "\"1.1.1.1\" is"),
+            (r#"{"dns_resolvers": {"*.eth": "system"}}"#, "\"*.eth\" is"),
             (
                 r#"{"address_filters": ["10.0.0.0"]}"#,
                 "\"10.0.0.0\" is neither",

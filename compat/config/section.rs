@@ -200,6 +200,8 @@ pub(super) struct Key {
     pub(super) hidden: bool,
     /// Whether the key is omitted from the file if it has its default value.
     pub(super) unless_default: bool,
+    /// Whether the values of this map are URLs, whose colons an environment variable must accept.
+    pub(super) has_urls: bool,
 }
 
 impl Key {
@@ -210,6 +212,7 @@ impl Key {
             omit_empty: false,
             hidden: false,
             unless_default: false,
+            has_urls: false,
         }
     }
 
@@ -223,6 +226,13 @@ impl Key {
     pub(super) const fn hidden(self) -> Self {
         Self {
             hidden: true,
+            ..self
+        }
+    }
+
+    pub(super) const fn with_urls(self) -> Self {
+        Self {
+            has_urls: true,
             ..self
         }
     }

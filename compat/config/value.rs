@@ -461,7 +461,7 @@ impl<T: MapItem> Value for Map<T> {
         let mut map = BTreeMap::new();
         for pair in env_items(value) {
             match pair.split_once(':') {
-                Some((name, item)) if !item.contains(':') => {
+                Some((name, item)) if key.has_urls || !item.contains(':') => {
                     map.insert(name.to_owned(), T::from_env(item));
                 }
                 _ if key.hidden && value.contains(':') => {

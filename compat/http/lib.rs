@@ -22,6 +22,8 @@ pub mod collected;
 pub mod conn;
 pub mod cors;
 pub mod dial;
+pub mod file_type;
+pub mod html;
 pub mod inflate;
 pub mod listen;
 pub mod log;

@@ -947,7 +947,7 @@ paths:
         `ipfs-cluster-ctl publish`, this route does not check for an empty build or an unusable `_redirects`.
       parameters:
         - { name: keep, in: query, description: "Versions to keep. By default as many as before, or 5", schema: { type: integer, minimum: 1, maximum: 100 } }
-        - { name: cid, in: query, description: The content to publish in place of an upload, schema: { type: string } }
+        - { name: cid, in: query, description: The CID or `/ipns/` path to publish in place of an upload, schema: { type: string } }
         - { $ref: "#/components/parameters/replication-min" }
         - { $ref: "#/components/parameters/replication-max" }
         - { $ref: "#/components/parameters/user-allocations" }
@@ -1009,12 +1009,16 @@ paths:
     post:
       operationId: createToken
       tags: [tokens]
-      summary: Creates a scoped token
+      summary: Creates a scoped token, or a link that shares one file or directory
       parameters:
-        - { name: name, in: query, required: true, schema: { type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$" } }
-        - { name: scope, in: query, description: Required without `publish`, schema: { type: string, enum: [own, read, add, write, admin] } }
+        - { name: name, in: query, description: Required without `share`, schema: { type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$" } }
+        - { name: scope, in: query, description: Required without `publish` and `share`, schema: { type: string, enum: [own, read, add, write, admin] } }
         - { name: publish, in: query, description: "In place of a scope, up to 8 comma-separated names that the token may publish", schema: { type: string } }
-        - { name: expire-in, in: query, description: "A lifetime such as 12h or 30d. Without it the token does not expire.", schema: { type: string } }
+        - { name: expire-in, in: query, description: "A lifetime such as 12h or 30d. Without it a token does not expire, and a link lasts a week.", schema: { type: string } }
+        - { name: share, in: query, description: "In place of a scope, a pinned CID and optionally a percent-encoded path below it", schema: { type: string } }
+        - { name: filename, in: query, description: "With `share`, the name at the end of the link", schema: { type: string } }
+        - { name: address, in: query, description: "With `share`, the URL with which the link starts", schema: { type: string } }
+        - { name: reached-at, in: query, description: "With `share`, the URL at which the client reaches this API. It is used if the peer has no public domain.", schema: { type: string } }
       responses:
         "200":
           description: The token. Its secret is not shown again.
@@ -1024,9 +1028,9 @@ paths:
                 allOf:
                   - { $ref: "#/components/schemas/ScopedToken" }
                   - type: object
-                    required: [token]
                     properties:
-                      token: { type: string, description: The secret }
+                      token: { type: string, description: "The secret, unless the request has `share`" }
+                      link: { type: string, description: "The URL, if the request has `share`" }
                       warning: { type: string }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
@@ -1893,6 +1897,7 @@ components:
         revoked_at: { type: string, format: date-time, nullable: true }
         created_by: { type: string, description: "Only in the list of tokens, if known: user:NAME, token:NAME or anonymous" }
         own: { type: boolean, description: "If present, the token has the scope `own`, and its `scope` is `add`" }
+        share: { type: string, description: "If present, the token is a link to this path, and its scope does not apply" }
         publish: { type: array, items: { type: string }, description: "If present, the token can only publish these names, and its scope does not apply" }
     PublishedName:
       type: object
@@ -1913,6 +1918,15 @@ components:
             name: { type: string, description: The IPNS name. Empty until the daemon has listed the key. }
             cid: { type: string, nullable: true, description: The CID that the peer has last published since it started }
             error: { type: string, description: Why the last attempt failed. Empty if it succeeded. }
+        follows:
+          type: object
+          description: The source from which this peer takes new versions. Absent if it has none.
+          required: [source, checked_at, state, detail]
+          properties:
+            source: { type: string }
+            checked_at: { type: string, format: date-time, nullable: true }
+            state: { type: string, enum: [checking, up_to_date, pending, differs, refused, failed] }
+            detail: { type: string, description: The reason for the state and what to do }
     NameVersion:
       type: object
       required: [name, version, id, cid, state, published_at, stamp, replication_factor_min, replication_factor_max]

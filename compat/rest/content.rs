@@ -6,14 +6,15 @@
 //!   trailers.
 
 use bytes::Bytes;
-use cluster_api::{self as api, Class, Items};
+use cluster_api::{self as api, Class, ClusterApi, Items};
+use cluster_http::conn::Request;
 use cluster_http::mux;
 use cluster_http::range::{self, ByteRange};
 use cluster_http::relay::{STREAM_END, prefers};
 use cluster_http::respond::{self, Body, Lines, Response};
 use cluster_types::api::phrases::UNKNOWN_FORMAT;
 use cluster_types::go::quote::quote;
-use cluster_types::{ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST, parse_cid};
+use cluster_types::{ContentEntry, ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
@@ -29,7 +30,7 @@ use super::{Answer, Call};
 
 /// The type of every file. A browser renders nothing of this type, and with `nosniff` it runs no
 /// script of it.
-const BINARY: &str = "application/octet-stream";
+pub(super) const BINARY: &str = "application/octet-stream";
 const CAR: &str = "application/vnd.ipld.car; version=1";
 
 /// Handles `GET` and `HEAD /content/{path}`.
@@ -155,35 +156,48 @@ fn position(text: &str) -> Result<Vec<u32>, Failure> {
 
 async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
     let entry = call.api.content_stat(&path).await.map_err(failure)?;
-    entry.require_file().map_err(Failure::bad_request)?;
-
-    let etag = format!("\"{}\"", entry.cid);
-    let Some(part) = ByteRange::of(call.request.headers(), &etag, entry.size) else {
-        let status = StatusCode::RANGE_NOT_SATISFIABLE;
-        let refusal = |message: &str| respond::document(status, document(status, message));
-        return Ok(range::not_satisfiable(entry.size, refusal));
-    };
-
-    let body = if call.request.method() == Method::HEAD {
-        Body::frames(stream::empty())
-    } else {
-        let format = ContentFormat::File {
-            offset: part.range.start,
-            length: Some(part.range.end - part.range.start),
-        };
-        let pieces = call
-            .api
-            .content_read(&path, format)
-            .await
-            .map_err(failure)?;
-        body(pieces).await?
-    };
-
-    let mut response = attachment(part.into_response(body), BINARY, &name);
-    if let Ok(etag) = HeaderValue::try_from(etag) {
-        response.headers_mut().insert(ETAG, etag);
+    let response = file_range(&*call.api, &call.request, &path, &entry).await?;
+    if !response.status().is_success() {
+        return Ok(response);
     }
-    Ok(response)
+    Ok(attachment(response, BINARY, &name))
+}
+
+/// Responds with the part of a file that a request asks for. The caller adds the media type.
+pub(super) fn file_range<'a>(
+    api: &'a dyn ClusterApi,
+    request: &Request,
+    path: &'a ContentPath,
+    entry: &'a ContentEntry,
+) -> impl Future<Output = Answer> + use<'a> {
+    let etag = format!("\"{}\"", entry.cid);
+    let part = ByteRange::of(request.headers(), &etag, entry.size);
+    let is_head = request.method() == Method::HEAD;
+
+    async move {
+        entry.require_file().map_err(Failure::bad_request)?;
+        let Some(part) = part else {
+            let status = StatusCode::RANGE_NOT_SATISFIABLE;
+            let refusal = |message: &str| respond::document(status, document(status, message));
+            return Ok(range::not_satisfiable(entry.size, refusal));
+        };
+
+        let body = if is_head {
+            Body::frames(stream::empty())
+        } else {
+            let format = ContentFormat::File {
+                offset: part.range.start,
+                length: Some(part.range.end - part.range.start),
+            };
+            body(api.content_read(path, format).await.map_err(failure)?).await?
+        };
+
+        let mut response = part.into_response(body);
+        if let Ok(etag) = HeaderValue::try_from(etag) {
+            response.headers_mut().insert(ETAG, etag);
+        }
+        Ok(response)
+    }
 }
 
 async fn list(call: Call, path: ContentPath) -> Answer {
@@ -225,7 +239,7 @@ fn parse_limit(text: &str) -> Result<usize, Failure> {
 
 /// Waits for the first piece, so that an early failure still gets a status. A later one aborts the
 /// response.
-async fn body(mut pieces: Items<Bytes>) -> Result<Body, Failure> {
+pub(super) async fn body(mut pieces: Items<Bytes>) -> Result<Body, Failure> {
     let Some(first) = pieces.try_next().await.map_err(failure)? else {
         return Ok(Body::empty());
     };
@@ -241,7 +255,11 @@ async fn body(mut pieces: Items<Bytes>) -> Result<Body, Failure> {
 }
 
 /// Makes a browser save the response under `name` instead of showing it.
-fn attachment(mut response: Response, media_type: &'static str, name: &[u8]) -> Response {
+pub(super) fn attachment(
+    mut response: Response,
+    media_type: &'static str,
+    name: &[u8],
+) -> Response {
     let name = mux::lossy(name);
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_. ".contains(c);
     let plain: String = name
@@ -265,7 +283,7 @@ fn attachment(mut response: Response, media_type: &'static str, name: &[u8]) -> 
     response
 }
 
-fn failure(error: api::Error) -> Failure {
+pub(super) fn failure(error: api::Error) -> Failure {
     if error.class() == Class::Denied {
         Failure::gone(error.message)
     } else {

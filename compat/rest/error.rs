@@ -12,8 +12,8 @@ use tracing::error;
 /// The HTTP status and message of a rejected or failed request.
 #[derive(Debug)]
 pub(super) struct Failure {
-    status: StatusCode,
-    message: String,
+    pub(super) status: StatusCode,
+    pub(super) message: String,
 }
 
 impl Failure {

@@ -20,6 +20,7 @@ mod error;
 mod events;
 mod file_info;
 mod health;
+pub mod links;
 mod moves;
 mod names;
 pub mod openapi;
@@ -439,6 +440,7 @@ pub fn server(
     others: OtherServers,
 ) -> Result<Server, Error> {
     let cluster = Some(Arc::clone(&api));
+    let links = Some(links::handler(Arc::clone(&api)));
     let site = Site {
         facility: Facility::RestApi,
         routes: &ROUTES,
@@ -447,7 +449,7 @@ pub fn server(
         front,
     };
 
-    Server::with_permissions(config, base_dir, site, cluster, permissions())
+    Server::with_permissions(config, base_dir, site, cluster, permissions(), links)
 }
 
 /// Runs the handler of `endpoint` with the view of the cluster that the caller is allowed.

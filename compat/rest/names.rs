@@ -88,12 +88,14 @@ pub(super) async fn publish(call: Call) -> Answer {
     }
 
     let content = if query.contains("cid") {
-        let cid = parse_cid(query.get("cid")).map_err(|cause| {
-            Failure::bad_request(format!(
-                "parameter cid is {}: {cause}",
-                quote(query.get("cid"))
-            ))
-        })?;
+        let text = query.get("cid");
+        let cid = if text.starts_with("/ipns/") {
+            api.resolve(text).await?
+        } else {
+            parse_cid(text).map_err(|cause| {
+                Failure::bad_request(format!("parameter cid is {}: {cause}", quote(text)))
+            })?
+        };
         let mut options = PinOptions::from_query(&query).map_err(Failure::bad_request)?;
 
         resolve_allocations(&*api, &query, &mut options).await?;

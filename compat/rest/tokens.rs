@@ -1,8 +1,13 @@
 //! Handlers that list, create and revoke scoped tokens (`/tokens`).
 
 use cluster_api::access::Caller;
-use cluster_http::{Cutoff, respond};
-use cluster_types::{CreatedToken, Scope, TokenRequest};
+use cluster_http::Cutoff;
+use cluster_http::respond::{self, Response};
+use cluster_types::go::query::Query;
+use cluster_types::go::quote::quote;
+use cluster_types::{
+    CreatedToken, LinkRequest, Scope, TokenRequest, excerpt, parse_content_path, parse_lifetime,
+};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
 
@@ -33,14 +38,10 @@ pub(super) async fn list(call: Call) -> Answer {
 /// Handles `POST /tokens`: creates a scoped access token.
 pub(super) async fn create(call: Call) -> Answer {
     let query = &call.query;
-    // Unknown parameters are rejected, so that a misspelt `expire-in` cannot yield a token that
-    // never expires.
-    let known = ["name", "scope", "publish", "expire-in"];
-    if let Some((key, _)) = query.iter().find(|(key, _)| !known.contains(key)) {
-        return Err(Failure::bad_request(format!(
-            "unknown parameter {key:?}; there are name, scope, publish and expire-in"
-        )));
+    if query.contains("share") {
+        return create_link(call).await;
     }
+    refuse_unknown(query, &["name", "scope", "publish", "expire-in"])?;
 
     let publish: Vec<String> = query
         .get_all("publish")
@@ -88,11 +89,63 @@ pub(super) async fn create(call: Call) -> Answer {
         publish,
         own,
     };
-    let mut response = respond::json(StatusCode::OK, &body);
+    Ok(with_secret(&body))
+}
+
+/// Handles `POST /tokens?share=PATH`: creates a link.
+async fn create_link(call: Call) -> Answer {
+    let query = &call.query;
+    let known = [
+        "share",
+        "name",
+        "filename",
+        "address",
+        "reached-at",
+        "expire-in",
+    ];
+    refuse_unknown(query, &known)?;
+
+    let path = parse_content_path(query.get("share")).map_err(|cause| {
+        let shown = quote(&excerpt(query.get("share")));
+        Failure::bad_request(format!(
+            "share is {shown}, which starts with no CID: {cause}"
+        ))
+    })?;
+    let lifetime = parse_lifetime(query.get("expire-in")).map_err(Failure::bad_request)?;
+
+    let mut request = LinkRequest::new(path);
+    request.expire_in = lifetime.unwrap_or(request.expire_in);
+    request.token_name = query.get("name").to_owned();
+    request.file_name = query.get("filename").to_owned();
+    request.address = query.get("address").to_owned();
+    request.reached_at = query.get("reached-at").to_owned();
+
+    let links = call.api.links();
+    let links = links.ok_or_else(|| Failure::bad_request("this peer offers no links"))?;
+    let creator = Caller::creator(&call.request);
+    Ok(with_secret(&links.create(request, &creator).await?))
+}
+
+/// Rejects unknown parameters, so that a misspelt `expire-in` cannot yield a token that never
+/// expires.
+fn refuse_unknown(query: &Query, known: &[&str]) -> Result<(), Failure> {
+    let Some((key, _)) = query.iter().find(|(key, _)| !known.contains(key)) else {
+        return Ok(());
+    };
+
+    let (last, others) = known.split_last().unwrap_or((&"", &[]));
+    Err(Failure::bad_request(format!(
+        "unknown parameter {key:?}; there are {} and {last}",
+        others.join(", ")
+    )))
+}
+
+fn with_secret(body: &impl serde::Serialize) -> Response {
+    let mut response = respond::json(StatusCode::OK, body);
     response
         .headers_mut()
         .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    Ok(response)
+    response
 }
 
 /// Handles `DELETE /tokens/{token}`: revokes a scoped access token.

@@ -9,6 +9,8 @@ use cluster_api::server::Server;
 use cluster_config::HttpApi;
 use cluster_http::conn::Layer;
 pub use cluster_rest::OtherServers;
+#[doc(hidden)]
+pub use cluster_rest::links;
 
 use crate::server::server_methods;
 use crate::ui;

@@ -36,7 +36,7 @@ macro_rules! assets {
     };
 }
 
-const ASSETS: [Asset; 38] = assets! {
+const ASSETS: [Asset; 39] = assets! {
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
@@ -69,6 +69,7 @@ const ASSETS: [Asset; 38] = assets! {
     "removed.js": "text/javascript; charset=utf-8",
     "replicas.js": "text/javascript; charset=utf-8",
     "restore.js": "text/javascript; charset=utf-8",
+    "share.js": "text/javascript; charset=utf-8",
     "tokens.js": "text/javascript; charset=utf-8",
     "troubles.js": "text/javascript; charset=utf-8",
     "types.js": "text/javascript; charset=utf-8",

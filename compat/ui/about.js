@@ -67,7 +67,7 @@ export function shareLink(cid, filename) {
 }
 
 /** @param {string} host */
-function isLoopback(host) {
+export function isLoopback(host) {
   return host === 'localhost' || host === '[::1]' || host === '::1' || host.startsWith('127.');
 }
 

@@ -1,12 +1,13 @@
 // @ts-check
 // The content at a CID or at a path below it: a directory's entries or a file's preview, and the buttons to get it.
 
-import { shareLink } from './about.js';
+import { isLoopback, may, shareLink } from './about.js';
 import { collect, get, isAbort } from './api.js';
 import { action, copy, el, errorText, fill, named, number, short, table } from './dom.js';
 import { download } from './download.js';
 import { icon } from './icons.js';
 import { preview } from './preview.js';
+import { shareButton } from './share.js';
 import { size } from './values.js';
 
 /** @typedef {import('./types.js').Entry} Entry */
@@ -36,6 +37,8 @@ export function content(path, signal, linkedName = '') {
   let found = null;
   const save = action('Download', null, async () => found ? saveEntry(route, found.entry, found.name) : undefined, 'primary');
   save.hidden = true;
+  const share = shareButton(path, () => (found?.name === found?.entry.cid ? '' : found?.name ?? ''));
+  share.hidden = true;
 
   // The CID of a directory's entry is known only after `load`, so until then the entry has no link.
   const isEntry = path.includes('/');
@@ -50,6 +53,7 @@ export function content(path, signal, linkedName = '') {
       found = { entry, name: name || entry.cid };
       save.textContent = entry.kind === 'file' ? 'Download' : entry.kind === 'directory' ? 'Download as tar' : 'Download as CAR';
       save.hidden = false;
+      share.hidden = !may('admin') || !['file', 'directory'].includes(entry.kind);
       if (isEntry) sharing.replaceChildren(...shareButtons(entry.cid, entry.kind === 'file' ? name : ''));
       if (entry.kind === 'directory') fill(node, await directory(path, signal));
       else if (entry.kind === 'file') fill(node, await preview(route, found.name, entry.size, signal));
@@ -60,15 +64,15 @@ export function content(path, signal, linkedName = '') {
       return null;
     }
   }
-  return { node, buttons: [save, sharing], load };
+  return { node, buttons: [save, share, sharing], load };
 }
 
 /** Renders the buttons that copy and open the link to a CID. @param {string} cid @param {string} filename */
 function shareButtons(cid, filename) {
   const { href, isGateway } = shareLink(cid, filename);
-  const message = isGateway
-    ? 'The link to the gateway is in the clipboard.'
-    : 'The link is in the clipboard. It works for people who may read all files in this web UI.';
+  let message = 'The link to the gateway is in the clipboard.';
+  if (!isGateway) message = 'The link is in the clipboard. It works for people who may read all files in this web UI.';
+  if (isLoopback(new URL(href).hostname)) message = 'The link is in the clipboard. It works only on this machine.';
   const copyLink = el('button', { onclick: () => copy(href, message) }, 'Copy link');
   if (!isGateway) return [copyLink];
 

@@ -20,6 +20,14 @@ const STATES = {
   releasing: ['', 'being released'],
 };
 
+/** The colour of each state of a followed source. @type {Record<string, string>} */
+const FOLLOW_COLOURS = { up_to_date: 'good', checking: 'busy', pending: 'busy', refused: 'bad', failed: 'bad' };
+
+/** @param {import('./types.js').FollowStatus} follows */
+function followState({ source, state }) {
+  return [`Follows ${source} `, label(FOLLOW_COLOURS[state] ?? '', state.replaceAll('_', ' '))];
+}
+
 /** @param {PublishedName} published */
 function siteLink(published) {
   const href = siteAddress(published);
@@ -29,8 +37,8 @@ function siteLink(published) {
 /** @param {import('./types.js').View} view */
 export function names(view) {
   const list = table('Published names', ['Name', 'Current version', 'CID', 'Published', 'Versions', 'Site'], (/** @type {PublishedName} */ one) => one.name,
-    ({ name, current, versions, keep }) => [
-      el('a', { href: `#/name/${encodeURIComponent(name)}` }, named(name)),
+    ({ name, current, versions, keep, follows }) => [
+      [el('a', { href: `#/name/${encodeURIComponent(name)}` }, named(name)), follows && el('div', { class: 'soft' }, followState(follows))],
       [current ? `${current.version} ` : 'none yet ', versions.some(({ state }) => state === 'pending') && label('busy', 'update waiting for replicas')],
       current ? cidLink(current.cid) : '–',
       time(current?.published_at),
@@ -55,6 +63,7 @@ export function publishedName(view) {
   const { root, signal, argument: name } = view;
   const path = `/names/${encodeURIComponent(name)}`;
   const status = el('p', { class: 'status', role: 'status' });
+  const source = el('div');
   /** @type {Map<string, import('./types.js').FilePin>} */
   let pins = new Map();
   const heads = ['Version', 'State', 'Content', 'Size', 'Published', ...(!may('write') ? [] : ['Action'])];
@@ -65,19 +74,22 @@ export function publishedName(view) {
     return [`Version ${one.version}`, label(...STATES[one.state] ?? ['', one.state]), cidLink(one.cid),
       typeof bytes === 'number' ? size(bytes) : '–', time(one.published_at), button || '–'].slice(0, heads.length);
   });
-  root.append(el('p', { class: 'crumbs' }, el('a', { href: '#/names' }, 'All published names')), el('h1', { dir: 'auto' }, visibleText(name) || 'No name'), status, list.node);
+  root.append(el('p', { class: 'crumbs' }, el('a', { href: '#/names' }, 'All published names')), el('h1', { dir: 'auto' }, visibleText(name) || 'No name'), status, source, list.node);
 
   const renew = poll(view, 3000, async () => {
     try {
       /** @type {PublishedName} */
       const published = await get(path, signal);
-      const { current, keep, versions } = published;
+      const { current, keep, versions, follows } = published;
       pins = await filesOf(versions.map(({ cid }) => cid), signal);
       fill(status, `${current ? `Version ${current.version} is current.` : 'No version is current yet.'} The cluster keeps up to ${number(keep)}. `, siteLink(published));
+      fill(source, follows && el('p', {}, followState(follows), follows.checked_at && [' Checked ', time(follows.checked_at)]),
+        follows?.detail && el('p', { class: 'reason' }, visibleText(follows.detail)));
       list.draw(versions, 'There are no versions.');
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
       fill(status);
+      fill(source);
       list.draw([], error.message);
     }
   }, CHANGES);

@@ -18,11 +18,18 @@ const SCOPES = {
   publish: 'Publishes only the sites that you name. For a CI job.',
 };
 
+/** @param {Token} token */
+function scopeOf({ scope, publish, own, share }) {
+  if (share) return el('a', { href: `#/browse/${share}` }, 'link');
+  if (publish?.length) return `publish: ${publish.join(', ')}`;
+  return own ? 'own' : scope;
+}
+
 /** @param {import('./types.js').View} view */
 export function tokens({ root, signal }) {
   const secret = el('div', { role: 'status' });
   const list = table('Tokens', ['Name', 'Scope', 'Created', 'Created by', 'Expires', 'Action'], (/** @type {Token} */ token) => token.id, (token) => [
-    named(token.name), token.publish?.length ? `publish: ${token.publish.join(', ')}` : token.own ? 'own' : token.scope, time(token.created_at), token.created_by ?? 'unknown',
+    named(token.name), scopeOf(token), time(token.created_at), token.created_by ?? 'unknown',
     token.expires_at ? time(token.expires_at) : 'never',
     token.revoked_at ? 'revoked' : action('Revoke', renew, () => revoke(token), 'danger'),
   ]);

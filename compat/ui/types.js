@@ -64,7 +64,9 @@
 
 /** @typedef {{ version: number, id: string, cid: string, state: string, published_at: string }} NameVersion */
 
-/** @typedef {{ name: string, keep: number, current: NameVersion | null, versions: NameVersion[] }} PublishedName */
+/** @typedef {{ source: string, checked_at: string | null, state: string, detail: string }} FollowStatus */
+
+/** @typedef {{ name: string, keep: number, current: NameVersion | null, versions: NameVersion[], follows?: FollowStatus }} PublishedName */
 
 /** @typedef {{ peers: number, replicas: number, usable_total_bytes: number, usable_free_bytes: number }} Capacity */
 
@@ -162,7 +164,7 @@
 
 /** @typedef {{ cid: string | null, peer: string, peername: string, from_cluster: boolean, error: string }} Orphan */
 
-/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null, created_by?: string, publish?: string[], own?: boolean }} Token */
+/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null, created_by?: string, publish?: string[], own?: boolean, share?: string }} Token */
 
 /**
  * @typedef {object} Activity

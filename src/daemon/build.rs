@@ -265,6 +265,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     cluster.watch_adopted_pins(config.folder.join(super::ADOPTED_PINS));
     super::embedded::report_denylists(config, &cluster, node.as_ref());
     super::names::start(config, &cluster, node.as_ref());
+    let is_private = node.as_ref().is_some_and(Node::has_swarm_key);
+    super::names::follow(config, &cluster, is_private, &jobs);
+    super::links::start(config, &cluster, node.as_ref());
     let addresses = browser_addresses(&args, &sockets.rest, node.as_ref());
 
     let apis = Tasks::new();

@@ -23,6 +23,7 @@ pub mod demo;
 mod embedded;
 pub(crate) mod exposure;
 pub(crate) mod judgement;
+mod links;
 pub mod lock;
 mod members_file;
 mod metrics;

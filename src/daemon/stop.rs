@@ -11,6 +11,9 @@ impl RunningPeer {
     /// Stops all components in order. All acknowledged writes are on disk afterwards.
     pub(super) async fn stop(self) {
         info!(target: "cluster", "shutting down Cluster");
+        if let Some(node) = &self.node {
+            node.begin_shutdown();
+        }
 
         // The APIs stop first, so that clients cannot start new requests.
         self.apis.stop();

@@ -33,7 +33,6 @@ mod format;
 mod headers;
 mod host;
 mod listing;
-mod media_type;
 mod pages;
 mod preview;
 mod ranges;

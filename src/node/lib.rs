@@ -188,6 +188,8 @@ struct Core {
     import: ImportSettings,
     peer_keys: PeerKeys,
     member_blocks: OnceLock<NewBlockSource>,
+    /// Serves the links of the cluster peer on the gateway.
+    shared_links: OnceLock<conn::Handler>,
     denylist: Option<Arc<Denylist>>,
     gateway_budget: gateway::Budget,
     repo: Repo,
@@ -204,7 +206,7 @@ struct Core {
     peer_lists: Arc<PeerLists>,
     peering: Peering,
     tasks: Tasks,
-    /// Cancelled when an RPC client asks the node to shut down.
+    /// Cancelled when an RPC client asks the node to shut down, or its peer begins to stop.
     stop_requested: CancellationToken,
     is_alone: bool,
 }
@@ -382,8 +384,21 @@ impl Node {
             .map_err(error::Error::Start)?;
         let fetcher = Fetcher::start(swarm.clone(), searcher, &repo, &tasks);
 
-        let links =
-            DnsLinks::new(&config.dnslinks).with_published(PublishedHosts::new(&published_hosts));
+        let mut resolver_urls = network
+            .resolver_urls(&effective)
+            .map_err(error::Error::Start)?;
+        if secret.is_some() && resolver_urls.values().any(Option::is_some) {
+            resolver_urls.clear();
+            if !network.dns_resolvers.is_empty() {
+                warn!(target: "node", "dns_resolvers is not used, because the node is private");
+            }
+        }
+        let links = DnsLinks::new(&config.dnslinks)
+            .with_published(PublishedHosts::new(&published_hosts))
+            .with_resolvers(
+                names::resolvers::Resolvers::new(resolver_urls),
+                !network.cluster_only_gateway,
+            );
         let cluster = Cluster::new(swarm.clone(), is_alone);
         let content = Content::new(cluster.clone(), repo.clone());
         let replicas = Replicas::new(
@@ -409,6 +424,7 @@ impl Node {
             import,
             peer_keys: PeerKeys::generate(),
             member_blocks: OnceLock::new(),
+            shared_links: OnceLock::new(),
             denylist,
             gateway_budget: gateway::Budget::new(memory_limit),
             repo,
@@ -473,6 +489,12 @@ impl Node {
     /// passes on. Only the first call has an effect.
     pub fn set_member_blocks(&self, blocks: NewBlockSource) {
         let _ = self.core.member_blocks.set(blocks);
+    }
+
+    /// Sets the handler to which the gateway passes the cluster peer's links. Only the first call
+    /// has an effect.
+    pub fn set_link_handler(&self, handler: conn::Handler) {
+        let _ = self.core.shared_links.set(handler);
     }
 
     /// Returns whether the node is limited to a private network.
@@ -570,6 +592,11 @@ impl Node {
         (stat.n_objects, stat.n_bytes)
     }
 
+    /// Makes the node fail its health check. It serves all other requests until [`Self::stop`].
+    pub fn begin_shutdown(&self) {
+        self.core.stop_requested.cancel();
+    }
+
     /// Waits until an RPC client requests a shutdown.
     pub async fn asked_to_stop(&self) {
         self.core.stop_requested.cancelled().await;
@@ -640,7 +667,7 @@ impl Listeners {
         for listener in self.gateways {
             info!(target: "node", "IPFS gateway: {}", listener.local_addr());
             let handler = gateway::handler(Arc::clone(core), gateway::Audience::Everything);
-            spawn("node gateway", listener, handler);
+            spawn("node gateway", listener, with_links(core, handler));
         }
 
         for listener in self.sites {
@@ -649,6 +676,16 @@ impl Listeners {
             spawn("node sites", listener, handler);
         }
     }
+}
+
+/// Passes the cluster peer's links to it, and all other requests to the `gateway`.
+fn with_links(core: &Arc<Core>, gateway: conn::Handler) -> conn::Handler {
+    let core = Arc::clone(core);
+    Arc::new(move |request: conn::Request, peer| {
+        let is_link = cluster_types::is_link_path(request.uri().path());
+        let links = core.shared_links.get().filter(|_| is_link);
+        links.unwrap_or(&gateway)(request, peer)
+    })
 }
 
 /// Starts the tasks that repair lost blocks, reload the denylists and maintain the block store.

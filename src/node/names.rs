@@ -12,6 +12,7 @@ pub mod keystore;
 mod lookup;
 pub(crate) mod published;
 mod replicas;
+pub(crate) mod resolvers;
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path as FilePath;

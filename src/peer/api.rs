@@ -787,6 +787,10 @@ impl ClusterApi for Cluster {
         Ok(Arc::new(self.clone()))
     }
 
+    fn links(&self) -> Option<Arc<dyn cluster_api::LinkApi>> {
+        Some(Arc::new(self.clone()))
+    }
+
     fn publishable_names(&self) -> &[String] {
         &self.publishable
     }

@@ -17,6 +17,7 @@ use tracker::Tracker;
 use super::DaemonSeen;
 use super::feed::Feed;
 use super::ipfs::ipns::IpnsPublisher;
+use super::names::followed::FollowedNames;
 use super::transfers::Transfers;
 use super::writes::pending::PendingWrites;
 use crate::memory::Memory;
@@ -33,6 +34,7 @@ pub(crate) struct Handles {
     pub(super) rpc: rpc::Client,
     pub(super) ipfs: kubo::Client,
     pub(super) ipns: Arc<IpnsPublisher>,
+    pub(super) followed: Arc<FollowedNames>,
     pub(super) tracker: Tracker,
     pub(super) monitor: Monitor,
     pub(super) placement: Placement,

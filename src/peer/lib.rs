@@ -17,7 +17,7 @@
 //! | `acknowledgement` | The wait for a second machine before the response to a write. |
 //! | `pins` | Reading and allocating pins; shards, replica counts and backups. |
 //! | `jobs` | Pinset events, conflicts, expiry, shard upkeep, successors and undo. |
-//! | `names` | Published names: their versions, switches and rollbacks. |
+//! | `names` | Published names: their versions, switches, rollbacks and sources. |
 //! | `files` | The sizes, kinds and file names of pins. |
 //! | `archive` | The record of archive runs, and the settings that an archive cannot restore. |
 //! | `uploads` | Importing content, and sending its blocks to the daemons. |
@@ -26,6 +26,7 @@
 //! | `reports`, `health` | Statuses, audits, diagnostics and the health summary. |
 //! | `transfers` | The limits on the streams to other peers that clients keep open. |
 //! | [`tokens`] | Scoped tokens, and their exchange between the members. |
+//! | `links` | Links that share one file or directory, each through a token. |
 //! | [`informer`], [`memory`] | The metrics that this peer publishes, and its memory budget. |
 //! | `feed` | The event log. |
 //! | `lifecycle`, `readiness` | Startup, self-initiated shutdown and the readiness probe. |
@@ -58,6 +59,7 @@ pub mod informer;
 mod ipfs;
 mod jobs;
 mod lifecycle;
+mod links;
 mod membership;
 pub mod memory;
 mod names;
@@ -91,6 +93,7 @@ use store::{Db, Storage};
 use tokio::sync::mpsc;
 use tracker::Tracker;
 
+pub use self::links::LinkAddresses;
 pub use self::names::PublishedNames;
 use self::wiring::Components;
 use crate::informer::Informer;
@@ -251,8 +254,13 @@ impl Cluster {
         contacts: Contacts,
         undo: config::Undo,
     ) -> Self {
+        Self::of(Arc::new(Components::start(args, contacts, undo)))
+    }
+
+    /// Returns a handle that acts for the cluster's users.
+    fn of(inner: Arc<Components>) -> Self {
         Self {
-            inner: Arc::new(Components::start(args, contacts, undo)),
+            inner,
             caller: None,
             party: Party::users(),
             publishable: Vec::new(),

@@ -41,6 +41,7 @@ use super::membership::peers::PeerDirectory;
 use super::membership::publisher::MetricPublisher;
 use super::membership::removal::PeerRemoval;
 use super::names::directory::NameDirectory;
+use super::names::followed::FollowedNames;
 use super::names::publisher::Publisher;
 use super::pins::allocate::PinAllocator;
 use super::pins::backup::Backups;
@@ -81,6 +82,7 @@ pub(super) struct Components {
     pub(super) reader: Arc<PinReader>,
     pub(super) ipfs: kubo::Client,
     pub(super) ipns: Arc<IpnsPublisher>,
+    pub(super) followed: Arc<FollowedNames>,
     pub(super) writer: Arc<PinWriter>,
     pub(super) successors: Arc<Successors>,
     pub(super) undo: Arc<Undo>,
@@ -108,6 +110,8 @@ pub(super) struct Components {
     pub(super) archives: Arc<Archives>,
     /// The gateway addresses of the embedded IPFS node. Set once during startup.
     pub(super) gateways: OnceLock<Vec<Multiaddr>>,
+    /// Set once during startup.
+    pub(super) link_addresses: OnceLock<crate::links::AddressFinder>,
     /// The admission control of the HTTP APIs. Set once during startup.
     pub(super) admission: OnceLock<Arc<Admission>>,
     /// Set once during startup, unless the peer is a follower or uses Raft.
@@ -173,6 +177,7 @@ impl Components {
             network: args.network,
             rpc,
             ipns: IpnsPublisher::new(&args.ipfs, &args.tasks),
+            followed: Arc::default(),
             ipfs: args.ipfs,
             tracker: args.tracker,
             monitor: args.monitor,
@@ -377,6 +382,8 @@ impl Components {
             reader,
             ipfs: handles.ipfs,
             ipns: handles.ipns,
+            followed: handles.followed,
+            link_addresses: OnceLock::new(),
             writer,
             successors,
             names,

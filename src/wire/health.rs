@@ -9,9 +9,9 @@ use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 use super::text::shorten;
 
-const KEYS: [&str; 22] = [
+const KEYS: [&str; 23] = [
     "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a", "r",
-    "o", "j", "y",
+    "o", "j", "y", "h",
 ];
 
 /// Maximum number of failing operations in a report.
@@ -68,6 +68,8 @@ pub struct Report {
     /// The published names whose IPNS records the peer cannot publish, each with the reason. Empty
     /// if there are none.
     pub ipns_fault: String,
+    /// The followed names that need the operator, each with the reason. Empty if there are none.
+    pub follow_fault: String,
     /// Which parts of the peer's denylists are not in force, and why. Empty if all are.
     pub denylist_fault: String,
     /// Which jobs of the peer wait because it cannot rely on its pinset, and why. Empty if none.
@@ -187,6 +189,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("o", &report.mfs_fault);
         record.text("w", &report.network_fault);
         record.text("i", &report.ipns_fault);
+        record.text("h", &report.follow_fault);
         record.text("l", &report.denylist_fault);
         record.text("j", &report.waits);
         record.text("y", &report.largest_memory_user);
@@ -231,6 +234,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "m" => report.mfs_gaps = read_text(r)?,
             "o" => report.mfs_fault = read_fault_text(r)?,
             "i" => report.ipns_fault = read_fault_text(r)?,
+            "h" => report.follow_fault = read_fault_text(r)?,
             "l" => report.denylist_fault = read_fault_text(r)?,
             "j" => report.waits = read_fault_text(r)?,
             "y" => report.largest_memory_user = read_text(r)?,
@@ -473,6 +477,7 @@ mod tests {
                 cause: "the connection is refused".into(),
             }],
             ipns_fault: "docs: no key".into(),
+            follow_fault: "maps: too large".into(),
             waits: "garbage collection waits".into(),
             largest_memory_user: "token \"anna\"".into(),
             network_fault: "No bootstrap node responds.".into(),

@@ -30,6 +30,11 @@ pub struct Record {
     /// part of the secret, because earlier releases do not pass this key on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publish: Vec<String>,
+    /// What the token of a link may read, as a CID and a percent-encoded path. It is no part of the
+    /// secret, because the CID of a directory would reveal all of it. A peer that has the record
+    /// without this key refuses the link.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub share: String,
 }
 
 /// The first message of a token exchange, sent by the initiator.

@@ -20,11 +20,12 @@ const COMMANDS: [(Scope, &str); 4] = [
     (
         Scope::Read,
         "bitswap/stat bitswap/wantlist block/get block/stat cat cid/base32 cid/bases cid/codecs \
-         cid/format cid/hashes commands dag/export dag/get dag/resolve dag/stat files/ls \
-         files/read files/stat get id ls name/pubsub/state name/resolve pin/ls pin/verify \
-         provide/stat refs repo/stat repo/version resolve routing/findpeer routing/findprovs \
-         routing/get stats/bitswap stats/bw stats/provide stats/repo stats/reprovide swarm/addrs \
-         swarm/addrs/listen swarm/addrs/local swarm/peers version",
+         cid/format cid/hashes commands dag/export dag/get dag/resolve dag/stat diag/healthy \
+         files/ls files/read files/stat get id ls name/get name/inspect name/pubsub/state \
+         name/resolve object/diff pin/ls pin/verify provide/stat refs repo/stat repo/version \
+         resolve routing/findpeer routing/findprovs routing/get stats/bitswap stats/bw \
+         stats/provide stats/repo stats/reprovide swarm/addrs swarm/addrs/listen \
+         swarm/addrs/local swarm/peers version",
     ),
     (Scope::Add, "add block/put dag/import dag/put pin/add"),
     (
@@ -37,7 +38,7 @@ const COMMANDS: [(Scope, &str); 4] = [
         Scope::Admin,
         "block/rm bootstrap bootstrap/add bootstrap/list bootstrap/rm bootstrap/rm/all config \
          config/replace config/show key/gen key/import key/list key/ls key/rename key/rm \
-         log/level log/ls log/tail pin/remote/add pin/remote/ls pin/remote/rm \
+         log/level log/ls log/tail name/put pin/remote/add pin/remote/ls pin/remote/rm \
          pin/remote/service/add pin/remote/service/ls pin/remote/service/rm ping provide/clear \
          refs/local repo/gc repo/ls repo/verify routing/put routing/reprovide shutdown \
          swarm/connect swarm/disconnect swarm/peering/add swarm/peering/ls swarm/peering/rm",

@@ -15,6 +15,7 @@
 //!   names.
 //! - A token with the scope `own` is refused everywhere but on a few routes of the REST API and the
 //!   pinning service.
+//! - The secret of a link is no credential here. Links bypass the guard, and have their own handler.
 //! - A request with a scoped token ends when the token is revoked or expires, whatever state the
 //!   request is in.
 //! - The guard removes the query parameter `api-auth`, so that no handler can pass it on.
@@ -436,6 +437,25 @@ impl Guard {
         let name = self.published_name(method, &path);
         caller.authorise(needed, &path, name, || self.own_routes.allow(method, &path))
     }
+}
+
+/// Passes the request of a link to `handler` like that of any other token, which ends with it.
+#[doc(hidden)]
+pub async fn handle_link(
+    session: Session,
+    request: Request,
+    peer: PeerAddr,
+    handler: &Handler,
+    reject: &Reject,
+) -> Response {
+    let caller = Caller::Token(session);
+    let name = caller.logged_name();
+
+    let mut response = handle_as(caller, request, peer, handler, reject).await;
+    if let Some(name) = name {
+        response.extensions_mut().insert(name);
+    }
+    response
 }
 
 /// Passes an authorised request to `handler`. If the caller's token is revoked or expires

@@ -22,6 +22,7 @@ mod edit;
 mod event;
 mod file_info;
 mod file_query;
+mod follow_status;
 mod graph;
 mod health;
 mod id;
@@ -30,6 +31,7 @@ mod imported;
 mod info;
 mod ipns_status;
 mod length;
+mod link;
 mod memo;
 mod metric;
 mod misc;
@@ -78,6 +80,7 @@ pub use self::file_info::{
     FetchPercentage, FileInfo, FileKind, FilePin, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES,
 };
 pub use self::file_query::{FileQuery, FileSort};
+pub use self::follow_status::{FollowState, FollowStatus};
 pub use self::graph::ConnectGraph;
 pub use self::health::{
     HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, ProblemKind,
@@ -91,6 +94,10 @@ pub use self::imported::ImportedPin;
 pub use self::info::{GlobalPinInfo, PeerMap, PinInfo, PinInfoShort};
 pub use self::ipns_status::IpnsStatus;
 pub use self::length::{MAX_ID_BYTES, check_id_length, excerpt};
+pub use self::link::{
+    CreatedLink, DEFAULT_LINK_LIFETIME, LINK_PREFIX, LinkRequest, is_link_path, link_segment,
+    parse_content_path,
+};
 pub use self::metric::{Alert, Metric};
 pub use self::misc::{
     Bandwidth, Bandwidths, Block, GcReport, GlobalRepoGc, IpfsRepoStat, KeptBlocks, RepoGc,
@@ -121,7 +128,7 @@ pub use self::retention::Retention;
 pub use self::status::TrackerStatus;
 pub use self::token::{
     CreatedToken, ListedToken, OWN_SCOPE, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest,
-    check_publishable_names, check_token_name, parse_span, token_id_of,
+    check_publishable_names, check_token_name, parse_lifetime, parse_span, token_id_of,
 };
 pub use self::version_claim::{VersionClaim, check_published_name};
 pub use self::why::{About, Choice, Fetching, LONG_GONE_AFTER, MissingPeer, Summary, Why, WhyPeer};

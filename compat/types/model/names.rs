@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 use serde::{Deserialize, Serialize};
 
 use super::why::{read_cid, write_cid};
-use super::{Cid, IpnsStatus, Pin, VersionClaim, excerpt, parse_cid};
+use super::{Cid, FollowStatus, IpnsStatus, Pin, VersionClaim, excerpt, parse_cid};
 use crate::go::quote::quote;
 use crate::go::time::Time;
 
@@ -32,6 +32,9 @@ pub struct PublishedName {
     /// The IPNS record with which the responding peer follows the name, if it has a key for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipns: Option<IpnsStatus>,
+    /// The source from which the responding peer takes new versions, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follows: Option<FollowStatus>,
 }
 
 /// One version of a [`PublishedName`].
@@ -162,6 +165,11 @@ impl PublishedName {
             .collect()
     }
 
+    /// Returns a name that has no version yet.
+    pub fn without_versions(name: &str) -> Self {
+        Self::of(name.to_owned(), Vec::new())
+    }
+
     /// Derives the states of versions that are in ascending order. That order decides between equal
     /// stamps.
     fn of(name: String, mut versions: Vec<NameVersion>) -> Self {
@@ -197,6 +205,7 @@ impl PublishedName {
             current,
             versions,
             ipns: None,
+            follows: None,
         }
     }
 

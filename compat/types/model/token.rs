@@ -118,6 +118,10 @@ pub struct ListedToken {
     /// releases can read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own: bool,
+    /// The content that the token shares as a link, as a CID and a percent-encoded path. If there
+    /// is any, the scope does not apply.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub share: String,
 }
 
 impl ListedToken {
@@ -128,6 +132,7 @@ impl ListedToken {
             created_by,
             publish: Vec::new(),
             own: false,
+            share: String::new(),
         }
     }
 }
@@ -225,7 +230,7 @@ pub fn parse_span(text: &str) -> Option<Duration> {
 }
 
 /// Parses the lifetime of a token. Empty text yields `None`.
-fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
+pub fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
     if text.is_empty() {
         return Ok(None);
     }

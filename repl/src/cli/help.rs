@@ -12,7 +12,9 @@ const MAX_COLUMNS: usize = 120;
 const TASKS: [(&str, &[&str]); 5] = [
     (
         "Store and get back",
-        &["add", "ls", "get", "cat", "pin", "publish", "names"],
+        &[
+            "add", "ls", "get", "cat", "share", "pin", "publish", "names",
+        ],
     ),
     (
         "Check and repair",

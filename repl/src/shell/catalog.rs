@@ -295,7 +295,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
             ]
             | ["moves", "cancel"]
             | ["token", "create" | "revoke"]
-            | ["publish"]
+            | ["publish" | "share"]
             | ["names", "rollback" | "rm"]
             | ["rebalance"]
             | ["health", "assume-synced"]

@@ -9,7 +9,7 @@ use super::budget::Need;
 use super::headers::Disposition;
 use super::ranges::{self, ByteRange};
 use super::response::{GatewayError, prefetched_body};
-use super::{ContentRequest, media_type, sniff};
+use super::{ContentRequest, sniff};
 use crate::content::source::Source;
 
 /// Serves a file. The extension of `name` determines the media type, unless the `filename`
@@ -42,7 +42,7 @@ pub(super) async fn serve(
     };
     request.reserve(need).await?;
 
-    let kind = match media_type::by_name(name) {
+    let kind = match cluster_http::file_type::by_name(name) {
         Some(kind) => Some(kind),
         // The start of the file is not fetched just to sniff its type, because it may be
         // unavailable on the network.

@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
+pub(super) use cluster_http::html::escape;
 use cluster_http::respond::{Body, Response};
 use cluster_types::byte_text;
 use cluster_types::go::query::path_escape_raw;
@@ -31,31 +32,6 @@ const SOURCES: [&str; 4] = [
 /// pages.
 pub(super) static LAYOUT_VERSION: LazyLock<String> =
     LazyLock::new(|| hex::encode(&Sha256::digest(SOURCES.concat())[..6]));
-
-/// Escapes text for use in HTML content or attribute values.
-pub(super) fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for char in text.chars() {
-        match char {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&#34;"),
-            '\'' => out.push_str("&#39;"),
-            // Control characters are invisible and bidirectional overrides can spoof a name, so
-            // both are replaced.
-            '\0'..='\x08'
-            | '\x0b'..='\x1f'
-            | '\x7f'
-            | '\u{202a}'..='\u{202e}'
-            | '\u{2066}'..='\u{2069}' => {
-                out.push('\u{fffd}');
-            }
-            other => out.push(other),
-        }
-    }
-    out
-}
 
 /// Wraps the HTML fragment `body` in a complete page.
 pub(super) fn page(title: &str, body: &str) -> String {

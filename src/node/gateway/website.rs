@@ -14,7 +14,7 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
 use super::budget::Need;
 use super::response::{GatewayError, prefetched_body, redirect};
-use super::{ContentRequest, denied, headers, media_type};
+use super::{ContentRequest, denied, headers};
 use crate::blocking;
 use crate::content::source::Source;
 use crate::error::Error;
@@ -212,7 +212,7 @@ async fn error_page(
     let headers = response.headers_mut();
     headers.insert(CONTENT_LENGTH, entry.size.into());
     let kind = if request.is_site {
-        media_type::by_name(headers::file_name(&path.to_string()))
+        cluster_http::file_type::by_name(headers::file_name(&path.to_string()))
     } else {
         None
     };

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_types::go::quote::quote;
-use hickory_resolver::TokioResolver;
 use hickory_resolver::proto::rr::RData;
 use ipld::read::path::parse;
 use parking_lot::Mutex;
 
 use super::published::PublishedHosts;
+use super::resolvers::Resolvers;
 use crate::error::Error;
 
 /// Timeout of one DNS query.
@@ -46,6 +46,9 @@ pub(crate) struct Resolution {
 pub(crate) struct DnsLinks {
     configured: Arc<BTreeMap<String, String>>,
     published: PublishedHosts,
+    resolvers: Arc<Resolvers>,
+    /// Whether a resolver service may be asked about the `Host` of a visitor.
+    reveals_hosts: bool,
     /// Cached lookup results by domain. The lock is never held across an await.
     cache: Arc<Mutex<HashMap<String, CacheEntry>>>,
 }
@@ -65,6 +68,8 @@ impl DnsLinks {
         Self {
             configured,
             published: PublishedHosts::default(),
+            resolvers: Arc::default(),
+            reveals_hosts: false,
             cache: Arc::default(),
         }
     }
@@ -72,6 +77,18 @@ impl DnsLinks {
     /// Adds the hosts of published names, which take precedence over all other domains.
     pub(crate) fn with_published(self, published: PublishedHosts) -> Self {
         Self { published, ..self }
+    }
+
+    pub(crate) fn with_resolvers(self, resolvers: Resolvers, reveals_hosts: bool) -> Self {
+        Self {
+            resolvers: Arc::new(resolvers),
+            reveals_hosts,
+            ..self
+        }
+    }
+
+    pub(crate) fn resolvers(&self) -> &Resolvers {
+        &self.resolvers
     }
 
     pub(crate) fn published(&self) -> &PublishedHosts {
@@ -106,7 +123,7 @@ impl DnsLinks {
             return cached;
         }
 
-        let link = query_dns(&domain).await;
+        let link = query_dns(&self.resolvers, &domain).await;
         self.cache_result(domain, link.clone());
         link
     }
@@ -122,7 +139,8 @@ impl DnsLinks {
         if self.configured.contains_key(&domain) || self.is_published(&domain) {
             return true;
         }
-        if !may_be_public(&domain) {
+        let is_withheld = !self.reveals_hosts && self.resolvers.service_for(&domain).is_some();
+        if is_withheld || !may_be_public(&domain) {
             return false;
         }
 
@@ -186,7 +204,7 @@ fn may_be_public(domain: &str) -> bool {
 }
 
 /// Queries DNS for the DNSLink TXT record of a domain.
-async fn query_dns(domain: &str) -> Result<Resolution, Error> {
+async fn query_dns(resolvers: &Resolvers, domain: &str) -> Result<Resolution, Error> {
     let fqdn = format!("{domain}.");
     let failed = |cause: &str| {
         Error::message(format!(
@@ -198,17 +216,11 @@ async fn query_dns(domain: &str) -> Result<Resolution, Error> {
     let missing =
         "DNSLink lookup could not find a TXT record (https://docs.ipfs.tech/concepts/dnslink/)";
 
-    let resolver =
-        TokioResolver::builder_tokio().and_then(hickory_resolver::ResolverBuilder::build);
-    let Ok(resolver) = resolver else {
-        return Err(failed(missing));
-    };
-
     for query_name in [format!("_dnslink.{fqdn}"), fqdn.clone()] {
-        let response = tokio::time::timeout(DNS_TIMEOUT, resolver.txt_lookup(query_name)).await;
-        let Ok(Ok(response)) = response else { continue };
+        let response = tokio::time::timeout(DNS_TIMEOUT, resolvers.txt(&query_name)).await;
+        let Ok(response) = response else { continue };
+        let records = response.map_err(|cause| failed(&cause.to_string()))?;
 
-        let records = response.answers();
         let min_ttl = records.iter().map(|record| record.ttl).min();
         let max_age = Duration::from_secs(min_ttl.unwrap_or_default().into());
 

@@ -3,7 +3,7 @@
 //!
 //! A record is valid if its V2 signature was made by the name's key, its unsigned fields match the
 //! signed data, and it has not expired. Records are untrusted input: their size is bounded, and no
-//! field is used before verification.
+//! field is used before verification, except to show it.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -172,89 +172,163 @@ pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
     };
 
     let bytes = entry.encode_to_vec();
-    check_size(&bytes)?;
+    check_size(&bytes).map_err(|flaw| flaw.to_string())?;
     Ok(bytes)
 }
 
-fn check_size(bytes: &[u8]) -> Result<(), String> {
+fn check_size(bytes: &[u8]) -> Result<(), Flaw> {
     match bytes.len() {
         ..=MAX_BYTES => Ok(()),
-        n_bytes => Err(format!(
-            "the record has {n_bytes} bytes, at most {MAX_BYTES} are allowed"
-        )),
+        n_bytes => Err(Flaw::TooLarge(n_bytes)),
     }
 }
 
-/// Verifies that an encoded IPNS record is valid for `name` at `now`, and returns its content. Go:
-/// boxo `ipns`, `ValidateWithName`.
+/// Verifies that an encoded IPNS record is valid for `name` at `now`, and returns its content.
 pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Record, String> {
-    check_size(bytes)?;
-    let entry = Entry::decode(bytes).map_err(|cause| format!("record is malformed: {cause}"))?;
-    let key = public_key(name, entry.public_key())?;
+    Unverified::decode(bytes)
+        .and_then(|record| record.verify(name, now))
+        .map_err(|flaw| flaw.to_string())
+}
 
-    let data = entry
-        .data
-        .as_deref()
-        .ok_or("the record has no signed data")?;
-    let signature = entry
-        .signature_v2
-        .as_deref()
-        .ok_or("the record has no signature of version 2")?;
-    if !key.verify(&[SIGNATURE_PREFIX, data].concat(), signature) {
-        return Err("the record's signature is not that of its name".into());
+/// A decoded record whose signature has not been checked.
+pub(crate) struct Unverified {
+    entry: Entry,
+    data: Value,
+}
+
+impl Unverified {
+    /// Go: boxo `ipns`, `UnmarshalRecord`.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Flaw> {
+        check_size(bytes)?;
+        let entry = Entry::decode(bytes).map_err(|cause| Flaw::Malformed(cause.to_string()))?;
+        if entry.data().is_empty() {
+            return Err(Flaw::NoData);
+        }
+
+        let data = ipld::decode_cbor(entry.data(), true).map_err(Flaw::Malformed)?;
+        Ok(Self { entry, data })
     }
 
-    let data = ipld::decode_cbor(data, true)?;
-    let bytes_of = |name: &str| match data.step(name) {
-        Some(Value::Bytes(bytes)) => Some(bytes.as_slice()),
-        _ => None,
-    };
-    // Go writes unsigned numbers as signed ones.
-    let number_of = |name: &str| match data.step(name) {
-        Some(Value::Int(number)) => i64::try_from(*number).ok(),
-        _ => None,
-    };
-
-    let value = bytes_of("Value");
-    let validity = bytes_of("Validity");
-    let sequence = number_of("Sequence");
-    let ttl = number_of("TTL");
-    let validity_type = number_of("ValidityType");
-
-    // The V1 fields are not covered by the V2 signature. If the record has a V1 part, it must match
-    // the signed data.
-    let has_v1 = !entry.signature_v1().is_empty() || !entry.value().is_empty();
-    let is_consistent = value == Some(entry.value())
-        && validity == Some(entry.validity())
-        && validity_type == Some(entry.validity_type().into())
-        && sequence == Some(entry.sequence().cast_signed())
-        && ttl == Some(entry.ttl().cast_signed());
-    if has_v1 && !is_consistent {
-        return Err("the record's unsigned fields differ from its signed data".into());
+    /// Returns whether the record also has the fields for clients from before 2021.
+    pub(crate) fn has_v1(&self) -> bool {
+        !self.entry.signature_v1().is_empty() || !self.entry.value().is_empty()
     }
 
-    if validity_type != Some(0) {
-        return Err("the record's validity is of an unknown type".into());
+    pub(crate) fn value(&self) -> Option<String> {
+        self.bytes("Value").map(value_text)
     }
 
-    let validity = validity.ok_or("the record's data has no Validity")?;
-    let expires_at = String::from_utf8_lossy(validity).into_owned();
-    let end = Time::parse_rfc3339(&expires_at)
-        .map_err(|cause| format!("the record's end {expires_at:?}: {cause}"))?;
-    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_secs = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    if end <= Time::from_unix(now_secs, now.subsec_nanos()) {
-        return Err(format!("the record ended at {expires_at}"));
+    /// Returns a number of the signed data. Go writes unsigned numbers as signed ones.
+    pub(crate) fn number(&self, field: &str) -> Option<i64> {
+        match self.data.step(field) {
+            Some(Value::Int(number)) => i64::try_from(*number).ok(),
+            _ => None,
+        }
     }
 
-    Ok(Record {
-        value: value.map(value_text).unwrap_or_default(),
-        sequence: sequence.unwrap_or(0).cast_unsigned(),
-        expires_at,
-        ttl: ttl.map_or(DEFAULT_TTL, |nanos| {
-            Duration::from_nanos(nanos.max(0).cast_unsigned())
-        }),
-    })
+    fn bytes(&self, field: &str) -> Option<&[u8]> {
+        match self.data.step(field) {
+            Some(Value::Bytes(bytes)) => Some(bytes),
+            _ => None,
+        }
+    }
+
+    /// Returns the expiry time, and the text in which it was signed.
+    pub(crate) fn expiry(&self) -> Result<(Time, String), Flaw> {
+        if self.number("ValidityType") != Some(0) {
+            return Err(Flaw::UnknownValidity);
+        }
+
+        let text = String::from_utf8_lossy(self.bytes("Validity").unwrap_or_default());
+        match Time::parse_rfc3339(&text) {
+            Ok(time) => Ok((time, text.into_owned())),
+            Err(cause) => Err(Flaw::BadExpiry(text.into_owned(), cause)),
+        }
+    }
+
+    /// Go: boxo `ipns`, `ValidateWithName`.
+    pub(crate) fn verify(&self, name: &PeerId, now: SystemTime) -> Result<Record, Flaw> {
+        let entry = &self.entry;
+        let key = public_key(name, entry.public_key())?;
+        let signed = [SIGNATURE_PREFIX, entry.data()].concat();
+        if !key.verify(&signed, entry.signature_v2()) {
+            return Err(Flaw::WrongSignature);
+        }
+
+        // The V1 fields are not covered by the V2 signature.
+        let sequence = self.number("Sequence");
+        let ttl = self.number("TTL");
+        let is_consistent = self.bytes("Value") == Some(entry.value())
+            && self.bytes("Validity") == Some(entry.validity())
+            && self.number("ValidityType") == Some(entry.validity_type().into())
+            && sequence == Some(entry.sequence().cast_signed())
+            && ttl == Some(entry.ttl().cast_signed());
+        if self.has_v1() && !is_consistent {
+            return Err(Flaw::Inconsistent);
+        }
+
+        let (end, expires_at) = self.expiry()?;
+        let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now_secs = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        if end <= Time::from_unix(now_secs, now.subsec_nanos()) {
+            return Err(Flaw::Expired(expires_at));
+        }
+
+        Ok(Record {
+            value: self.value().unwrap_or_default(),
+            sequence: sequence.unwrap_or(0).cast_unsigned(),
+            expires_at,
+            ttl: ttl.map_or(DEFAULT_TTL, |nanos| {
+                Duration::from_nanos(nanos.max(0).cast_unsigned())
+            }),
+        })
+    }
+}
+
+/// Why a record is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Flaw {
+    #[error("the record has {0} bytes, at most {MAX_BYTES} are allowed")]
+    TooLarge(usize),
+    #[error("record is malformed: {0}")]
+    Malformed(String),
+    #[error("the record has no signed data")]
+    NoData,
+    #[error("the record does not have its public key")]
+    NoKey,
+    #[error("{0}")]
+    BadKey(libp2p::identity::DecodingError),
+    #[error("the record's public key is not that of its name")]
+    WrongKey,
+    #[error("the record's signature is not that of its name")]
+    WrongSignature,
+    #[error("the record's unsigned fields differ from its signed data")]
+    Inconsistent,
+    #[error("the record's validity is of an unknown type")]
+    UnknownValidity,
+    #[error("the record's end {0:?}: {1}")]
+    BadExpiry(String, String),
+    #[error("the record ended at {0}")]
+    Expired(String),
+}
+
+impl Flaw {
+    /// Returns the words of Kubo's `name inspect` and `name put`. Go: boxo `ipns`, `errors.go`.
+    pub(crate) fn as_in_kubo(&self) -> String {
+        let text = match self {
+            Self::TooLarge(_) => "record exceeds allowed size limit",
+            Self::NoData => "record is malformed\nrecord is missing the dag-cbor data field",
+            Self::NoKey => "public key is not embedded in peer ID",
+            Self::WrongKey => "record public key does not match the expected public key",
+            Self::WrongSignature => "signature verification failed",
+            Self::UnknownValidity => "record contains an unrecognized validity type",
+            Self::Expired(_) => "record is expired",
+            Self::Malformed(_) | Self::BadKey(_) | Self::Inconsistent | Self::BadExpiry(..) => {
+                return self.to_string();
+            }
+        };
+        text.to_owned()
+    }
 }
 
 /// Converts a record's value to text. Besides a path, it may be empty or a binary CID. Go: boxo
@@ -269,18 +343,18 @@ fn value_text(value: &[u8]) -> String {
 
 /// Returns the key of a name: the one in the record if there is one, or else the one that the name
 /// contains.
-fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, String> {
+fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, Flaw> {
     let bytes = match (name.as_ref().code(), embedded) {
         (IDENTITY, []) => name.as_ref().digest(),
-        (_, []) => return Err("the record does not have its public key".into()),
+        (_, []) => return Err(Flaw::NoKey),
         (_, embedded) => embedded,
     };
 
-    let key = PublicKey::try_decode_protobuf(bytes).map_err(|cause| cause.to_string())?;
+    let key = PublicKey::try_decode_protobuf(bytes).map_err(Flaw::BadKey)?;
     if key.to_peer_id() == *name {
         Ok(key)
     } else {
-        Err("the record's public key is not that of its name".into())
+        Err(Flaw::WrongKey)
     }
 }
 

@@ -21,7 +21,7 @@
 //! - Fetches have no timeout. The caller must apply one.
 
 mod gateways;
-mod http;
+pub(crate) mod http;
 mod routers;
 mod search;
 mod writer;

@@ -42,7 +42,7 @@ const UNSET: [(&str, &str); 6] = [
     ),
     (
         "{}",
-        "API.HTTPHeaders AutoNAT Bitswap DNS.Resolvers Gateway.HTTPHeaders Internal Migration \
+        "API.HTTPHeaders AutoNAT Bitswap Gateway.HTTPHeaders Internal Migration \
          Pinning.RemoteServices Provide.DHT Provider Reprovider Swarm.ConnMgr Swarm.RelayClient \
          Swarm.RelayService Swarm.ResourceMgr Swarm.Transports.Multiplexers \
          Swarm.Transports.Network Swarm.Transports.Security Version",
@@ -97,6 +97,10 @@ fn configuration(core: &Core, lists: &Lists) -> Value {
             json!(texts(&config.swarm_listen_multiaddress)),
         ),
         ("Bootstrap", json!(texts(&lists.bootstrap))),
+        (
+            "DNS.Resolvers",
+            json!(core.names.links().resolvers().services()),
+        ),
         ("Datastore.GCPeriod", json!("1h")),
         ("Datastore.Spec", json!({"path": "blocks", "type": "lmdb"})),
         ("Datastore.StorageGCWatermark", json!(90)),

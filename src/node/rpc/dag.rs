@@ -238,9 +238,10 @@ fn write_ratio<S: serde::Serializer>(ratio: &f32, out: S) -> Result<S::Ok, S::Er
     }
 }
 
-/// Number of blocks between two progress lines of `dag/stat`. A line per block would cost more than
-/// the traversal.
+/// Maximum number of blocks and of bytes between two progress lines of `dag/stat`. A line per small
+/// block would cost more than the traversal.
 const PROGRESS_BLOCKS: u64 = 256;
+const PROGRESS_BYTES: u64 = 256 << 10;
 
 /// Handles the `dag/stat` endpoint.
 pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
@@ -281,7 +282,8 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
                     summary.total_size += size;
                 }
 
-                let is_due = n_blocks % PROGRESS_BLOCKS == 1;
+                let has_passed_mark = size_with_repeats % PROGRESS_BYTES < size;
+                let is_due = n_blocks % PROGRESS_BLOCKS == 1 || has_passed_mark;
                 if shows_progress && is_due && rows.send(Ok(summary.clone())).await.is_err() {
                     return Ok(());
                 }

@@ -171,11 +171,11 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
 }
 
 #[derive(Serialize)]
-struct Published {
+pub(super) struct Published {
     #[serde(rename = "Name")]
-    name: String,
+    pub(super) name: String,
     #[serde(rename = "Value")]
-    value: String,
+    pub(super) value: String,
 }
 
 /// The `ttl` that Kubo's command line sends up to version 0.42 if the user gives none.

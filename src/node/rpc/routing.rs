@@ -182,7 +182,7 @@ pub(super) async fn reprovide(core: Arc<Core>, call: Call) -> Result<Reply, Fail
 }
 
 /// Parses a DHT key of the form `/ipns/NAME`, the only kind of record that the node supports.
-fn name_of(key: &str) -> Result<PeerId, Failure> {
+pub(super) fn name_of(key: &str) -> Result<PeerId, Failure> {
     let name = key.strip_prefix("/ipns/").unwrap_or(key);
     let none = || {
         Failure::new(format!(
@@ -192,15 +192,23 @@ fn name_of(key: &str) -> Result<PeerId, Failure> {
     parse_ipns_name(name).ok_or_else(none)
 }
 
-/// Handles the `routing/get` endpoint.
-pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+/// Looks up the newest record of a name, without the cache.
+pub(super) async fn latest_record(
+    core: &Core,
+    name: &PeerId,
+    is_offline: bool,
+) -> Result<ipns::SignedRecord, Failure> {
     let names = core.names.with_search(Search {
         skips_cache: true,
         ..Search::default()
     });
-    let found = names
-        .record(&name_of(&call.args[0])?, call.is_offline())
-        .await?;
+    Ok(names.record(name, is_offline).await?)
+}
+
+/// Handles the `routing/get` endpoint.
+pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let name = name_of(&call.args[0])?;
+    let found = latest_record(&core, &name, call.is_offline()).await?;
 
     let value = Value {
         id: String::new(),

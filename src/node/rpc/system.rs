@@ -153,6 +153,24 @@ pub(super) async fn shutdown(core: Arc<Core>, _call: Call) -> Result<Reply, Fail
     Ok(Reply::Text("text/plain", String::new()))
 }
 
+/// Handles `diag/healthy`, the health check of containers. It ignores the network and the cluster,
+/// because one offline peer must not get the others restarted.
+pub(super) async fn healthy(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
+    if core.stop_requested.is_cancelled() {
+        return Err(Failure::new("daemon is shutting down"));
+    }
+
+    let repo = core.repo.clone();
+    crate::blocking(move || {
+        repo.get(&blockstore::gc::empty_directory())?;
+        // A read alone does not notice that the disk of the blocks is gone.
+        repo.probe()
+            .map_err(|fault| crate::error::Error::message(fault.text))
+    })
+    .await?;
+    Ok(Reply::one("ok"))
+}
+
 #[derive(Serialize, Default)]
 struct Command {
     #[serde(rename = "Name")]

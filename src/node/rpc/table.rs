@@ -15,8 +15,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::{
-    add, bitswap, block, car, config, dag, files, log, mfs, name, object, peers, pin, provide,
-    refs, remote_pins, repo, routing, swarm, system,
+    add, bitswap, block, car, config, dag, diff, files, log, mfs, name, object, peers, pin,
+    provide, record, refs, remote_pins, repo, routing, swarm, system,
 };
 use crate::Core;
 
@@ -35,7 +35,7 @@ impl Endpoint {
     pub(super) fn is_json_only(&self) -> bool {
         match self.signature.path {
             "files/flush" | "files/ls" | "files/rm" | "files/stat" => true,
-            "block/get" | "cat" | "log/tail" | "dag/export" | "dag/get" | "get"
+            "block/get" | "cat" | "log/tail" | "dag/export" | "dag/get" | "get" | "name/get"
             | "routing/reprovide" | "shutdown" | "version" => false,
             path => !path.starts_with("files/"),
         }
@@ -194,6 +194,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [default_true(&["progress", "p"])],
         dag::stat
     ),
+    endpoint!("diag/healthy", [], [], system::healthy),
     endpoint!(
         "get",
         [arg_or_body("ipfs-path")],
@@ -361,6 +362,13 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         ],
         files::ls
     ),
+    endpoint!("name/get", [arg("name")], [], record::get),
+    endpoint!(
+        "name/inspect",
+        [file("record")],
+        [text(&["verify"], ""), default_true(&["dump"])],
+        record::inspect
+    ),
     endpoint!(
         "name/publish",
         [arg_or_body("ipfs-path")],
@@ -380,6 +388,17 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
     endpoint!("name/pubsub/state", [], [], name::pubsub_state),
     endpoint!(
+        "name/put",
+        [arg("name"), file("record")],
+        [
+            bool(&["force", "f"]).unsupported(),
+            bool(&["allow-offline"]),
+            bool(&["allow-delegated"]).unsupported(),
+            bool(&["quiet", "q"]).client_side(),
+        ],
+        record::put
+    ),
+    endpoint!(
         "name/resolve",
         [optional_arg("name")],
         [
@@ -390,6 +409,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             bool(&["stream", "s"]),
         ],
         name::resolve
+    ),
+    endpoint!(
+        "object/diff",
+        [arg("obj_a"), arg("obj_b")],
+        [VERBOSE],
+        diff::diff
     ),
     endpoint!(
         "object/patch/add-link",

@@ -34,6 +34,7 @@ use crate::ipfs::daemon_connector::DaemonConnector;
 use crate::ipfs::ipns::IpnsPublisher;
 use crate::ipfs::mfs::MfsReplicator;
 use crate::membership::members::MemberClient;
+use crate::names::followed::FollowedNames;
 
 /// A report is reused for this long, or for one ping interval if that is shorter.
 const MAX_REUSE: Duration = Duration::from_secs(5);
@@ -113,6 +114,7 @@ pub(super) struct Reports {
     mfs: Arc<MfsReplicator>,
     daemon_connector: Arc<DaemonConnector>,
     ipns: Arc<IpnsPublisher>,
+    followed: Arc<FollowedNames>,
     /// The pool of `memory_limit`, if there is a limit.
     memory: Option<Pool>,
     /// Unset if the peer has no embedded IPFS node.
@@ -152,6 +154,7 @@ impl Reports {
             mfs: Arc::clone(mfs),
             daemon_connector: Arc::clone(daemon_connector),
             ipns: Arc::clone(&handles.ipns),
+            followed: Arc::clone(&handles.followed),
             memory: handles.memory.pool(),
             store: OnceLock::new(),
             network_fault: OnceLock::new(),
@@ -227,6 +230,7 @@ impl Reports {
         report.mfs_gaps = self.mfs.gaps();
         report.mfs_fault = self.mfs.fault();
         report.ipns_fault = self.ipns.fault();
+        report.follow_fault = self.followed.fault();
         report.unreachable = self.daemon_connector.unreachable();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
 

@@ -14,8 +14,6 @@ use std::time::Duration;
 
 use base::protobuf::{Fields, Value};
 use base::task::Tasks;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use cluster_config as config;
 use cluster_types::backoff::Policy;
 use cluster_types::go::query::escape;
@@ -95,13 +93,6 @@ impl Record {
             target.cid
         ))
     }
-}
-
-/// The response of `routing/get`.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Routed {
-    extra: String,
 }
 
 /// The response of `key/list`.
@@ -279,13 +270,8 @@ impl IpnsPublisher {
         let mut records = Vec::new();
         let mut fault = "it is malformed".to_owned();
         for is_offline in [false, true] {
-            let command = format!("routing/get?arg=/ipns/{}&offline={is_offline}", escape(id));
-            match self.ipfs.call::<Routed>(&command).await {
-                Ok(found) => {
-                    if let Ok(bytes) = STANDARD.decode(found.extra) {
-                        records.extend(Record::decode(&bytes));
-                    }
-                }
+            match self.ipfs.ipns_record(id, is_offline).await {
+                Ok(bytes) => records.extend(Record::decode(&bytes)),
                 Err(cause) => fault = describe(cause),
             }
         }
@@ -298,7 +284,7 @@ impl IpnsPublisher {
 }
 
 /// Returns the message of a failed call without the long request path.
-fn describe(error: kubo::Error) -> String {
+pub(crate) fn describe(error: kubo::Error) -> String {
     match error {
         kubo::Error::Daemon { message, .. } => format!("the IPFS daemon says: {message}"),
         kubo::Error::Unreachable { cause, .. } => {

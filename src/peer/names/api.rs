@@ -20,6 +20,12 @@ use crate::writes::{Options, Request};
 use crate::{Cluster, refuse_follower};
 
 impl Cluster {
+    /// Adds what only this peer knows about a name.
+    fn annotate(&self, mut name: PublishedName) -> PublishedName {
+        self.inner.followed.annotate(&mut name);
+        self.inner.ipns.annotate(name)
+    }
+
     /// Refuses a caller that may not change a name. The claims of a version are not the caller's
     /// own, so the write path cannot do that.
     fn check_publisher(&self, name: Option<&str>) -> Result<()> {
@@ -42,23 +48,21 @@ impl Cluster {
 #[outline_futures]
 impl NameApi for Cluster {
     async fn list(&self) -> Result<Vec<PublishedName>> {
-        let names = self.inner.names.directory.list().await?;
-        Ok(names
-            .into_iter()
-            .map(|name| self.inner.ipns.annotate(name))
-            .collect())
+        let mut names = self.inner.names.directory.list().await?;
+        self.inner.followed.complete(&mut names);
+        Ok(names.into_iter().map(|name| self.annotate(name)).collect())
     }
 
     async fn get(&self, name: &str) -> Result<PublishedName> {
         check_published_name(name).map_err(Error::bad_request)?;
-        let found = self
-            .inner
-            .names
-            .directory
-            .get(name)
-            .await?
-            .ok_or_else(|| unknown_name(name))?;
-        Ok(self.inner.ipns.annotate(found))
+        let found = match self.inner.names.directory.get(name).await? {
+            Some(found) => found,
+            None if self.inner.followed.source_of(name).is_some() => {
+                PublishedName::without_versions(name)
+            }
+            None => return Err(unknown_name(name)),
+        };
+        Ok(self.annotate(found))
     }
 
     async fn publish(
@@ -132,6 +136,15 @@ impl NameApi for Cluster {
 
     async fn remove(&self, name: &str, version: Option<&str>) -> Result<Vec<NameVersion>> {
         self.check_publisher(None)?;
+        if version.is_none()
+            && let Some(source) = self.inner.followed.source_of(name)
+        {
+            return Err(Error::bad_request(format!(
+                "this peer follows {source}, and would publish {name} again; first run on it: \
+                 ipfs-cluster-service config set ipfs_connector.names.follow.{name} \"\""
+            )));
+        }
+
         // MFS may link to the content, so its recent writes are replicated first.
         Box::pin(self.inner.mfs.before_unpin()).await;
         let removed = self

@@ -1,9 +1,9 @@
 //! Published names. A version is a claim, so a name has no state outside the pinset.
 //!
 //! ```text
-//!   api ─► Publisher ─► PinWriter ─► pinset ─► NameDirectory ─┬─► PublishedNames (gateway, IPNS)
-//!                           ▲                                 │
-//!                           └── activate, release ── Switcher ◄┘
+//!   api ──────┬─► Publisher ─► PinWriter ─► pinset ─► NameDirectory ─┬─► PublishedNames
+//!   Follower ─┘                    ▲                                 │   (gateway, IPNS)
+//!                                  └── activate, release ── Switcher ◄┘
 //! ```
 //!
 //! `docs/design/writes.md` explains the design.
@@ -11,6 +11,8 @@
 mod api;
 pub(super) mod directory;
 pub(super) mod draft;
+pub(super) mod followed;
+mod follower;
 mod handle;
 pub(super) mod publisher;
 mod switcher;

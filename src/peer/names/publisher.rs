@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::task::Tasks;
 use cluster_api::{Error, ErrorKind, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
@@ -29,7 +30,8 @@ const MAX_REMOVALS: usize = 4;
 /// Changes published names.
 pub(crate) struct Publisher {
     config: Arc<config::Cluster>,
-    sync: Arc<PinsetSync>,
+    pub(super) sync: Arc<PinsetSync>,
+    pub(super) tasks: Tasks,
     pub(crate) directory: Arc<NameDirectory>,
     pub(super) writer: Arc<PinWriter>,
     /// The last stamp of this peer. The lock is never held across an await.
@@ -51,6 +53,7 @@ impl Publisher {
         let this = Arc::new(Self {
             config: Arc::clone(&handles.config),
             sync: Arc::clone(&handles.sync),
+            tasks: handles.tasks.clone(),
             directory: Arc::clone(directory),
             writer: Arc::clone(writer),
             clock: Mutex::new(0),

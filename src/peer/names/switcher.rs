@@ -26,7 +26,7 @@ use crate::writes::{Change, Request};
 const GRACE: Duration = Duration::from_secs(10);
 
 /// How long a member waits for the contacted peer, and for each member that is closer to the CID.
-const TURN: Duration = Duration::from_secs(2);
+pub(super) const TURN: Duration = Duration::from_secs(2);
 
 /// The delay between two checks of a version is a quarter of the time that it has waited, within
 /// these limits.

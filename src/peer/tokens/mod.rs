@@ -23,7 +23,8 @@ use cluster_api::{Error, ErrorKind, Result};
 use cluster_types::go::quote::quote;
 use cluster_types::go::time::Time;
 use cluster_types::{
-    CreatedToken, ListedToken, Party, PeerId, Revocation, Token, TokenRequest, token_id_of,
+    ContentPath, CreatedToken, ListedToken, Party, PeerId, Revocation, Token, TokenRequest,
+    parse_content_path, token_id_of,
 };
 use net::{Network, Stream};
 use state::consensus::Consensus;
@@ -35,8 +36,8 @@ use wire::tokens::Record;
 
 use self::registry::Registry;
 use self::revocations::Revocations;
+pub(crate) use self::set::{MAX_SHARE_BYTES, is_own_only, publishable_names};
 use self::set::{MAX_TOKENS, TokenSet};
-pub(crate) use self::set::{is_own_only, publishable_names};
 use self::sync::Syncer;
 
 /// How long a command waits for the other peers to store its change. Replication continues after
@@ -143,13 +144,26 @@ impl Tokens {
         publish: &[String],
         creator: &str,
     ) -> Result<CreatedToken> {
-        let (record, secret) = set::issue(
-            &request,
-            publish,
-            creator,
-            std::array::from_fn(|_| rand::random()),
-            Time::now(),
-        );
+        let created = self.store(issue(&request, publish, creator)).await?;
+        log_created(&created.details, publish);
+        Ok(created)
+    }
+
+    /// Creates the token of a link, which can do nothing but read `path`.
+    pub(crate) async fn create_link(
+        &self,
+        request: TokenRequest,
+        path: &ContentPath,
+        creator: &str,
+    ) -> Result<CreatedToken> {
+        let issued = set::into_link(issue(&request, &[], creator), path.to_string());
+        let created = self.store(issued).await?;
+
+        info!(target: "cluster", "created the link {} to {path}", created.details.name);
+        Ok(created)
+    }
+
+    async fn store(&self, (record, secret): (Record, String)) -> Result<CreatedToken> {
         let details = record.token.clone();
 
         let (_, warning) = self
@@ -159,7 +173,6 @@ impl Tokens {
             })
             .await?;
 
-        log_created(&details, publish);
         Ok(CreatedToken {
             token: secret,
             details,
@@ -171,6 +184,7 @@ impl Tokens {
     pub fn list(&self) -> Vec<ListedToken> {
         let listed = |record: &Record| {
             let mut listed = ListedToken::new(record.token.clone(), record.created_by.clone());
+            listed.share.clone_from(&record.share);
             listed.own = record.publish == [set::OWN];
             if !listed.own {
                 listed.publish.clone_from(&record.publish);
@@ -261,8 +275,30 @@ impl Tokens {
         })
     }
 
-    /// Returns the token that has this secret. Fails if the token is unknown, revoked or expired.
+    /// Returns the token that has this secret. Fails if the token is unknown, revoked or expired, or
+    /// is that of a link.
     pub async fn verify(&self, secret: &str) -> Result<Token> {
+        if set::is_link(secret) {
+            return Err(unauthorized("the secret of a link works only in that link"));
+        }
+        self.find_active(secret).await
+    }
+
+    /// Like [`Self::verify`], for nothing but a link. Also returns what the link shares.
+    pub(crate) async fn verify_link(&self, secret: &str) -> Result<(Token, ContentPath)> {
+        if !set::is_link(secret) {
+            return Err(unauthorized("this is not the secret of a link"));
+        }
+        let token = self.find_active(secret).await?;
+
+        let snapshot = self.registry.snapshot();
+        let share = snapshot.set.share_of(&token.id).unwrap_or_default();
+        let path = parse_content_path(share)
+            .map_err(|_| unauthorized("this peer does not know what the link shares"))?;
+        Ok((token, path))
+    }
+
+    async fn find_active(&self, secret: &str) -> Result<Token> {
         if !*self.syncer.is_current.borrow() {
             let mut is_current = self.syncer.is_current.subscribe();
             let _ = timeout_at(
@@ -273,10 +309,7 @@ impl Tokens {
         }
 
         let verified = active(self.registry.snapshot().set.find(secret), Time::now());
-        verified.map_err(|message| Error {
-            kind: ErrorKind::Unauthorized,
-            message,
-        })
+        verified.map_err(unauthorized)
     }
 
     /// Waits until the token with this id is revoked or has expired, and returns the message for
@@ -326,6 +359,18 @@ impl Tokens {
             changed,
             format!("{warning}; a Rust peer gets it when it is connected, if it trusts this peer"),
         ))
+    }
+}
+
+fn issue(request: &TokenRequest, publish: &[String], creator: &str) -> (Record, String) {
+    let random = std::array::from_fn(|_| rand::random());
+    set::issue(request, publish, creator, random, Time::now())
+}
+
+fn unauthorized(message: impl Into<String>) -> Error {
+    Error {
+        kind: ErrorKind::Unauthorized,
+        message: message.into(),
     }
 }
 

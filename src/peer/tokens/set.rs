@@ -1,7 +1,7 @@
 //! The set of tokens, as a state-based CRDT. It reads no clock and no disk.
 //!
-//! A record never changes, except that it becomes revoked or its unknown creator or names become
-//! known. None of that is ever undone.
+//! A record never changes, except that it becomes revoked or its unknown creator, names or
+//! shared path become known. None of that is ever undone.
 //! Merging is therefore commutative and idempotent, and peers converge in whatever order they
 //! exchange their sets.
 
@@ -20,6 +20,12 @@ pub(super) const OWN: &str = "(own)";
 /// The end of the secret of a token with the scope `own`. It is not hexadecimal, as a list of names
 /// is.
 const OWN_SUFFIX: &str = "own";
+
+/// The end of the secret of a link. It is not hexadecimal either.
+const LINK_SUFFIX: &str = "link";
+
+/// Maximum length of the path that a link shares. With it, [`MAX_TOKENS`] links fit into a message.
+pub(crate) const MAX_SHARE_BYTES: usize = 600;
 
 /// Number of records at which creating a token is refused. Revoked tokens count until they expire.
 pub(super) const MAX_TOKENS: usize = 10_000;
@@ -71,8 +77,25 @@ pub(super) fn issue(
         sha256: hash(&secret),
         created_by: creator.to_owned(),
         publish: publish.to_vec(),
+        share: String::new(),
     };
     (record, secret)
+}
+
+/// Turns a new token without limits into a link to `path`.
+pub(super) fn into_link((record, secret): (Record, String), path: String) -> (Record, String) {
+    let secret = format!("{secret}_{LINK_SUFFIX}");
+    let record = Record {
+        sha256: hash(&secret),
+        share: path,
+        ..record
+    };
+    (record, secret)
+}
+
+/// Returns whether a secret is that of a link. The hash covers that too.
+pub(super) fn is_link(secret: &str) -> bool {
+    encoded_names(secret) == Some(LINK_SUFFIX)
 }
 
 /// Returns whether the token of a verified secret has the scope `own`. The hash covers that too.
@@ -116,6 +139,7 @@ fn plain_creator(creator: &str) -> String {
 fn hash(secret: &str) -> String {
     let domain = match encoded_names(secret) {
         Some(OWN_SUFFIX) => "own:",
+        Some(LINK_SUFFIX) => "link:",
         Some(_) => "publish:",
         None => "",
     };
@@ -153,11 +177,16 @@ fn merge_record(existing: &mut Record, other: Record) -> bool {
         existing.publish = other.publish;
     }
 
+    let learns_share = existing.share.is_empty() && !other.share.is_empty();
+    if learns_share {
+        existing.share = other.share;
+    }
+
     let before = existing.token.revoked_at;
     let revoked_at = before.into_iter().chain(other.token.revoked_at).min();
     existing.token.revoked_at = revoked_at;
 
-    learns_creator || learns_names || revoked_at != before
+    learns_creator || learns_names || learns_share || revoked_at != before
 }
 
 impl TokenSet {
@@ -167,6 +196,11 @@ impl TokenSet {
 
     pub(super) fn get(&self, id: &str) -> Option<&Token> {
         self.0.get(id).map(|record| &record.token)
+    }
+
+    /// Returns the path that a link shares.
+    pub(super) fn share_of(&self, id: &str) -> Option<&str> {
+        self.0.get(id).map(|record| record.share.as_str())
     }
 
     /// Looks up a token by its secret, even if it is revoked or expired. Only hashes are compared,
@@ -189,6 +223,9 @@ impl TokenSet {
             record.created_by = plain_creator(&record.created_by);
             if record.publish != [OWN] && check_publishable_names(&record.publish).is_err() {
                 record.publish.clear();
+            }
+            if record.share.len() > MAX_SHARE_BYTES {
+                record.share.clear();
             }
 
             if let Some(existing) = self.0.get_mut(&record.token.id) {
@@ -246,6 +283,21 @@ mod tests {
     fn revoked(mut record: Record, at: Time) -> Record {
         record.token.revoked_at = Some(at);
         record
+    }
+
+    #[test]
+    fn link_is_no_token_without_its_suffix_or_on_an_earlier_release() {
+        let plain = issued(&mut StdRng::seed_from_u64(1), "7d");
+        let (record, secret) = into_link(plain.clone(), "bafkqaaa".into());
+        let mut set = TokenSet::default();
+        set.merge(vec![record.clone()], NOW);
+
+        assert!(set.find(&secret).is_some() && is_link(&secret));
+        assert_eq!(set.find(&plain.1), None);
+        for earlier_domain in ["", "publish:", "own:"] {
+            let earlier_hash = Sha256::digest(format!("{earlier_domain}{secret}"));
+            assert_ne!(hex::encode(earlier_hash), record.sha256);
+        }
     }
 
     #[test]

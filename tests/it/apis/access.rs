@@ -6,6 +6,7 @@ mod credentials;
 mod daemons;
 mod fairness;
 mod limits;
+mod links;
 mod memory;
 mod owners;
 mod replication;

@@ -19,6 +19,8 @@ pub(crate) mod open_swarm;
 mod options;
 mod public;
 mod public_gateway;
+mod records;
+mod resolvers;
 mod retrieval;
 mod store;
 mod uris;

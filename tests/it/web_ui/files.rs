@@ -262,6 +262,13 @@ async fn link_to_an_entry_does_not_reveal_its_directory() {
     let response = reqwest::get(link.as_str()).await.unwrap();
     assert_eq!(response.text().await.unwrap(), "sand");
 
+    // The demo listens only on this machine, so a link that expires would be of no use.
+    browser.press("Share");
+    browser.press("Create link");
+    browser.wait_for("other machines cannot reach this peer");
+    browser.errors.retain(|error| !error.contains("400"));
+    browser.eval("document.getElementById('question').close()");
+
     // Without a gateway, the link leads to the web UI.
     browser.eval("import('./about.js').then((about) => about.setAbout({ gateways: [] }))");
     browser.press("holiday");

@@ -10,6 +10,7 @@ mod evidence;
 mod expiry;
 mod file_info;
 mod first_sync;
+mod following;
 mod go_peers;
 mod guests;
 mod handover;

@@ -141,6 +141,7 @@ be reached), 2 (the peer returned an error).
             super::content::ls_command(),
             super::content::cat_command(),
             super::content::get_command(),
+            super::content::share_command(),
             moves::rebalance_command(),
             moves::moves_command(),
             publish::publish_command(add()),

@@ -130,6 +130,7 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
         ["ls"] => Box::pin(content::ls(&request, output)).await,
         ["cat"] => Box::pin(content::cat(&request, output)).await,
         ["get"] => Box::pin(content::get(&request, output)).await,
+        ["share"] => Box::pin(content::share(&request, output)).await,
         ["pin", "add"] => pin::add(&request, output).await,
         ["pin", "rm"] => unpin::rm(&request, names::removes_by_name(run), output).await,
         ["pin", "update"] => pin::update(&request, output).await,

@@ -125,7 +125,7 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
     ),
     (
         "",
-        "deploy share",
+        "deploy",
         "To serve a directory as a site, run \"publish NAME DIRECTORY\".",
     ),
     (

@@ -114,11 +114,7 @@ const KEYS: &[(&str, &str, Handling)] = &[
         "",
         Named("web pages need api.ipfsproxy.cors_allowed_origins"),
     ),
-    (
-        "DNS.Resolvers",
-        r#"{".": "auto"}"#,
-        Named("the node asks the system's resolver"),
-    ),
+    ("DNS.Resolvers", "", Translated),
     (
         "Datastore.StorageGCWatermark",
         "90",

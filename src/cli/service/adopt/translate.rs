@@ -80,6 +80,7 @@ pub(super) fn translate(kubo: &KuboConfig, peer: Adopter<'_>) -> Translation {
     translator.peering();
     translator.connections();
     translator.routing();
+    translator.resolvers();
     translator.providing();
     translator.gateway();
     translator.api();
@@ -398,6 +399,25 @@ impl Translator<'_> {
                     "the node fetches from no HTTP provider at all",
                 );
             }
+        }
+    }
+
+    fn resolvers(&mut self) {
+        let name = "DNS.Resolvers";
+        let mut resolvers = serde_json::Map::new();
+        for (suffix, url) in self.kubo.get(name).as_object().into_iter().flatten() {
+            let url = match url.as_str().unwrap_or_default() {
+                // The node's default is the same.
+                "auto" => continue,
+                "" => "system",
+                url => url,
+            };
+            resolvers.insert(suffix.clone(), json!(url));
+        }
+
+        if !resolvers.is_empty() {
+            let path = network("dns_resolvers");
+            self.set(Kind::Preference, name, path, resolvers.into());
         }
     }
 

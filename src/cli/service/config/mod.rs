@@ -35,7 +35,7 @@ or a password in a URL is printed only if you ask for its own key.
 const SET: &str = "
 Changes keys of service.json, and leaves the rest of the file as it is. Nothing
 is written unless the peer can start with the result. The peer may be running,
-and uses the new values after a restart.
+and uses the new values after a restart. Followed names need none.
 
 Write a list as a,b. KEY.NAME is one entry of a map, and an empty value removes
 the entry.

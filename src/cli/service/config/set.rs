@@ -82,7 +82,14 @@ pub(super) fn change(context: &Context, run: &Run) -> Result<Report, String> {
         file::replace(&path, &new.text).map_err(unwritable)?;
     }
 
+    let is_followed = |assignment: &Assignment<'_>| {
+        let setting = assignment.target.setting;
+        setting.section == "ipfs_connector.names" && setting.name.starts_with("follow")
+    };
     let restart = match (has_changed, is_running) {
+        (_, true) if assignments.iter().all(is_followed) => {
+            "The peer applies this within seconds. `ipfs-cluster-ctl names ls` shows the result."
+        }
         (true, true) => "Restart the peer to apply the change.",
         (true, false) => "The change applies when the peer starts.",
         (false, true) => "This was already saved. Restart the peer only if it started before that.",

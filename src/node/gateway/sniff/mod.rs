@@ -8,6 +8,8 @@
 
 mod binary;
 mod json;
+#[cfg(test)]
+mod tests;
 mod text;
 
 /// Number of leading bytes of a file that are inspected.

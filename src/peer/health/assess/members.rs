@@ -232,7 +232,7 @@ fn unpinned_mfs_problem(name: &str, report: &Report) -> Option<HealthProblem> {
     ))
 }
 
-/// Returns the problems of the member `name` with the IPFS network, IPNS and the denylists.
+/// Returns the problems of the member `name` with the IPFS network, names and the denylists.
 fn node_problems(name: &str, report: &Report) -> Vec<HealthProblem> {
     let mut problems = Vec::new();
     if !report.network_fault.is_empty() {
@@ -246,6 +246,17 @@ fn node_problems(name: &str, report: &Report) -> Vec<HealthProblem> {
     if !report.ipns_fault.is_empty() {
         let fault = report.ipns_fault.trim_end_matches('.');
         let message = format!("{name} cannot publish the IPNS record of {fault}.");
+        problems.push(problem(
+            ProblemKind::Other,
+            Severity::Warning,
+            message,
+            "names ls",
+        ));
+    }
+
+    if !report.follow_fault.is_empty() {
+        let fault = report.follow_fault.trim_end_matches('.');
+        let message = format!("{name} cannot update {fault}.");
         problems.push(problem(
             ProblemKind::Other,
             Severity::Warning,

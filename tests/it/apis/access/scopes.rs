@@ -68,6 +68,9 @@ async fn every_route_admits_exactly_the_scopes_that_it_declares() {
     let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
     let mut callers = vec![(None, String::new()), (None, "Bearer ipfsc_0_0".to_owned())];
+    // The secret of a link is no credential for any route.
+    let link = super::links::secret_of_new_link(&peer).await;
+    callers.push((None, format!("Bearer {link}")));
     for scope in Scope::ALL {
         callers.push((
             Some(scope),

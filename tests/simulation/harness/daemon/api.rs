@@ -121,6 +121,10 @@ impl InProcessDaemon for Api {
         if command.name == "swarm/connect" {
             return world.connect(self.at, command.dag);
         }
+        if command.name == "dag/stat" && command.has("progress=true") {
+            let lines = Walk::new(self, &world, command.dag).measure();
+            return future::ok((200, lines)).boxed();
+        }
         if command.name == "dag/stat" && !daemon.is_lying {
             return Walk::new(self, &world, command.dag).stat().boxed();
         }
@@ -223,6 +227,7 @@ impl Api {
                 let walk = Walk::new(self, world, dag);
                 Ok((200, walk.refs(command.is_offline())))
             }
+            "name/resolve" => world.resolve_name(),
             "resolve" => {
                 let path = format!("/ipfs/{}", dag.trim_start_matches("%2Fipfs%2F"));
                 body(200, json!({ "Path": path }).to_string())
@@ -235,7 +240,7 @@ impl Api {
                 body(200, stat.to_string())
             }
             "block/stat" | "files/stat" if has_root => {
-                let size = world.size_of(dag);
+                let size = world.stated_size_of(dag);
                 let stat = json!({ "Size": BLOCK_BYTES, "CumulativeSize": size, "Type": "file" });
                 body(200, stat.to_string())
             }
@@ -271,7 +276,7 @@ impl Api {
 }
 
 impl World {
-    fn size_of(&self, dag: &str) -> u64 {
+    pub(super) fn size_of(&self, dag: &str) -> u64 {
         u64::from(self.shape(dag).n_blocks) * BLOCK_BYTES
     }
 }

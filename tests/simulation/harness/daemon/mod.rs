@@ -9,6 +9,7 @@ mod checks;
 mod hardware;
 mod links;
 mod single_blocks;
+mod sources;
 mod walk;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -180,6 +181,7 @@ struct World {
     leaves: HashMap<String, BlockName>,
     /// The blocks that the DAG node of each temporary pin links to, whether or not it is pinned.
     temp_pins: HashMap<String, Vec<BlockName>>,
+    source: sources::Source,
     /// A hash of all requests and their times.
     trace: DefaultHasher,
 }
@@ -256,6 +258,7 @@ impl Ipfs {
             root_blocks: HashMap::new(),
             leaves: HashMap::new(),
             temp_pins: HashMap::new(),
+            source: sources::Source::default(),
             trace: DefaultHasher::new(),
         })))
     }

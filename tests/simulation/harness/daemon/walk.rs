@@ -68,6 +68,23 @@ impl Walk {
         body(200, stat.to_string())
     }
 
+    /// Runs `dag/stat` with progress, which fetches missing blocks and streams one line for each.
+    pub(super) fn measure(self) -> InProcessBody {
+        let lines = stream::unfold(Some(self), |walk| async move {
+            let mut walk = walk?;
+            if let Err(cause) = walk.obtain_next().await {
+                return Some((Err(cause), None));
+            }
+
+            let n_blocks = u64::from(walk.visited.len());
+            let is_last = walk.unvisited().is_empty();
+            let total = is_last.then_some(n_blocks);
+            let stat = json!({ "TotalSize": n_blocks * BLOCK_BYTES, "UniqueBlocks": total });
+            Some((Ok(line(&stat)), (!is_last).then_some(walk)))
+        });
+        lines.boxed()
+    }
+
     /// Runs `dag/export`. Together with `dag/stat`, it takes the DAG's time for a read.
     pub(super) async fn export(mut self) -> Response {
         self.shape.read_time -= self.shape.read_time / STAT_SPEEDUP;

@@ -143,7 +143,7 @@ pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
 }
 
 /// Revokes a new token whose secret could not be printed.
-async fn withdraw(request: &Request<'_>, token: &Token, output: &mut Output<'_>) {
+pub(crate) async fn withdraw(request: &Request<'_>, token: &Token, output: &mut Output<'_>) {
     let Token { id, name, .. } = token;
     let outcome = match request.client.revoke_token(id).await {
         Ok(_) => "so the token is revoked. Create it again".to_owned(),
@@ -302,6 +302,7 @@ fn cells(token: &Token, scope: &str) -> Vec<Cell> {
 
 fn scope(token: &ListedToken) -> String {
     match &token.publish[..] {
+        [] if !token.share.is_empty() => format!("share {}", token.share),
         [] if token.own => cluster_types::OWN_SCOPE.to_owned(),
         [] => token.details.scope.to_string(),
         names => format!("publish {}", names.join(",")),

@@ -1,9 +1,10 @@
-//! The `ls`, `cat` and `get` commands, which read stored content through the REST API.
+//! The `ls`, `cat`, `get` and `share` commands, which reach stored content through the REST API.
 
 mod blocks;
 mod get;
 mod journal;
 mod saver;
+mod share;
 mod staging;
 mod transfer;
 mod tree;
@@ -15,6 +16,7 @@ use cluster_types::{ContentEntry, ContentPath, FileKind};
 use futures::{StreamExt as _, TryStreamExt as _};
 
 pub(super) use self::get::get;
+pub(super) use self::share::{share, share_command};
 use self::transfer::Transfer;
 use self::tree::Node;
 use super::lookup::names;

@@ -56,7 +56,7 @@ pub(crate) fn kinds(path: &[&str]) -> &'static [Argument] {
         ["pin", "rm"] => &[Unpinned],
         ["pin", "update"] => &[Pin, Cid],
         ["pin", "add"] | ["orphans", "rm"] | ["find"] => &[Cid],
-        ["ls" | "cat"] => &[Content],
+        ["ls" | "cat" | "share"] => &[Content],
         ["get"] => &[Content, Local],
         ["pin", "restore" | "forget"] => &[Removed],
         ["add"] => &[Locals],

@@ -2,10 +2,12 @@
 
 mod address;
 mod check;
+mod follow;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_types::go::path::from_uri;
 use cluster_types::go::query::Query;
 use cluster_types::go::size;
 use cluster_types::go::time::{self, Time};
@@ -99,8 +101,8 @@ Versions beyond --keep are released afterwards. Exit code 62 means that the wait
 timed out.
 
 A path that is a symbolic link is followed. /ipfs/CID and ipfs://CID stand for
---cid. An empty build is refused, and so is a _redirects file that the gateway
-cannot use.
+--cid, and /ipns/NAME for its present content. An empty build is refused, and so
+is a _redirects file that the gateway cannot use.
 ",
         flags,
     )
@@ -172,7 +174,9 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
 
     let given_cid = match paths {
         [] => Some(flags.string("cid")),
-        [path] => path.to_str().filter(|text| without_scheme(text).is_some()),
+        [path] => path
+            .to_str()
+            .filter(|text| without_scheme(text).is_some() || ipns_path(text).is_some()),
         _ => None,
     };
     let (version, summary) = match given_cid {
@@ -221,6 +225,13 @@ fn without_scheme(text: &str) -> Option<&str> {
         .then(|| rest.trim_end_matches('/'))
 }
 
+/// Returns `/ipns/NAME` for that text or `ipns://NAME`, unless it names a local file.
+fn ipns_path(text: &str) -> Option<String> {
+    let path = from_uri(text);
+    let is_remote = path.starts_with("/ipns/") && std::fs::symlink_metadata(text).is_err();
+    is_remote.then(|| path.into_owned())
+}
+
 /// Creates a version of content that needs no upload. Returns it with a sentence about its size, if
 /// that is known.
 async fn publish_cid(
@@ -238,6 +249,12 @@ async fn publish_cid(
             "",
             format!("--{flag} applies to an upload, not to --cid"),
         ));
+    }
+
+    if let Some(path) = ipns_path(text) {
+        query.set("cid", &path);
+        let version = request.client.publish_version(name, &query, None).await?;
+        return Ok((version, Some(follow::advice(name, &path))));
     }
 
     let root = without_scheme(text).unwrap_or(text);
@@ -365,10 +382,19 @@ fn refuse_unless_forced(
 /// Runs the `names ls` command.
 pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.args {
-        [] => output.list(Some(&request.client.published_names().await?)),
+        [] => {
+            let names = request.client.published_names().await?;
+            output.list(Some(&names))?;
+            follow::note_beside_table(&names, output);
+            Ok(())
+        }
         [_] => {
             let published = request.client.published_name(&name(request)?).await?;
-            output.list(Some(&published.versions))
+            output.list(Some(&published.versions))?;
+            match &published.follows {
+                Some(status) => output.print_summary(&follow::line(status, Time::now())),
+                None => Ok(()),
+            }
         }
         _ => Err(Failure::new("", "usage: names ls [NAME]")),
     }
@@ -537,7 +563,7 @@ impl Text for NameVersion {
 }
 
 impl Text for PublishedName {
-    fn text(&self, _: Time, out: &mut Lines) {
+    fn text(&self, now: Time, out: &mut Lines) {
         let Self {
             name,
             keep,
@@ -555,6 +581,10 @@ impl Text for PublishedName {
             "{name} | {current} | Versions: {} | Keep: {keep}",
             versions.len()
         );
+
+        if let Some(status) = &self.follows {
+            out.line(follow::line(status, now));
+        }
 
         let Some(ipns) = &self.ipns else { return };
         let state = match ipns.cid {

@@ -1,0 +1,222 @@
+//! Serves the links that share one file or directory: `/share/SECRET/NAME[/PATH]`. The REST API and
+//! the embedded node's gateway both have this handler.
+//!
+//! - A request reads only below the shared path. `NAME` stands for that path, and may be anything.
+//! - No response names the pin around the shared path, so errors are fixed texts.
+//! - Shared pages run no scripts, have no origin, and load nothing from other hosts. They can
+//!   therefore neither use the API nor pass the secret on.
+
+mod listing;
+
+use std::sync::Arc;
+
+use cluster_api::access::{self, Caller, Reject};
+use cluster_api::{ClusterApi, ErrorKind, admission};
+use cluster_http::conn::{Handler, PeerAddr, Request};
+use cluster_http::respond::{self, Body, Response};
+use cluster_http::{file_type, mux};
+use cluster_types::go::query::Query;
+use cluster_types::{ContentFormat, ContentPath, FileKind, LINK_PREFIX, link_segment};
+use futures::FutureExt as _;
+use http::header::{
+    ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY,
+    X_CONTENT_TYPE_OPTIONS,
+};
+use http::{HeaderName, HeaderValue, Method, StatusCode};
+use tracing::{debug, warn};
+
+use super::Answer;
+use super::content::{BINARY, attachment, body, failure, file_range};
+use super::error::Failure;
+
+const ENDED: &str = "This link has expired, has been withdrawn, or is incomplete.";
+const UNAVAILABLE: &str = "This file cannot be read at the moment. Try again later.";
+
+const SANDBOX: &str = "sandbox allow-downloads; default-src 'self' data:; script-src 'none'; \
+    style-src 'self' 'unsafe-inline'; form-action 'none'";
+
+/// The parts of a link's path.
+struct Target {
+    secret: String,
+    /// The name that the link gives to the shared path.
+    name: Vec<u8>,
+    below: Vec<u8>,
+}
+
+impl Target {
+    fn of(request: &Request) -> Option<Self> {
+        let path = mux::decoded_path(request.uri());
+        let rest = path.strip_prefix(LINK_PREFIX.as_bytes())?;
+        let mut parts = rest.splitn(3, |byte| *byte == b'/');
+
+        Some(Self {
+            secret: mux::lossy(parts.next()?),
+            name: parts.next().filter(|name| !name.is_empty())?.to_vec(),
+            below: parts.next().unwrap_or_default().to_vec(),
+        })
+    }
+}
+
+/// What a verified request may read. It is an extension of the request.
+#[derive(Clone)]
+struct Shared {
+    path: ContentPath,
+    /// The last name of the request's path.
+    name: Vec<u8>,
+    is_top: bool,
+}
+
+impl Shared {
+    fn new(mut path: ContentPath, target: Target) -> Self {
+        let below = ContentPath::below(path.root, &target.below).segments;
+        let is_top = below.is_empty();
+        let name = below.last().cloned().unwrap_or(target.name);
+
+        path.segments.extend(below);
+        Self { path, name, is_top }
+    }
+}
+
+/// Returns the handler of the requests for which [`cluster_types::is_link_path`] holds.
+pub fn handler(cluster: Arc<dyn ClusterApi>) -> Handler {
+    Arc::new(move |request, peer| {
+        let opened = open(Arc::clone(&cluster), request, peer);
+        opened.map(with_safety_headers).boxed()
+    })
+}
+
+/// Verifies a link, and serves it within the limits of its token.
+async fn open(cluster: Arc<dyn ClusterApi>, mut request: Request, peer: PeerAddr) -> Response {
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "A link can only be read.");
+        let allowed = HeaderValue::from_static("GET, HEAD");
+        response.headers_mut().insert(ALLOW, allowed);
+        return response;
+    }
+    let (Some(target), Some(links)) = (Target::of(&request), cluster.links()) else {
+        return text(StatusCode::NOT_FOUND, ENDED);
+    };
+
+    let (session, path) = match links.open(&target.secret).await {
+        Ok(opened) => opened,
+        Err(cause) if matches!(cause.kind, ErrorKind::Unauthorized | ErrorKind::NotFound) => {
+            debug!(target: "restapi", "refusing a link: {cause}");
+            return text(StatusCode::NOT_FOUND, ENDED);
+        }
+        Err(cause) => return refuse(&cause.into()),
+    };
+    request.extensions_mut().insert(Shared::new(path, target));
+
+    let admitted = cluster.admission();
+    let serve: Handler = Arc::new(move |request: Request, _| {
+        let answer = answer(Caller::api_for(&request, &cluster), request);
+        async { answer.await.unwrap_or_else(|cause| refuse(&cause)) }.boxed()
+    });
+    let serve = admission::layer(serve, admitted, text);
+    let reject: Reject = Arc::new(|_| text(StatusCode::NOT_FOUND, ENDED));
+    access::handle_link(session, request, peer, &serve, &reject).await
+}
+
+async fn answer(api: Arc<dyn ClusterApi>, mut request: Request) -> Answer {
+    let Some(shared) = request.extensions_mut().remove::<Shared>() else {
+        return Ok(text(StatusCode::NOT_FOUND, ENDED));
+    };
+    let Shared { path, name, .. } = &shared;
+    let entry = api.content_stat(path).await.map_err(failure)?;
+
+    if entry.kind != FileKind::Directory {
+        let response = file_range(&*api, &request, path, &entry).await?;
+        return Ok(with_media_type(response, name));
+    }
+
+    if Query::parse(request.uri().query().unwrap_or_default()).get("format") == "tar" {
+        let format = ContentFormat::Tar { name: name.clone() };
+        let pieces = api.content_read(path, format).await.map_err(failure)?;
+        let response = Response::new(body(pieces).await?);
+        let file_name = [&name[..], b".tar"].concat();
+        return Ok(attachment(response, "application/x-tar", &file_name));
+    }
+    if !request.uri().path().ends_with('/') {
+        return Ok(redirect_into(name));
+    }
+
+    let entries = api.content_list(path).await.map_err(failure)?;
+    let page = listing::page(name, shared.is_top, entries);
+    let mut response = Response::new(body(page).await?);
+    let html = HeaderValue::from_static("text/html; charset=utf-8");
+    response.headers_mut().insert(CONTENT_TYPE, html);
+    Ok(response)
+}
+
+/// Lets a browser show a file if it can. The web UI trusts the scripts of its origin, so a script is
+/// sent as plain text.
+fn with_media_type(mut response: Response, name: &[u8]) -> Response {
+    if !response.status().is_success() {
+        return response;
+    }
+
+    let media_type = match file_type::by_name(&mux::lossy(name)) {
+        Some(known) if known.contains("script") => "text/plain; charset=utf-8".to_owned(),
+        Some(known) => known,
+        None => BINARY.to_owned(),
+    };
+    let value = HeaderValue::try_from(media_type).unwrap_or(HeaderValue::from_static(BINARY));
+    response.headers_mut().insert(CONTENT_TYPE, value);
+    response
+}
+
+/// Adds the final slash that the relative links of a listing need.
+fn redirect_into(name: &[u8]) -> Response {
+    let mut response = respond::empty(StatusCode::TEMPORARY_REDIRECT);
+    if let Ok(location) = HeaderValue::try_from(format!("./{}/", link_segment(name))) {
+        response.headers_mut().insert(LOCATION, location);
+    }
+    response
+}
+
+fn refuse(cause: &Failure) -> Response {
+    let message = match cause.status {
+        StatusCode::NOT_FOUND => "There is no such file, or no machine that has it is online.",
+        StatusCode::GONE => "This file has been blocked.",
+        StatusCode::BAD_REQUEST => "This is neither a file nor a folder.",
+        _ => {
+            warn!(target: "restapi", "cannot serve a link: {}", cause.message);
+            UNAVAILABLE
+        }
+    };
+    text(cause.status, message)
+}
+
+fn text(status: StatusCode, message: &str) -> Response {
+    let mut response = Response::new(Body::whole(format!("{message}\n")));
+    *response.status_mut() = status;
+    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
+    response.headers_mut().insert(CONTENT_TYPE, plain);
+    response
+}
+
+fn with_safety_headers(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    if !headers.get(CONTENT_TYPE).is_some_and(needs_viewer) {
+        headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(SANDBOX));
+    }
+
+    for (name, value) in [
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (REFERRER_POLICY, "no-referrer"),
+        // A cached response would outlast the link.
+        (CACHE_CONTROL, "no-store"),
+        (HeaderName::from_static("x-robots-tag"), "noindex"),
+    ] {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Returns whether browsers show a type in a viewer of their own, which does not work in a sandbox
+/// and gives the content no access to the origin.
+fn needs_viewer(media_type: &HeaderValue) -> bool {
+    let text = media_type.to_str().unwrap_or_default();
+    let is_media = text.starts_with("audio/") || text.starts_with("video/");
+    text == "application/pdf" || (is_media && !text.contains("xml"))
+}

@@ -1,0 +1,112 @@
+//! Links that share one file or directory. A link is a URL with the secret of a token that may read
+//! nothing else.
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use serde::{Deserialize, Serialize};
+
+use super::{ContentPath, TOKEN_PREFIX, Token, parse_cid};
+use crate::go::time::Duration;
+
+/// The start of the path of every link. The secret, a name and any path below it follow.
+pub const LINK_PREFIX: &str = "/share/";
+
+/// How long a link works unless its creator says otherwise.
+pub const DEFAULT_LINK_LIFETIME: Duration = Duration::from_hours(7 * 24);
+
+/// The bytes that are escaped in a link. Mail and chat programs end a link at many others than
+/// URLs do.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+
+/// A request to share content.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkRequest {
+    /// A pin, or a file or directory in one.
+    pub path: ContentPath,
+    /// The name at the end of the link. If it is empty, the content's own name is used.
+    pub file_name: String,
+    /// The name of the link's token. If it is empty, one is made from the file name.
+    pub token_name: String,
+    /// The lifetime of the link.
+    pub expire_in: Duration,
+    /// The URL with which the link starts. If it is empty, the peer chooses one.
+    pub address: String,
+    /// The URL at which the client reaches the REST API, or empty.
+    pub reached_at: String,
+}
+
+impl LinkRequest {
+    /// Creates a request with the default settings.
+    pub const fn new(path: ContentPath) -> Self {
+        Self {
+            path,
+            file_name: String::new(),
+            token_name: String::new(),
+            expire_in: DEFAULT_LINK_LIFETIME,
+            address: String::new(),
+            reached_at: String::new(),
+        }
+    }
+}
+
+/// A new link. It cannot be retrieved again later.
+#[derive(Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CreatedLink {
+    /// The URL.
+    pub link: String,
+    /// The link's token.
+    #[serde(flatten)]
+    pub details: Token,
+    /// A warning for the user who created the link, or empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub warning: String,
+}
+
+impl CreatedLink {
+    /// Combines a link with its token.
+    pub const fn new(link: String, details: Token, warning: String) -> Self {
+        Self {
+            link,
+            details,
+            warning,
+        }
+    }
+}
+
+/// Returns whether the path of a request is that of a link.
+pub fn is_link_path(path: &str) -> bool {
+    let rest = path.strip_prefix(LINK_PREFIX);
+    rest.is_some_and(|rest| rest.starts_with(TOKEN_PREFIX))
+}
+
+/// Escapes a file name for the path of a link.
+pub fn link_segment(name: &[u8]) -> String {
+    percent_encode(name, ESCAPED).to_string()
+}
+
+/// Parses a [`ContentPath`] as it appears in a URL.
+pub fn parse_content_path(text: &str) -> Result<ContentPath, String> {
+    let (root, below) = text.split_once('/').unwrap_or((text, ""));
+    let root = parse_cid(root).map_err(|cause| cause.to_string())?;
+
+    let below: Vec<u8> = percent_decode_str(below).collect();
+    Ok(ContentPath::below(root, &below))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::chance::Chance;
+
+    #[test]
+    fn path_with_any_names_is_parsed_as_it_was_written() {
+        let mut chance = Chance::new(118);
+        for _ in 0..1000 {
+            let bytes: Vec<u8> = (0..12).map(|_| chance.pick(b"/.%2Ff a+?\xff")).collect();
+            let path = ContentPath::below("bafkqaaa".parse().unwrap(), &bytes);
+
+            assert_eq!(parse_content_path(&path.to_string()), Ok(path));
+        }
+    }
+}
