@@ -91,7 +91,7 @@ pub use self::ipfs::{ApiAuth, IpfsHttp};
 use self::json::{Json, Writer};
 pub use self::limits::{Limits, TokenLimits};
 pub use self::monitor::Pubsubmon;
-pub use self::names::{Names, is_domain};
+pub use self::names::{Names, is_domain, source_path};
 pub use self::network::NodeNetwork;
 pub use self::observe::{Metrics, Tracing};
 pub use self::provide::ProvideStrategy;

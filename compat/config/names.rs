@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_types::go::path::from_uri;
 use cluster_types::go::size::parse_bytes;
 use cluster_types::go::time::Duration;
 use cluster_types::{Multiaddr, check_published_name, parse_peer_id};
@@ -70,7 +71,7 @@ impl Names {
         for (name, source) in &self.follow {
             check_published_name(name).map_err(|cause| format!("names.follow: {cause}"))?;
             require(
-                is_ipns_path(source),
+                is_ipns_path(&source_path(source)),
                 &format!(
                     "names.follow: the source {source:?} is not a path such as \
                      /ipns/docs.example.org or /ipns/k51..."
@@ -114,6 +115,16 @@ impl Names {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns the `/ipns/` path of a followed source, which may also be a URI or a bare name.
+pub fn source_path(source: &str) -> String {
+    let path = from_uri(source);
+    if path.starts_with('/') {
+        path.into_owned()
+    } else {
+        format!("/ipns/{path}")
     }
 }
 
@@ -202,6 +213,7 @@ mod tests {
     use std::path::Path;
 
     use super::super::{Config, Consensus, Engine, Env};
+    use super::source_path;
 
     fn parse(sections: &str, env: &[(&str, &str)]) -> Result<Config, String> {
         let config = Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x")).to_json();
@@ -272,7 +284,10 @@ mod tests {
                 "both have the key \"k\"",
             ),
             (r#"{"ipns_ttl": "25h"}"#, "25h0m0s is not between"),
-            (r#"{"follow": {"a": "a.example"}}"#, "\"a.example\" is not"),
+            (
+                r#"{"follow": {"a": "https://a.example"}}"#,
+                "example\" is not",
+            ),
             (r#"{"follow": {"a": "/ipns/k51"}}"#, "\"/ipns/k51\" is not"),
             (r#"{"follow": {"A b": "/ipns/a.example"}}"#, "A b"),
             (r#"{"follow_max_sizes": {"a": "big"}}"#, "\"big\" of \"a\""),
@@ -280,6 +295,18 @@ mod tests {
         ] {
             let message = parse(&format!("\"names\": {section}"), &[]).unwrap_err();
             assert!(message.contains(expected), "{section}: {message}");
+        }
+    }
+
+    #[test]
+    fn source_may_be_a_path_a_uri_or_a_name() {
+        for source in ["/ipns/a.example/b", "ipns://a.example/b", "a.example/b"] {
+            assert_eq!(source_path(source), "/ipns/a.example/b");
+            parse(
+                &format!(r#""names": {{"follow": {{"a": "{source}"}}}}"#),
+                &[],
+            )
+            .unwrap();
         }
     }
 

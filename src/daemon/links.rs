@@ -19,9 +19,11 @@ const ANY_OUTSIDE_HOST: &str = "192.0.2.1:9";
 pub(super) fn start(config: &Config, cluster: &Cluster, node: Option<&Node>) {
     let has_gateway = node.is_some_and(|node| !node.gateways().is_empty());
     let public = public_url(config).filter(|_| has_gateway);
+    let may_have_domain = node.is_some_and(|node| !node.has_swarm_key());
     let listener = remote_listener(config);
     cluster.set_link_addresses(move || LinkAddresses {
         public: public.clone(),
+        may_have_domain,
         // The machine's address may have changed since the start.
         remote: listener
             .as_ref()
@@ -36,10 +38,10 @@ pub(super) fn start(config: &Config, cluster: &Cluster, node: Option<&Node>) {
     }));
 }
 
-/// Returns the URL under which a reverse proxy serves the gateway: the one that `up --domain`
-/// announces, or else a host of `public_gateways`.
+/// Returns the URL under which a reverse proxy serves the gateway: that of the latest
+/// `up --domain`, or else a host of `public_gateways`.
 fn public_url(config: &Config) -> Option<String> {
-    let announced = config.network.append_announce_multiaddress.iter();
+    let announced = config.network.append_announce_multiaddress.iter().rev();
     let mut secure = announced.filter(|addr| addr.iter().last() == Some(Protocol::Https));
     secure.find_map(|addr| url_of("https", addr)).or_else(|| {
         let hosts = super::settings::public_hosts(config, true).public_gateways;

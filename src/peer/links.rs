@@ -6,21 +6,14 @@ use async_trait::async_trait;
 use cluster_api::{ClusterApi, Error, ErrorKind, LinkApi, Result, Session};
 use cluster_types::go::quote::quote;
 use cluster_types::{
-    ContentPath, CreatedLink, FileKind, LINK_PREFIX, LinkRequest, Scope, TokenRequest,
-    check_token_name, excerpt, link_segment,
+    ContentPath, CreatedLink, FileKind, LINK_PREFIX, LinkRequest, Pin, Scope, TokenRequest,
+    check_token_name, excerpt, expires, link_segment,
 };
 use http::Uri;
 use macros::outline_futures;
 
 use crate::tokens::MAX_SHARE_BYTES;
 use crate::{Cluster, refuse_follower};
-
-const NO_ADDRESS: &str = "other machines cannot reach this peer, so a link would not work. For \
-    your own network, run \"ipfs-cluster-service config set api.remote.listen_multiaddress \
-    /ip4/0.0.0.0/tcp/9093\" and restart the peer. For the internet, start it with \"up --domain \
-    NAME\". If a reverse proxy serves this API, give its URL with --address";
-
-const ONLY_LOCAL: &str = "the link works only in your own network";
 
 /// Maximum number of characters of a file name in the name of a token.
 const MAX_NAME_CHARS: usize = 40;
@@ -30,6 +23,8 @@ const MAX_NAME_CHARS: usize = 40;
 pub struct LinkAddresses {
     /// The public domain of the gateway.
     pub public: Option<String>,
+    /// Whether `up --domain` could give the peer a public domain.
+    pub may_have_domain: bool,
     /// An address of the REST API that other machines can reach.
     pub remote: Option<String>,
 }
@@ -65,14 +60,14 @@ impl Cluster {
         }
 
         let own = self.inner.link_addresses.get().map(|find| find());
-        let LinkAddresses { public, remote } = own.unwrap_or_default();
-        let candidates = [public, Some(request.reached_at.clone()), remote];
+        let own = own.unwrap_or_default();
+        let candidates = [own.public, Some(request.reached_at.clone()), own.remote];
         candidates
             .iter()
             .flatten()
             .filter_map(|text| parse_address(text).ok())
             .find(|(_, reach)| *reach != Reach::Machine)
-            .ok_or_else(|| Error::bad_request(NO_ADDRESS))
+            .ok_or_else(|| no_address(own.may_have_domain))
     }
 
     /// Returns the name at the end of a link, from which a browser takes the type of a file.
@@ -97,15 +92,16 @@ impl Cluster {
         Ok(usable.unwrap_or("shared").as_bytes().to_vec())
     }
 
-    /// Returns whether a path is a file. Fails unless it is a pinned file or directory.
-    async fn check_shareable(&self, path: &ContentPath) -> Result<bool> {
+    /// Returns the pin that has a path, and whether the path is a file. Fails unless it is a pinned
+    /// file or directory.
+    async fn check_shareable(&self, path: &ContentPath) -> Result<(Pin, bool)> {
         if path.to_string().len() > MAX_SHARE_BYTES {
             return Err(Error::bad_request(format!(
                 "the path of a link has at most {MAX_SHARE_BYTES} bytes; share a directory above it"
             )));
         }
 
-        match self.submitted_allocation(path.root).await {
+        let pin = match self.submitted_allocation(path.root).await {
             Err(cause) if cause.kind == ErrorKind::NotFound => {
                 return Err(Error::bad_request(format!(
                     "{} is not pinned; share a pin, or PIN/PATH for something in it",
@@ -116,8 +112,8 @@ impl Cluster {
         };
 
         match self.content_stat(path).await?.kind {
-            FileKind::File => Ok(true),
-            FileKind::Directory => Ok(false),
+            FileKind::File => Ok((pin, true)),
+            FileKind::Directory => Ok((pin, false)),
             _ => Err(Error::bad_request(format!(
                 "{path} is neither a file nor a directory"
             ))),
@@ -131,7 +127,7 @@ impl LinkApi for Cluster {
     async fn create(&self, request: LinkRequest, creator: &str) -> Result<CreatedLink> {
         refuse_follower(&self.inner.config)?;
         let (address, reach) = self.link_address(&request)?;
-        let is_file = self.check_shareable(&request.path).await?;
+        let (pin, is_file) = self.check_shareable(&request.path).await?;
         let file_name = self.link_name(&request, is_file).await?;
 
         let name = match request.token_name.as_str() {
@@ -152,9 +148,20 @@ impl LinkApi for Cluster {
         let end = if is_file { "" } else { "/" };
         let link = format!("{address}{LINK_PREFIX}{secret}/{segment}{end}");
 
-        let is_local = reach != Reach::Internet && request.address.is_empty();
-        let warning = if is_local { ONLY_LOCAL } else { "" };
-        Ok(CreatedLink::new(link, created.details, warning.to_owned()))
+        let mut warnings = Vec::new();
+        if reach != Reach::Internet && request.address.is_empty() {
+            warnings.push("the link works only in your own network".to_owned());
+        }
+        let pin_ends_at = pin.options.expire_at;
+        if expires(&pin) && Some(pin_ends_at) < created.details.expires_at {
+            let at = pin_ends_at.truncate_to_secs();
+            warnings.push(format!("it ends earlier, when its pin expires at {at}"));
+        }
+        Ok(CreatedLink::new(
+            link,
+            created.details,
+            warnings.join(", and "),
+        ))
     }
 
     async fn open(&self, secret: &str) -> Result<(Session, ContentPath)> {
@@ -168,6 +175,21 @@ impl LinkApi for Cluster {
         });
         Ok((Session { token, api }, path))
     }
+}
+
+/// Explains how a peer gets an address that others can reach.
+fn no_address(may_have_domain: bool) -> Error {
+    let for_internet = if may_have_domain {
+        " For the internet, start it with \"up --domain NAME\"."
+    } else {
+        ""
+    };
+    Error::bad_request(format!(
+        "other machines cannot reach this peer, so a link would not work. For your own network, \
+         run \"ipfs-cluster-service config set api.remote.listen_multiaddress \
+         /ip4/0.0.0.0/tcp/9093\" and restart the peer.{for_internet} If a reverse proxy serves \
+         this API, give its URL with --address"
+    ))
 }
 
 /// Returns a name for the token of a link, by which its creator can recognise it.

@@ -58,7 +58,7 @@ impl Domain {
     }
 
     /// Changes `config` and its file at `path`, and returns the text for the user, which includes
-    /// the Caddyfile. If the domain is already announced, the operator's later changes are kept.
+    /// the Caddyfile. If the domain is the latest one, the operator's later changes are kept.
     /// Performs blocking I/O.
     pub(super) fn apply(
         &self,
@@ -80,9 +80,10 @@ impl Domain {
         )?;
 
         let addrs = self.addresses();
-        let is_new = !addrs
-            .iter()
-            .all(|addr| config.network.append_announce_multiaddress.contains(addr));
+        let announced = &config.network.append_announce_multiaddress;
+        let is_web = |addr: &&Multiaddr| addr.iter().last() == Some(Protocol::Https);
+        let [web, socket] = &addrs;
+        let is_new = announced.iter().rfind(is_web) != Some(web) || !announced.contains(socket);
         if is_new {
             self.save(config, path)?;
             // The environment wins over the file, as it will at the next start.
@@ -164,7 +165,13 @@ impl Domain {
         network.gateway_allowed_origins = vec!["*".to_owned()];
         add_missing(&mut network.denylists, [DENYLISTS.to_owned()]);
         add_missing(&mut network.address_filters, ["server".to_owned()]);
-        add_missing(&mut network.append_announce_multiaddress, self.addresses());
+
+        // Links use the last domain of the list.
+        let addrs = self.addresses();
+        let announced = &mut network.append_announce_multiaddress;
+        announced.retain(|addr| !addrs.contains(addr));
+        announced.extend(addrs);
+
         if let Self::Name(name) = self
             && !network.gateway_allowed_hosts.is_empty()
         {
@@ -314,6 +321,13 @@ mod tests {
         domain.apply(&mut saved, &path, &env).unwrap();
         assert!(saved.network.address_filters.is_empty() && read_text(&path).unwrap() == text);
         assert!(Domain::parse("a.example {").is_err());
+
+        for name in ["new.example.org", "ipfs.example.org"] {
+            let domain = Domain::parse(name).unwrap();
+            domain.apply(&mut saved, &path, &env).unwrap();
+            let announced = &saved.network.append_announce_multiaddress;
+            assert!(announced.ends_with(&domain.addresses()), "{announced:?}");
+        }
     }
 
     #[test]

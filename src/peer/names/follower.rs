@@ -46,6 +46,25 @@ enum Error {
     Cluster(#[from] cluster_api::Error),
 }
 
+impl Error {
+    fn unresolved(cause: kubo::Error) -> Self {
+        Self::Unresolved(explain(cause))
+    }
+
+    fn unavailable(cid: Cid, cause: kubo::Error) -> Self {
+        Self::Unavailable(cid, explain(cause))
+    }
+}
+
+/// Describes a failed call. A daemon searches for missing content until the call times out.
+fn explain(cause: kubo::Error) -> String {
+    if cause.is_late() || cause.is_stall() {
+        "no IPFS node that this peer can reach has sent it".to_owned()
+    } else {
+        describe(cause)
+    }
+}
+
 /// What reading a DAG has shown.
 #[derive(Clone, Copy)]
 enum Measurement {
@@ -59,7 +78,7 @@ impl Cluster {
     pub fn follow_names(&self, config: &config::Names) {
         let subscriptions = config.follow.iter().map(|(name, source)| Subscription {
             name: name.clone(),
-            source: source.clone(),
+            source: config::source_path(source),
             interval: config.follow_interval.to_std(),
             max_bytes: config.follow_limit(name),
         });
@@ -138,7 +157,7 @@ impl Follower {
 
     async fn check(&mut self) -> Result<Outcome, Error> {
         let resolved = self.ipfs.resolve_afresh(&self.subscription.source).await;
-        let cid = resolved.map_err(|cause| Error::Unresolved(describe(cause)))?;
+        let cid = resolved.map_err(Error::unresolved)?;
 
         let found = self.read_name().await?;
         match outcome_without_publishing(&found, cid) {
@@ -237,7 +256,7 @@ impl Follower {
             Ok(n_bytes) => Ok(n_bytes),
             // Only UnixFS has sizes. Any other fault recurs when the DAG is read.
             Err(kubo::Error::Daemon { .. }) => Ok(0),
-            Err(cause) => Err(Error::Unavailable(cid, describe(cause))),
+            Err(cause) => Err(Error::unavailable(cid, cause)),
         }
     }
 
@@ -252,7 +271,7 @@ impl Follower {
         }
 
         let read = self.ipfs.measure(&cid, max_bytes).await;
-        let size = read.map_err(|cause| Error::Unavailable(cid, describe(cause)))?;
+        let size = read.map_err(|cause| Error::unavailable(cid, cause))?;
         let measurement = size.map_or(Measurement::Above(max_bytes), Measurement::Whole);
         self.measured.insert(cid, measurement);
         Ok(size)
@@ -268,7 +287,7 @@ impl Follower {
             Ok(info) => Ok(info.kind == Some(FileKind::Directory) || info.size == Some(0)),
             // The block is no UnixFS, or a garbage collection has taken it.
             Err(kubo::Error::Daemon { .. }) => Ok(size.n_bytes == 0),
-            Err(cause) => Err(Error::Unavailable(cid, describe(cause))),
+            Err(cause) => Err(Error::unavailable(cid, cause)),
         }
     }
 

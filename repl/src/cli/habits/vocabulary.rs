@@ -129,6 +129,12 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
         "To serve a directory as a site, run \"publish NAME DIRECTORY\".",
     ),
     (
+        ", names",
+        "follow subscribe track",
+        "To get each new version of a site, run \"ipfs-cluster-service config set \
+         ipfs_connector.names.follow.NAME /ipns/SOURCE\".",
+    ),
+    (
         "names",
         "publish add create set",
         "To create or update a name, run \"publish NAME DIRECTORY\".",

@@ -86,14 +86,17 @@ pub(super) fn change(context: &Context, run: &Run) -> Result<Report, String> {
         let setting = assignment.target.setting;
         setting.section == "ipfs_connector.names" && setting.name.starts_with("follow")
     };
+    let applies_at_once = assignments.iter().all(is_followed);
     let restart = match (has_changed, is_running) {
-        (_, true) if assignments.iter().all(is_followed) => {
+        (true, true) if applies_at_once => {
             "The peer applies this within seconds. `ipfs-cluster-ctl names ls` shows the result."
         }
         (true, true) => "Restart the peer to apply the change.",
         (true, false) => "The change applies when the peer starts.",
-        (false, true) => "This was already saved. Restart the peer only if it started before that.",
-        (false, false) => "This was already saved.",
+        (false, true) if !applies_at_once => {
+            "This was already saved. Restart the peer only if it started before that."
+        }
+        (false, _) => "This was already saved.",
     };
     report.notes.push(restart.to_owned());
     Ok(report)

@@ -141,6 +141,15 @@ async fn link_ends_with_its_token_its_pin_or_a_denylist() {
     ));
     assert_eq!(open(&peer, &revoked).await.status(), 404);
 
+    let pasted = share(&peer, "papers");
+    admin(&format!("token revoke {ADDRESS}{pasted}"));
+    assert_eq!(open(&peer, &pasted).await.status(), 404);
+
+    admin(&format!("pin edit --expire-in 1h {root}"));
+    let line = format!("POST /tokens?share={root}&address={ADDRESS}");
+    let outliving = call(&peer, "rest", &line, ADMIN).await.text();
+    assert!(outliving.contains("when its pin expires"), "{outliving}");
+
     let link = share(&peer, "papers/holiday");
     let rule = format!("/ipfs/{root}/holiday/beach.txt\n");
     fs::write(peer.path("lists/a.deny"), rule).unwrap();

@@ -188,12 +188,10 @@ pub(crate) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Re
     // its failure must not prevent the revocation.
     let listed = request.client.listed_tokens().await.unwrap_or_default();
 
-    // If the user gave a secret, send only the token ID in it, because a reverse proxy may log the
-    // URL path.
-    let revocation = request
-        .client
-        .revoke_token(token_id_of(&given).unwrap_or(&given))
-        .await?;
+    // If the user gave a secret or a link, send only the token ID in it, because a reverse proxy
+    // may log the URL path.
+    let id = given.split('/').find_map(token_id_of);
+    let revocation = request.client.revoke_token(id.unwrap_or(&given)).await?;
 
     let revoked = revocation.revoked.into_iter().map(|details| {
         let token = listed.iter().find(|token| token.details.id == details.id);

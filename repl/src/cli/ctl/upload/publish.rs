@@ -103,6 +103,9 @@ timed out.
 A path that is a symbolic link is followed. /ipfs/CID and ipfs://CID stand for
 --cid, and /ipns/NAME for its present content. An empty build is refused, and so
 is a _redirects file that the gateway cannot use.
+
+To follow somebody else's name, and get each new version, run on a member:
+ipfs-cluster-service config set ipfs_connector.names.follow.NAME /ipns/SOURCE
 ",
         flags,
     )
