@@ -55,6 +55,12 @@ pub struct Run {
 }
 
 impl Run {
+    /// Returns when the run began, which its ID tells.
+    pub fn started_at(&self) -> Option<cluster_types::go::time::Time> {
+        let seconds = time_of(&self.id)?.as_second();
+        Some(cluster_types::go::time::Time::from_unix(seconds, 0))
+    }
+
     /// Returns whether the run has left out nothing that the cluster had.
     pub const fn is_good(&self) -> bool {
         self.failed_pins == 0 && !self.unconfirmed

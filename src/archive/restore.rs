@@ -158,7 +158,7 @@ async fn run(
     }
 
     let catalog = load(context, Purpose::Read).await?;
-    let selection = Selection::new(target, &catalog, &manifest, &options.pins, progress).await?;
+    let selection = Selection::new(target, &catalog, &manifest, &options.pins, context).await?;
     let restorer = Restorer {
         target,
         selection,

@@ -6,8 +6,10 @@ use cluster_types::go::time::Time;
 use cluster_types::{Cid, PartyKind, Pin, PinType, PublishedName, parse_cid};
 
 use crate::catalog::Catalog;
-use crate::manifest::{Manifest, Notes};
+use crate::lock::Context;
+use crate::manifest::{self, Manifest, Notes};
 use crate::source::cluster_error;
+use crate::storage::Archive;
 use crate::target::Target;
 use crate::versions::Versions;
 use crate::{Error, Progress, Result, clock};
@@ -47,8 +49,9 @@ impl Selection {
         catalog: &Catalog,
         manifest: &Manifest,
         terms: &[String],
-        progress: &dyn Progress,
+        context: &Context<'_>,
     ) -> Result<Self> {
+        let progress = context.progress;
         let mut this = Self {
             terms: terms.iter().cloned().collect(),
             cids: terms
@@ -89,9 +92,12 @@ impl Selection {
 
         if let Some(term) = terms.iter().find(|term| unmatched.contains(*term)) {
             let id = &manifest.header.run.id;
+            let advice = match this.last_run_with(context.archive, term).await? {
+                Some(other) => format!("the last run that has it is {other}, so add --run {other}"),
+                None => "see \"archive ls --run\", or choose another run".to_owned(),
+            };
             return Err(Error::Invalid(format!(
-                "run {id} has no pin with the CID or name {term:?}; see \"archive ls --run\", or \
-                 choose another run"
+                "run {id} has no pin with the CID or name {term:?}; {advice}"
             )));
         }
 
@@ -120,6 +126,25 @@ impl Selection {
             tokio::task::coop::consume_budget().await;
         }
         Ok(this)
+    }
+
+    /// Returns the newest run that has the content of a pin that `term` names.
+    async fn last_run_with(&self, archive: &Archive, term: &String) -> Result<Option<String>> {
+        for id in manifest::list(archive).await?.into_keys().rev() {
+            let run = match Manifest::read(archive, &id).await {
+                Err(Error::Invalid(_)) => continue,
+                run => run?,
+            };
+
+            for pin in run.pins() {
+                let (pin, notes) = pin?;
+                if notes.archive_error.is_empty() && self.matches(&pin, &notes).contains(term) {
+                    return Ok(Some(id));
+                }
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+        Ok(None)
     }
 
     /// Judges expiry by the peer's clock if that is behind ours.

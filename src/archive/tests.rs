@@ -258,6 +258,22 @@ impl World {
 }
 
 #[tokio::test]
+async fn restore_of_a_deleted_pin_names_the_last_run_that_has_it() {
+    let world = World::new();
+    let [kept, deleted] = [1, 2].map(|n| world.file(n));
+    world.set_pins(&[kept, deleted]);
+    world.create().await.unwrap();
+    let last = world.create().await.unwrap().id;
+    world.set_pins(&[kept]);
+    world.create().await.unwrap();
+
+    let refusal = world.restore("latest", &[deleted]).await.unwrap_err();
+    assert!(refusal.to_string().ends_with(&last), "{refusal}");
+    let restored = world.restore(&last, &[deleted]).await.unwrap();
+    assert_eq!(restored.restored_pins, 1);
+}
+
+#[tokio::test]
 async fn run_transfers_only_the_blocks_that_the_archive_lacks() {
     let world = World::new();
     let inlined = Cid::new_v1(

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use cluster_types::Pin;
+use cluster_types::go::size;
 use cluster_types::text::one_line;
-use cluster_types::values::format_size;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
@@ -26,8 +26,12 @@ impl Reporter {
         let style = ProgressStyle::with_template(
             "[{elapsed_precise}] {prefix} {wide_bar} {pos}/{len} {msg}",
         );
-        let bar =
-            ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+        let bar = if is_json {
+            ProgressBar::hidden()
+        } else {
+            ProgressBar::new(0)
+        };
+        let bar = bar.with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
         Self {
             is_json,
             bar,
@@ -84,7 +88,7 @@ impl archive::Progress for Reporter {
         self.bar.inc(n_items);
         if n_bytes > 0 && !self.bar.is_hidden() {
             self.n_bytes.set(self.n_bytes.get() + n_bytes);
-            self.bar.set_message(format_size(self.n_bytes.get()));
+            self.bar.set_message(size::bytes(self.n_bytes.get()));
         }
     }
 

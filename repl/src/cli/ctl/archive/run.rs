@@ -8,13 +8,13 @@ use archive::{
     Archive, Context, CreateOptions, Env, Error, Progress as _, PruneOptions, RestoreOptions,
 };
 use cluster_client::RestClient;
-use cluster_types::values::format_size;
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::reporter::{Reporter, count};
+use crate::answer::{Cell, Rows};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::{DialerOf, connect};
 use crate::cli::exit;
@@ -274,7 +274,8 @@ impl<'a> Command<'a, '_> {
             .await
             .map_err(failure)?;
 
-        self.print(&RunRow::of(&run), &format!("Saved run {}", describe(&run)))?;
+        let text = format!("Saved run {}", describe(&run, self.output));
+        self.print(&RunRow::of(&run), &text)?;
         finish(
             !run.unconfirmed,
             "the run is unconfirmed and may lack pins; repeat it when most peers are online",
@@ -307,7 +308,9 @@ impl<'a> Command<'a, '_> {
             let state = if error.is_empty() { "complete" } else { error };
             let row = serde_json::json!({ "pin": pin, "name": name, "error": error });
             let text = format!("{} | {name} | {} | {state}", pin.cid, pin.pin_type);
-            printed = self.print(&row, &text);
+            let cells = vec![Cell::text(name), Cell::error(error), Cell::Cid(pin.cid)];
+            let rows = Rows::one(&["name", "problem", "cid"], cells);
+            printed = self.output.record_rows(&row, &text, rows);
             printed.is_ok()
         });
 
@@ -331,7 +334,8 @@ impl<'a> Command<'a, '_> {
                     } else {
                         String::new()
                     };
-                    self.print(&row, &format!("{}{line}", describe(run)))?;
+                    let text = format!("{}{line}", describe(run, self.output));
+                    self.output.record_rows(&row, &text, table(run))?;
                 }
                 Err(id) => self
                     .reporter
@@ -364,7 +368,7 @@ impl<'a> Command<'a, '_> {
 
         let runs = count(found.runs, "run");
         let files = count(found.car_files, "CAR file");
-        let size = format_size(found.bytes);
+        let size = self.output.size(found.bytes);
         self.print(
             &found,
             &format!("Checked {runs} and {files} ({size}): {damage}"),
@@ -530,7 +534,7 @@ impl<'a> Command<'a, '_> {
         }
 
         let removed = count(pruned.removed_runs.len() as u64, "run");
-        let freed = format_size(pruned.freed_bytes);
+        let freed = self.output.size(pruned.freed_bytes);
         let kept = count(pruned.kept_runs.len() as u64, "run");
         self.print(
             &pruned,
@@ -556,17 +560,37 @@ impl<'a> RunRow<'a> {
     }
 }
 
-fn describe(run: &archive::Run) -> String {
+/// Counts the pins whose content a run lacks.
+fn gaps(run: &archive::Run) -> Vec<String> {
     let counts = [
         (run.failed_pins, "failed"),
         (run.never_stored_pins, "never stored"),
     ];
-    let notes: Vec<String> = counts
+    counts
         .iter()
         .filter(|(n, _)| *n > 0)
         .map(|(n, state)| format!("{n} {state}"))
-        .collect();
+        .collect()
+}
 
+fn table(run: &archive::Run) -> Rows {
+    let mut problems = gaps(run);
+    if run.unconfirmed {
+        problems.push("unconfirmed".to_owned());
+    }
+
+    let cells = vec![
+        Cell::text(&run.id),
+        run.started_at().map_or(Cell::Empty, Cell::Time),
+        Cell::number(run.pins),
+        Cell::Bytes(run.added_bytes),
+        Cell::text(problems.join(", ")),
+    ];
+    Rows::one(&["run", "started", "pins", "new data", "problem"], cells)
+}
+
+fn describe(run: &archive::Run, output: &Output<'_>) -> String {
+    let notes = gaps(run);
     let notes = if notes.is_empty() {
         String::new()
     } else {
@@ -582,6 +606,6 @@ fn describe(run: &archive::Run) -> String {
         "{} | {}{notes} | {} added{unconfirmed}",
         run.id,
         count(run.pins, "pin"),
-        format_size(run.added_bytes)
+        output.size(run.added_bytes)
     )
 }
