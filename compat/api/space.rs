@@ -20,7 +20,7 @@ pub async fn explain(api: &dyn ClusterApi, message: &mut String) {
             .as_ref()
             .is_some_and(|health| lacks_only_space(message, &health.peers));
     if is_for_lack_of_space {
-        tracing::warn!(target: "cluster", "a write has failed for lack of space: {message}");
+        tracing::warn!(target: "cluster", routine = true, "a write has failed for lack of space: {message}");
         *message = no_space_message(health.as_ref());
     }
 }

@@ -141,6 +141,12 @@ impl RestClient {
         }
     }
 
+    /// Returns whether the peer's IPFS node is known to be in a private network (`GET /about`).
+    pub async fn is_private(&self) -> Result<bool> {
+        let about: serde_json::Value = self.document(Method::GET, "/about").await?;
+        Ok(about["privacy"] == "private")
+    }
+
     /// Lists the pinset (`GET /allocations`). `filter` is a comma-separated list of pin types.
     pub fn allocations(&self, filter: &str) -> Items<Pin> {
         self.stream(

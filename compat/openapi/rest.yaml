@@ -766,8 +766,14 @@ paths:
       operationId: summary
       tags: [health]
       summary: The health of the cluster, and key figures of the contacted peer
+      parameters:
+        - name: headlines
+          in: query
+          description: Whether to add the problems merged by their cause, for people to read
+          schema: { type: string, enum: ["true", "false"] }
       responses:
         "200": { description: The figures, content: { application/json: { schema: { $ref: "#/components/schemas/Summary" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
@@ -2105,6 +2111,20 @@ components:
         notes: { type: array, items: { type: string } }
         checked_at: { $ref: "#/components/schemas/Time" }
         archived_at: { $ref: "#/components/schemas/Time" }
+        headlines:
+          type: array
+          description: With `headlines=true`, the problems merged by their cause. Their wording may change
+          items:
+            type: object
+            properties:
+              kind: { type: string }
+              severity: { type: string }
+              text: { type: string }
+              advice: { type: string }
+              peers: { type: array, items: { type: string } }
+              examples: { type: array, items: { type: string } }
+              command: { type: string }
+              details: { type: array, items: { type: string } }
         consensus: { type: string }
         members: { type: integer }
         pins: { type: integer }

@@ -70,6 +70,9 @@ pub(super) async fn summary(call: Call) -> Answer {
     let health = match health {
         Ok(health) => {
             let mut report = HealthReport::default();
+            if call.flag("headlines")? {
+                report.headlines = health.headlines();
+            }
             report.health = health;
             report.archived_at = archived_at;
             report

@@ -3,6 +3,7 @@
 use cluster_api::access::Caller;
 use cluster_http::Cutoff;
 use cluster_http::respond::{self, Response};
+use cluster_types::api::phrases::OPEN_API;
 use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
 use cluster_types::{
@@ -13,10 +14,6 @@ use http::header::{CACHE_CONTROL, HeaderValue};
 
 use super::error::Failure;
 use super::{Answer, Call};
-
-const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit \
-    the token; set basic_auth_credentials or require_token for each API that others can reach, or \
-    give them only the port of api.remote.listen_multiaddress";
 
 /// The response to `POST /tokens`.
 #[derive(serde::Serialize)]

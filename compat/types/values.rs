@@ -148,6 +148,7 @@ mod tests {
     #[derive(Deserialize)]
     struct Examples {
         format_size: Vec<(u64, String)>,
+        readable_size: Vec<(u64, String)>,
         format_duration: Vec<(u64, String)>,
         parse_duration: Vec<(String, Option<f64>)>,
         parse_size: Vec<(String, Option<u64>)>,
@@ -159,6 +160,9 @@ mod tests {
             serde_json::from_str(include_str!("../../fixtures/values.json")).unwrap();
         for (bytes, text) in examples.format_size {
             assert_eq!(format_size(bytes), text);
+        }
+        for (bytes, text) in examples.readable_size {
+            assert_eq!(size::bytes(bytes), text);
         }
         for (seconds, text) in examples.format_duration {
             assert_eq!(format_duration(seconds), text);

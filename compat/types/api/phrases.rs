@@ -35,3 +35,8 @@ pub const ON_ONE_MACHINE: &str = "only one machine has this write so far";
 
 /// The metadata key of an MFS root that lacks unavailable entries. Its value names them.
 pub const MFS_GAPS_KEY: &str = "mfs-lacks";
+
+/// The warning for a token that was created on an API without credentials.
+pub const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit \
+    the token; set basic_auth_credentials or require_token for each API that others can reach, or \
+    give them only the port of api.remote.listen_multiaddress";

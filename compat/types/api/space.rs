@@ -6,6 +6,10 @@ use crate::model::{HealthPeer, HealthSummary};
 /// Prefix of the error of a request that has failed for lack of storage space.
 pub const NO_SPACE: &str = "the cluster has no space left";
 
+/// The short form of the advice of [`SpaceRemedy::Grow`].
+pub const MAKE_ROOM: &str =
+    "Remove files and run \"gc\", or raise the limit with \"up --storage\".";
+
 /// Replaces [`NO_SPACE`] if other peers may have space.
 const NO_SPACE_ON_PEER: &str = "a peer has no space left";
 

@@ -71,6 +71,9 @@ pub struct HealthReport {
     /// The state of the cluster and its problems.
     #[serde(flatten)]
     pub health: HealthSummary,
+    /// See [`HealthSummary::headlines`]. It is empty unless the request asks for it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub headlines: Vec<super::Headline>,
     /// See [`ArchiveState::archived_at`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_at: Option<Time>,

@@ -24,6 +24,7 @@ mod file_info;
 mod file_query;
 mod follow_status;
 mod graph;
+mod headline;
 mod health;
 mod id;
 mod import;
@@ -82,6 +83,7 @@ pub use self::file_info::{
 pub use self::file_query::{FileQuery, FileSort};
 pub use self::follow_status::{FollowState, FollowStatus};
 pub use self::graph::ConnectGraph;
+pub use self::headline::Headline;
 pub use self::health::{
     HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, ProblemKind,
     Severity,

@@ -134,8 +134,11 @@ impl Observed {
             self.rest_port
         ));
         browser.wait(&format!("document.querySelector('[data-health={state}]')"));
-        for kind in kinds {
-            browser.wait(&format!("document.querySelector('[data-problem={kind}]')"));
+        if !kinds.is_empty() {
+            let is_cause = format!("{}.includes(one.dataset.problem)", serde_json::json!(kinds));
+            browser.wait(&format!(
+                "[...document.querySelectorAll('[data-problem]')].some((one) => {is_cause})"
+            ));
         }
     }
 }
