@@ -36,7 +36,7 @@ macro_rules! assets {
     };
 }
 
-const ASSETS: [Asset; 39] = assets! {
+const ASSETS: [Asset; 42] = assets! {
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
@@ -48,6 +48,7 @@ const ASSETS: [Asset; 39] = assets! {
     "browse.js": "text/javascript; charset=utf-8",
     "claims.js": "text/javascript; charset=utf-8",
     "content.js": "text/javascript; charset=utf-8",
+    "copies.js": "text/javascript; charset=utf-8",
     "dom.js": "text/javascript; charset=utf-8",
     "download.js": "text/javascript; charset=utf-8",
     "edit.js": "text/javascript; charset=utf-8",
@@ -65,10 +66,12 @@ const ASSETS: [Asset; 39] = assets! {
     "pin.js": "text/javascript; charset=utf-8",
     "preview.js": "text/javascript; charset=utf-8",
     "privacy.js": "text/javascript; charset=utf-8",
+    "problems.js": "text/javascript; charset=utf-8",
     "remedy.js": "text/javascript; charset=utf-8",
     "removed.js": "text/javascript; charset=utf-8",
     "replicas.js": "text/javascript; charset=utf-8",
     "restore.js": "text/javascript; charset=utf-8",
+    "row-actions.js": "text/javascript; charset=utf-8",
     "share.js": "text/javascript; charset=utf-8",
     "tokens.js": "text/javascript; charset=utf-8",
     "troubles.js": "text/javascript; charset=utf-8",

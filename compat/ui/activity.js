@@ -1,10 +1,10 @@
 // @ts-check
-// The Activity view: current problems and recent events.
+// The Activity view: recent events.
 
 import { EVENTS_KEY } from './api.js';
-import { badge, el, fill, nameAndCid, poll, renewing, short, time } from './dom.js';
+import { badge, el, fill, isBad, pinLink, poll, renewing, short, time } from './dom.js';
 import { filesOf, lastLabel } from './file-info.js';
-import { banner, health, problemList } from './health.js';
+import { remedy } from './remedy.js';
 
 /** @typedef {import('./types.js').ClusterEvent} ClusterEvent */
 /** @typedef {import('./types.js').View} View */
@@ -47,14 +47,16 @@ export function lastEventId() {
 export function remember(event) {
   // Every metric of an offline peer raises an alert. The `peer_down` event and the health summary report it once.
   if (event.type === 'alert') return;
+  // The steps of a successful pin would bury everything else.
+  if (event.type === 'state' && !isBad(event.status ?? '')) return;
   events.unshift(event);
   events.length = Math.min(events.length, MAX_EVENTS);
   store();
 }
 
-/** Gives the newest events of unnamed pins their file names. @param {number} limit @param {AbortSignal} signal */
-export async function nameEvents(limit, signal) {
-  const unnamed = events.slice(0, limit).filter((event) => event.cid && !event.name && lookups.get(event) !== -Infinity);
+/** Gives the newest events of unnamed pins their file names. @param {AbortSignal} signal */
+async function nameEvents(signal) {
+  const unnamed = events.filter((event) => event.cid && !event.name && lookups.get(event) !== -Infinity);
   if (!unnamed.length) return;
   const now = performance.now();
   await filesOf(unnamed.map(({ cid = '' }) => cid), signal);
@@ -66,38 +68,35 @@ export async function nameEvents(limit, signal) {
   store();
 }
 
-/** Renders the newest events as list items. @param {number} limit */
-export function eventItems(limit) {
+/** Renders the newest events as list items. */
+function eventItems() {
   if (!events.length) return [el('li', { class: 'soft' }, 'There are no recent events.')];
-  return events.slice(0, limit).map((event) => el('li', {}, el('span', { class: 'soft' }, time(event.at)), ' ', ...describe(event)));
+  return events.map((event) => el('li', {}, el('span', { class: 'soft' }, time(event.at)), ' ', ...describe(event)));
 }
 
 /** @param {View} view */
 export function activity(view) {
-  const alerts = el('div');
   const list = el('ul', { class: 'plain card' });
-  view.root.append(el('h1', {}, 'Activity'), el('h2', {}, 'Alerts'), alerts, el('h2', {}, 'Events'), list);
-  const renew = renewing(view.signal, 500, async () => fill(list, eventItems(MAX_EVENTS)));
+  view.root.append(el('h1', { class: 'hidden' }, 'Activity'), list);
+  const renew = renewing(view.signal, 500, async () => fill(list, eventItems()));
   renew();
   view.onEvent(renew);
   poll(view, 10000, async () => {
-    const found = await health(view.signal);
-    fill(alerts, banner(found), problemList(found.problems));
-    await nameEvents(MAX_EVENTS, view.signal);
+    await nameEvents(view.signal);
     renew();
   });
 }
 
 /** Formats an event as a sentence. @param {ClusterEvent} event @returns {import('./dom.js').Child[]} */
 function describe(event) {
-  const pin = event.cid ? [nameAndCid(event.cid, lastLabel(event))] : [];
+  const pin = event.cid ? [pinLink(event.cid, lastLabel(event))] : [];
   const peer = event.peername || short(event.peer ?? '');
   switch (event.type) {
-    case 'pinned': return [...pin, ' was pinned'];
-    case 'unpinned': return [...pin, ' was unpinned'];
-    case 'reallocated': return [...pin, ' was allocated to other peers'];
+    case 'pinned': return [...pin, ' was added or changed'];
+    case 'unpinned': return [...pin, ' was removed'];
+    case 'reallocated': return [...pin, ' was assigned to other peers'];
     case 'state': return [...pin, ` on ${peer} `, badge(event.status ?? '')];
-    case 'error': return [...pin, ` on ${peer} `, badge(event.status ?? ''), ` ${event.error ?? ''}`];
+    case 'error': return [...pin, ` on ${peer} `, badge(event.status ?? ''), ` ${remedy(event.status ?? '', event.error ?? '')?.cause ?? event.error ?? ''}`];
     case 'peer_up': return [`${peer} is online`];
     case 'peer_down': return [`${peer} is offline`];
     case 'write': return [`The token “${event.token ?? ''}” sent ${event.name ?? ''}`];

@@ -3,9 +3,8 @@
 
 import { isReadOnly, may } from './about.js';
 import { Refused, get, request } from './api.js';
-import { cidLink, el, errorText, fill, set, sure } from './dom.js';
+import { cidLink, details, el, errorText, fill, set, sure } from './dom.js';
 import { lastSearch } from './files.js';
-import { uploadPrivacy } from './privacy.js';
 import { cidVersion, setCidVersion, upload } from './upload.js';
 import { acceptDrops, picker, uploadReport } from './upload-controls.js';
 
@@ -33,12 +32,12 @@ export function add({ root, signal }) {
     el('p', { class: 'actions' }, picker('Choose files', false, uploader, 'primary'), picker('Choose a folder', true, uploader)));
   acceptDrops(drop, uploader, signal);
   root.append(uploadReport(signal), el('div', { class: 'columns' },
-    el('section', { class: 'card' }, el('h2', {}, 'Upload'), uploadPrivacy(), drop,
-      el('p', {}, el('label', {}, 'Pin name (default: the file name)', name)),
+    el('section', { class: 'card' }, el('h2', {}, 'Upload'), drop,
+      el('p', {}, el('label', {}, 'Name (optional)', name)),
       el('p', {}, el('label', { class: 'check' }, wrap, 'Put them into one folder')),
-      el('p', {}, el('label', { class: 'check' }, hidden, 'Include hidden files, whose names start with a dot')),
-      importOptions()),
-    el('section', { class: 'card' }, el('h2', {}, 'Content that is already in IPFS'), byCid(signal))));
+      el('p', {}, el('label', { class: 'check' }, hidden, 'Include hidden files')),
+      details('CID version', importOptions())),
+    el('section', { class: 'card' }, el('h2', {}, 'Fetch from IPFS'), byCid(signal))));
 }
 
 /** Renders the choice between the web UI's import options and those of ctl. */
@@ -47,11 +46,10 @@ function importOptions() {
   const option = (value, title, command) => el('label', { class: 'check' },
     el('input', { type: 'radio', name: 'cid-version', value, checked: cidVersion() === value, onchange: () => setCidVersion(value) }),
     el('span', {}, el('strong', {}, title), el('br'), 'Same CID as ', el('code', {}, command)));
-  return el('fieldset', {}, el('legend', {}, 'Import options'),
+  return el('fieldset', {}, el('legend', { class: 'hidden' }, 'CID version'),
     option('1', 'CID version 1 (baf…)', 'ipfs-cluster-ctl add --cid-version 1'),
     option('0', 'CID version 0 (Qm…)', 'ipfs-cluster-ctl add'),
-    el('p', { class: 'soft' }, 'The same file gets a different CID with each option, so it would be stored twice. ',
-      'Browsers leave out symbolic links and empty folders.'));
+    el('p', { class: 'soft' }, 'The same file gets a different CID with each option, so it would be stored twice.'));
 }
 
 /** Asks for confirmation if the CID is pinned already. @param {string} target @param {AbortSignal} signal */
@@ -94,7 +92,7 @@ function byCid(signal) {
       }
       const answer = await request('POST', `/pins${target}?${query}`, signal);
       const { cid } = await answer.json();
-      fill(result, 'The pin was added, and the peers are fetching it: ', cidLink(cid));
+      fill(result, 'The peers are fetching ', cidLink(cid));
       path.value = name.value = '';
     } catch (error) {
       const isWrong = /decoding Cid/i.test(errorText(error));
@@ -106,5 +104,5 @@ function byCid(signal) {
   };
   return el('form', { onsubmit: pin },
     el('p', {}, el('label', {}, 'CID or path', path)), el('p', {}, el('label', {}, 'Name', name)),
-    el('p', {}, el('label', {}, 'Replicas', replicas)), el('p', { class: 'actions' }, button), result);
+    el('p', {}, el('label', {}, 'Copies', replicas)), el('p', { class: 'actions' }, button), result);
 }

@@ -9,6 +9,7 @@ import { add } from './add.js';
 import { browse } from './browse.js';
 import { errors } from './errors.js';
 import { files } from './files.js';
+import { renewHealth, watchHealth } from './health.js';
 import { names, publishedName } from './names.js';
 import { overview } from './overview.js';
 import { peer } from './peer.js';
@@ -22,17 +23,17 @@ import { tokens } from './tokens.js';
 /** @typedef {import('./types.js').ClusterEvent} ClusterEvent */
 /** @typedef {import('./types.js').View} View */
 
-/** The views by the name in their URL, each with its tab. @type {Record<string, { title: string, show: (view: View) => void, tab: string }>} */
+/** The views by the name in their URL, each with its tab. @type {Record<string, { title: string, link?: string, show: (view: View) => void, tab: string }>} */
 const PAGES = {
-  overview: { title: 'Overview', show: overview, tab: 'overview' },
+  overview: { title: 'Overview', link: 'Summary', show: overview, tab: 'overview' },
   errors: { title: 'Errors', show: errors, tab: 'overview' },
-  replicas: { title: 'Replicas', show: replicas, tab: 'overview' },
+  replicas: { title: 'Copies', show: replicas, tab: 'overview' },
   activity: { title: 'Activity', show: activity, tab: 'overview' },
-  files: { title: 'Files', show: files, tab: 'files' },
-  pin: { title: 'Pin', show: pin, tab: 'files' },
+  files: { title: 'Files', link: 'All', show: files, tab: 'files' },
+  pin: { title: 'File', show: pin, tab: 'files' },
   browse: { title: 'Browse', show: browse, tab: 'files' },
   add: { title: 'Add', show: add, tab: 'files' },
-  names: { title: 'Published names', show: names, tab: 'files' },
+  names: { title: 'Published names', link: 'Published', show: names, tab: 'files' },
   name: { title: 'Published name', show: publishedName, tab: 'files' },
   removed: { title: 'Removed', show: removed, tab: 'files' },
   peers: { title: 'Peers', show: peers, tab: 'peers' },
@@ -40,11 +41,10 @@ const PAGES = {
   tokens: { title: 'Tokens', show: tokens, tab: 'tokens' },
 };
 
-/** The groups of views that link to each other above their titles. */
+/** The groups of views that link to each other in place of a title. */
 const SECTIONS = [['overview', 'errors', 'replicas', 'activity'], ['files', 'names', 'removed']];
 
 const main = /** @type {HTMLElement} */ (document.getElementById('main'));
-const live = /** @type {HTMLElement} */ (document.getElementById('live'));
 const lost = /** @type {HTMLElement} */ (document.getElementById('lost'));
 const leave = /** @type {HTMLElement} */ (document.getElementById('sign-out'));
 const question = /** @type {HTMLDialogElement} */ (document.getElementById('question'));
@@ -59,7 +59,7 @@ let shown = new AbortController();
 function sectionLinks(current) {
   const section = SECTIONS.find((names) => names.includes(current));
   return section && el('nav', { class: 'section', 'aria-label': 'Section' },
-    section.map((name) => el('a', { href: `#/${name}`, 'aria-current': name === current ? 'page' : null }, PAGES[name]?.title)));
+    section.map((name) => el('a', { href: `#/${name}`, 'aria-current': name === current ? 'page' : null }, PAGES[name]?.link ?? PAGES[name]?.title)));
 }
 
 /** @param {boolean} isFirst */
@@ -129,12 +129,11 @@ function introduce(about) {
   seesOnlyOwnFiles = about.own ?? false;
   const name = document.getElementById('peername');
   if (name) name.textContent = about.peername || 'IPFS Cluster';
-  const build = document.getElementById('build');
-  if (build) build.textContent = about.build ?? '';
 }
 
 /** @param {ClusterEvent} event */
 function dispatch(event) {
+  if (event.type.startsWith('peer')) renewHealth();
   for (const listener of [...listeners]) listener(event);
 }
 
@@ -150,11 +149,10 @@ let heardAt = new Date();
 /** @param {boolean} isLive */
 function showLive(isLive) {
   if (isLive) heardAt = new Date();
-  const text = isLive ? 'Live' : 'Not connected';
-  if (live.textContent !== text) live.textContent = text;
-  live.classList.toggle('on', isLive);
+  document.body.dataset.live = String(isLive);
   if (isLive === wasLive) return;
   renewPrivacy();
+  if (wasLive !== null) renewHealth();
   const until = wasLive ? ` The data shown is from ${heardAt.toLocaleTimeString()}.` : '';
   lost.textContent = isLive ? '' : `The peer does not respond.${until} Reconnecting automatically.`;
   // The cluster may have changed while disconnected, so the views must reload.
@@ -191,10 +189,9 @@ async function start() {
   window.addEventListener('hashchange', () => show(false));
   // Stop the browser from navigating to a file that is dropped outside the drop zone.
   for (const type of ['dragover', 'drop']) window.addEventListener(type, (event) => event.preventDefault());
-  if (isLimited) {
-    live.textContent = 'Limited access';
-    return;
-  }
+  if (isLimited) return;
+
+  watchHealth();
   follow((event) => {
     if (event.type === 'alive') return;
     remember(event);

@@ -52,20 +52,20 @@ export function isKept(cid) {
   return claimsOf(cid).then((claims) => claims.length > 0, () => null);
 }
 
-/** Renders the section "Needed by". @param {Claim[]} claims */
+/** Renders the section "Needed by", unless only the users need the pin. @param {Claim[]} claims */
 export function neededBy(claims) {
-  if (!claims.length) return [];
+  if (!otherClaims(claims).length) return [];
   return [el('h2', {}, 'Needed by'), el('ul', { class: 'plain card claims' }, claims.map((claim) => el('li', {},
-    el('strong', {}, el('bdi', {}, claim.description)), claim.name && [' as ', named(claim.name)],
-    el('div', { class: 'soft' }, `${replicas(claim)}; `, claim.expire_at.startsWith('0001-') ? 'no expiry' : ['expires ', time(claim.expire_at)]))))];
+    el('strong', {}, el('bdi', {}, claim.kind === 'users' ? 'You' : claim.description)), claim.name && [' as ', named(claim.name)],
+    el('div', { class: 'soft' }, `${copies(claim)}; `, claim.expire_at.startsWith('0001-') ? 'no expiry' : ['expires ', time(claim.expire_at)]))))];
 }
 
 /** @param {Claim} claim */
-function replicas({ replication_factor_min: min, replication_factor_max: max }) {
-  if (min < 0 || max < 0) return 'a replica on every peer';
-  if (!min && !max) return 'any number of replicas';
+function copies({ replication_factor_min: min, replication_factor_max: max }) {
+  if (min < 0 || max < 0) return 'a copy on every peer';
+  if (!min && !max) return 'any number of copies';
   const count = !max ? `at least ${min}` : !min ? `up to ${max}` : min === max ? max : `${min} to ${max}`;
-  return `${count} ${(max || min) === 1 ? 'replica' : 'replicas'}`;
+  return `${count} ${(max || min) === 1 ? 'copy' : 'copies'}`;
 }
 
 /**
@@ -80,14 +80,14 @@ export async function removalWarning(cids, signal) {
     shared = (await Promise.all(cids.map((cid) => claimsOf(cid, signal)))).map(otherClaims).filter((claims) => claims.length);
   } catch (error) {
     signal.throwIfAborted();
-    return `Unpinning removes a pin for everybody, and the check for who else needs it failed (${errorText(error)}). `;
+    return `It is removed for everybody, and the check for who else needs it failed (${errorText(error)}). `;
   }
   const nPublished = shared.filter((claims) => claims.some(isVersion)).length;
-  const subjectOf = (/** @type {number} */ n) => (cids.length === 1 ? 'This pin is' : `${number(n)} of them ${n === 1 ? 'is' : 'are'}`);
-  const kept = nPublished ? `${subjectOf(nPublished)} published. A published version stays pinned until it is released or removed with “ipfs-cluster-ctl names rm”. ` : '';
+  const subjectOf = (/** @type {number} */ n) => (cids.length === 1 ? 'It is' : `${number(n)} of them ${n === 1 ? 'is' : 'are'}`);
+  const kept = nPublished ? `${subjectOf(nPublished)} published. A published version stays until you remove it with “ipfs-cluster-ctl names rm”. ` : '';
   shared = shared.map((claims) => claims.filter((claim) => !isVersion(claim))).filter((claims) => claims.length);
   if (!shared.length) return kept;
   const parties = [...new Set(shared.flat().map((claim) => claim.description))];
   const more = parties.length > MAX_NAMED ? `; and ${number(parties.length - MAX_NAMED)} more` : '';
-  return `${subjectOf(shared.length)} needed by ${parties.slice(0, MAX_NAMED).join('; ')}${more}. Unpinning removes a pin for everybody. ${kept}`;
+  return `${subjectOf(shared.length)} needed by ${parties.slice(0, MAX_NAMED).join('; ')}${more}. This removes it for them too. ${kept}`;
 }

@@ -7,7 +7,7 @@ import { action, copy, el, errorText, fill, named, number, short, table } from '
 import { download } from './download.js';
 import { icon } from './icons.js';
 import { preview } from './preview.js';
-import { shareButton } from './share.js';
+import { share } from './share.js';
 import { size } from './values.js';
 
 /** @typedef {import('./types.js').Entry} Entry */
@@ -37,8 +37,8 @@ export function content(path, signal, linkedName = '') {
   let found = null;
   const save = action('Download', null, async () => found ? saveEntry(route, found.entry, found.name) : undefined, 'primary');
   save.hidden = true;
-  const share = shareButton(path, () => (found?.name === found?.entry.cid ? '' : found?.name ?? ''));
-  share.hidden = true;
+  const link = action('Share', null, () => share(path, found?.name === found?.entry.cid ? '' : found?.name ?? ''));
+  link.hidden = true;
 
   // The CID of a directory's entry is known only after `load`, so until then the entry has no link.
   const isEntry = path.includes('/');
@@ -53,7 +53,7 @@ export function content(path, signal, linkedName = '') {
       found = { entry, name: name || entry.cid };
       save.textContent = entry.kind === 'file' ? 'Download' : entry.kind === 'directory' ? 'Download as tar' : 'Download as CAR';
       save.hidden = false;
-      share.hidden = !may('admin') || !['file', 'directory'].includes(entry.kind);
+      link.hidden = !may('admin') || !['file', 'directory'].includes(entry.kind);
       if (isEntry) sharing.replaceChildren(...shareButtons(entry.cid, entry.kind === 'file' ? name : ''));
       if (entry.kind === 'directory') fill(node, await directory(path, signal));
       else if (entry.kind === 'file') fill(node, await preview(route, found.name, entry.size, signal));
@@ -64,7 +64,24 @@ export function content(path, signal, linkedName = '') {
       return null;
     }
   }
-  return { node, buttons: [save, share, sharing], load };
+
+  /** @param {string} name */
+  function rename(name) {
+    if (found && name) found.name = name;
+  }
+  return { node, buttons: [save, link, sharing], load, rename };
+}
+
+/** Returns the name under which a pin is saved: its own, with the extension of the uploaded file if it has none. @param {string} name @param {string} [uploadedAs] */
+export function savedName(name, uploadedAs = '') {
+  const extension = /\.[a-z0-9]{1,8}$/i;
+  return !name || extension.test(name) ? name : name + (extension.exec(uploadedAs)?.[0] ?? '');
+}
+
+/** @param {string} cid @param {string} name @param {string} [uploadedAs] */
+export async function downloadPin(cid, name, uploadedAs) {
+  const route = `/content/${encodeURIComponent(cid)}`;
+  return saveEntry(route, await get(`${route}?format=stat`), savedName(name, uploadedAs) || cid);
 }
 
 /** Renders the buttons that copy and open the link to a CID. @param {string} cid @param {string} filename */
@@ -76,7 +93,7 @@ function shareButtons(cid, filename) {
   const copyLink = el('button', { onclick: () => copy(href, message) }, 'Copy link');
   if (!isGateway) return [copyLink];
 
-  return [copyLink, el('a', { class: 'button', href, target: '_blank', rel: 'noopener noreferrer' }, 'Open at the gateway')];
+  return [copyLink, el('a', { class: 'button', href, target: '_blank', rel: 'noopener noreferrer' }, 'Open')];
 }
 
 /** @param {string} route @param {Entry} entry @param {string} name */
@@ -95,11 +112,10 @@ async function directory(path, signal) {
   const isCut = entries.splice(MAX_ENTRIES).length > 0;
   const { compare } = new Intl.Collator(undefined, { numeric: true });
   entries.sort((a, b) => Number(b.kind === 'directory') - Number(a.kind === 'directory') || compare(a.name, b.name));
-  const list = table('Entries', ['Name', 'Size', 'CID'], (/** @type {Entry} */ entry) => `${entry.segment} ${entry.cid}`, ({ name, segment, cid, kind, size: bytes }) => [
+  const list = table('Entries', ['Name', 'Size'], (/** @type {Entry} */ entry) => `${entry.segment} ${entry.cid}`, ({ name, segment, cid, kind, size: bytes }) => [
     el('div', { class: 'entry' }, icon(kind, name),
       el('a', { href: `#/browse/${isSegment(segment) ? `${path}/${segment}` : cid}` }, named(name.trim() ? name : short(cid)))),
     kind === 'unknown' ? 'not stored' : size(bytes),
-    el('span', { class: 'cid soft', title: cid }, short(cid)),
   ]);
   list.node.classList.add('entries');
   list.draw(entries, 'This folder is empty.');

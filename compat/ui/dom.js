@@ -40,6 +40,9 @@ export function fill(node, ...children) {
   const nodes = children.flat().filter((child) => child !== null && child !== undefined && child !== false && child !== '');
   const next = document.createElement('div');
   next.append(...nodes.map((child) => (child instanceof Node ? child : String(child))));
+  // What the user has unfolded stays so.
+  const folds = next.querySelectorAll('details');
+  node.querySelectorAll('details').forEach((old, n) => folds[n]?.toggleAttribute('open', old.open));
   const isSame = node.childNodes.length === next.childNodes.length
     && [...node.childNodes].every((child, n) => child.isEqualNode(next.childNodes[n] ?? null));
   if (!isSame) node.replaceChildren(...next.childNodes);
@@ -103,32 +106,36 @@ export function table(caption, heads, key, cells) {
   return { node, draw };
 }
 
-/** @type {Record<string, [string, string]>} */
+/** The colour and the label of each status of a pin on a peer. @type {Record<string, [string, string]>} */
 const STATES = {
-  pinned: ['good', '✓'],
-  sharded: ['good', '✓'],
-  pinning: ['busy', '↓'],
-  unpinning: ['busy', '↑'],
-  pin_queued: ['busy', '…'],
-  unpin_queued: ['busy', '…'],
-  pin_error: ['bad', '!'],
-  unpin_error: ['bad', '!'],
-  offline: ['bad', '!'],
-  cluster_error: ['bad', '!'],
-  unexpectedly_unpinned: ['bad', '!'],
+  pinned: ['good', 'stored'],
+  sharded: ['good', 'stored in parts'],
+  pinning: ['busy', 'fetching'],
+  unpinning: ['busy', 'removing'],
+  pin_queued: ['busy', 'waiting'],
+  unpin_queued: ['busy', 'removing'],
+  pin_error: ['bad', 'failed'],
+  unpin_error: ['bad', 'removal failed'],
+  offline: ['bad', 'offline'],
+  cluster_error: ['bad', 'no response'],
+  unexpectedly_unpinned: ['bad', 'lost'],
+  remote: ['', 'not needed here'],
+  unpinned: ['', 'not stored'],
 };
 
 /**
- * Renders a pin status as a badge with a colour, a symbol and a label.
+ * Renders the status of a pin on one peer.
  * @param {string} state
- * @param {number} [count]
  * @param {number} [percent] How much of the content has been fetched.
  */
-export function badge(state, count, percent) {
-  const [kind, sign] = STATES[state] ?? ['', '–'];
-  const label = state.replaceAll('_', ' ') + (state === 'pinning' && percent !== undefined ? ` ${percent}%` : '');
-  return el('span', { class: `badge ${kind}` },
-    el('span', { 'aria-hidden': 'true' }, `${sign} `), count === undefined ? label : `${number(count)} ${label}`);
+export function badge(state, percent) {
+  const [kind, text] = STATES[state] ?? ['', state.replaceAll('_', ' ')];
+  return label(kind, state === 'pinning' && percent !== undefined ? `${text} ${percent}%` : text);
+}
+
+/** Renders content that is folded away. @param {string} summary @param {...(Child | Child[])} children */
+export function details(summary, ...children) {
+  return el('details', {}, el('summary', {}, summary), ...children);
 }
 
 /** @param {string} state */
@@ -219,9 +226,22 @@ export async function copy(text, message) {
     await navigator.clipboard.writeText(text);
     note(message);
   } catch {
-    // The clipboard is available only on localhost or over HTTPS, so show the text instead.
-    note(text);
+    // This API is available only on localhost or over HTTPS.
+    note(copyBySelection(text) ? message : text);
   }
+}
+
+/** Returns whether the browser has copied the text. @param {string} text */
+function copyBySelection(text) {
+  const focused = document.activeElement;
+  const input = el('input', { class: 'hidden', value: text });
+  document.body.append(input);
+  input.select();
+  const isCopied = document.execCommand('copy');
+
+  input.remove();
+  if (focused instanceof HTMLElement) focused.focus();
+  return isCopied;
 }
 
 /**
@@ -405,11 +425,6 @@ export function pinLink(cid, name) {
   return name.trim() ? el('a', { href: `#/pin/${cid}` }, named(name)) : cidLink(cid);
 }
 
-/** Renders a pin's name, if it has one, beside its CID. @param {string} cid @param {string} name */
-export function nameAndCid(cid, name) {
-  return el('span', {}, name.trim() && [pinLink(cid, name), ' '], cidLink(cid));
-}
-
 /** Renders a coloured label. @param {string} kind @param {string} text */
 export function label(kind, text) {
   return el('span', { class: `badge ${kind}` }, text);
@@ -420,7 +435,7 @@ export function fact(name, ...value) {
   return [el('dt', {}, name), el('dd', {}, ...value)];
 }
 
-/** @param {string} name @param {string} value @param {boolean} [isBad] */
-export function tile(name, value, isBad) {
-  return el('div', { class: isBad ? 'tile bad' : 'tile' }, el('dt', {}, name), el('dd', {}, value));
+/** @param {string} name @param {Child} value */
+export function tile(name, value) {
+  return el('div', { class: 'tile' }, el('dt', {}, name), el('dd', {}, value));
 }

@@ -6,10 +6,10 @@ import { el, errorText } from './dom.js';
 import { size } from './values.js';
 
 /** Downloads up to this size are collected by the browser and saved without a question. */
-const SMALL_BYTES = 32 * 2 ** 20;
+const SMALL_BYTES = 32e6;
 
 /** Maximum size of a download that the browser must collect because it cannot stream to a file. */
-const MAX_COLLECTED_BYTES = 512 * 2 ** 20;
+const MAX_COLLECTED_BYTES = 512e6;
 
 const TOO_LARGE = `This browser downloads at most ${size(MAX_COLLECTED_BYTES)} while you are signed in. Use ipfs-cluster-ctl get.`;
 

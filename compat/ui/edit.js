@@ -4,19 +4,19 @@
 import { isGuest } from './about.js';
 import { Refused, collect, request } from './api.js';
 import { claimsOf, isInternalKey, isKept, otherClaims, removalWarning, visibleMetadata } from './claims.js';
-import { el, errorText, field, formDialog, number, peerSelect, sure } from './dom.js';
+import { el, errorText, field, formDialog, note, number, peerSelect, short, sure } from './dom.js';
 import { batches, sharedNames } from './file-info.js';
 import { offerUndo } from './restore.js';
 import { apiDuration } from './values.js';
 
-const UNPIN_EFFECT = 'You can restore a pin on the Removed page, but the next garbage collection deletes content that no other pin needs.';
+const REMOVAL_EFFECT = 'You can undo this until the space is freed.';
 
-const GUEST_UNPIN_EFFECT = 'This cannot be undone. Files with the same content share one pin, so it also removes any copy that you have uploaded under another name.';
+const GUEST_REMOVAL_EFFECT = 'This cannot be undone. It includes any copy that you have uploaded under another name.';
 
-/** Returns the end of every confirmation of an unpin: what else goes, and whether it can come back. @param {string[]} cids @param {AbortSignal} signal */
-export async function unpinEffects(cids, signal) {
-  if (isGuest()) return GUEST_UNPIN_EFFECT;
-  return `${await sharedFilesWarning(cids, signal)}${await removalWarning(cids, signal)}${UNPIN_EFFECT}`;
+/** Returns the text of the confirmation of a removal: what else goes, and whether it can come back. @param {string[]} cids @param {AbortSignal} signal */
+async function removalEffects(cids, signal) {
+  if (isGuest()) return GUEST_REMOVAL_EFFECT;
+  return `${await sharedFilesWarning(cids, signal)}${await removalWarning(cids, signal)}${REMOVAL_EFFECT}`;
 }
 
 /** Returns a sentence for each pin that several files share. @param {string[]} cids @param {AbortSignal} signal */
@@ -26,7 +26,7 @@ async function sharedFilesWarning(cids, signal) {
     for (const some of batches(cids)) {
       for (const { file } of await collect(`/files?cids=${some}`, signal)) {
         const names = sharedNames(file).map((name) => `“${name}”`);
-        if (names.length) warning += `${names.join(' and ')} have the same content and share one pin, so they are removed together. `;
+        if (names.length) warning += `${names.join(' and ')} have the same content, so they are removed together. `;
       }
     }
   } catch (error) {
@@ -37,33 +37,63 @@ async function sharedFilesWarning(cids, signal) {
   return warning;
 }
 
-/** @param {string} name @param {string} text @param {number} [value] */
-function factor(name, text, value) {
-  const input = el('input', { name, type: 'number', min: -1, required: true, value });
-  return { input, node: field(`${text} (-1 for every peer)`, input) };
+/** The replication factor that means every peer. */
+const EVERYWHERE = -1;
+
+/** Creates the fields for the number of copies. @param {number} [min] @param {number} [max] */
+function copyFields(min, max) {
+  const everywhere = el('input', { name: 'everywhere', type: 'checkbox', checked: max === EVERYWHERE });
+  /** @param {string} name @param {number} [value] */
+  const count = (name, value = 0) => el('input', { name, type: 'number', min: 1, required: true, value: value > 0 ? value : 2 });
+  const least = count('replication-min', min);
+  const most = count('replication-max', max);
+  const counts = el('div', { class: 'pair' }, field('Copies, at least', least), field('At most', most));
+
+  const showCounts = () => {
+    counts.hidden = everywhere.checked;
+    for (const input of [least, most]) input.disabled = everywhere.checked;
+  };
+  everywhere.addEventListener('change', showCounts);
+  showCounts();
+
+  /** @param {HTMLInputElement} input */
+  const factor = (input) => (everywhere.checked ? EVERYWHERE : input.valueAsNumber);
+  return {
+    nodes: [el('label', { class: 'check' }, everywhere, 'A copy on every peer'), counts],
+    query: () => `replication-min=${factor(least)}&replication-max=${factor(most)}`,
+  };
+}
+
+/** @param {string} cid @param {string} oldName */
+export function renamePin(cid, oldName) {
+  const name = el('input', { name: 'name', value: oldName, required: true, autocomplete: 'off' });
+  return formDialog('Rename', '', 'Rename', [field('Name', name)], async () => {
+    if (name.value !== oldName) await request('PATCH', `/pins/${cid}?${new URLSearchParams({ name: name.value })}`);
+  });
 }
 
 /**
  * Edits the first claim on a pin. Only changed fields are sent, so all others keep their exact values.
  * @param {import('./types.js').Pin} pin
+ * @param {string} label The name under which the pin is shown.
  * @param {AbortSignal} signal
  */
-export async function editPin(pin, signal) {
+export async function editPin(pin, label, signal) {
   const claims = await claimsOf(pin.cid, signal);
   const options = claims[0] ?? pin;
   const shared = otherClaims(claims).length
-    ? ` You are editing the claim of ${claims[0]?.description}. The pin keeps the highest number of replicas and the latest expiry of all claims.` : '';
-  const name = el('input', { name: 'name', value: options.name, autocomplete: 'off' });
-  const min = factor('replication-min', 'Minimum replicas', options.replication_factor_min);
-  const max = factor('replication-max', 'Maximum replicas', options.replication_factor_max);
+    ? 'Others need this file too. It keeps the most copies and the latest expiry that anybody asks for.' : '';
+  const name = el('input', { name: 'name', value: options.name || label, autocomplete: 'off' });
+  const copies = copyFields(options.replication_factor_min, options.replication_factor_max);
+  const oldCopies = copies.query();
   const expiry = el('input', { name: 'expire-in', placeholder: 'unchanged', autocomplete: 'off' });
   const metadata = visibleMetadata(options.metadata).map(([key, value]) => el('input', { name: `meta-${key}`, value }));
   const added = el('input', { name: 'added', pattern: '[^=]+=.+', placeholder: 'key=value', autocomplete: 'off' });
-  const before = new Map([name, min.input, max.input, expiry, ...metadata].map((input) => [input, input.value]));
-  const fields = [field('Name', name), min.node, max.node, field('Expires in (for example 72h or 30d)', expiry),
+  const before = new Map([name, expiry, ...metadata].map((input) => [input, input.value]));
+  const fields = [field('Name', name), ...copies.nodes, field('Expires in, such as 72h or 30d', expiry),
     ...metadata.map((input) => field(`Metadata “${input.name.slice(5)}” (clear to remove)`, input)), field('New metadata', added)];
-  return formDialog('Edit this pin', `Fields that you do not change keep their values.${shared}`, 'Save', fields, async () => {
-    const query = new URLSearchParams();
+  return formDialog('Edit', shared, 'Save', fields, async () => {
+    const query = new URLSearchParams(copies.query() === oldCopies ? '' : copies.query());
     for (const [input, value] of before) {
       if (input.value === value) continue;
       if (!input.value && metadata.includes(input)) query.append('remove-meta', input.name.slice(5));
@@ -75,69 +105,77 @@ export async function editPin(pin, signal) {
     if (key) query.set(`meta-${key}`, added.value.slice(at + 1));
     if (!String(query)) return 'Nothing was changed.';
     await request('PATCH', `/pins/${pin.cid}?${query}`);
-    return 'The pin was saved.';
+    return 'Saved.';
   });
 }
 
 /** @param {import('./types.js').Pin} pin @param {import('./types.js').PeerHealth[]} peers */
 export async function moveReplica({ cid, allocations }, peers) {
   const targets = peers.filter((peer) => peer.online && !peer.drained && !allocations?.includes(peer.id));
-  if (!targets.length) return 'No other peer can take a replica.';
+  if (!targets.length) return 'No other peer can take a copy.';
   const from = peerSelect('from', (allocations ?? []).map((id) => peers.find((peer) => peer.id === id) ?? { id, name: '' }));
   const to = peerSelect('to', targets);
-  return formDialog('Move a replica', 'The old peer keeps its replica until the new peer has the content.', 'Move', [field('From', from), field('To', to)], async () => {
+  return formDialog('Move a copy', 'The old peer keeps its copy until the new one is complete.', 'Move', [field('From', from), field('To', to)], async () => {
     await request('POST', `/pins/${cid}/move?${new URLSearchParams({ from: from.value, to: to.value })}`);
-    return 'The move has started. The Replicas page shows its progress.';
+    return 'The move has started.';
   });
 }
 
+/** @param {number} n */
+const files = (n) => (n === 1 ? '1 file' : `${number(n)} files`);
+
 /** @param {Set<string>} cids */
-export async function setReplicas(cids) {
-  const min = factor('replication-min', 'Minimum replicas');
-  const max = factor('replication-max', 'Maximum replicas');
-  return formDialog('Set the number of replicas', `Selected pins: ${number(cids.size)}. Their names and metadata stay.`, 'Save', [min.node, max.node],
-    () => forEach(cids, 'Changed', 'PATCH', `?replication-min=${min.input.valueAsNumber}&replication-max=${max.input.valueAsNumber}`));
+export async function setCopies(cids) {
+  const copies = copyFields();
+  return formDialog(`Copies of ${files(cids.size)}`, '', 'Save', copies.nodes, async () => {
+    const { done, failure } = await forEach([...cids], 'PATCH', `?${copies.query()}`);
+    for (const cid of done) cids.delete(cid);
+    if (failure) throw new Error(`Changed ${files(done.length)}. ${failure}`);
+    return `Changed ${files(done.length)}.`;
+  });
 }
 
 /**
- * Unpins the selected pins, and reports the outcome in a notification that offers to undo it. A guest gets only a message.
- * @param {Set<string>} cids
- * @param {{ cid: string, name: string }[]} rows The listed pins, which include the selected ones.
+ * Asks for confirmation, removes pins, and reports the outcome in a notification that offers to undo it.
+ * @param {{ cid: string, name: string }[]} pins
  * @param {AbortSignal} signal
+ * @returns {Promise<boolean>} Whether a pin was removed.
  */
-export async function unpinAll(cids, rows, signal) {
-  const names = rows.filter((row) => cids.has(row.cid)).map((row) => (row.name ? `“${row.name}”` : row.cid));
-  const text = `Selected pins: ${number(cids.size)}. This removes ${names.join(', ')}. ${await unpinEffects([...cids], signal)}`;
-  if (!(await sure('Unpin the selected pins?', text, 'Unpin'))) return;
-  const done = new Set();
-  const message = await forEach(cids, 'Unpinned', 'DELETE', '', (cid) => done.add(cid)).catch(errorText);
-  if (isGuest()) return message;
+export async function removePins(pins, signal) {
+  const cids = pins.map(({ cid }) => cid);
+  const names = pins.map(({ cid, name }) => (name ? `“${name}”` : short(cid))).join(', ');
+  const what = pins.length === 1 ? names : files(pins.length);
+  const list = pins.length === 1 ? '' : `${names}. `;
+  if (!(await sure(`Remove ${what}?`, list + await removalEffects(cids, signal), 'Remove'))) return false;
 
-  const nKept = (await Promise.all([...done].map(isKept))).filter(Boolean).length;
-  const kept = nKept ? ` Still pinned for a published name or the MFS: ${number(nKept)}.` : '';
-  offerUndo(message + kept, rows.filter((row) => done.has(row.cid)));
+  const { done, failure } = await forEach(cids, 'DELETE', '');
+  if (!done.length) throw new Error(failure);
+
+  const sentences = [`Removed ${failure ? files(done.length) : what}.`, failure];
+  if (isGuest()) {
+    note(sentences.join(' '));
+    return true;
+  }
+
+  const kept = await Promise.all(done.map(isKept));
+  const nKept = kept.filter(Boolean).length;
+  if (nKept) sentences.push(`A published name or the MFS keeps ${pins.length === 1 ? 'its content' : files(nKept)}.`);
+  if (kept.includes(null)) sentences.push('It is unknown whether somebody else keeps the content.');
+  offerUndo(sentences.join(' '), pins.filter(({ cid }) => done.includes(cid)));
+  return true;
 }
 
-/**
- * Sends one request for each pin. Throws at the end if any failed, and those pins stay in `cids`.
- * @param {Set<string>} cids @param {string} verb @param {string} method @param {string} query
- * @param {(cid: string) => void} [onDone] Called for each request that has succeeded.
- */
-async function forEach(cids, verb, method, query, onDone) {
-  const all = [...cids];
+/** Sends one request for each pin. Returns those that have succeeded, and the last error. @param {string[]} cids @param {string} method @param {string} query */
+async function forEach(cids, method, query) {
+  const done = [];
   let failure = '';
-  let n = 0;
-  for (const cid of all) {
+  for (const cid of cids) {
     try {
-      await request(method, `/pins/${cid}${query}`);
-      cids.delete(cid);
-      onDone?.(cid);
-      n += 1;
+      await request(method, `/pins/${encodeURIComponent(cid)}${query}`);
+      done.push(cid);
     } catch (error) {
-      failure = ` The others failed: ${errorText(error)}`;
+      failure = cids.length === 1 ? errorText(error) : `The others failed: ${errorText(error)}`;
     }
   }
-  const message = `${verb} ${number(n)} of ${number(all.length)} pins.${failure}`;
-  if (failure) throw new Error(message);
-  return message;
+  return { done, failure };
 }

@@ -3,9 +3,10 @@
 
 import { hasScope } from './about.js';
 import { lines, request } from './api.js';
-import { badge, el, errorText, fill, nameAndCid, note, number, poll, renewing } from './dom.js';
+import { details, el, errorText, fill, note, number, pinLink, poll, renewing } from './dom.js';
 import { filesOf, labelOf } from './file-info.js';
-import { banner, health, problemList } from './health.js';
+import { health } from './health.js';
+import { problemList } from './problems.js';
 import { remedy } from './remedy.js';
 import { troubles } from './troubles.js';
 
@@ -22,7 +23,7 @@ const MAX_NAMED = 8;
 const AT_ONCE = 4;
 
 /** @param {number} n */
-const pins = (n) => `${number(n)} ${n === 1 ? 'pin' : 'pins'}`;
+const pins = (n) => `${number(n)} ${n === 1 ? 'file' : 'files'}`;
 
 /** @param {View} view */
 export function errors(view) {
@@ -31,7 +32,7 @@ export function errors(view) {
   const status = el('p', { class: 'status', role: 'status' }, 'Looking');
   const list = el('div');
   const all = el('button', { onclick: () => retryAll(), hidden: true }, 'Try everything again');
-  root.append(el('h1', {}, 'Errors'), summary, status, el('p', { class: 'actions' }, all), list);
+  root.append(el('h1', { class: 'hidden' }, 'Errors'), summary, status, el('p', { class: 'actions' }, all), list);
   /** @type {Group[]} */
   let groups = [];
   /** The listed pins that have no name of their own. @type {Map<string, import('./types.js').FilePin>} */
@@ -42,7 +43,8 @@ export function errors(view) {
 
   poll(view, 5000, async () => {
     const found = await health(signal);
-    fill(summary, banner(found), problemList(found.problems));
+    // The causes below show the failed pins in more detail.
+    fill(summary, problemList(found.headlines.filter(({ kind }) => kind !== 'pins_failing' && kind !== 'pins_fetching')));
   });
   const renew = renewing(signal, 2000, async () => {
     const found = await troubles(signal, (n) => {
@@ -52,12 +54,12 @@ export function errors(view) {
     unnamed = await filesOf(listed.filter(([, name]) => !name).map(([cid]) => cid), signal);
     isFirst = false;
     ({ groups, isWhole } = found);
-    if (!isRetrying) status.textContent = found.n ? `${isWhole ? '' : 'More than '}${pins(found.n)} ${found.n === 1 ? 'has' : 'have'} failed.` : '';
-    all.hidden = !found.n;
+    if (!isRetrying) status.textContent = found.n ? `${isWhole ? '' : 'More than '}${pins(found.n)} ${found.n === 1 ? 'has' : 'have'} failed.` : 'No peer reports a failure.';
+    all.hidden = groups.length < 2 || !hasScope('write');
     const others = groups.length - MAX_CAUSES;
-    fill(list, found.gap !== '' && el('p', { class: 'soft' }, `More pins may have failed: ${found.gap}`),
+    fill(list, found.gap !== '' && el('p', { class: 'soft' }, `More files may have failed: ${found.gap}`),
       groups.slice(0, MAX_CAUSES).map(card),
-      others > 0 && el('p', { class: 'soft' }, `and ${number(others)} other causes with fewer pins`));
+      others > 0 && el('p', { class: 'soft' }, `and ${number(others)} other causes`));
   });
   renew();
   onEvent((event) => {
@@ -70,14 +72,15 @@ export function errors(view) {
     const n = group.pins.size;
     const peers = [...group.peers].sort();
     const others = peers.length - MAX_NAMED;
+    const known = remedy(group.status, group.reason);
     return el('section', { class: 'card' },
-      el('h2', { dir: 'auto' }, group.reason),
-      el('p', {}, badge(group.status), `${pins(n)} on ${peers.slice(0, MAX_NAMED).join(', ')}${others > 0 ? ` and ${number(others)} other peers` : ''}`),
-      el('p', {}, remedy(group.status, group.reason)),
-      el('ul', { class: 'plain' }, first.map(([cid, name]) => el('li', {}, nameAndCid(cid, name || labelOf(unnamed.get(cid)))))),
+      el('h2', { dir: 'auto' }, known?.cause ?? group.reason),
+      el('p', {}, `${pins(n)} on ${peers.slice(0, MAX_NAMED).join(', ')}${others > 0 ? ` and ${number(others)} other peers` : ''}. `, known?.advice),
+      el('ul', { class: 'plain' }, first.map(([cid, name]) => el('li', {}, pinLink(cid, name || labelOf(unnamed.get(cid)))))),
       n > first.length && el('p', { class: 'soft' }, `and ${number(n - first.length)} more`),
+      known && details('Details', group.reason),
       hasScope('write') && el('p', { class: 'actions' }, el('button', { class: 'primary', disabled: isRetrying, onclick: () => retry(group.key) }, 'Try again',
-        el('span', { class: 'hidden' }, ` for the error: ${group.reason}`))));
+        el('span', { class: 'hidden' }, `: ${known?.cause ?? group.reason}`))));
   }
 
   /** @param {() => Promise<string>} work Resolves to a summary for the user. */

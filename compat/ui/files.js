@@ -3,13 +3,14 @@
 
 import { isGuest, may, mayUnpin } from './about.js';
 import { isAbort } from './api.js';
-import { action, badge, cidLink, el, errorText, fill, named, number, peerLink, pinLink, poll, renewing, table, time } from './dom.js';
-import { setReplicas, unpinAll } from './edit.js';
+import { copiesBadge, wantedCopies } from './copies.js';
+import { action, el, errorText, fill, named, number, peerLink, pinLink, renewing, table, time } from './dom.js';
+import { removePins, setCopies } from './edit.js';
 import { filesOf, labelOf, percentages, sharedNames } from './file-info.js';
-import { health } from './health.js';
+import { health, healthChanges, latestHealth } from './health.js';
 import { icon } from './icons.js';
 import { MAX_LISTED, PAGE_ROWS, isPair, pages, sortsStates, states } from './listing.js';
-import { uploadPrivacy } from './privacy.js';
+import { rowActions } from './row-actions.js';
 import { upload, uploads, watchUploads } from './upload.js';
 import { acceptDrops, picker, uploadReport } from './upload-controls.js';
 import { size } from './values.js';
@@ -19,16 +20,16 @@ import { size } from './values.js';
 
 /** @type {[string, string][]} */
 const STATES = [
-  ['', 'All states'],
-  ['error,unexpectedly_unpinned', 'With errors'],
-  ['queued,pinning', 'Being fetched'],
-  ['pinned', 'Pinned'],
+  ['', 'Any'],
+  ['error,unexpectedly_unpinned', 'Failed'],
+  ['queued,pinning', 'Fetching'],
+  ['pinned', 'Stored'],
 ];
 
 const NEWEST = '-created';
 
 /** @type {[string, string][]} */
-const ORDERS = [[NEWEST, 'Newest first'], ['created', 'Oldest first'], ['-size', 'Largest first'], ['file_name', 'File name'], ['name', 'Pin name']];
+const ORDERS = [[NEWEST, 'Newest'], ['created', 'Oldest'], ['-size', 'Largest'], ['name', 'Name'], ['file_name', 'Original name']];
 
 /** What a pin needs to be listed in each of the orders that leave pins out. @type {Record<string, string>} */
 const NEEDS = { '-size': ' of known size', file_name: ' with a file name', name: ' with a name' };
@@ -38,6 +39,9 @@ const MAX_PERCENTAGES = 8;
 
 /** For how long after its creation a pin without a size is checked again, in milliseconds. */
 const SIZE_TIMEOUT = 120000;
+
+/** How long after the last keystroke a search starts, in milliseconds. */
+const TYPING_PAUSE = 250;
 
 /** The most recent query, so that returning from a pin restores the list. */
 let last = { text: '', state: '', peer: '', order: NEWEST, page: 0 };
@@ -73,37 +77,42 @@ export function files(view) {
   const selected = new Set();
   const all = el('input', { type: 'checkbox', name: 'all' });
   const nSelected = el('span', { class: 'soft' });
-  const bulk = [action('Set replicas', () => load(), () => setReplicas(selected)), action('Unpin selected', () => load(), () => unpinAll(selected, rows.map((row) => ({ cid: row.cid, name: labelOf(row) })), signal), 'danger')];
-  if (!may('write')) bulk.shift();
-  const selection = el('p', { class: 'actions', hidden: true }, el('label', { class: 'check' }, all, 'Select this page'), bulk, nSelected);
-  const text = el('input', { name: 'text', type: 'search', placeholder: 'Name, CID or key=value', autocomplete: 'off', spellcheck: 'false' });
-  const state = el('select', { name: 'state' }, STATES.map(([value, name]) => el('option', { value }, name)));
-  const order = el('select', { name: 'order' }, ORDERS.map(([value, name]) => el('option', { value }, name)));
+  const bulk = [may('write') && action('Set copies', () => load(), () => setCopies(selected)), action('Remove selected', () => load(), removeSelected, 'danger')];
+  const selection = el('p', { class: 'actions toolbar', hidden: true }, el('label', { class: 'check' }, all, 'Select this page'), bulk, nSelected);
+  const text = el('input', { name: 'text', 'aria-label': 'Search', type: 'search', placeholder: 'Search', autocomplete: 'off', spellcheck: 'false' });
+  const state = el('select', { name: 'state', 'aria-label': 'State' }, STATES.map(([value, name]) => el('option', { value }, name)));
+  const order = el('select', { name: 'order', 'aria-label': 'Order' }, ORDERS.map(([value, name]) => el('option', { value }, name)));
   const status = el('p', { class: 'status', role: 'status' });
   const notice = el('p', { class: 'card', role: 'status', hidden: true },
-    'Some pins are unavailable or have too few replicas. This filter can hide them, because an offline peer reports no errors. ',
-    el('a', { href: '#/replicas' }, 'Show all affected pins'));
+    'An offline peer reports no failures. ', el('a', { href: '#/replicas' }, 'Show all files that lack copies'));
   const back = el('button', { disabled: true, onclick: () => turn(-1) }, 'Previous');
   const next = el('button', { disabled: true, onclick: () => turn(1) }, 'Next');
   const place = el('span', { class: 'soft' });
   const pager = el('nav', { class: 'actions', 'aria-label': 'Pages of the list', hidden: true }, back, next, place);
-  const list = table('Files', ['Name', 'Size', 'Added', 'Replicas', 'CID'], (/** @type {Row} */ row) => row.cid, cells);
+  const list = table('Files', ['Name', 'Size', 'Added', 'Copies', 'Actions'], (/** @type {Row} */ row) => row.cid,
+    (row) => [...cells(row), rowActions(row, signal, load)]);
   list.node.classList.add('files');
   /** @type {import('./upload-controls.js').Uploader} */
   const uploader = { begin: (selection) => upload(selection, '', false), includesHidden: () => false };
   if (may('add')) acceptDrops(list.node, uploader, signal);
   fill(root,
-    el('div', { class: 'title' }, el('h1', {}, 'Files'), may('add') && el('p', { class: 'actions' },
-      el('span', { class: 'soft wide' }, 'Drop files anywhere, or'), picker('Upload', false, uploader, 'primary'), picker('Upload a folder', true, uploader, 'wide'),
-      el('a', { class: 'button', href: '#/add' }, 'More options'))),
-    may('add') && uploadPrivacy(),
+    el('h1', { class: 'hidden' }, 'Files'),
+    may('add') && el('p', { class: 'actions corner' }, picker('Upload', false, uploader, 'primary'), picker('Upload a folder', true, uploader, 'wide'),
+      el('a', { class: 'button', href: '#/add', title: 'More ways to add', 'aria-label': 'More ways to add' }, '…')),
     uploadReport(signal, true),
     el('form', { class: 'filters', role: 'search', onsubmit: (/** @type {Event} */ event) => { event.preventDefault(); begin(); } },
-      el('label', { class: 'grow' }, el('span', { class: 'hidden' }, 'Search'), text), el('button', {}, 'Search'),
-      el('label', {}, el('span', { class: 'hidden' }, 'State'), state), el('label', {}, el('span', { class: 'hidden' }, 'Order'), order)),
-    last.peer && el('p', {}, 'Only pins allocated to ', peerLink(last.peer), '. ', el('a', { href: '#/files' }, 'Show all pins')),
-    notice, el('div', { class: 'toolbar' }, selection, status), list.node, pager);
+      text, state, order),
+    last.peer && el('p', {}, 'Only files for ', peerLink(last.peer), '. ', el('a', { href: '#/files' }, 'Show all')),
+    notice, selection, list.node, status, pager);
+  text.value = last.text;
   drawQuery();
+  /** The timer of the search that typing has scheduled. @type {number | undefined} */
+  let typing;
+  text.addEventListener('input', () => {
+    clearTimeout(typing);
+    typing = setTimeout(begin, TYPING_PAUSE);
+  });
+  signal.addEventListener('abort', () => clearTimeout(typing));
   state.addEventListener('change', begin);
   order.addEventListener('change', begin);
   all.addEventListener('change', () => {
@@ -126,25 +135,33 @@ export function files(view) {
   let reading = new AbortController();
   signal.addEventListener('abort', () => reading.abort());
 
-  const isErrorFilter = () => last.state.includes('error');
-  const renewNotice = poll(view, 5000, async () => {
-    if (!isErrorFilter()) return;
-    const { problems } = await health(signal);
-    notice.hidden = !isErrorFilter() || !problems.some(({ kind }) => kind === 'pins_unavailable' || kind === 'pins_under_replicated');
-  }, /^(peer|missed)/);
+  /** The problems of the cluster when the copies were last read. */
+  let knownProblems = JSON.stringify(latestHealth()?.problems);
+  healthChanges.addEventListener('change', () => {
+    const problems = JSON.stringify(latestHealth()?.problems);
+    if (problems !== knownProblems) renewList();
+    knownProblems = problems;
+  }, { signal });
 
   function drawQuery() {
-    [text.value, state.value, order.value] = [last.text, last.state, last.order];
+    state.value = last.state;
+    order.value = last.order;
     for (const option of order.options) option.disabled = Boolean(last.state) && !sortsStates(option.value);
   }
 
   function begin() {
+    clearTimeout(typing);
+    // One search is one step in the browser's history, however many keys it takes.
+    const refinesText = last.text && last.state === state.value && last.order === order.value;
     search(text.value.trim(), state.value, order.value, last.peer);
     drawQuery();
-    if (location.hash !== lastSearch()) history.pushState(null, '', lastSearch());
-    if (!isErrorFilter()) notice.hidden = true;
-    renewNotice();
+    if (location.hash !== lastSearch()) history[refinesText ? 'replaceState' : 'pushState'](null, '', lastSearch());
     load();
+  }
+
+  async function removeSelected() {
+    const chosen = rows.filter((row) => selected.has(row.cid));
+    await removePins(chosen.map((row) => ({ cid: row.cid, name: labelOf(row) })), signal);
   }
 
   /** Loads and draws the current page. */
@@ -174,7 +191,9 @@ export function files(view) {
       draw();
       await Promise.all([readStates(own), isAll && !isLast && count(own)]);
     } catch (error) {
-      if (!isAbort(error)) status.textContent = errorText(error);
+      if (isAbort(error)) return;
+      status.textContent = errorText(error);
+      status.hidden = false;
     } finally {
       clearTimeout(slow);
     }
@@ -191,7 +210,10 @@ export function files(view) {
     const seen = first + rows.length;
     const n = total === MAX_LISTED && last.state ? `${number(total)} or more`
       : total && total > seen ? number(total) : isLast ? number(seen) : `More than ${number(seen)}`;
-    status.textContent = `${n} ${seen === 1 && isLast ? 'pin' : 'pins'}${NEEDS[last.order] ?? ''}`;
+    status.textContent = `${n} ${seen === 1 && isLast ? 'file' : 'files'}${NEEDS[last.order] ?? ''}`;
+    status.hidden = !seen;
+    const lacksCopies = latestHealth()?.problems.some(({ kind }) => kind === 'pins_unavailable' || kind === 'pins_under_replicated');
+    notice.hidden = !(last.state.includes('error') && lacksCopies);
     drawRows();
     place.textContent = rows.length ? `${number(first + 1)} to ${number(seen)}` : '';
     back.disabled = last.page === 0;
@@ -201,14 +223,13 @@ export function files(view) {
 
   function drawRows() {
     const isSearch = last.text || last.state || last.peer || NEEDS[last.order];
-    const hint = isPair(last.text) ? ' With “=”, only metadata is searched. To find a name, type a part of it without “=”.' : '';
-    list.draw(rows, isSearch ? `No pin matches the search.${hint}` : `Nothing is pinned yet.${!may('add') ? '' : ' Drop files or folders here, or choose Upload.'}`);
+    const hint = isPair(last.text) ? ' With “=”, only metadata is searched. To find a name, type a part of it without “=”.' : ' The search does not look inside folders.';
+    list.draw(rows, isSearch ? `Nothing matches.${last.text && hint}` : `Nothing is stored yet.${!may('add') ? '' : ' Drop files or folders here.'}`);
     for (const cid of selected) if (!rows.some((row) => row.cid === cid)) selected.delete(cid);
     for (const box of list.node.querySelectorAll('input')) box.checked = selected.has(box.value);
     all.checked = selected.size > 0 && selected.size === rows.length;
-    for (const button of bulk) button.hidden = !selected.size;
     nSelected.textContent = selected.size ? `${number(selected.size)} selected` : '';
-    selection.hidden = !mayUnpin() || !rows.length;
+    selection.hidden = !selected.size;
   }
 
   /** @param {number} by */
@@ -245,7 +266,7 @@ export function files(view) {
   if (isGuest()) watchUploads(() => uploads.part === null && renewList(), signal);
   onEvent((event) => {
     const isShown = rows.some((row) => row.cid === event.cid);
-    if (['pinned', 'unpinned', 'missed', 'started'].includes(event.type)) renewList();
+    if (['pinned', 'unpinned', 'reallocated', 'missed', 'started'].includes(event.type)) renewList();
     else if (isShown) renewStates();
   });
   // Events cover only the contacted peer's statuses, so pins that are in progress are polled.
@@ -267,10 +288,8 @@ function awaitsSize(row) {
 
 /** @param {Row} row */
 function cells(row) {
-  /** @type {Map<string, number>} */
-  const counts = new Map();
-  for (const info of Object.values(row.peers ?? {})) counts.set(info.status, (counts.get(info.status) ?? 0) + 1);
-  const shown = [...counts].filter(([state]) => state !== 'remote');
+  const statuses = Object.entries(row.peers ?? {}).filter(([, { status }]) => status !== 'remote');
+  const wanted = wantedCopies(row, statuses.map(([peer]) => peer));
   const name = labelOf(row);
   const others = sharedNames(row.file).filter((other) => other !== name);
   const entry = el('div', { class: 'entry' },
@@ -279,8 +298,7 @@ function cells(row) {
   return [
     [entry, ...others.map((other) => el('div', { class: 'soft' }, named(`also ${other}`)))],
     typeof row.file?.size === 'number' ? size(row.file.size) : '–',
-    time(row.created),
-    [...(shown.length ? shown.map(([state, count]) => badge(state, count, row.percent)) : ['… ']), el('span', { class: 'soft wide' }, row.wanted)],
-    cidLink(row.cid),
+    [time(row.created), row.expires && el('div', { class: 'soft' }, 'expires ', time(row.expires))],
+    row.peers ? copiesBadge(statuses.map(([, { status }]) => status), wanted, row.percent) : '…',
   ];
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// The icons of files and directories.
+// The icons of files, directories and actions.
 
 import { svg } from './dom.js';
 
@@ -26,5 +26,20 @@ export function icon(kind, name) {
   const [label, outline] = KINDS[kind ?? ''] ?? FILES.find(([pattern]) => pattern.test(name))?.slice(1) ?? [kind === 'file' ? 'File' : 'Unknown kind', SHEET];
   const node = svg('svg', { class: kind === 'directory' ? 'icon folder' : 'icon', viewBox: '0 0 24 24', role: 'img', 'aria-label': String(label) });
   node.append(svg('path', { d: String(outline) }));
+  return node;
+}
+
+/** The outline of each action's button. @type {Record<string, string>} */
+const ACTIONS = {
+  Download: 'M12 4v11M7 10l5 5 5-5M5 20h14',
+  Share: 'M10 14a4 4 0 0 0 6 0l3-3a4 4 0 0 0-6-6l-1 1M14 10a4 4 0 0 0-6 0l-3 3a4 4 0 0 0 6 6l1-1',
+  Rename: 'M4 20l1-4L16 5l3 3L8 19zM14 7l3 3',
+  Remove: 'M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13',
+};
+
+/** @param {string} verb */
+export function actionIcon(verb) {
+  const node = svg('svg', { class: 'icon', viewBox: '0 0 24 24', 'aria-hidden': 'true' });
+  node.append(svg('path', { d: ACTIONS[verb] ?? '' }));
   return node;
 }

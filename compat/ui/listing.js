@@ -13,7 +13,10 @@ import { batches, rememberLabel } from './file-info.js';
  * @property {string} cid
  * @property {string} name
  * @property {string} created
- * @property {string} wanted The replication factor, formatted for display.
+ * @property {string[] | null} allocations
+ * @property {number} [replication_factor_min]
+ * @property {number} [replication_factor_max]
+ * @property {string} [expires]
  * @property {Record<string, PinInfo> | null} peers
  * @property {import('./types.js').FileInfo | null} file
  * @property {number} [percent] How much of the content the slowest peer has fetched.
@@ -58,15 +61,13 @@ export function sortsStates(order) {
 
 /** @param {FilePin | GlobalPinInfo} pin @returns {Row} */
 function toRow(pin) {
-  const { cid, name } = pin;
-  if ('peer_map' in pin) {
-    const wanted = pin.allocations?.length ? `${pin.allocations.length} wanted` : 'wanted everywhere';
-    return { cid, name, created: pin.created, wanted, peers: pin.peer_map, file: null };
-  }
+  const { cid, name, allocations } = pin;
+  if ('peer_map' in pin) return { cid, name, allocations, created: pin.created, peers: pin.peer_map, file: null };
+
   rememberLabel(pin);
-  const { replication_factor_min: min, replication_factor_max: max } = pin;
-  const wanted = max < 0 ? 'wanted everywhere' : min === max ? `${max} wanted` : `${min} to ${max} wanted`;
-  return { cid, name, created: pin.timestamp, wanted, peers: null, file: pin.file };
+  const expires = pin.expire_at.startsWith('0001-') ? undefined : pin.expire_at;
+  const { replication_factor_min, replication_factor_max } = pin;
+  return { cid, name, allocations, replication_factor_min, replication_factor_max, created: pin.timestamp, expires, peers: null, file: pin.file };
 }
 
 /** Returns whether the text looks like a complete CID, in the alphabet that its prefix announces. @param {string} text */

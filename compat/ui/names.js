@@ -16,7 +16,7 @@ const CHANGES = /^(pinned|unpinned|missed|started)$/;
 /** The colour and the label of each state of a version. @type {Record<string, [string, string]>} */
 const STATES = {
   current: ['good', 'current'],
-  pending: ['busy', 'waiting for replicas'],
+  pending: ['busy', 'waiting for copies'],
   releasing: ['', 'being released'],
 };
 
@@ -39,15 +39,14 @@ export function names(view) {
   const list = table('Published names', ['Name', 'Current version', 'CID', 'Published', 'Versions', 'Site'], (/** @type {PublishedName} */ one) => one.name,
     ({ name, current, versions, keep, follows }) => [
       [el('a', { href: `#/name/${encodeURIComponent(name)}` }, named(name)), follows && el('div', { class: 'soft' }, followState(follows))],
-      [current ? `${current.version} ` : 'none yet ', versions.some(({ state }) => state === 'pending') && label('busy', 'update waiting for replicas')],
+      [current ? `${current.version} ` : 'none yet ', versions.some(({ state }) => state === 'pending') && label('busy', 'update waiting for copies')],
       current ? cidLink(current.cid) : '–',
       time(current?.published_at),
       number(versions.length),
       siteLink({ name, current, versions, keep }) ?? '–',
     ]);
-  view.root.append(el('h1', {}, 'Published names'),
-    el('p', { class: 'soft' }, 'A name points to the current version of a site or a file. To publish a version, run ', el('code', {}, 'ipfs-cluster-ctl publish NAME PATH'), '.'),
-    list.node);
+  view.root.append(el('h1', { class: 'hidden' }, 'Published names'), list.node,
+    el('p', { class: 'soft' }, 'To publish a site, run ', el('code', {}, 'ipfs-cluster-ctl publish NAME PATH'), '.'));
   poll(view, 10000, async () => {
     try {
       list.draw(await get('/names', view.signal), 'Nothing is published yet.');
@@ -96,7 +95,7 @@ export function publishedName(view) {
 
   /** @param {NameVersion} version */
   async function rollBack({ id, version }) {
-    const text = `Everyone who opens “${name}” gets version ${version} as soon as it has its minimum of replicas.`;
+    const text = `Everyone who opens “${name}” gets version ${version} as soon as it has enough copies.`;
     if (!(await sure(`Roll back to version ${version}?`, text, 'Roll back'))) return;
     await request('POST', `${path}/rollback?version=${encodeURIComponent(id)}`);
     return `The rollback to version ${version} has started.`;

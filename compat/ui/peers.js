@@ -3,9 +3,7 @@
 
 import { may } from './about.js';
 import { Unreachable, get, isAbort, lines } from './api.js';
-import { el, fill, named, number, peerLink, renewing, short, svg, table, tile, time } from './dom.js';
-import { buildOf, health } from './health.js';
-import { problemTile } from './overview.js';
+import { details, el, fill, label, named, number, peerLink, renewing, short, svg, table, time } from './dom.js';
 import { size } from './values.js';
 
 /** @typedef {import('./types.js').Id} Id */
@@ -17,7 +15,6 @@ import { size } from './values.js';
  * @typedef {object} Row
  * @property {string} id
  * @property {string} name
- * @property {string} build
  * @property {string} state
  * @property {string} error
  * @property {string | null} since
@@ -36,32 +33,24 @@ const nothing = {
   /** @type {Metric[] | null} */ spaces: null,
   /** @type {import('./types.js').Graph | null} */ graph: null,
   /** @type {import('./types.js').MissingPeer[]} */ missing: [],
-  /** @type {import('./types.js').Health | null} */ summary: null,
   /** @type {Map<string, Activity>} */ activities: new Map(),
 };
 
 /** @param {View} view */
 export function peers({ root, signal, onEvent }) {
-  const tiles = el('dl', { class: 'tiles' });
-  const list = table('Peers', ['Name', 'State', 'Free space', 'Waiting', 'Failed pins', 'Connected to'],
+  const list = table('Peers', ['Name', 'State', 'Free space', 'Work'],
     (/** @type {Row} */ row) => row.id, cells);
   const drawing = el('div');
   const joining = howToJoin();
-  root.append(el('h1', {}, 'Peers'), tiles, list.node, joining, drawing);
+  root.append(el('h1', { class: 'hidden' }, 'Peers'), list.node, joining, details('Connections', drawing));
+  list.node.classList.add('compact');
   const known = { ...nothing };
 
   function draw() {
     if (signal.aborted) return;
     const rows = toRows(known);
-    const { summary } = known;
-    const answered = rows.filter((row) => row.queue !== null);
-    fill(tiles,
-      tile('Pins', typeof summary?.pins === 'number' ? number(summary.pins) : '…'),
-      tile('Peers', rows.length ? number(rows.length) : '…'),
-      tile('Waiting', answered.length ? number(answered.reduce((sum, row) => sum + (row.queue ?? 0), 0)) : '…'),
-      summary ? problemTile(summary) : tile('Problems', '…'));
     list.draw(rows, 'Asking the peers');
-    fill(drawing, ...picture(rows));
+    fill(drawing, picture(rows), el('ul', { class: 'plain' }, rows.map(connections)));
     joining.hidden = !may('admin');
   }
 
@@ -89,7 +78,6 @@ export function peers({ root, signal, onEvent }) {
       optional('spaces', '/monitor/metrics/freespace'),
       optional('graph', '/health/graph'),
       optional('missing', '/peers/missing'),
-      take('summary', health(signal)),
     ]);
     const failed = answers.find((answer) => answer.status === 'rejected');
     if (failed?.status === 'rejected') throw failed.reason;
@@ -103,32 +91,34 @@ export function peers({ root, signal, onEvent }) {
 
 /** Explains how to add a machine. The page cannot show an invitation, because no API serves the cluster secret. */
 function howToJoin() {
-  return el('div', {}, el('h2', {}, 'Add a machine'), el('div', { class: 'card' },
-    el('p', {}, 'Run ', el('code', {}, 'ipfs-cluster-service invite'), ' on a machine of this cluster. It prints one command. ',
-      'Run that command on the new machine, which then appears in this list.'),
-    el('p', { class: 'soft' }, 'The command contains the cluster secret, so treat it like a password. ',
-      'While every peer stores every pin, a new machine adds a copy, but no space.')));
+  return el('p', {}, 'To add a machine, run ', el('code', {}, 'ipfs-cluster-service invite'), ' on one of these, and its output on the new one.');
 }
 
 /** @param {Row} row */
 function cells(row) {
-  const isGood = row.state === 'online';
+  const work = [
+    Boolean(row.queue) && `${number(row.queue ?? 0)} waiting `,
+    Boolean(row.errors) && el('a', { href: '#/errors' }, `${number(row.errors ?? 0)} failed`),
+  ];
   return [
-    [el('div', {}, peerLink(row.id, row.name)), el('div', { class: 'cid soft' }, row.id), el('div', { class: 'soft' }, row.build)],
+    peerLink(row.id, row.name),
     [
-      el('span', { class: `badge ${isGood ? 'good' : 'bad'}` }, el('span', { 'aria-hidden': 'true' }, isGood ? '✓ ' : '! '), row.state),
-      row.since && el('div', { class: 'soft' }, 'last seen ', time(row.since)),
-      row.error && el('div', { class: 'reason' }, row.error),
+      label(row.state === 'online' ? 'good' : 'bad', row.state),
+      row.since && el('span', { class: 'soft' }, 'last seen ', time(row.since)),
+      row.error && details('Details', row.error),
     ],
-    row.room === null ? '–' : size(row.room),
-    row.queue === null ? '–' : number(row.queue),
-    row.errors === null ? '–' : row.errors ? el('a', { href: '#/errors' }, number(row.errors)) : '0',
-    row.links.length ? row.links.map(({ name }, n) => [n ? ', ' : '', named(name)]).flat() : 'none',
+    row.room === null || row.state === 'offline' ? '' : size(row.room),
+    work.some(Boolean) ? work : row.queue === null ? '' : 'idle',
   ];
 }
 
+/** @param {Row} row */
+function connections({ id, name, links }) {
+  return el('li', {}, named(name || short(id)), ': ', links.map((other) => other.name).join(', ') || 'none');
+}
+
 /** @param {typeof nothing} known @returns {Row[]} */
-function toRows({ ids, spaces, graph, missing, activities, summary }) {
+function toRows({ ids, spaces, graph, missing, activities }) {
   const names = new Map(ids.map((id) => [id.id, id.peername]));
   for (const peer of missing ?? []) names.set(peer.id, peer.peername);
   const offline = new Map((missing ?? []).map((peer) => [peer.id, peer]));
@@ -141,7 +131,6 @@ function toRows({ ids, spaces, graph, missing, activities, summary }) {
     return {
       id: peer,
       name,
-      build: summary?.peers.length ? buildOf(summary.peers.find((one) => one.id === peer)) : '',
       state: 'online',
       error: '',
       since: null,
@@ -189,7 +178,7 @@ async function activities(signal) {
 
 /** Draws the connections between peers as an SVG graph. @param {Row[]} rows */
 function picture(rows) {
-  if (rows.length < 2 || rows.length > MAX_DRAWN) return [];
+  if (rows.length < 2 || rows.length > MAX_DRAWN) return null;
   const places = new Map(rows.map((row, n) => {
     const angle = (n / rows.length) * 2 * Math.PI - Math.PI / 2;
     return [row.id, { x: 150 + 95 * Math.cos(angle), y: 120 + 80 * Math.sin(angle) }];
@@ -206,9 +195,9 @@ function picture(rows) {
     const name = row.name || short(row.id);
     const at = places.get(row.id);
     if (!at) continue;
-    const label = svg('text', { x: at.x, y: at.y > 120 ? at.y + 24 : at.y - 15 });
-    label.textContent = name.length > 18 ? `${name.slice(0, 17)}…` : name;
-    drawing.append(svg('circle', { cx: at.x, cy: at.y, r: 9, class: row.state === 'online' ? '' : 'off' }), label);
+    const caption = svg('text', { x: at.x, y: at.y > 120 ? at.y + 24 : at.y - 15 });
+    caption.textContent = name.length > 18 ? `${name.slice(0, 17)}…` : name;
+    drawing.append(svg('circle', { cx: at.x, cy: at.y, r: 9, class: row.state === 'online' ? '' : 'off' }), caption);
   }
-  return [el('h2', {}, 'Connections'), el('div', { class: 'card' }, drawing)];
+  return drawing;
 }

@@ -3,21 +3,25 @@
 
 import { hasScope, may, mayUnpin } from './about.js';
 import { Refused, Unreachable, get, isAbort, request } from './api.js';
-import { claimsOf, isKept, neededBy, visibleMetadata } from './claims.js';
-import { content } from './content.js';
-import { action, badge, copy, el, errorText, fact, fill, isBad, named, note, peerLink, renewing, short, sure, table, time } from './dom.js';
-import { editPin, moveReplica, unpinEffects } from './edit.js';
+import { claimsOf, neededBy, visibleMetadata } from './claims.js';
+import { content, savedName } from './content.js';
+import { copiesBadge, wantedCopies } from './copies.js';
+import { action, badge, copy, details, el, errorText, fact, fill, isBad, named, note, peerLink, renewing, short, table, time } from './dom.js';
+import { editPin, moveReplica, removePins } from './edit.js';
 import { filesOf, labelOf, percentages } from './file-info.js';
 import { lastSearch } from './files.js';
 import { health } from './health.js';
 import { icon } from './icons.js';
-import { remedy } from './remedy.js';
-import { offerUndo } from './restore.js';
+import { isPrivate } from './privacy.js';
+import { notFound, remedy } from './remedy.js';
 import { size } from './values.js';
 
 /** @typedef {import('./types.js').View} View */
 /** @typedef {import('./types.js').Why} Why */
 /** @typedef {import('./types.js').WhyPeer} WhyPeer */
+
+/** How long the peers may look for a new pin's content before the page explains the wait, in milliseconds. */
+const SEARCH_TIME = 5000;
 
 /** @param {View} view */
 export function pin({ root, signal, argument: cid, onEvent }) {
@@ -26,26 +30,25 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   const facts = el('dl', { class: 'facts card' });
   /** How far each peer is with fetching, in percent. @type {Map<string, number>} */
   let progress = new Map();
-  const unpin = el('button', { class: 'danger', onclick: () => remove().catch((error) => isAbort(error) || note(errorText(error))) }, 'Unpin');
-  const list = table('Peers', ['Peer', 'State', 'Since', 'Tries', 'Next try'], (/** @type {WhyPeer} */ peer) => peer.peer,
-    (peer) => cells(peer, progress.get(peer.peer)));
+  const unpin = action('Remove', null, remove, 'danger');
+  const list = table('Peers', ['Peer', 'State'], (/** @type {WhyPeer} */ peer) => peer.peer, (peer) => cells(peer, progress.get(peer.peer)));
+  list.node.classList.add('compact');
   const again = el('button', { onclick: retry, hidden: true }, 'Try again');
   /** @type {import('./types.js').Pin | null} */
   let current = null;
-  const edit = action('Edit', () => renew(), async () => (current ? editPin(current, signal) : undefined));
-  const move = action('Move a replica', () => renew(), async () => (current ? moveReplica(current, (await health(signal)).peers) : undefined));
+  const edit = action('Edit', () => renew(), async () => (current ? editPin(current, name, signal) : undefined));
+  const move = action('Move a copy', () => renew(), async () => (current ? moveReplica(current, (await health(signal)).peers) : undefined));
   edit.hidden = move.hidden = true;
   const needed = el('div');
   const chosen = el('div');
   const known = el('div');
-  const { node, buttons, load } = content(encodeURIComponent(cid), signal);
+  const { node, buttons, load, rename } = content(encodeURIComponent(cid), signal);
   root.append(el('p', { class: 'crumbs' }, el('a', { href: lastSearch() }, 'All files')), title, status, known);
   known.append(
     el('div', { class: 'title' },
       el('p', { class: 'actions' }, buttons, el('button', { onclick: () => copy(cid, 'The CID is in the clipboard.') }, 'Copy CID')),
       el('p', { class: 'actions' }, again, edit, move, mayUnpin() && unpin)),
-    el('div', { class: 'details' }, node, facts),
-    el('h2', {}, 'On each peer'), list.node, needed, chosen);
+    el('div', { class: 'details' }, node, el('div', {}, facts, list.node, needed, chosen)));
   let name = '';
   /** @type {import('./types.js').FileInfo | undefined} */
   let file;
@@ -56,7 +59,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   async function showContent(replicas) {
     if (failedWith === Infinity || failedWith === replicas) return;
     failedWith = Infinity;
-    if (!(await load(file?.name || name))) failedWith = replicas;
+    if (!(await load(savedName(name, file?.name)))) failedWith = replicas;
   }
 
   const renew = renewing(signal, 1000, async () => {
@@ -74,9 +77,10 @@ export function pin({ root, signal, argument: cid, onEvent }) {
     }
     file = why.pin ? (await filesOf([why.cid], signal)).get(why.cid)?.file : undefined;
     if (signal.aborted) return;
-    status.textContent = why.pin ? '' : 'It is not in the pinset.';
+    fill(status, summary(why, progress));
     name = labelOf({ name: why.pin?.name ?? '', file });
     fill(title, icon(file?.kind, file?.name || name), named(name || short(cid)));
+    rename(savedName(name, file?.name));
     node.hidden = !why.pin;
     if (why.pin) showContent(why.peers.filter((peer) => peer.status === 'pinned').length);
     current = why.pin;
@@ -91,6 +95,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
     fill(needed, neededBy(why.pin ? await claimsOf(cid, signal) : []));
     if (!why.peers.some((peer) => peer.status === 'pinning')) return;
     progress = await percentages(cid, signal);
+    fill(status, summary(why, progress));
     list.draw(why.peers, '');
   });
   const timer = setInterval(() => document.hidden || renew(), 5000);
@@ -103,7 +108,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   async function retry() {
     try {
       await request('POST', `/pins/${encodeURIComponent(cid)}/recover`, signal);
-      note('Retrying the pin.');
+      note('Trying again.');
       renew();
     } catch (error) {
       note(errorText(error));
@@ -111,32 +116,37 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   }
 
   async function remove() {
-    const text = `You are unpinning ${name ? `“${name}”` : cid} on all peers. ${await unpinEffects([cid], signal)}`;
-    if (!(await sure('Unpin this?', text, 'Unpin'))) return;
-    // A refresh clears the name as soon as the pin is removed.
-    const removed = { cid, name };
-    await request('DELETE', `/pins/${encodeURIComponent(cid)}`);
-    const kept = await isKept(cid);
-    const outcome = kept ? 'stays pinned, because a published name or the MFS needs it' : kept === null ? 'was released, but the check whether it stays pinned failed' : 'was unpinned';
-    offerUndo(`${removed.name || short(cid)} ${outcome}.`, [removed]);
-    location.hash = lastSearch();
+    if (await removePins([{ cid, name }], signal)) location.hash = lastSearch();
   }
 }
 
+/** Renders the number of copies, and each cause of a failure once. @param {Why} why @param {Map<string, number>} progress */
+function summary({ pin, peers }, progress) {
+  if (!pin) return ['This is not stored.'];
+
+  const allocated = peers.filter((peer) => peer.allocated);
+  const wanted = wantedCopies(pin, allocated.map(({ peer }) => peer));
+  const remedies = allocated.filter((peer) => peer.member && isBad(peer.status)).map((peer) => remedy(peer.status, peer.error));
+  const isOld = Date.now() - Date.parse(pin.timestamp) > SEARCH_TIME;
+  const isSearched = !progress.size && allocated.length > 0 && allocated.every((peer) => peer.status === 'pinning');
+  if (isPrivate() && isOld && isSearched) remedies.push({ ...notFound(), cause: 'No peer has it yet.' });
+
+  const sentences = new Set(remedies.map((one) => (one ? `${one.cause} ${one.advice} ` : '')));
+  return [copiesBadge(allocated.map(({ status }) => status), wanted), ...sentences];
+}
+
 /** @param {Why} why @param {import('./types.js').FileInfo | undefined} file */
-function describe({ cid, pin, peers }, file) {
-  const replicas = peers.filter((peer) => peer.allocated && peer.status === 'pinned').length;
+function describe({ cid, pin }, file) {
   if (!pin) return fact('CID', el('span', { class: 'cid' }, cid));
-  const { replication_factor_min: min, replication_factor_max: max } = pin;
-  const wanted = max < 0 ? 'one on every peer' : min === max ? `${max} wanted` : `${min} to ${max} wanted`;
-  const fileNames = file?.name ? [file.name, ...file.other_names] : [];
+
+  const label = labelOf({ name: pin.name, file });
+  const otherNames = (file?.name ? [file.name, ...file.other_names] : []).filter((one) => one !== label);
   return [
-    ...(fileNames.length ? fact('File name', fileNames.map((one) => el('div', {}, named(one)))) : []),
+    ...(otherNames.length ? fact('Uploaded as', otherNames.map((one) => el('div', {}, named(one)))) : []),
     ...fact('Size', typeof file?.size === 'number' ? size(file.size) : 'unknown'),
-    ...fact('CID', el('span', { class: 'cid' }, cid)),
-    ...fact('Replicas', `${replicas}; ${wanted}`),
     ...fact('Added', time(pin.timestamp)),
     ...(pin.expire_at.startsWith('0001-') ? [] : fact('Expires', time(pin.expire_at))),
+    ...fact('CID', el('span', { class: 'cid' }, cid)),
     ...(pin.mode === 'direct' ? fact('Mode', 'root block only') : []),
     ...visibleMetadata(pin.metadata).flatMap(([key, value]) => fact(key, el('bdi', {}, value))),
   ];
@@ -144,18 +154,15 @@ function describe({ cid, pin, peers }, file) {
 
 /** @param {WhyPeer} peer @param {number | undefined} percent */
 function cells(peer, percent) {
+  if (!peer.member) return [peerLink(peer.peer, peer.peername), [badge('offline'), el('span', { class: 'soft' }, 'last seen ', time(peer.last_seen))]];
+
   return [
     peerLink(peer.peer, peer.peername),
     [
-      badge(peer.status, undefined, percent),
-      !peer.member && el('span', { class: 'soft' }, 'offline; last seen ', time(peer.last_seen)),
-      peer.held && !peer.allocated && el('span', { class: 'soft' }, 'has a replica but is not allocated'),
-      peer.error && el('div', { class: 'reason' }, peer.error),
-      isBad(peer.status) && el('div', {}, remedy(peer.status, peer.error)),
+      badge(peer.status, percent),
+      peer.held && !peer.allocated && el('span', { class: 'soft' }, 'has a spare copy'),
+      peer.error && details('Details', el('p', {}, peer.error), peer.next_try && el('p', {}, 'Next try ', time(peer.next_try))),
     ],
-    time(peer.timestamp),
-    peer.attempt_count ? String(peer.attempt_count) : '–',
-    time(peer.next_try),
   ];
 }
 
@@ -169,10 +176,7 @@ function choice({ choice: made, peers, pin }) {
     const value = metric.name === 'freespace' ? size(Number(metric.value)) : metric.value;
     return el('li', {}, `${name(metric.peer)}: ${metric.name} ${value}`, pin.allocations?.includes(metric.peer) ? ' – chosen' : '');
   });
-  return [
-    el('h2', {}, 'How its peers were chosen'),
-    el('div', { class: 'card' },
-      el('p', {}, `By ${name(made.by)}, `, time(made.at), made.preferred.length ? `. Preferred: ${made.preferred.map(name).join(', ')}` : ''),
-      el('ul', { class: 'plain' }, figures)),
-  ];
+  return [details('Why these peers',
+    el('p', {}, `Chosen by ${name(made.by)}, `, time(made.at), made.preferred.length ? `. Preferred: ${made.preferred.map(name).join(', ')}` : ''),
+    el('ul', { class: 'plain' }, figures))];
 }

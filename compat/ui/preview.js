@@ -8,10 +8,10 @@ import { el } from './dom.js';
 import { size } from './values.js';
 
 /** How much of a text is shown. */
-const MAX_TEXT_BYTES = 64 * 2 ** 10;
+const MAX_TEXT_BYTES = 64e3;
 
 /** Maximum size of an image that is shown. */
-const MAX_IMAGE_BYTES = 10 * 2 ** 20;
+const MAX_IMAGE_BYTES = 10e6;
 
 /** The media types of images, with the patterns of their first bytes. @type {[string, RegExp][]} */
 const IMAGES = [
@@ -24,7 +24,7 @@ const IMAGES = [
 ];
 
 /** Maximum size of an audio, video or PDF file that is shown. It is kept in memory, because a URL cannot carry a token. */
-const MAX_MEDIA_BYTES = 64 * 2 ** 20;
+const MAX_MEDIA_BYTES = 64e6;
 
 /** The media types of audio, video and PDF files, with the patterns of their first bytes. @type {[string, RegExp][]} */
 const MEDIA = [

@@ -3,7 +3,7 @@
 
 import { may } from './about.js';
 import { Refused, collect, request } from './api.js';
-import { action, cidLink, el, fill, named, number, poll, sure, table, time } from './dom.js';
+import { action, el, fill, named, number, poll, short, sure, table, time } from './dom.js';
 import { labelOf, rememberLabel } from './file-info.js';
 import { restorePins, restoreReport, restoreSince, restores } from './restore.js';
 
@@ -17,22 +17,21 @@ export function removed(view) {
   const { root, signal } = view;
   const results = el('div', { class: 'results', role: 'status' });
   const status = el('p', { class: 'status', role: 'status' });
-  const heads = ['Name', 'CID', 'Removed', ...(!may('write') ? [] : ['Actions'])];
+  const heads = ['Name', 'Removed', ...(!may('write') ? [] : ['Actions'])];
   const list = table('Removed pins', heads, (/** @type {RemovedPin} */ { pin }) => pin.cid, ({ pin, removed_at }) => [
-    pin.name.trim() ? named(pin.name) : el('span', { class: 'soft' }, 'unnamed'), cidLink(pin.cid), time(removed_at),
+    named(pin.name.trim() ? pin.name : short(pin.cid)), time(removed_at),
     ...(!may('write') ? [] : [el('div', { class: 'actions' },
       action('Restore', null, () => restorePins([pin])), may('admin') && action('Forget', () => renew(), () => forget(pin), 'danger'))]),
   ]);
   fill(root,
-    el('h1', {}, 'Removed'),
-    el('p', {}, 'This peer remembers removed and expired pins for a limited time. Their content stays until the next garbage collection.'),
-    may('write') && el('p', { class: 'actions' }, restoreButton('hour', '1h'), restoreButton('day', '24h')),
-    results, status, list.node);
+    el('h1', { class: 'hidden' }, 'Removed'), results, list.node, status,
+    may('write') && el('p', { class: 'actions' }, restoreButton('hour', '1h'), restoreButton('day', '24h')));
+  list.node.classList.add('compact');
 
   const renew = poll(view, 30000, async () => {
     /** @type {RemovedPin[]} */
     let rows = [];
-    let nothing = 'There are no removed pins.';
+    let nothing = 'Nothing was removed recently.';
     try {
       rows = await collect('/removed?files=true', signal, MAX_ROWS + 1);
     } catch (error) {
@@ -44,7 +43,7 @@ export function removed(view) {
       rememberLabel(pin);
     }
     status.textContent = rows.length > MAX_ROWS
-      ? `Only the ${number(MAX_ROWS)} most recent removals are shown. To restore an older pin, use ipfs-cluster-ctl pin restore.` : '';
+      ? `Only the ${number(MAX_ROWS)} most recent removals are shown. To restore an older one, use ipfs-cluster-ctl pin restore.` : '';
     list.draw(rows.slice(0, MAX_ROWS), nothing);
   }, /^(pinned|unpinned|missed|started)$/);
 
@@ -63,7 +62,7 @@ export function removed(view) {
 /** @param {string} span The name of the duration. @param {string} since */
 function restoreButton(span, since) {
   return action(`Restore the last ${span}`, null, async () => {
-    const text = 'This includes pins that expired, pins that other people removed, and pins that this list does not show.';
+    const text = 'This includes files that expired, that other people removed, or that this list does not show.';
     if (await sure(`Restore everything removed in the last ${span}?`, text, 'Restore')) await restoreSince(since);
   });
 }
@@ -71,7 +70,7 @@ function restoreButton(span, since) {
 /** @param {import('./types.js').Pin} pin */
 async function forget({ cid, name }) {
   const text = `All peers forget ${name ? `“${name}”` : cid} and its options. It cannot be restored afterwards.`;
-  if (!(await sure('Forget this pin?', text, 'Forget'))) return;
+  if (!(await sure('Forget this file?', text, 'Forget'))) return;
   await request('DELETE', `/removed/${encodeURIComponent(cid)}`);
-  return 'The pin was forgotten.';
+  return 'The file was forgotten.';
 }

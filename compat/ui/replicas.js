@@ -3,7 +3,7 @@
 
 import { may } from './about.js';
 import { collect, get, lines, request } from './api.js';
-import { action, badge, cidLink, el, fill, nameAndCid, number, peerLink, pinLink, poll, sure, table } from './dom.js';
+import { action, badge, cidLink, details, el, fill, number, peerLink, pinLink, poll, sure, table } from './dom.js';
 import { filesOf, labelOf } from './file-info.js';
 import { health } from './health.js';
 import { size } from './values.js';
@@ -22,27 +22,26 @@ async function addFileNames(rows, signal) {
 
 /** @param {import('./types.js').View} view */
 export function replicas(view) {
-  view.root.append(el('h1', {}, 'Replicas'), ...audit(view), ...rebalance(view), ...orphans(view));
+  view.root.append(el('h1', { class: 'hidden' }, 'Copies'), ...audit(view), ...rebalance(view), details('Leftovers', orphans(view)));
 }
 
 /** The audit reads the whole pinset, so it runs only on opening and on request. @param {import('./types.js').View} view */
 function audit({ signal }) {
-  const list = table('Audit', ['Pin', 'Replicas', 'Problem', 'Peers'], (/** @type {import('./types.js').AuditRow} */ row) => row.cid, (row) => [
-    nameAndCid(row.cid, row.name),
-    number(row.held),
-    !row.held ? 'unavailable' : row.missing ? `${number(row.missing)} missing` : row.shared_zone ? 'in one zone' : `${number(row.surplus)} too many`,
+  const list = table('Audit', ['File', 'Copies', 'Peers'], (/** @type {import('./types.js').AuditRow} */ row) => row.cid, (row) => [
+    pinLink(row.cid, row.name),
+    `${number(row.held)} of ${number(row.held + row.missing - row.surplus)}${row.shared_zone ? ', in one zone' : ''}`,
     row.peers.map((peer) => el('div', {}, peerLink(peer.peer, peer.peername), ' ', badge(peer.missing_since ? 'offline' : peer.status))),
   ]);
   const more = el('span', { class: 'soft' });
   const check = action('Check again', null, async () => {
     const rows = await collect('/health/audit', signal, MAX_ROWS);
     await addFileNames(rows, signal);
-    list.draw(rows, 'The audit found no pin with missing replicas.');
+    list.draw(rows, 'No copy is missing.');
     more.textContent = cutOff(rows);
   });
   list.draw([], 'Not checked yet.');
   check.click();
-  return [el('h2', {}, 'Under-replicated pins'), el('p', { class: 'actions' }, check, more), list.node];
+  return [list.node, el('p', { class: 'actions' }, check, more)];
 }
 
 /** @param {import('./types.js').View} view */
@@ -50,7 +49,7 @@ function rebalance(view) {
   const { signal } = view;
   /** @type {Map<string, string>} */
   let names = new Map();
-  const plan = table('Planned moves', ['Pin', 'From', 'To', 'Size'], (/** @type {import('./types.js').Move} */ move) => `${move.cid} ${move.from}`,
+  const plan = table('Planned moves', ['File', 'From', 'To', 'Size'], (/** @type {import('./types.js').Move} */ move) => `${move.cid} ${move.from}`,
     (move) => [pinLink(move.cid, move.name), peerLink(move.from, names.get(move.from)), peerLink(move.to, names.get(move.to)), move.bytes === null ? 'unknown' : size(move.bytes)]);
   const more = el('span', { class: 'soft' });
   const progress = el('div', { role: 'status' });
@@ -80,7 +79,7 @@ function rebalance(view) {
     return 'The rebalance has started.';
   }, 'primary');
   const cancel = action('Cancel moves', renew, async () => {
-    if (!(await sure('Cancel all moves?', 'Replicas that have not moved yet stay on their peers.', 'Cancel the moves'))) return;
+    if (!(await sure('Cancel all moves?', 'Copies that have not moved yet stay on their peers.', 'Cancel the moves'))) return;
     await request('DELETE', '/moves');
     return 'The moves were cancelled.';
   }, 'danger');
@@ -88,7 +87,7 @@ function rebalance(view) {
   preview.hidden = !may('admin');
   // The next step of some health problems links here.
   if (view.argument === 'rebalance' && !preview.hidden) preview.click();
-  return [el('h2', {}, 'Rebalance and moves'), progress, el('p', { class: 'actions' }, preview, start, cancel, more), plan.node];
+  return [el('h2', {}, 'Moves'), progress, el('p', { class: 'actions' }, preview, start, cancel, more), plan.node];
 }
 
 /** @param {import('./types.js').View} view */
@@ -122,6 +121,6 @@ function orphans({ signal }) {
     return failed ? `Some orphans were not removed: ${failed.error}` : 'The orphans were removed.';
   }, 'danger');
   remove.hidden = list.node.hidden = true;
-  return [el('h2', {}, 'Orphans'), el('p', { class: 'soft' }, 'An orphan is a pin that the cluster made on an IPFS daemon and no longer allocates to that peer.'),
+  return [el('p', { class: 'soft' }, 'An orphan is a copy that a peer still keeps, although the cluster no longer needs it there.'),
     el('p', { class: 'actions' }, find, el('label', { class: 'check' }, all, 'Include pins made outside the cluster'), remove, more), list.node];
 }

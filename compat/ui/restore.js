@@ -12,20 +12,20 @@ const MAX_LISTED = 100;
 
 /** The groups of the report. A pin can be in several. @type {{ title: string, text: string, has: (result: RestoredPin) => boolean }[]} */
 const GROUPS = [
-  { title: 'Not restored', text: 'The peer could not restore these pins.', has: ({ error }) => Boolean(error) },
+  { title: 'Not restored', text: 'The peer could not restore these files.', has: ({ error }) => Boolean(error) },
   {
     title: 'Content is no longer there',
-    text: 'These pins are restored, but they stay incomplete unless another IPFS node provides the content or you add it again.',
+    text: 'These files are restored, but they stay incomplete unless another IPFS node provides the content or you add it again.',
     has: ({ error, content }) => !error && content === 'missing',
   },
   {
     title: 'Content could not be checked',
-    text: 'These pins are restored, but some IPFS daemons were offline or too slow. Open a pin to see whether it becomes complete.',
+    text: 'These files are restored, but some IPFS daemons were offline or too slow. Open a file to see whether it becomes complete.',
     has: ({ error, content }) => !error && content !== 'missing' && content !== 'present',
   },
   {
     title: 'Expiry was removed',
-    text: 'The expiry time of these pins had passed, so they are restored without it.',
+    text: 'The expiry time of these files had passed, so they are restored without it.',
     has: ({ error, was_expired }) => !error && was_expired,
   },
 ];
@@ -88,9 +88,14 @@ export function restoreSince(since) {
 
 /** Reports a removal in a notification with an Undo button. @param {string} text @param {{ cid: string, name: string }[]} pins */
 export function offerUndo(text, pins) {
-  const undo = () => {
-    location.hash = '#/removed';
-    restorePins(pins);
+  const undo = async () => {
+    await restorePins(pins);
+    if (report?.error || report?.groups.some(({ count }) => count)) {
+      location.hash = '#/removed';
+      return;
+    }
+    report = null;
+    note('Restored.');
   };
   note(text, pins.length ? { label: 'Undo', run: undo } : undefined);
 }
@@ -99,7 +104,7 @@ export function offerUndo(text, pins) {
 export function restoreReport() {
   if (!report) return null;
   const { nRestored, nPresent, error, groups } = report;
-  const count = `${number(nRestored)} ${nRestored === 1 ? 'pin' : 'pins'}`;
+  const count = `${number(nRestored)} ${nRestored === 1 ? 'file' : 'files'}`;
   const present = !nPresent ? '' : nPresent === nRestored ? ' All content is still there.' : ` The content of ${number(nPresent)} is still there.`;
   return el('div', { class: 'card' },
     el('p', {}, nRunning ? `Restoring: ${count} so far.` : `Restored ${count}.${present}`),

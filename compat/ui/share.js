@@ -1,25 +1,24 @@
 // @ts-check
-// The button that creates an expiring link to one file or folder.
+// The dialogs that create an expiring link to one file or folder.
 
 import { address, request } from './api.js';
-import { action, copy, el, field, formDialog, sure } from './dom.js';
+import { copy, el, field, formDialog, sure } from './dom.js';
 import { apiDuration } from './values.js';
 
 /**
+ * Asks for a lifetime, creates a link and shows it.
  * @param {string} path A pinned CID, and optionally percent-encoded names below it.
- * @param {() => string} name Returns the name under which the page shows the content.
+ * @param {string} name The name under which the page shows the content.
  */
-export function shareButton(path, name) {
-  return action('Share', null, async () => {
-    const lifetime = el('input', { name: 'lifetime', value: '7d', required: true, autocomplete: 'off' });
-    let created = { link: '', warning: '' };
-    await formDialog('Share a link', 'Whoever has the link can open this, and nothing else.', 'Create link', [field('Lifetime', lifetime)], async () => {
-      const query = new URLSearchParams({ share: path, 'expire-in': apiDuration(lifetime.value), 'reached-at': address('/') });
-      if (!path.includes('/')) query.set('filename', name());
-      created = await (await request('POST', `/tokens?${query}`)).json();
-    });
-    if (created.link) await showLink(created);
+export async function share(path, name) {
+  const lifetime = el('input', { name: 'lifetime', value: '7d', required: true, autocomplete: 'off' });
+  let created = { link: '', warning: '' };
+  await formDialog('Share a link', 'Whoever has the link can open this, and nothing else.', 'Create link', [field('Lifetime', lifetime)], async () => {
+    const query = new URLSearchParams({ share: path, 'expire-in': apiDuration(lifetime.value), 'reached-at': address('/') });
+    if (!path.includes('/')) query.set('filename', name);
+    created = await (await request('POST', `/tokens?${query}`)).json();
   });
+  if (created.link) await showLink(created);
 }
 
 /** @param {{ link: string, warning?: string }} created */

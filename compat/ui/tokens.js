@@ -3,7 +3,7 @@
 
 import { hasScope } from './about.js';
 import { Refused, get, request } from './api.js';
-import { action, el, field, fill, formDialog, named, renewing, sure, table, time } from './dom.js';
+import { action, copy, el, field, fill, formDialog, named, renewing, sure, table, time } from './dom.js';
 import { apiDuration } from './values.js';
 
 /** @typedef {import('./types.js').Token} Token */
@@ -28,9 +28,9 @@ function scopeOf({ scope, publish, own, share }) {
 /** @param {import('./types.js').View} view */
 export function tokens({ root, signal }) {
   const secret = el('div', { role: 'status' });
-  const list = table('Tokens', ['Name', 'Scope', 'Created', 'Created by', 'Expires', 'Action'], (/** @type {Token} */ token) => token.id, (token) => [
-    named(token.name), scopeOf(token), time(token.created_at), token.created_by ?? 'unknown',
-    token.expires_at ? time(token.expires_at) : 'never',
+  const list = table('Tokens', ['Name', 'Scope', 'Created', 'Expires', 'Action'], (/** @type {Token} */ token) => token.id, (token) => [
+    named(token.name), scopeOf(token), [time(token.created_at), token.created_by && token.created_by !== 'anonymous' && ` by ${token.created_by}`],
+    token.revoked_at ? '–' : token.expires_at ? time(token.expires_at) : 'never',
     token.revoked_at ? 'revoked' : action('Revoke', renew, () => revoke(token), 'danger'),
   ]);
   const renew = renewing(signal, 200, async () => {
@@ -56,17 +56,18 @@ export function tokens({ root, signal }) {
     scope.addEventListener('change', showScope);
     showScope();
     const fields = [field('Name', name), field('Scope', scope), meanings, publishedField, field('Lifetime (optional)', lifetime)];
-    return formDialog('Create a token', 'A token gives a program or a person limited access to the API.', 'Create', fields, async () => {
+    return formDialog('Create a token', '', 'Create', fields, async () => {
       const query = new URLSearchParams({ name: name.value.trim() });
       if (scope.value === 'publish') query.set('publish', published.value.trim().split(/[\s,]+/).join(','));
       else query.set('scope', scope.value);
       if (lifetime.value.trim()) query.set('expire-in', apiDuration(lifetime.value));
       const { token, warning } = await (await request('POST', `/tokens?${query}`)).json();
-      fill(secret, el('div', { class: 'card' }, el('p', {}, 'Copy the token now. It is not shown again.'), el('code', {}, token),
-        warning && el('p', { class: 'reason' }, warning)));
+      fill(secret, el('div', { class: 'card' }, el('p', {}, 'This token is not shown again.'),
+        el('p', { class: 'actions' }, el('code', {}, token), el('button', { onclick: () => copy(token, 'The token is in the clipboard.') }, 'Copy')),
+        warning && el('p', { class: 'soft' }, warning)));
     });
   }, 'primary');
-  root.append(el('h1', {}, 'Tokens'), el('p', { class: 'actions' }, hasScope('admin') && create), secret, list.node);
+  root.append(el('h1', { class: 'hidden' }, 'Tokens'), el('p', { class: 'actions' }, hasScope('admin') && create), secret, list.node);
   renew();
 
   /** @param {Token} token */

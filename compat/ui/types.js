@@ -117,6 +117,7 @@
  * @typedef {object} Health
  * @property {string} state
  * @property {Problem[]} problems
+ * @property {Headline[]} headlines
  * @property {PeerHealth[]} peers
  * @property {number | null} pins
  * @property {number | null} used_bytes
@@ -131,10 +132,19 @@
  * @property {string} severity
  * @property {string} message
  * @property {string} [peer]
- * @property {string} [peer_name]
- * @property {string[]} [examples]
+ */
+
+/**
+ * The problems that have one cause.
+ * @typedef {object} Headline
+ * @property {string} kind
+ * @property {string} severity
+ * @property {string} text
+ * @property {string[]} peers
+ * @property {string[]} examples
  * @property {string[]} [names] The names of the examples, which the web UI looks up.
- * @property {string} [command]
+ * @property {string} command
+ * @property {string[]} details
  */
 
 /**
@@ -176,7 +186,7 @@
 
 /** @typedef {{ cluster_links: Record<string, string[] | null> | null }} Graph */
 
-/** @typedef {{ peername: string, read_only: boolean, gateways: string[], privacy?: string, build?: string, own?: boolean, scope?: string, public_gateways?: string[], sites?: Record<string, string> }} About */
+/** @typedef {{ peername: string, read_only: boolean, gateways: string[], privacy?: string, own?: boolean, scope?: string, public_gateways?: string[], sites?: Record<string, string> }} About */
 
 /** @typedef {{ name: string, cid: string | null, size?: number }} Added */
 

@@ -1,9 +1,11 @@
 // @ts-check
 // The controls that start uploads and show their progress, in the Files and Add views.
 
-import { cidLink, el, errorText, fill, named, note } from './dom.js';
+import { may } from './about.js';
+import { cidLink, details, el, errorText, fill, named, note } from './dom.js';
 import { skippedText } from './hidden.js';
-import { chosen, cidVersion, clearUploads, dropped, stopUploads, uploads, watchUploads } from './upload.js';
+import { freeSpaceButton } from './problems.js';
+import { NO_SPACE, chosen, clearUploads, dropped, stopUploads, uploads, watchUploads } from './upload.js';
 
 /**
  * @typedef {object} Uploader
@@ -53,21 +55,19 @@ export function uploadReport(signal, isBrief) {
   const status = el('span', { class: 'grow', role: 'status' });
   const stop = el('button', { type: 'button', onclick: stopUploads }, 'Stop');
   const clear = el('button', { type: 'button', onclick: clearUploads }, 'Dismiss');
+  const free = freeSpaceButton();
   const done = el('ul', { class: 'plain' });
-  const hint = isBrief && el('p', { class: 'soft' },
-    cidVersion() === '1' ? 'Uploads get other CIDs than with ' : 'Uploads get the same CIDs as with ',
-    el('code', {}, 'ipfs-cluster-ctl add'), '. ', el('a', { href: '#/add' }, 'Change the import options'));
   // A page cannot see what the browser omits. Chromium's file chooser even skips a directory if it meets a link to it first.
-  const omitted = el('p', {}, el('strong', {}, 'An uploaded folder may be incomplete. '),
-    'Browsers leave out empty folders and symbolic links, and sometimes the folder that a link points to, or files whose names are not UTF-8. To store them, use ',
+  const omitted = details('What browsers leave out',
+    'Empty folders, symbolic links, sometimes the folder that a link points to, and files whose names are not UTF-8. To store them, use ',
     el('code', {}, 'ipfs-cluster-ctl add -r'), '.');
   const skippedNames = el('span');
-  const skipped = el('p', { role: 'status' }, skippedNames, ' To upload hidden files, select “Include hidden files”',
-    isBrief && [' under ', el('a', { href: '#/add' }, 'More options')], '.');
-  const node = el('div', { class: 'card uploads' }, el('p', { class: 'actions' }, status, stop, clear), bar, skipped, omitted, done, hint);
+  const skipped = el('p', { role: 'status' }, skippedNames, ' ', isBrief && el('a', { href: '#/add' }, 'Include them'));
+  const node = el('div', { class: 'card uploads' }, el('p', { class: 'actions' }, status, free, stop, clear), bar, skipped, done, omitted);
   const draw = () => {
     node.hidden = !uploads.text;
     bar.hidden = stop.hidden = uploads.part === null;
+    free.hidden = !may('admin') || uploads.outcomes[0]?.error !== NO_SPACE;
     clear.hidden = !stop.hidden;
     omitted.hidden = !uploads.outcomes.some(({ cid, hasFolder }) => cid && hasFolder);
     skipped.hidden = !uploads.skipped.count;

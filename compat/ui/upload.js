@@ -23,14 +23,16 @@ const CID_VERSION_KEY = 'ipfs-cluster cid-version';
 
 const READING = 'Reading the files…';
 
-const STOPPED = 'Stopped; it is not pinned.';
+const STOPPED = 'Stopped; it is not stored.';
+
+export const NO_SPACE = 'It does not fit into the free space. Remove files, and then free their space.';
 
 const ONLY_HIDDEN = 'Nothing was uploaded, because the folder has only hidden files.';
 
 /** @type {import('./hidden.js').Skipped} */
 const NONE_SKIPPED = { count: 0, paths: [] };
 
-const MAY_BE_PINNED = 'Everything was sent, so it may be pinned. Check the list of files.';
+const MAY_BE_PINNED = 'Everything was sent, so it may be stored. Check the list of files.';
 
 /** Maximum number of finished uploads that are listed. */
 const MAX_OUTCOMES = 200;
@@ -149,10 +151,11 @@ async function work() {
       });
       // The root is the last entry of the response.
       outcome.cid = added[added.length - 1]?.cid ?? null;
-      if (!outcome.cid) throw new Error('The response has no CID, so it may not be pinned.');
+      if (!outcome.cid) throw new Error('The response has no CID, so it may not be stored.');
       n.added += 1;
     } catch (error) {
       outcome.error = isAbort(error) ? STOPPED : errorText(error);
+      if (/^(the cluster|a peer) has no space left/.test(outcome.error)) outcome.error = NO_SPACE;
       n.failed += 1;
       if (error instanceof Unreachable) {
         n.failed += waiting.length;
@@ -164,7 +167,7 @@ async function work() {
   }
   window.removeEventListener('beforeunload', ask);
   [total, sent, isRunning] = [0, 0, false];
-  const done = n.added === 1 && !n.failed ? 'Added and pinned.' : `${number(n.added)} added and pinned.`;
+  const done = n.added === 1 && !n.failed ? 'Uploaded.' : `${number(n.added)} uploaded.`;
   show({ part: null, text: stopped.signal.aborted ? 'Stopped.' : n.failed ? `${n.added ? `${done} ` : ''}${number(n.failed)} failed.` : done });
 }
 

@@ -1,7 +1,7 @@
 // @ts-check
-// Sizes and durations, written as in ctl. Both are tested against the examples in fixtures/values.json.
+// Sizes and durations, written as ctl does on a terminal. Both are tested against the examples in fixtures/values.json.
 
-const SIZE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB', 'EiB'];
+const SIZE_UNITS = ['B', 'kB', 'MB', 'GB', 'TB', 'PB', 'EB'];
 
 /** The length of each unit of time, in seconds. @type {Record<string, number>} */
 const TIME_UNITS = { ns: 1e-9, us: 1e-6, µs: 1e-6, μs: 1e-6, ms: 1e-3, s: 1, m: 60, h: 3600, d: 86400, w: 604800 };
@@ -9,11 +9,11 @@ const TIME_UNITS = { ns: 1e-9, us: 1e-6, µs: 1e-6, μs: 1e-6, ms: 1e-3, s: 1, m
 /** The longest duration that a peer accepts, in seconds. */
 const MAX_SECONDS = 9223372036;
 
-/** Formats a size: `82 B`, `1.5 KiB`, `79 MiB`. @param {number} bytes */
+/** Formats a size: `82 B`, `1.5 kB`, `83 MB`. @param {number} bytes */
 export function size(bytes) {
-  if (bytes < 1024) return `${bytes} B`;
-  const step = SIZE_UNITS.findLastIndex((_, n) => bytes >= 1024 ** n);
-  const value = Math.floor((bytes / 1024 ** step) * 10 + 0.5) / 10;
+  if (bytes < 1000) return `${bytes} B`;
+  const step = SIZE_UNITS.findLastIndex((_, n) => bytes >= 1000 ** n);
+  const value = Math.floor((bytes / 1000 ** step) * 10 + 0.5) / 10;
   // Like ctl, this rounds a half to the even number.
   const whole = value % 2 === 0.5 ? Math.floor(value) : Math.round(value);
   return `${value < 10 ? value.toFixed(1) : whole} ${SIZE_UNITS[step]}`;

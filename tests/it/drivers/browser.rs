@@ -374,7 +374,8 @@ impl Browser {
             self.key("Tab");
             let focused = self.eval(
                 "(() => { const one = document.activeElement; \
-                 return [(one.labels?.[0] ?? one).innerText.trim(), one.matches(':focus-visible')]; })()",
+                 const name = one.ariaLabel ?? (one.labels?.[0] ?? one).innerText.trim(); \
+                 return [name, one.matches(':focus-visible')]; })()",
             );
             let text = focused[0].as_str().unwrap_or_default().to_owned();
             if text.starts_with(name) {

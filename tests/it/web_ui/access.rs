@@ -74,7 +74,7 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
 
     browser.go(&format!("#/pin/{sound}"));
     browser.wait("document.querySelector('audio')?.duration === 1");
-    assert!(!browser.text().contains("Unpin"));
+    assert!(!browser.text().contains("Remove"));
     browser.go(&format!("#/pin/{pdf}"));
     browser.wait(
         "document.querySelector('iframe') || document.body.innerText.includes('cannot show PDF')",
@@ -123,7 +123,6 @@ async fn guest_opens_downloads_and_unpins_her_upload() {
     browser.call("Page.reload", serde_json::json!({}));
     browser.wait_after_reload("/Sign out[^]*thesis.txt/.test(document.body.innerText)");
     browser.wait("document.querySelector('#privacy:not([data-privacy=unknown])')");
-    browser.wait("document.querySelector('.upload-privacy:not([data-privacy=unknown])')");
     browser.eval("document.querySelector('main a[href^=\"#/pin/\"]').click()");
 
     browser.wait_for("chapter one");
@@ -131,9 +130,9 @@ async fn guest_opens_downloads_and_unpins_her_upload() {
 
     browser.go("#/files");
     browser.wait("document.querySelector('tbody input').click() === undefined");
-    browser.press("Unpin selected");
+    browser.press("Remove selected");
     browser.wait_for("This cannot be undone.");
     browser.eval("document.getElementById('question-yes').click()");
-    browser.wait_for("Unpinned 1 of 1 pins.");
+    browser.wait_for("Removed “thesis.txt”.");
     assert!(!browser.text().contains("Undo"));
 }

@@ -87,7 +87,7 @@ fn correct_refused_edit(browser: &mut Browser) {
         true
     );
     confirm(browser, &[("expire-in", "30d")]);
-    browser.wait_for("The pin was saved.");
+    browser.wait_for("Saved.");
     browser.wait("document.querySelector('h1').innerText === 'second draft'");
     assert!(
         browser
@@ -108,7 +108,7 @@ fn edit_pin(browser: &mut Browser) {
 }
 
 fn move_replica(browser: &mut Browser) {
-    submit(browser, "Move a replica", &[]);
+    submit(browser, "Move a copy", &[]);
     browser.wait_for("The move has started.");
     browser.go("#/replicas");
     browser.wait_for("0 left, 1 done");
@@ -128,17 +128,19 @@ fn set_copies_of_selection(browser: &mut Browser) {
     browser.wait("document.querySelector('tbody input').click() === undefined");
     submit(
         browser,
-        "Set replicas",
+        "Set copies",
         &[("replication-min", "1"), ("replication-max", "2")],
     );
-    browser.wait_for("Changed 1 of 1 pins.");
-    browser.wait("/final[^]*1 to 2/.test(document.querySelector('tbody').innerText)");
+    browser.wait_for("Changed 1 file.");
+    let is_sent = |url: &String| url.ends_with("?replication-min=1&replication-max=2");
+    assert!(browser.requests.iter().any(is_sent));
 }
 
 fn unpin_selection(browser: &mut Browser) {
-    browser.eval("document.querySelector('input[name=all]').click()");
-    submit(browser, "Unpin selected", &[]);
-    browser.wait_for("Nothing is pinned yet.");
+    browser.wait("!document.querySelector('tbody input').checked");
+    browser.eval("document.querySelector('tbody input').click()");
+    submit(browser, "Remove selected", &[]);
+    browser.wait_for("Nothing is stored yet.");
 }
 
 fn start_and_end_maintenance(browser: &mut Browser) {
@@ -158,7 +160,7 @@ fn drain_and_undrain(browser: &mut Browser, button: &str) {
 }
 
 fn remove_offline_peer(browser: &mut Browser) {
-    browser.wait("document.querySelector('[data-problem=peer_offline]')");
+    browser.wait("document.getElementById('health').innerText === 'Degraded'");
     browser.wait("document.querySelector('.facts').innerText.includes('offline')");
     // The peer refuses the removal until the member's last ping has expired.
     let is_missing = "fetch('../peers/missing').then((r) => r.text()).then((text) => \
@@ -182,9 +184,9 @@ fn create_and_revoke_token(browser: &mut Browser) {
 
 fn reload_activity(browser: &mut Browser) {
     browser.go("#/activity");
-    browser.wait_for("was unpinned");
+    browser.wait_for("was removed");
     browser.call("Page.reload", json!({}));
-    browser.wait_after_reload("document.body.innerText.includes('was unpinned')");
+    browser.wait_after_reload("document.body.innerText.includes('was removed')");
 }
 
 /// Middleware that reports an unbalanced cluster with a running move, an unavailable pin, an orphan
@@ -192,7 +194,9 @@ fn reload_activity(browser: &mut Browser) {
 fn unbalanced(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         let text = match request.uri().path() {
-            "/health/audit" => r#"{"cid":"a","name":"lost","held":0,"missing":1,"peers":[]}"#,
+            "/health/audit" => {
+                r#"{"cid":"a","name":"lost","held":0,"missing":1,"surplus":0,"peers":[]}"#
+            }
             "/peers/rebalance" => r#"{"cid":"b","name":"large","from":"x","to":"y","bytes":2048}"#,
             "/moves" => r#"[{"peer":"x","left":1,"done":0,"failed":0,"cancelled":0}]"#,
             "/ipfs/orphans" => concat!(
@@ -213,9 +217,9 @@ async fn rebalance_is_previewed_and_orphans_are_removed() {
     };
     let (address, _serving) = served_behind(&FakeCluster::new(), HttpApi::rest(), unbalanced).await;
     browser.open(&format!("{address}/ui/#/replicas"));
-    browser.wait_for("unavailable");
+    browser.wait_for("0 of 1");
     browser.press("Preview rebalance");
-    browser.wait_for("2.0 KiB");
+    browser.wait_for("2.0 kB");
     assert!(
         !browser
             .requests
@@ -232,6 +236,7 @@ async fn rebalance_is_previewed_and_orphans_are_removed() {
     );
     submit(&mut browser, "Cancel moves", &[]);
     browser.wait_for("The moves were cancelled.");
+    browser.eval("document.querySelector('main details').open = true");
     browser.press("Find orphans");
     browser.wait_for("left by the cluster");
     assert_eq!(
@@ -276,19 +281,19 @@ async fn claims_are_listed_and_their_metadata_is_hidden() {
         browser.eval("[...document.querySelectorAll('.claims li')].map((one) => one.textContent)");
     let [users, token] = [0, 1].map(|n| claims[n].as_str().unwrap());
     assert!(
-        users.contains("users as handbook") && users.contains("1 replica; no expiry"),
+        users.contains("You as handbook") && users.contains("1 copy; no expiry"),
         "{users}"
     );
     assert!(
-        token.contains(r#""ci" as <b>site</b>"#) && token.contains("2 to 3 replicas; expires"),
+        token.contains(r#""ci" as <b>site</b>"#) && token.contains("2 to 3 copies; expires"),
         "{token}"
     );
     assert!(!browser.text().contains("pinned-"));
 
     // The form starts from the users' claim, and not from the options of the whole pin.
     browser.press("Edit");
-    browser.wait_for("the highest number of replicas and the latest expiry of all claims");
-    let inputs = "[...document.querySelectorAll('#question input')].map((one) => one.value)";
+    browser.wait_for("the most copies and the latest expiry");
+    let inputs = "[...document.querySelectorAll('#question input:not([type=checkbox])')].map((one) => one.value)";
     assert_eq!(
         browser.eval(inputs),
         json!(["handbook", "1", "1", "", "ann", ""])
@@ -303,13 +308,13 @@ async fn claims_are_listed_and_their_metadata_is_hidden() {
             .any(|url| url.contains("pinned-for"))
     );
 
-    browser.press("Unpin");
-    browser.wait_for(r#"This pin is needed by the token "ci"."#);
+    browser.press("Remove");
+    browser.wait_for(r#"It is needed by the token "ci"."#);
     browser.press("Cancel");
     browser.go("#/files");
     browser.wait("document.querySelector('tbody input').click() === undefined");
-    browser.press("Unpin selected");
-    browser.wait_for(r#"This pin is needed by the token "ci"."#);
+    browser.press("Remove selected");
+    browser.wait_for(r#"It is needed by the token "ci"."#);
     assert_eq!(fake.pins().len(), 1);
     assert_eq!(browser.errors, Vec::<String>::new());
 }
@@ -351,9 +356,9 @@ async fn removed_pins_are_restored_and_forgotten() {
     fake.insert_pin(Pin::new(cid(1)));
     let (address, _serving) = served_behind(&fake, HttpApi::rest(), with_removed_pins).await;
     browser.open(&format!("{address}/ui/#/pin/{}", cid(1)));
-    submit(&mut browser, "Unpin", &[]);
+    submit(&mut browser, "Remove", &[]);
     browser.press("Undo");
-    browser.wait_for("Restored 1 pin. All content is still there.");
+    browser.wait_for("Restored.");
     assert!(
         browser
             .requests
@@ -361,6 +366,7 @@ async fn removed_pins_are_restored_and_forgotten() {
             .any(|url| url.ends_with(&format!("/removed/{}/restore", cid(1))))
     );
 
+    browser.press("Removed");
     browser.wait_for("Only the 300 most recent removals are shown.");
     assert_eq!(
         browser.eval("document.querySelectorAll('tbody tr').length"),
@@ -370,7 +376,7 @@ async fn removed_pins_are_restored_and_forgotten() {
     browser.wait_for("stay incomplete unless another IPFS node provides the content");
 
     submit(&mut browser, "Restore the last day", &[]);
-    browser.wait_for("Restored 3 pins. The content of 1 is still there.");
+    browser.wait_for("Restored 3 files. The content of 1 is still there.");
     assert!(
         browser
             .requests
@@ -389,7 +395,7 @@ async fn removed_pins_are_restored_and_forgotten() {
     check_accessible_names(&mut browser, "removed");
 
     submit(&mut browser, "Forget", &[]);
-    browser.wait_for("The pin was forgotten.");
+    browser.wait_for("The file was forgotten.");
     assert!(
         browser
             .requests
@@ -447,7 +453,10 @@ async fn uploading_again_keeps_name_metadata_and_replicas() {
         ("replication-max", "1"),
         ("added", "owner=ann"),
     ];
-    submit(&mut browser, "Edit", &fields);
+    browser.press("Edit");
+    browser
+        .wait("document.querySelector('#question[open] [name=everywhere]').click() === undefined");
+    confirm(&mut browser, &fields);
     browser.wait("document.querySelector('h1').innerText === 'invitation'");
 
     assert_eq!(

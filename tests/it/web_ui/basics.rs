@@ -162,7 +162,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.go("#/peers");
     browser.wait_for("ipfs-cluster-service invite");
     browser.wait("[...document.querySelectorAll('tbody tr')].filter((row) => row.innerText.includes('online')).length === 3");
-    browser.wait("document.getElementById('live').textContent === 'Live'");
+    browser.wait("document.body.dataset.live === 'true'");
 
     browser.go("#/add");
     browser.wait_for("Drop files or folders here");
@@ -171,7 +171,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
         "input[type=file]:not([webkitdirectory])",
         &files(dir.path()),
     );
-    browser.wait_for("6 added and pinned.");
+    browser.wait_for("6 uploaded.");
     let first = client
         .allocation(cid_of(&mut browser, "annual report.pdf"))
         .await
@@ -233,17 +233,16 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     );
     client.unpin(raw).await.unwrap();
     browser.wait("!document.body.innerText.includes('onerror=')");
-    browser.wait("document.querySelectorAll('tbody tr').length === 6 && document.body.innerText.match(/[23] pinned/g)?.length === 6");
+    browser.wait("document.querySelectorAll('tbody tr').length === 6 && document.body.innerText.match(/[23] copies/g)?.length === 6");
     check_accessible_names(&mut browser, "files");
     browser.press("Dismiss");
     save_screenshot(&mut browser, "files.png");
     browser.press("release notes.txt");
-    browser.wait("document.querySelector('pre') && document.body.innerText.includes('Needed by')");
+    browser.wait("document.querySelector('pre') && document.body.innerText.includes('3 copies')");
     save_screenshot(&mut browser, "pin.png");
     browser.press("All files");
 
     browser.fill("input[type=search]", "LECTURE");
-    browser.press("Search");
     browser.wait("document.querySelectorAll('tbody tr').length === 2");
     browser.eval(
         "document.querySelector('select[name=order]').value = 'name'; \
@@ -254,18 +253,17 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.eval("document.querySelector('tbody a').click()");
     browser.wait("document.querySelector('h1').innerText === 'lecture 1.webm' && document.querySelectorAll('tbody tr').length === 3");
     check_accessible_names(&mut browser, "pin");
-    let file = browser.eval(
-        "[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open at the gateway').href",
-    );
+    let file = browser
+        .eval("[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open').href");
     let served = reqwest::get(file.as_str().unwrap()).await.unwrap();
     assert_eq!(served.bytes().await.unwrap().len(), 300_000);
 
     // The UI must ask for confirmation before it unpins.
-    browser.press("Unpin");
+    browser.press("Remove");
     browser.wait("document.getElementById('question').open");
     browser.press("Cancel");
     assert_eq!(client.allocations("all").count().await, 6);
-    browser.press("Unpin");
+    browser.press("Remove");
     browser.wait("document.getElementById('question').open");
     browser.eval("document.getElementById('question-yes').click()");
     // After the unpin, the pin list must keep its search filter and no longer show the removed pin.
@@ -284,13 +282,14 @@ async fn user_can_view_peers_upload_search_and_unpin() {
             "overview", "peers", "files", "errors", "replicas", "tokens", "add", "activity",
         ] {
             browser.go(&format!("#/{page}"));
+            let title = page.replace("replicas", "copies");
             browser.wait(&format!(
-                "document.querySelector('h1').innerText.toLowerCase() === '{page}'"
+                "document.querySelector('h1').innerText.toLowerCase() === '{title}'"
             ));
             check_width(&mut browser, page);
         }
     }
-    browser.wait_for("was unpinned");
+    browser.wait_for("was removed");
 
     assert_eq!(browser.errors, Vec::<String>::new());
     let here = url(&peer.rest);
@@ -392,15 +391,15 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
         browser.fill("input[name=password]", password);
         browser.press("Sign in");
     }
-    browser.wait_for("5 pins have failed.");
+    browser.wait_for("5 files have failed.");
     browser.wait("document.querySelectorAll('section h2').length === 2");
     assert_eq!(
         browser.eval("document.querySelector('section h2').innerText"),
-        "no peer has served a block for 2 min"
+        "The content was not found."
     );
-    browser.wait_for("Start a node that has it, or add the files again");
+    browser.wait_for("Start a node that has it, or upload it again");
     browser.eval("document.querySelector('section button').click()");
-    browser.wait_for("Retrying 4 pins.");
+    browser.wait_for("Retrying 4 files.");
     assert_eq!(
         fake.calls()
             .iter()
@@ -420,7 +419,7 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
     browser.go("#/add");
     browser.wait_for("Drop files or folders here");
     browser.choose("input[type=file]:not([webkitdirectory])", &[file]);
-    browser.wait_for("Added and pinned.");
+    browser.wait_for("Uploaded.");
     assert!(
         fake.pins()
             .iter()

@@ -72,7 +72,7 @@ async fn ten_thousand_errors_are_counted_grouped_and_retried() {
     let (address, _serving) = served(&fake, HttpApi::rest()).await;
     let began = Instant::now();
     browser.open(&format!("{address}/ui/#/errors"));
-    browser.wait_for("10,000 pins have failed.");
+    browser.wait_for("10,000 files have failed.");
     eprintln!(
         "{N_ERRORS} errors are shown after {:.1?}, {:.1} MB",
         began.elapsed(),
@@ -82,7 +82,7 @@ async fn ten_thousand_errors_are_counted_grouped_and_retried() {
         browser.eval("document.querySelector('section h2').innerText"),
         "… was not found"
     );
-    browser.wait_for("9,900 pins on peer0");
+    browser.wait_for("9,900 files on peer0");
     browser.wait_for("and 51 other causes");
     check_width(&mut browser, "errors");
     browser.press("Try everything again");
@@ -95,7 +95,7 @@ async fn ten_thousand_errors_are_counted_grouped_and_retried() {
         "document.querySelector('select[name=state]').selectedIndex = 1; \
          document.querySelector('select[name=state]').dispatchEvent(new Event('change'))",
     );
-    browser.wait_for("10,000 or more pins");
+    browser.wait_for("10,000 or more files");
     browser.press("Next");
     browser.wait_for("51 to 100");
     assert_eq!(browser.errors, Vec::<String>::new());
@@ -201,7 +201,7 @@ async fn malformed_responses_are_reported_and_the_ui_keeps_working() {
         "peers",
         "files",
         "errors",
-        "activity",
+        "overview",
         &format!("pin/{}", cid(1)),
         "add",
     ] {
@@ -231,7 +231,7 @@ async fn search_and_unpin_work_with_the_keyboard_only() {
     let (address, _serving) = served(&fake, HttpApi::rest()).await;
     browser.open(&format!("{address}/ui/#/peers"));
     browser.wait_for("peer0");
-    browser.tab_to("Skip to the content");
+    browser.tab_to("Skip to content");
     browser.tab_to("Files");
     browser.key("Enter");
     browser.wait("document.querySelectorAll('tbody tr').length === 3");
@@ -239,33 +239,27 @@ async fn search_and_unpin_work_with_the_keyboard_only() {
     browser.call("Input.insertText", serde_json::json!({ "text": "light" }));
     browser.key("Enter");
     browser.wait("document.querySelectorAll('tbody tr').length === 1");
-    browser.tab_to(&browser_cid(1));
+    browser.tab_to("lighthouse");
     browser.key("Enter");
     browser.wait("document.querySelector('h1').innerText === 'lighthouse'");
-    browser.tab_to("Unpin");
+    browser.tab_to("Remove");
     browser.key("Enter");
     browser.wait("document.getElementById('question').open");
     browser.key("Escape");
     browser.wait("!document.getElementById('question').open");
     assert_eq!(
         browser.eval("document.activeElement.innerText"),
-        "Unpin",
+        "Remove",
         "the focus is where it was"
     );
     assert_eq!(fake.pins().len(), 3);
     browser.key("Enter");
     browser.wait("document.getElementById('question').open");
-    browser.tab_to("Unpin");
+    browser.tab_to("Remove");
     browser.key("Enter");
     browser.wait("location.hash === '#/files?text=light'");
     assert_eq!(fake.pins().len(), 2);
     assert_eq!(browser.errors, Vec::<String>::new());
-}
-
-/// Returns a CID in the abbreviated form that the UI displays.
-fn browser_cid(n: usize) -> String {
-    let text = cid(n).to_string();
-    format!("{}…{}", &text[..8], &text[text.len() - 6..])
 }
 
 /// Shortens the deadlines, and leaves every request without a response once `isSilent` is set.
@@ -292,9 +286,9 @@ async fn silent_peer_is_shown_as_neither_healthy_nor_live() {
     browser.call("Page.addScriptToEvaluateOnNewDocument", script);
     browser.open(&format!("{address}/ui/"));
     browser.wait_for("Healthy");
-    browser.wait_for("Live");
+    browser.wait("document.body.dataset.live === 'true'");
 
     browser.eval("window.isSilent = true");
     browser.wait_for("Health unknown");
-    browser.wait_for("Not connected");
+    browser.wait_for("The peer does not respond.");
 }

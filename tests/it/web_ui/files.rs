@@ -130,8 +130,7 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
         "{}/ui/#/pins?text=site",
         url(&demo.peers()[0].rest)
     ));
-    browser
-        .wait("/^site\\s+\\d+ KiB[^]*1 pinned/.test(document.querySelector('tbody tr').innerText)");
+    browser.wait("/^site\\s+\\d+ kB[^]*1 copy/.test(document.querySelector('tbody tr').innerText)");
     assert_eq!(browser.eval("location.hash"), "#/files?text=site");
     assert_eq!(
         browser.eval("document.querySelector('tbody svg').ariaLabel"),
@@ -183,10 +182,10 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     );
     browser.press("site");
     browser.press("long.txt");
-    browser.wait_for("Only the first 64 KiB are shown.");
+    browser.wait_for("Only the first 64 kB are shown.");
     assert_eq!(
         browser.eval("document.querySelector('pre').textContent.length"),
-        65_536 / 3
+        64_000 / 3
     );
     browser.press("site");
     browser.press("100%.bin");
@@ -297,7 +296,7 @@ async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
     // The name has the length and the first letter of a CID.
     let name = "backup-of-the-production-database-2025-12-28";
     browser.open(&format!("{}/ui/#/activity", url(&demo.peers()[0].rest)));
-    browser.wait("document.getElementById('live').textContent === 'Live'");
+    browser.wait("document.body.dataset.live === 'true'");
     let cid = ctl(
         &demo,
         &[
@@ -308,24 +307,59 @@ async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
         ],
     );
     browser.wait(&format!(
-        "/{name}.* was pinned/.test(document.querySelector('main').textContent)"
+        "/{name}.* was added/.test(document.querySelector('main').textContent)"
     ));
     browser.go(&format!("#/files?text={name}"));
     browser.wait(&format!(
-        "document.querySelector('tbody td a.cid').title === '{cid}'"
+        "document.querySelector('tbody th a').hash === '#/pin/{cid}'"
     ));
     ctl(&demo, &["pin", "rm", &cid]);
     browser.go("#/removed");
     browser.wait(&format!(
         "document.querySelector('tbody th').textContent === '{name}'"
     ));
-    browser.go("#/overview");
+    browser.go("#/activity");
     browser.wait(&format!(
-        "/{name}[^/]{{1,20}} was unpinned/.test(document.querySelector('main').textContent)"
+        "/{name} was removed/.test(document.querySelector('main').textContent)"
     ));
     assert_eq!(browser.errors, Vec::<String>::new());
     drop(browser);
     demo.stop().await;
+}
+
+/// Presses one of the buttons in the list of files, which have only an icon.
+fn press_in_row(browser: &mut Browser, label: &str) {
+    let button = format!("document.querySelector('tbody button[aria-label=\"{label}\"]')");
+    browser.wait(&format!("{button}.click() === undefined"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn row_renames_and_removes_a_file_which_downloads_under_its_new_name() {
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
+    let scan = write(dir.path(), "scan001.txt", "signed");
+    ctl(&demo, &["add", "--wait", scan.to_str().unwrap()]);
+    browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
+
+    press_in_row(&mut browser, "Rename scan001.txt");
+    browser.wait("document.getElementById('question').open");
+    browser.eval("document.querySelector('#question input').value = 'lease'");
+    browser.press("Rename");
+    browser.press("lease");
+    assert_eq!(
+        download(&mut browser, "Download", "lease.txt").await,
+        b"signed"
+    );
+
+    browser.press("All files");
+    press_in_row(&mut browser, "Remove lease");
+    browser.wait_for("Remove “lease”?");
+    browser.press("Remove");
+    browser.wait_for("Nothing is stored yet.");
+    assert_eq!(browser.errors, Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -344,13 +378,13 @@ async fn list_and_unpin_dialogs_name_all_files_that_share_a_pin() {
     browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
     browser.wait_for("also contract.txt");
     browser.eval("document.querySelector('tbody input').click()");
-    browser.press("Unpin selected");
+    browser.press("Remove selected");
     browser.wait_for(warning);
     browser.press("Cancel");
 
     browser.go(&format!("#/pin/{cid}"));
     browser.wait_for("signed");
-    browser.press("Unpin");
+    browser.press("Remove");
     browser.wait_for(warning);
 }
 
@@ -369,16 +403,15 @@ fn upload_with_both_import_options(browser: &mut Browser, demo: &Demo, file: &Pa
             &[file.to_owned()],
             "!document.querySelector('.uploads').hidden",
         );
-        browser.wait_for("Added and pinned.");
+        browser.wait_for("Uploaded.");
         let cid = ctl(
             demo,
             &[&["add", "-Q", "--no-pin"], flags, &[file.to_str().unwrap()]].concat(),
         );
         browser.wait(&format!(
-            "document.querySelector('tbody tr td a.cid').title === '{cid}'"
+            "document.querySelector('tbody th a').hash === '#/pin/{cid}'"
         ));
     }
-    browser.wait_for("Uploads get the same CIDs as with");
     browser.go("#/add");
     check_view(browser, "add");
 }
@@ -400,12 +433,12 @@ async fn uploads_and_searches_say_what_they_leave_out() {
         "!document.querySelector('.uploads').hidden",
     );
     browser.wait_for("Folders without files were left out: “empty”.");
-    browser.wait_for("Added and pinned.");
-    assert!(!browser.text().contains("may be incomplete"));
+    browser.wait_for("Uploaded.");
+    assert!(!browser.text().contains("browsers leave out"));
 
     write(&empty, "back\\slash", "two");
     browser.choose("input[webkitdirectory]", std::slice::from_ref(&empty));
-    browser.wait_for("An uploaded folder may be incomplete.");
+    browser.wait_for("What browsers leave out");
     let cid = ctl(
         &demo,
         &[
@@ -418,12 +451,9 @@ async fn uploads_and_searches_say_what_they_leave_out() {
             empty.to_str().unwrap(),
         ],
     );
-    browser.wait(&format!(
-        "document.querySelector('tbody a.cid[title={cid}]')"
-    ));
+    browser.wait(&format!("document.querySelector('tbody a[href$={cid}]')"));
 
     browser.fill("input[name=text]", "a=b.txt");
-    browser.press("Search");
     browser.wait_for("only metadata is searched");
     drop(browser);
     demo.stop().await;
@@ -436,7 +466,7 @@ fn wait_for_upload(browser: &mut Browser, demo: &Demo, path: &Path, flags: &[&st
     args.push(path.to_str().unwrap());
     let cid = ctl(demo, &args);
 
-    browser.wait_for("Added and pinned.");
+    browser.wait_for("Uploaded.");
     assert_eq!(
         browser.eval("document.querySelector('.uploads a.cid').title"),
         json!(cid)
@@ -521,7 +551,7 @@ async fn published_name_is_rolled_back_with_a_token_for_publishing() {
         );
     }
     browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
-    browser.press("Published names");
+    browser.press("Published");
     browser.wait("/^docs\\s+2\\s/.test(document.querySelector('tbody tr').innerText)");
     check_view(&mut browser, "names");
     browser.press("docs");
@@ -530,15 +560,15 @@ async fn published_name_is_rolled_back_with_a_token_for_publishing() {
     check_view(&mut browser, "name");
     browser.eval("document.querySelector('tbody a.cid').click()");
     browser.wait_for("Needed by");
-    browser.press("Unpin");
-    browser.wait_for("A published version stays pinned");
+    browser.press("Remove");
+    browser.wait_for("A published version stays");
     // The unpin ends the users' claim, but not that of the version.
     ctl(
         &demo,
         &["add", dir.path().join("index.html").to_str().unwrap()],
     );
     browser.eval("document.getElementById('question-yes').click()");
-    browser.wait_for("stays pinned, because a published name");
+    browser.wait_for("A published name or the MFS keeps its content.");
 
     ctl(
         &demo,
@@ -572,7 +602,11 @@ async fn published_name_is_rolled_back_with_a_token_for_publishing() {
 /// Middleware that reports two problems, and a file of 1 GiB that a peer is fetching.
 fn with_large_file(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
-        let problem = |command: &str| json!({ "severity": "warning", "examples": ["big"], "command": command });
+        let problem = |command: &str| {
+            json!({
+                "severity": "warning", "examples": ["big"], "command": command, "details": [],
+            })
+        };
         let problems = ["ipfs-cluster-ctl why big", "ipfs-cluster-service doctor"].map(problem);
         let pin = json!({
             "cid": "big", "name": "", "replication_factor_max": -1, "expire_at": "0001-01-01T00:00:00Z",
@@ -583,7 +617,7 @@ fn with_large_file(handler: Handler) -> Handler {
         let is_stat = request.uri().query() == Some("format=stat");
         let text = match request.uri().path() {
             "/health/summary" => {
-                json!({ "state": "degraded", "notes": [], "peers": [], "problems": problems })
+                json!({ "state": "degraded", "notes": [], "peers": [], "problems": [], "headlines": problems })
             }
             "/health/capacity" => {
                 json!({ "peers": 3, "replicas": 2, "usable_total_bytes": 4096, "usable_free_bytes": 3072 })
@@ -609,19 +643,19 @@ async fn problem_leads_to_a_large_file_which_is_streamed_to_disk() {
     let (address, _serving) =
         served_behind(&FakeCluster::new(), HttpApi::rest(), with_large_file).await;
     browser.open(&format!("{address}/ui/#/files"));
-    browser.wait_for("1 pinning 42%");
+    browser.wait_for("0 of 1 copy, fetching 42%");
     browser.press("Overview");
-    browser.wait_for("1.0 KiB of 4.0 KiB (25%), with 2 replicas of each file");
+    browser.wait_for("3.1 kB");
     let problems = "[...document.querySelectorAll('.examples')]\
-                    .map((one) => [...one.parentNode.querySelectorAll('a, code')].map((part) => part.textContent))";
+                    .map((one) => [...one.closest('li').querySelectorAll('a, code')].map((part) => part.textContent))";
     let expected = json!([
-        ["film.mkv", "big", "See why"],
-        ["film.mkv", "big", "ipfs-cluster-service doctor"]
+        ["film.mkv", "See why"],
+        ["film.mkv", "ipfs-cluster-service doctor"]
     ]);
     assert_eq!(browser.eval(problems), expected);
     check_view(&mut browser, "overview");
     browser.press("See why");
-    browser.wait_for("pinning 42%");
+    browser.wait_for("fetching 42%");
     browser.wait("document.querySelector('pre')");
 
     // A file in the page's private storage replaces the one that the user would choose.
@@ -638,7 +672,7 @@ async fn problem_leads_to_a_large_file_which_is_streamed_to_disk() {
     );
     browser.eval("window.showSaveFilePicker = undefined");
     browser.press("Download");
-    browser.wait_for("This browser downloads at most 512 MiB");
+    browser.wait_for("This browser downloads at most 512 MB");
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 
@@ -652,7 +686,10 @@ async fn sizes_and_durations_match_those_of_ctl() {
     browser.wait("document.querySelector('h1')");
     let examples: Value =
         serde_json::from_str(include_str!("../../../fixtures/values.json")).unwrap();
-    for (table, function) in [("format_size", "size"), ("parse_duration", "parseDuration")] {
+    for (table, function) in [
+        ("readable_size", "size"),
+        ("parse_duration", "parseDuration"),
+    ] {
         for example in examples[table].as_array().unwrap() {
             let input = &example[0];
             let expected = &example[1];

@@ -70,13 +70,13 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     })
     .await;
     browser.open(&format!("{}#/peers", address(port)));
-    let states = "[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.match(/✓ online|! offline/)?.[0]).sort().join()";
-    browser.wait(&format!("{states} === '✓ online,✓ online,✓ online'"));
+    let states = "[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.match(/online|offline/)?.[0]).sort().join()";
+    browser.wait(&format!("{states} === 'online,online,online'"));
 
-    browser.wait("document.getElementById('live').textContent === 'Live'");
+    browser.wait("document.body.dataset.live === 'true'");
     members.peers[2].kill();
-    browser.wait(&format!("{states} === '! offline,✓ online,✓ online'"));
-    browser.wait("[...document.querySelectorAll('tbody tr')].some((row) => /garden[^]*! offline[^]*last seen/.test(row.innerText))");
+    browser.wait(&format!("{states} === 'offline,online,online'"));
+    browser.wait("[...document.querySelectorAll('tbody tr')].some((row) => /garden[^]*offline[^]*last seen/.test(row.innerText))");
 
     // Drag a file and a directory onto the upload page. The upload must continue while the user
     // visits another page.
@@ -94,7 +94,7 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.wait_for("photos");
     browser.wait_for("garden is offline");
     browser.go("#/add");
-    browser.wait_for("2 added and pinned.");
+    browser.wait_for("2 uploaded.");
     eventually("the pins arrive", async || {
         members.peers[1].pins().await.len() == 2
     })
@@ -111,12 +111,17 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
         "{pins:?}"
     );
 
+    browser.go("#/files");
+    browser.wait_for("2 of 3 copies");
+    browser.wait("document.getElementById('health').innerText === 'Degraded'");
+    browser.go("#/overview");
+    browser.wait_for("garden is offline. 2 files have too few copies");
+
     // The gateway that the UI links to serves the directory's files under their original paths.
     browser.go(&format!("#/pin/{root}"));
     browser.wait("document.querySelector('h1').innerText === 'photos'");
-    let file = browser.eval(
-        "[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open at the gateway').href",
-    );
+    let file = browser
+        .eval("[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open').href");
     let menu = reqwest::get(format!(
         "{}/caf%C3%A9/menu%20%231.txt",
         file.as_str().unwrap()
@@ -133,7 +138,7 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.eval("document.querySelector('input[name=path]').value = ''");
     browser.fill("input[name=path]", &format!("ipfs://{root}/list.txt"));
     browser.press("Pin");
-    browser.wait_for("The pin was added");
+    browser.wait_for("The peers are fetching");
     eventually("the pin arrives", async || {
         members.peers[1].pins().await.len() == 3
     })
@@ -141,7 +146,7 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     .unwrap();
 
     browser.go(&format!("#/pin/{root}"));
-    browser.press("Unpin");
+    browser.press("Remove");
     browser.wait("document.getElementById('question').open");
     browser.eval("document.getElementById('question-yes').click()");
     browser
@@ -150,7 +155,7 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     // The UI recovers without a reload when a peer returns, including the peer that serves the UI.
     members.peers[2].start().await;
     browser.go("#/peers");
-    browser.wait(&format!("{states} === '✓ online,✓ online,✓ online'"));
+    browser.wait(&format!("{states} === 'online,online,online'"));
     members.peers[0].kill();
     browser.wait_for("The peer does not respond. The data shown is from");
     members.peers[0].start().await;
@@ -217,7 +222,7 @@ async fn large_pinset_is_paged_and_searched_on_the_server() {
         began,
         "document.querySelectorAll('tbody tr').length === 50",
     );
-    browser.wait_for("50,000 pins");
+    browser.wait_for("50,000 files");
     let first = browser.eval("document.querySelector('tbody th').innerText");
     for (what, place) in [
         ("Next", "51 to 100"),
@@ -240,7 +245,6 @@ async fn large_pinset_is_paged_and_searched_on_the_server() {
     );
     let began = Instant::now();
     browser.fill("input[type=search]", "IN 49999");
-    browser.press("Search");
     until(
         &mut browser,
         "search",

@@ -8,7 +8,7 @@ use crate::drivers::browser::Browser;
 use crate::web_ui::basics::served;
 use crate::web_ui::files::check_view;
 
-const UNKNOWN: &str = "Privacy is unknown. Assume public.";
+const UNKNOWN: &str = "Assume public";
 
 /// Makes the page receive `response`, a JavaScript expression, for its next requests of `/about`.
 fn replace_about(browser: &mut Browser, response: &str) {
@@ -19,17 +19,16 @@ fn replace_about(browser: &mut Browser, response: &str) {
     ));
 }
 
-/// Waits until the element that matches `selector` is visible and starts with `text`.
-fn wait_for_notice(browser: &mut Browser, selector: &str, text: &str) {
-    let notice = format!("document.querySelector({})", json!(selector));
+fn wait_for_badge(browser: &mut Browser, text: &str) {
+    let badge = "document.getElementById('privacy')";
     browser.wait(&format!(
-        "{notice}.checkVisibility() && {notice}.innerText.startsWith({})",
+        "{badge}.checkVisibility() && {badge}.innerText === {}",
         json!(text)
     ));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn privacy_is_shown_in_every_view_and_beside_uploads() {
+async fn privacy_is_shown_in_every_view_and_explained_on_request() {
     let Some(mut browser) = Browser::start() else {
         return;
     };
@@ -37,36 +36,25 @@ async fn privacy_is_shown_in_every_view_and_beside_uploads() {
     browser.open(&format!("{address}/ui/#/files"));
     browser.wait("document.querySelector('h1')");
 
-    let assume_public = "Assume that uploads are public.";
-    for (privacy, header, upload) in [
-        ("public", "Content is public.", "Uploads are public."),
-        ("unknown", UNKNOWN, assume_public),
-        ("private", "Content is private.", "Uploads are private."),
+    for (privacy, badge) in [
+        ("public", "Public"),
+        ("unknown", UNKNOWN),
+        ("private", "Private"),
     ] {
         replace_about(
             &mut browser,
             &format!("Response.json({{ privacy: '{privacy}' }})"),
         );
         browser.set_screen(360, 640, false);
-        for view in ["overview", "peers", "tokens", "names"] {
+        for view in ["overview", "peers", "tokens", "names", "files", "add"] {
             browser.go(&format!("#/{view}"));
-            wait_for_notice(&mut browser, "#privacy", header);
-        }
-
-        for view in ["files", "add"] {
-            browser.go(&format!("#/{view}"));
-            wait_for_notice(&mut browser, "#privacy", header);
-            wait_for_notice(&mut browser, ".upload-privacy", upload);
+            wait_for_badge(&mut browser, badge);
         }
         check_view(&mut browser, "add");
     }
 
-    // On a phone, the rest of the header scrolls away.
-    browser.set_screen(360, 640, false);
-    browser.eval("scrollTo(0, 300)");
-    browser.wait(
-        "scrollY > 0 && document.getElementById('privacy').getBoundingClientRect().top === 0",
-    );
+    browser.press("Private");
+    browser.wait_for("whoever can reach this peer’s gateway");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,11 +72,10 @@ async fn content_is_not_called_private_unless_the_peer_says_so() {
         "Promise.reject(new TypeError('offline'))",
     ] {
         replace_about(&mut browser, "Response.json({ privacy: 'private' })");
-        wait_for_notice(&mut browser, "#privacy", "Content is private.");
+        wait_for_badge(&mut browser, "Private");
 
         replace_about(&mut browser, response);
-        wait_for_notice(&mut browser, "#privacy", UNKNOWN);
-        wait_for_notice(&mut browser, ".upload-privacy", "Assume that");
+        wait_for_badge(&mut browser, UNKNOWN);
     }
     assert_eq!(browser.errors, Vec::<String>::new());
 }

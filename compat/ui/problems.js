@@ -1,0 +1,69 @@
+// @ts-check
+// The list of the cluster's problems: one line and one button for each cause.
+
+import { may } from './about.js';
+import { request } from './api.js';
+import { action, details, el, label, number, pinLink, sure } from './dom.js';
+import { renewHealth } from './health.js';
+
+/** @typedef {import('./types.js').Headline} Headline */
+
+/** Maximum number of files that are named for one problem. */
+const MAX_NAMED = 3;
+
+/** The colour and the label of each severity. @type {Record<string, [string, string]>} */
+const SEVERITIES = { critical: ['bad', 'critical'], warning: ['busy', 'warning'] };
+
+/** The view and its link text for each ctl command that the web UI can replace. @type {Record<string, [string, string]>} */
+const STEPS = {
+  audit: ['#/replicas', 'Show files'],
+  activity: ['#/files?state=queued%2Cpinning', 'Show files'],
+  'status --filter error': ['#/errors', 'Show errors'],
+  'rebalance --dry-run': ['#/replicas/rebalance', 'Preview a rebalance'],
+  'moves ls': ['#/replicas', 'Show moves'],
+  'names ls': ['#/names', 'Show names'],
+  'token ls': ['#/tokens', 'Show tokens'],
+  'peers ls': ['#/peers', 'Show peers'],
+  'health raft': ['#/peers', 'Show peers'],
+};
+
+/** @param {Headline[]} headlines */
+export function problemList(headlines) {
+  return headlines.length > 0 && el('ul', { class: 'plain card' }, headlines.map((headline) => el('li', { class: 'problem', 'data-problem': headline.kind },
+    el('div', {},
+      el('p', {}, label(...SEVERITIES[headline.severity] ?? ['', 'note']), headline.text),
+      el('p', { class: 'examples' },
+        headline.examples.slice(0, MAX_NAMED).map((cid, n) => pinLink(cid, headline.names?.[n] ?? '')),
+        headline.examples.length > MAX_NAMED && '…'),
+      details('Details', headline.details.map((message) => el('p', {}, message)))),
+    nextStep(headline))));
+}
+
+/** Renders the next step as a button, or as a command if the web UI cannot do the same. @param {Headline} headline */
+function nextStep({ kind, command, peers, examples }) {
+  const own = command.replace(/^ipfs-cluster-ctl /, '');
+  if (own === 'ipfs gc' && may('admin')) return freeSpaceButton();
+
+  let step = STEPS[own];
+  if (kind === 'peer_offline') step = peers.length === 1 ? [`#/peer/${peers[0]}`, 'Show peer'] : STEPS['peers ls'];
+  if (own.startsWith('why ')) step = examples.length > 1 ? STEPS.audit : [`#/pin/${own.slice('why '.length)}`, 'See why'];
+  return step ? el('a', { class: 'button', href: step[0] }, step[1]) : el('code', {}, command);
+}
+
+export function freeSpaceButton() {
+  return action('Free space', renewHealth, collectGarbage, 'primary');
+}
+
+async function collectGarbage() {
+  if (!(await sure('Free space?', 'Removed files are deleted for good, and can no longer be restored.', 'Delete them'))) return;
+
+  /** @type {{ peer_map: Record<string, { peername: string, error: string, keys: { error: string }[] | null }> }} */
+  const { peer_map: peers } = await (await request('POST', '/ipfs/gc')).json();
+  let nBlocks = 0;
+  for (const { peername, error, keys } of Object.values(peers)) {
+    const failure = error || keys?.find((key) => key.error)?.error;
+    if (failure) throw new Error(`${peername} could not free all its space: ${failure}`);
+    nBlocks += keys?.length ?? 0;
+  }
+  return nBlocks ? `Deleted ${number(nBlocks)} blocks of removed files.` : 'There was nothing to delete. Remove files first, or raise the storage limit.';
+}
