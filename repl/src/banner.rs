@@ -7,7 +7,6 @@ use cluster_types::go::size;
 use cluster_types::{HealthState, HealthSummary, Id, Summary};
 
 use crate::escape::clean;
-use crate::shell::health;
 
 /// Maximum number of problems that the banner lists.
 const MAX_PROBLEMS: usize = 3;
@@ -69,8 +68,10 @@ impl Statistics {
             .map_or(HealthState::Unknown, |health| health.state);
         let mut lines = vec![self.identity_line(), self.status_line(state)];
 
-        let problems = self.health.iter().flat_map(|health| &health.problems);
-        lines.extend(problems.take(MAX_PROBLEMS).map(health::headline));
+        let headlines = self.health.iter().flat_map(HealthSummary::headlines);
+        for headline in headlines.take(MAX_PROBLEMS) {
+            lines.push(format!("{}: {}", headline.severity, clean(&headline.text)));
+        }
         if state != HealthState::Healthy {
             lines.push("Type errors for details.".to_owned());
         }
@@ -119,7 +120,7 @@ impl Statistics {
             parts.push(format!("{n_in_progress} in progress"));
         }
         parts.push(match self.free {
-            Some(free) => format!("{} free", size::ibytes(free)),
+            Some(free) => format!("{} free", size::bytes(free)),
             None => "… free".into(),
         });
         if !self.id.ipfs.error.is_empty() {
@@ -170,7 +171,7 @@ mod tests {
             state: HealthState::Healthy,
             ..HealthSummary::default()
         });
-        let expected = "a\\u{1b} · ipfs-cluster 1.1.6 · crdt · 3 peers\nHealth: healthy · 1 pin · 1.0 GiB free\n";
+        let expected = "a\\u{1b} · ipfs-cluster 1.1.6 · crdt · 3 peers\nHealth: healthy · 1 pin · 1.1 GB free\n";
         assert_eq!(statistics.text(), expected);
     }
 }

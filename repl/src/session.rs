@@ -338,12 +338,12 @@ impl Session {
             .position(|stage| stage[0].to_string() == "each");
         let stages_after_each = each_at.map(|at| stages.split_off(at + 1));
 
-        let needs_names = run.is_some_and(|run| !catalog::is_session_command(run));
+        let asks_peer = run.is_some_and(|run| !catalog::is_session_command(run));
         if run.is_some_and(|run| resolve::needs_member_names(run, words)) {
             let host = &self.hosts[self.current];
             host.cache.add_member_names(&host.client).await;
         }
-        let view = self.view(needs_names).await;
+        let view = self.view(asks_peer).await;
 
         let is_last_command = each_at.is_none();
         let mut pipe = Pipe::new(PipeArgs {
@@ -368,6 +368,14 @@ impl Session {
         let feeds_removal = each_at.is_some_and(|at| self.removes(&stages[at][1..]));
         pipe.feeds_removal = feeds_removal;
 
+        // After a failure or Ctrl-C, the user would take an older `$_` for this command's CID.
+        let uses_last_cid = |cid: &String| words.iter().any(|word| word.to_string() == *cid);
+        let earlier_cid = if asks_peer && !self.variables.get("_").is_some_and(uses_last_cid) {
+            self.variables.remove("_")
+        } else {
+            None
+        };
+
         let done = match &action {
             Action::Help(path) => {
                 let width = if pipe.has_stages() {
@@ -380,7 +388,7 @@ impl Session {
             Action::Run(run) => self.dispatch(run, words, &mut pipe).await,
         };
         let (last_cid, collected) = self.finish_pipe(pipe, done)?;
-        if let Some(cid) = last_cid {
+        if let Some(cid) = last_cid.or(earlier_cid) {
             self.variables.insert("_".to_owned(), cid);
         }
 
@@ -656,6 +664,7 @@ impl Session {
             width: self.screen.columns(),
             colour: self.screen.colour,
             absolute: self.absolute_times,
+            has_variables: true,
             names,
             now: (self.clock)(),
         }

@@ -56,6 +56,7 @@ pub fn main() -> ExitCode {
 
     let mut stdout = std::io::stdout().lock();
     let mut output = Output::new(run.globals.string("encoding") == "json", &mut stdout);
+    output.adapt_to(&run);
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

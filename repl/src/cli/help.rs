@@ -13,13 +13,14 @@ const TASKS: [(&str, &[&str]); 5] = [
     (
         "Store and get back",
         &[
-            "add", "ls", "get", "cat", "share", "pin", "publish", "names",
+            "add", "ls", "find", "pins", "get", "cat", "share", "rm", "pin", "publish", "names",
         ],
     ),
     (
         "Check and repair",
         &[
-            "health", "status", "why", "audit", "recover", "activity", "events",
+            "health", "top", "errors", "du", "gc", "status", "why", "audit", "diff", "recover",
+            "repin", "activity", "events",
         ],
     ),
     ("Back up", &["archive", "backup"]),
@@ -58,7 +59,7 @@ pub fn app(app: &App) -> String {
 }
 
 /// Lists the commands of a program. Those of ctl and the shell are grouped by task.
-fn by_task(mut rows: Vec<(String, String)>) -> String {
+pub(crate) fn by_task(mut rows: Vec<(String, String)>) -> String {
     if !rows.iter().any(|(name, _)| name == "pin") {
         return aligned(&rows);
     }

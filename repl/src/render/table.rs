@@ -6,7 +6,7 @@
 
 use std::fmt::Write as _;
 
-use crate::answer::{CARD, Cell};
+use crate::answer::{CARD, Cell, Rows};
 use crate::render::columns::Selection;
 use crate::render::view::{Tone, View, truncate, truncate_middle, width};
 
@@ -35,7 +35,25 @@ pub(crate) struct Table {
 impl Table {
     /// Adds the rows of one output item, and appends the lines that are ready to `out`.
     pub(crate) fn take(&mut self, rows: impl Into<Selection>, view: &View, out: &mut String) {
-        let rows: Selection = rows.into();
+        self.add(rows.into(), view, out);
+        if self.buffered.len() >= N_MEASURED {
+            self.flush(view, out);
+        }
+    }
+
+    /// Renders a table whose columns fit all its rows.
+    pub(crate) fn whole(items: impl Iterator<Item = Rows>, view: &View) -> String {
+        let mut table = Self::default();
+        let mut out = String::new();
+        for rows in items {
+            table.add(rows.into(), view, &mut out);
+        }
+
+        table.flush(view, &mut out);
+        out
+    }
+
+    fn add(&mut self, rows: Selection, view: &View, out: &mut String) {
         if rows.columns != self.columns {
             self.flush(view, out);
             *self = Self {
@@ -55,10 +73,6 @@ impl Table {
             } else {
                 self.draw(&row, view, out);
             }
-        }
-
-        if self.buffered.len() >= N_MEASURED {
-            self.flush(view, out);
         }
     }
 
@@ -221,13 +235,13 @@ mod tests {
     use cluster_types::{TrackerStatus, parse_cid};
 
     use super::*;
-    use crate::answer::Rows;
 
     fn view(width: Option<usize>) -> View {
         View {
             width,
             colour: false,
             absolute: false,
+            has_variables: false,
             names: Default::default(),
             now: Time::from_unix(1000, 0),
         }

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use cluster_types::go::size;
 use cluster_types::go::time::Time;
 use cluster_types::values::{format_duration, format_size};
 use cluster_types::{PeerId, TrackerStatus};
@@ -16,6 +17,12 @@ use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 use crate::answer::Cell;
 use crate::escape::clean;
+
+/// Terminal width to assume if it cannot be detected.
+const DEFAULT_COLUMNS: usize = 80;
+
+/// The range to which the terminal width is clamped for table layout.
+const COLUMNS: std::ops::RangeInclusive<usize> = 20..=1000;
 
 /// Peer names by peer ID.
 pub(crate) type Names = Arc<HashMap<PeerId, String>>;
@@ -29,6 +36,8 @@ pub(crate) struct View {
     pub(crate) colour: bool,
     /// Whether times are displayed as dates instead of relative to now.
     pub(crate) absolute: bool,
+    /// Whether advice may use the shell's variable `$_`.
+    pub(crate) has_variables: bool,
     /// The names by which peers are displayed.
     pub(crate) names: Names,
     /// The time from which relative times are computed.
@@ -73,6 +82,23 @@ impl Tone {
             Self::Faint => Color::DarkGrey,
         };
         text.with(colour).to_string()
+    }
+}
+
+/// Returns the width of the terminal.
+pub(crate) fn terminal_columns() -> usize {
+    match crossterm::terminal::size() {
+        Ok((columns @ 1.., _)) => usize::from(columns).clamp(*COLUMNS.start(), *COLUMNS.end()),
+        _ => DEFAULT_COLUMNS,
+    }
+}
+
+/// Formats a size. People get the decimal units in which limits are set, and scripts binary ones.
+pub(crate) fn size(n_bytes: u64, is_for_person: bool) -> String {
+    if is_for_person {
+        size::bytes(n_bytes)
+    } else {
+        format_size(n_bytes)
     }
 }
 
@@ -162,6 +188,10 @@ impl View {
         }
     }
 
+    pub(crate) fn size(&self, n_bytes: u64) -> String {
+        size(n_bytes, self.is_terminal())
+    }
+
     /// Formats a peer by its name, or by its ID if the name is unknown.
     pub(crate) fn peer(&self, peer: &PeerId) -> String {
         match self.names.get(peer) {
@@ -184,7 +214,7 @@ impl View {
                 text
             }
             Cell::Time(time) => self.time(*time),
-            Cell::Bytes(bytes) => format_size(*bytes),
+            Cell::Bytes(bytes) => self.size(*bytes),
             other => other.plain(),
         }
     }

@@ -117,6 +117,18 @@ async fn cancelled_line_restores_session_state() {
 }
 
 #[tokio::test]
+async fn last_cid_outlasts_only_a_cancelled_command_that_is_about_it() {
+    let (mut session, _memory, mut requested, _serving) = session().await;
+    session.run("pins where status=error").await;
+
+    for (line, is_kept) in [("status $_", true), ("status bafkqaaa", false)] {
+        let stop = async || requested.recv().await.unwrap();
+        assert_eq!(session.run_until(line, stop).await, None);
+        assert_eq!(session.variables.contains_key("_"), is_kept, "{line}");
+    }
+}
+
+#[tokio::test]
 async fn cancelled_each_restores_the_confirmation_policy() {
     let (mut session, memory, mut requested, _serving) = session().await;
     let stopped = session

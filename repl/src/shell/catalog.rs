@@ -25,8 +25,8 @@ the program, as in ipfs-cluster-repl --yes -c 'ipfs gc'.
 Exit codes: 0 (success), 1 (a command failed), 2 (invalid syntax or flag).
 ";
 
-/// The only command of ctl that the shell omits, because it starts the shell.
-const EXCLUDED: [&str; 1] = ["shell"];
+/// The commands of ctl that the shell omits. It has its own `find`.
+const EXCLUDED: [&str; 2] = ["shell", "find"];
 
 const FORMATS: &str = "
 table  a table that fits the terminal, with peer names and relative times
@@ -216,15 +216,15 @@ Flags of this program, such as --basic-auth, apply to it too.
             "pager",
             "[on|off]",
             "Pause long output after each screenful",
-            "\nSpace shows the next page, Enter the next line, and a the rest. Any other key \
-             stops.\n",
+            "\nSpace shows the next page, Enter the next line, b the previous page, and a the \
+             rest.\nAny other key stops.\n",
             vec![],
         ),
         command(
             "set",
             "[NAME VALUE]",
             "Set the variable $NAME, or list all variables",
-            "\n$_ is the last CID that was printed.\n",
+            "\n$_ is the last CID that was printed. A command that fails or is stopped unsets it.\n",
             vec![],
         ),
         command(
@@ -247,7 +247,7 @@ Flags of this program, such as --basic-auth, apply to it too.
             "exit",
             " ",
             "Exit the shell",
-            "\nYou can also type quit or press Ctrl-D.\n",
+            "\nYou can also type quit or \\q, or press Ctrl-D.\n",
             vec![],
         ),
     ]
@@ -351,7 +351,11 @@ pub(crate) fn check_arity(app: &App, run: &Run) -> Result<(), String> {
 
 /// Looks up the command that `words` name and parses its flags. Errors are one-line messages.
 pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
-    let texts: Vec<String> = words.iter().map(Word::to_string).collect();
+    let mut texts: Vec<String> = words.iter().map(Word::to_string).collect();
+    if let Some(path) = texts.first().and_then(|name| ctl::shortcuts::alias(name)) {
+        texts.splice(..1, path.map(str::to_owned));
+    }
+
     let mut path: Vec<&'static str> = Vec::new();
     let mut commands = &app.commands;
     let mut rest = &texts[..];
@@ -371,8 +375,9 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
         };
 
         let name = match word.as_str() {
-            "quit" if path.is_empty() => "exit",
-            "help" if path.is_empty() => return Ok(Action::Help(others.to_vec())),
+            // The parser has removed the backslash of `\q` and `\?`.
+            "quit" | "q" if path.is_empty() => "exit",
+            "help" | "?" if path.is_empty() => return Ok(Action::Help(others.to_vec())),
             "--help" | "-h" | "help" => return Ok(help_on(&path)),
             name => name,
         };
@@ -517,6 +522,10 @@ mod tests {
             ("health", "health summary []"),
             ("ipfs", "help ipfs"),
             ("quit", "exit []"),
+            ("q", "exit []"),
+            ("? pin", "help pin"),
+            ("rm a b", "pin rm [\"a\", \"b\"]"),
+            ("gc", "ipfs gc []"),
             ("help pin add", "help pin add"),
             ("pin add --help", "help pin add"),
             ("pins where name~-x", "pins [\"where\", \"name~-x\"]"),
@@ -551,7 +560,7 @@ mod tests {
     fn every_command_is_read_only_or_has_dry_run() {
         let read_only = "id version status why audit backup activity events top watch pins find diff \
                          ls cat get safe-to-stop graph metrics alerts bandwidth raft summary removed capacity \
-                         commands completion man verify";
+                         du commands completion man verify";
         let app = app();
         for command in app
             .commands

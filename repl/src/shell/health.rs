@@ -22,15 +22,10 @@ pub(crate) async fn fetch(client: &RestClient) -> Result<HealthSummary, String> 
     }
 }
 
-/// Returns a problem's severity and message as one escaped line.
-pub(crate) fn headline(problem: &HealthProblem) -> String {
-    format!("{}: {}", problem.severity, clean(&problem.message))
-}
-
 /// Returns escaped lines with a problem's message, its example pins and the next command in the
 /// shell's syntax.
 pub(crate) fn details(problem: &HealthProblem) -> Vec<String> {
-    let mut lines = vec![headline(problem)];
+    let mut lines = vec![format!("{}: {}", problem.severity, clean(&problem.message))];
     lines.extend(problem.examples.iter().map(|cid| format!("  Pin: {cid}")));
     if !problem.command.is_empty() {
         lines.push(format!(

@@ -110,45 +110,21 @@ fn row(group: &str, command: &Command) -> (String, String) {
     (name.trim().to_owned(), command.usage.to_owned())
 }
 
-/// The only ctl command whose summary appears in the help overview, because most troubleshooting
-/// starts with this command.
-const FEATURED_COMMAND: &str = "why";
-
-/// Renders the command overview, which fits 80 columns by 24 lines. Commands of ctl and session
-/// commands are listed by name only, and the other commands with their summaries.
+/// Renders the overview, which has a line for each command.
 fn overview(app: &App) -> String {
-    let ctl = crate::cli::ctl::app();
-
-    let names = |wanted: &dyn Fn(&Command) -> bool| {
-        let found = app
-            .commands
-            .iter()
-            .filter(|command| wanted(command))
-            .map(|command| command.name);
-        found.collect::<Vec<_>>().join(" ")
-    };
-    let is_of_ctl = |command: &Command| {
-        command.name != FEATURED_COMMAND
-            && ctl.commands.iter().any(|known| known.name == command.name)
-    };
-    let is_session_command = |command: &Command| catalog::SESSION_COMMANDS.contains(&command.name);
-
-    let others = app
+    let (of_session, others): (Vec<_>, Vec<_>) = app
         .commands
         .iter()
-        .filter(|command| !is_of_ctl(command) && !is_session_command(command));
-    let others: Vec<_> = others
+        .filter(|command| !command.usage.starts_with("Deprecated"))
         .map(|command| (command.name.to_owned(), command.usage.to_owned()))
-        .collect();
+        .partition(|(name, _)| catalog::SESSION_COMMANDS.contains(&name.as_str()));
     let stages: Vec<&str> = STAGES.iter().map(|(name, ..)| *name).collect();
 
     format!(
-        "Commands of ipfs-cluster-ctl:\n   {}\n\n{}\nSession commands:\n   {}\n\n\
-         After a command, add > FILE, or | and one of:\n   {}\n\n\
-         Type help COMMAND for details. Tab completes, Ctrl-R searches, Ctrl-C stops.\n",
-        names(&is_of_ctl),
-        help::aligned(&others),
-        names(&is_session_command),
+        "Type help COMMAND for details. Tab completes, Ctrl-R searches, Ctrl-C stops.\n{}\n \
+         Session:\n{}\nAfter a command, add > FILE, or | and one of:\n   {}\n",
+        help::by_task(others),
+        help::aligned(&of_session),
         stages.join(" ")
     )
 }
@@ -225,10 +201,7 @@ mod tests {
     fn every_command_has_a_help_page_without_the_ctl_program_name() {
         let app = catalog::app();
         let text = page(&app, &[], Some(80)).unwrap();
-        assert!(
-            text.lines().all(|line| line.chars().count() <= 80) && text.lines().count() < 24,
-            "{text}"
-        );
+        assert!(text.contains("Download a stored file"), "{text}");
         for command in &app.commands {
             let page = page(&app, &[command.name.to_owned()], None).unwrap();
             assert!(

@@ -1,12 +1,17 @@
 //! The pager, which pauses long output on a terminal after each screenful.
 
+use std::collections::VecDeque;
+
 use crossterm::event::{self, Event, KeyCode, KeyEventKind};
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 
 use crate::render::view::{truncate, width};
 use crate::shell::screen::Screen;
 
-const PROMPT: &str = "-- More -- Space: next page, Enter: next line, a: all, q: stop";
+const PROMPT: &str = "-- More -- Space: next page, Enter: next line, b: back, a: all, q: stop";
+
+/// Maximum number of printed lines to which the user can go back.
+const MAX_REMEMBERED: usize = 10_000;
 
 /// The paging state of one command's output.
 #[derive(Default)]
@@ -15,6 +20,7 @@ pub(crate) struct Pager {
     n_rows: usize,
     shows_all: bool,
     is_stopped: bool,
+    printed: VecDeque<String>,
 }
 
 impl Pager {
@@ -32,13 +38,14 @@ impl Pager {
         // the pager.
         if self.shows_all || self.n_rows + n_rows <= page || enable_raw_mode().is_err() {
             self.n_rows += n_rows;
+            self.remember(text);
             return screen.print(text);
         }
 
         for line in text.lines() {
             let n_rows = height(line, columns);
             if !self.shows_all && self.n_rows > 0 && self.n_rows + n_rows > page {
-                self.pause(screen, columns);
+                self.pause(screen, columns, page);
             }
 
             if self.is_stopped {
@@ -46,6 +53,7 @@ impl Pager {
                 break;
             }
             self.n_rows += n_rows;
+            self.remember(line);
             screen.print(&format!("{line}\r\n"));
         }
 
@@ -54,18 +62,84 @@ impl Pager {
         !self.is_stopped
     }
 
-    /// Shows the prompt until a key is pressed, and follows that key.
-    fn pause(&mut self, screen: &Screen, columns: usize) {
-        screen.print(&truncate(PROMPT, columns.saturating_sub(1)));
-        match read_key() {
+    fn remember(&mut self, text: &str) {
+        if self.shows_all {
+            return;
+        }
+
+        self.printed.extend(
+            text.split_inclusive('\n')
+                .map(|line| line.trim_end().to_owned()),
+        );
+        self.printed
+            .drain(..self.printed.len().saturating_sub(MAX_REMEMBERED));
+    }
+
+    /// Follows the user's keys until one asks for lines that have not been printed yet.
+    fn pause(&mut self, screen: &Screen, columns: usize, page: usize) {
+        let n_printed = self.printed.len();
+        // The number of lines up to the bottom of the screen.
+        let mut end = n_printed;
+
+        loop {
+            screen.print(&truncate(PROMPT, columns.saturating_sub(1)));
+            let key = read_key();
+            // Erase the prompt.
+            screen.print("\r\x1b[K");
+
+            let is_behind = end < n_printed;
+            let first_end = self.n_fitting(0..n_printed, columns, page);
+            end = match key {
+                Some(KeyCode::Char('b') | KeyCode::PageUp) => {
+                    first_end.max(end - self.n_fitting((0..end).rev(), columns, page))
+                }
+                Some(KeyCode::Up) => first_end.max(end.saturating_sub(1)),
+                Some(KeyCode::Char(' ') | KeyCode::PageDown) if is_behind => {
+                    end + self.n_fitting(end..n_printed, columns, page)
+                }
+                Some(KeyCode::Enter | KeyCode::Down) if is_behind => end + 1,
+                _ => {
+                    if is_behind && key == Some(KeyCode::Char('a')) {
+                        self.show(screen, end..n_printed);
+                    }
+                    return self.resume(key);
+                }
+            };
+
+            screen.clear();
+            let n_shown = self.n_fitting((0..end).rev(), columns, page);
+            self.show(screen, end - n_shown..end);
+        }
+    }
+
+    fn resume(&mut self, key: Option<KeyCode>) {
+        match key {
             Some(KeyCode::Char(' ') | KeyCode::PageDown) => self.n_rows = 0,
             Some(KeyCode::Enter | KeyCode::Down) => {}
             Some(KeyCode::Char('a')) => self.shows_all = true,
             _ => self.is_stopped = true,
         }
+    }
 
-        // Erase the prompt.
-        screen.print("\r\x1b[K");
+    /// Returns how many of the printed lines at `indexes` fit a page. The first always counts.
+    fn n_fitting(
+        &self,
+        indexes: impl Iterator<Item = usize>,
+        columns: usize,
+        page: usize,
+    ) -> usize {
+        let mut n_rows = 0;
+        let fitting = indexes.enumerate().take_while(|(n, at)| {
+            n_rows += height(&self.printed[*at], columns);
+            *n == 0 || n_rows <= page
+        });
+        fitting.count()
+    }
+
+    fn show(&self, screen: &Screen, indexes: std::ops::Range<usize>) {
+        for line in self.printed.range(indexes) {
+            screen.print(&format!("{line}\r\n"));
+        }
     }
 }
 

@@ -14,16 +14,10 @@ use parking_lot::Mutex;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 use crate::escape::clean;
-use crate::render::view::Tone;
-
-/// Terminal width to assume if it cannot be detected.
-const DEFAULT_COLUMNS: usize = 80;
+use crate::render::view::{Tone, terminal_columns};
 
 /// Terminal height to assume if it cannot be detected.
 const DEFAULT_LINES: usize = 24;
-
-/// The range to which the terminal width is clamped for table layout.
-const COLUMNS: std::ops::RangeInclusive<usize> = 20..=1000;
 
 /// Time without output after which a spinner appears.
 const SPINNER_DELAY: Duration = Duration::from_millis(800);
@@ -106,16 +100,7 @@ impl Screen {
         match &self.to {
             _ if !self.is_terminal => None,
             Destination::Memory(_, columns) => *columns,
-            Destination::Stdout => {
-                let columns =
-                    crossterm::terminal::size().map_or(0, |(columns, _)| usize::from(columns));
-                let columns = if columns == 0 {
-                    DEFAULT_COLUMNS
-                } else {
-                    columns
-                };
-                Some(columns.clamp(*COLUMNS.start(), *COLUMNS.end()))
-            }
+            Destination::Stdout => Some(terminal_columns()),
         }
     }
 

@@ -255,6 +255,10 @@ async fn ctrl_c_cancels_a_list_and_tables_adapt_to_resizing() {
     terminal.wait_for_prompt("cluster>");
     terminal.press("pins\r");
     terminal.wait_for_text("-- More --");
+    terminal.press(" ");
+    terminal.wait_until("the second page", |screen| !screen.contains("COPIES"));
+    terminal.press("b");
+    terminal.wait_for_text("COPIES");
     terminal.press("\x03");
     terminal.wait_for_text("stopped");
     terminal.wait_for_prompt("cluster>");

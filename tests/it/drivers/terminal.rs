@@ -12,6 +12,8 @@ pub(crate) struct Terminal {
     keys: Box<dyn Write + Send>,
     /// All output of the program so far, appended by a reader thread.
     seen: Arc<Mutex<Vec<u8>>>,
+    /// The thread that reads the output until the program has closed the terminal.
+    reader: std::thread::JoinHandle<()>,
     /// The master side of the pseudo-terminal; dropping it closes the terminal.
     _master: Box<dyn MasterPty + Send>,
 }
@@ -31,7 +33,7 @@ impl Terminal {
         let mut output = terminal.master.try_clone_reader().unwrap();
         let seen = Arc::new(Mutex::new(Vec::new()));
         let copy = Arc::clone(&seen);
-        std::thread::spawn(move || {
+        let reader = std::thread::spawn(move || {
             let mut piece = [0; 4096];
             while let Ok(n @ 1..) = output.read(&mut piece) {
                 copy.lock().unwrap().extend_from_slice(&piece[..n]);
@@ -42,6 +44,7 @@ impl Terminal {
             child,
             keys,
             seen,
+            reader,
             _master: terminal.master,
         }
     }
@@ -54,6 +57,13 @@ impl Terminal {
     /// Returns all output of the program so far.
     pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.seen.lock().unwrap()).into_owned()
+    }
+
+    /// Returns all output of a program that has exited.
+    pub(crate) async fn text_at_end(&self) -> String {
+        let is_read = async || self.reader.is_finished();
+        eventually("the output ends", is_read).await.unwrap();
+        self.text()
     }
 
     /// Waits until the program's output contains `text`.

@@ -50,7 +50,7 @@ fn decode_output(output: &Output) -> (Option<i32>, String, String) {
 }
 
 /// Runs ctl against a peer on a pseudo-terminal.
-fn on_terminal(peer: &Peer, args: &[&str]) -> Terminal {
+pub(super) fn on_terminal(peer: &Peer, args: &[&str]) -> Terminal {
     let mut command = CommandBuilder::new(CTL);
     command.args(host(peer));
     command.args(args);
@@ -197,13 +197,14 @@ async fn terminal_shows_progress_of_add_and_pin() {
     let mut adding = on_terminal(&peer, &["add", &file]);
     assert!(adding.wait_for_exit().await.success());
     adding.wait_for_text(" large\r\n").await;
-    adding.wait_for_text("of 3.00 MiB").await;
+    adding.wait_for_text("of 3.15 MB").await;
     adding.wait_for_text(" left").await;
     for quiet in ["--quiet", "--quieter", "--progress=false"] {
         let mut adding = on_terminal(&peer, &["add", quiet, &file]);
         assert!(adding.wait_for_exit().await.success());
         adding.wait_for_text("Qm").await;
-        assert!(!adding.text().contains("MiB"), "{quiet}: {}", adding.text());
+        let text = adding.text();
+        assert!(!text.contains("3.15 MB"), "{quiet}: {text}");
     }
 
     let cid = cid(1).to_string();

@@ -15,4 +15,5 @@ mod missing_directory;
 mod service_user;
 mod shell;
 mod state_commands;
+mod terminal;
 mod up;

@@ -8,6 +8,7 @@ use cluster_types::go::time::Duration;
 use super::cluster::{mfs, tokens};
 use super::pinset::{backup, file_info, query, removed};
 use super::placement::{maintenance, moves, orphans};
+use super::shortcuts;
 use super::upload::publish;
 use crate::cli::complete;
 use crate::cli::declare::{command, group, hidden};
@@ -142,6 +143,10 @@ be reached), 2 (the peer returned an error).
             super::content::cat_command(),
             super::content::get_command(),
             super::content::share_command(),
+            shortcuts::rm_command(),
+            shortcuts::find_command(),
+            shortcuts::du_command(),
+            shortcuts::gc_command(),
             moves::rebalance_command(),
             moves::moves_command(),
             publish::publish_command(add()),

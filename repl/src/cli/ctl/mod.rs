@@ -28,6 +28,7 @@
 //! | `placement` | commands that check and move replicas |
 //! | `upload`, `content` | commands that write and read content |
 //! | `import`, `archive` | `pin import` and the `archive` commands |
+//! | `shortcuts` | `rm`, `find`, `du` and `gc` |
 //! | `web` | the check of responses from outside web servers |
 
 mod app;
@@ -41,15 +42,17 @@ pub mod output;
 pub(crate) mod pinset;
 mod placement;
 mod request;
+pub(crate) mod shortcuts;
 #[cfg(test)]
 mod tests;
 mod upload;
 mod web;
 
 use std::io::IsTerminal as _;
+use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_client::{ApiUrl, Dialer, Host, Options, RestClient};
+use cluster_client::{self as client, ApiUrl, Dialer, Host, Options, RestClient};
 use cluster_http::tls;
 use cluster_types::api::phrases::ON_ONE_MACHINE;
 use cluster_types::{Multiaddr, multiaddr_peer, parse_multiaddr};
@@ -82,6 +85,21 @@ pub async fn run_command(
     run: &Run,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
+    let run = &without_surplus(run, output)?;
+    let Some(runs) = shortcuts::expand(run)? else {
+        return run_one(client, run, output).await;
+    };
+
+    for run in &runs {
+        run_one(client.clone(), run, output).await?;
+    }
+    if run.path == ["find"] && !output.has_items() && output.is_for_person() {
+        output.note("Nothing matches. To search inside a directory, use \"ls -r NAME\".");
+    }
+    Ok(())
+}
+
+async fn run_one(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {
     let client = client.without_earlier_writes().without_earlier_omissions();
     let result = boxed_dispatch(client.clone(), run, output).await;
 
@@ -112,7 +130,17 @@ fn boxed_dispatch<'a>(
 }
 
 async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {
-    let run = &without_surplus(run, output)?;
+    let lists_peers = matches!(
+        run.path[..],
+        ["activity" | "rebalance" | "moves" | "orphans", ..]
+    );
+    if lists_peers && output.view().is_some() {
+        // Without the names, the tables show the IDs.
+        let peers = client.health_summary().await.unwrap_or_default().peers;
+        let named = peers.into_iter().filter(|peer| !peer.name.is_empty());
+        output.name_peers(Arc::new(named.map(|peer| (peer.id, peer.name)).collect()));
+    }
+
     let run = &peer_names::resolve_peers(&client, run, output).await?;
     let args = Box::pin(names::resolve_pins(&client, run, output)).await?;
     let request = Request {
@@ -285,10 +313,15 @@ pub async fn blame_host_variable(globals: &Values, dialer: DialerOf<'_>) {
     }
 
     let has_peer = async {
-        let client = connect(globals, dialer).await.ok()?;
-        client.version().await.ok()
+        let Ok(client) = connect(globals, dialer).await else {
+            return false;
+        };
+        // Only a peer says what is wrong with one of its tokens.
+        let is_of_peer =
+            |error: client::Error| error.code == 401 && error.message.contains("token \"");
+        client.version().await.map_or_else(is_of_peer, |_| true)
     };
-    if !matches!(timeout(HOST_CHECK_TIMEOUT, has_peer).await, Ok(Some(_))) {
+    if timeout(HOST_CHECK_TIMEOUT, has_peer).await != Ok(true) {
         exit::print_error(
             "The address of the peer comes from the environment variable CLUSTER_HOST. If that is \
              meant for another program, unset it or pass --host.\n",

@@ -41,10 +41,10 @@ fn other_spellings_mean_the_same_as_go_spellings() {
 #[test]
 fn habit_gets_one_line_that_names_the_right_command() {
     for (line, right) in [
-        ("rm a", "pin rm"),
+        ("delete a", "rm NAME"),
         ("undo", "pin restore"),
-        ("find a", "--text"),
-        ("du", "health capacity"),
+        ("search a", "find TEXT"),
+        ("df", "du"),
         ("ls -l", "pin ls --long"),
         ("drain a", "peers drain"),
         ("token delete a", "token revoke"),

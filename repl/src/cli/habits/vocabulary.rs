@@ -44,8 +44,8 @@ pub(super) const FLAG_SYNONYMS: &[&str] = &[
 pub(super) const CTL_COMMANDS: &[Hint] = &[
     (
         "",
-        "rm remove delete del unpin forget",
-        "To remove something, run \"pin rm NAME\". \"pin restore NAME\" undoes that.",
+        "remove delete del unpin forget",
+        "To remove something, run \"rm NAME\". \"pin restore NAME\" undoes that.",
     ),
     (
         "",
@@ -62,14 +62,13 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
     (
         ", pin",
         "find search grep locate",
-        "To search the names of what is stored, run \"pin ls --long --text TEXT\". \"ls -r \
-         NAME\" lists the files in a directory.",
+        "To search the names of what is stored, run \"find TEXT\". \"ls -r NAME\" lists the files \
+         in a directory.",
     ),
     (
         ", health, ipfs, peers",
         "du df usage space disk stats repo",
-        "\"health capacity\" shows the used and the free space, and \"ls\" the size of each \
-         pin.",
+        "\"du\" shows the used and the free space, and \"ls\" the size of each pin.",
     ),
     (
         "",
@@ -188,19 +187,12 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
 ];
 
 /// Commands for which the shell has another hint than ctl.
-pub(super) const SHELL_COMMANDS: &[Hint] = &[
-    (
-        "",
-        "cd pwd lcd",
-        "The shell has no current directory. \"ls NAME/PATH\" lists a stored one, and !ls a \
+pub(super) const SHELL_COMMANDS: &[Hint] = &[(
+    "",
+    "cd pwd lcd",
+    "The shell has no current directory. \"ls NAME/PATH\" lists a stored one, and !ls a \
          local one.",
-    ),
-    (
-        "",
-        "search grep locate",
-        "To search the names of what is stored, run \"find TEXT\".",
-    ),
-];
+)];
 
 /// Commands that `ipfs-cluster-service` lacks.
 pub(super) const SERVICE_COMMANDS: &[Hint] = &[
@@ -259,7 +251,7 @@ pub(super) const CTL_FLAGS: &[Hint] = &[
         "Run \"publish NAME DIRECTORY\". It includes subdirectories without a flag.",
     ),
     (
-        "pin rm",
+        "pin rm, rm",
         "r recursive f rf force",
         "\"pin rm NAME\" removes a whole pin without a flag.",
     ),

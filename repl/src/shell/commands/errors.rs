@@ -11,6 +11,7 @@ use futures::{StreamExt as _, stream};
 use regex::Regex;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
+use crate::cli::ctl::cluster::headlines;
 use crate::cli::table::Run;
 use crate::escape::{clean, quote};
 use crate::render::view::{excerpt, relative};
@@ -205,7 +206,11 @@ async fn report_health(host: &Host, has_no_groups: bool, pipe: &mut Pipe) {
     if !is_healthy {
         lines.push(format!("Health: {}", summary.state));
     }
-    lines.extend(summary.problems.iter().flat_map(health::details));
+    if pipe.is_terminal_table() {
+        lines.extend(headlines::lines(&host.client, &summary).await);
+    } else {
+        lines.extend(summary.problems.iter().flat_map(health::details));
+    }
     lines.extend(summary.notes.iter().map(|note| clean(note).into_owned()));
 
     let is_output = !is_healthy && pipe.accepts_reports() && !pipe.has_stages();

@@ -309,7 +309,7 @@ pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> C
         ..Answer::default()
     };
     if wants.text || given.rows.is_none() {
-        given.text = Lines::of(std::slice::from_ref(answer), pipe.view().now);
+        given.text = Lines::of(std::slice::from_ref(answer), pipe.view().now, false);
     }
     if wants.json {
         given.json = cluster_types::go::json::to_string(answer);

@@ -266,8 +266,8 @@ impl PeerRows {
         if let Some((used, total)) = member.used_bytes.zip(member.total_bytes) {
             row.details.push(format!(
                 "Storage: {} of {} used",
-                size::ibytes(used),
-                size::ibytes(total)
+                size::bytes(used),
+                size::bytes(total)
             ));
         }
 
@@ -501,7 +501,7 @@ fn health_line(sample: &Sample, is_paused: bool, colour: bool) -> Line<'static> 
     let n_online = sample.peers.iter().filter(|peer| peer.is_online).count();
     let mut numbers = format!(" · {n_online} of {} peers", sample.peers.len());
     if let Some((down, up)) = sample.rates {
-        let rate = |rate: f64| size::ibytes(rate.max(0.0) as u64);
+        let rate = |rate: f64| size::bytes(rate.max(0.0) as u64);
         numbers.push_str(&format!(
             " · this peer {}/s in, {}/s out",
             rate(down),
@@ -609,7 +609,7 @@ fn peer_table(shown: &[&PeerRow], now: Time, colour: bool) -> Table<'static> {
             Span::styled(state, paint(tone, colour)),
             Span::raw(peer.queue.to_string()),
             Span::styled(peer.errors.to_string(), paint(errors, colour)),
-            Span::raw(peer.free.map_or("…".to_owned(), size::ibytes)),
+            Span::raw(peer.free.map_or("…".to_owned(), size::bytes)),
             Span::raw(if peer.seen_at.is_zero() {
                 "…".to_owned()
             } else {

@@ -6,6 +6,7 @@ use cluster_client::TransportFailure;
 use cluster_types::parse_cid;
 
 use super::pins::show;
+use crate::cli::ctl::pinset::private;
 use crate::cli::ctl::pinset::why::{Report, lines, page, progress, with_labels};
 use crate::render::view::{View, excerpt};
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
@@ -73,9 +74,12 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
     } else {
         page(&why, &progress, pipe.view())
     };
-    if pipe.page(&page, why.cid) {
-        Ok(())
-    } else {
-        Err(CommandError::OutputClosed)
+    if !pipe.page(&page, why.cid) {
+        return Err(CommandError::OutputClosed);
     }
+
+    if pipe.is_terminal_table() && private::is_out_of_reach(&client, cid).await {
+        pipe.warn(private::ADVICE);
+    }
+    Ok(())
 }

@@ -113,4 +113,8 @@ impl Text for Event {
             ],
         ))
     }
+
+    fn table(&self, _: bool) -> Option<Rows> {
+        None
+    }
 }

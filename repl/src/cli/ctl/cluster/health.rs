@@ -10,8 +10,9 @@ use cluster_types::{GlobalRepoGc, KeptBlocks};
 use serde::Serialize;
 
 use super::graph::dot;
-use crate::answer::Rows;
+use crate::answer::{Cell, Rows};
 use crate::cli::ctl::output::format::{Lines, Text};
+use crate::cli::ctl::output::rows::MAX_LISTED_GC_BLOCKS;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 
@@ -83,6 +84,17 @@ impl Text for Collected {
     fn rows(&self, is_alone: bool) -> Option<Rows> {
         self.gc.rows(is_alone)
     }
+
+    fn table(&self, is_alone: bool) -> Option<Rows> {
+        let mut table = self.rows(is_alone)?;
+        table.columns = &["peer", "removed blocks", "failed", "error"];
+        for row in &mut table.rows {
+            if row[2] == Cell::Number(0) {
+                row[2] = Cell::Empty;
+            }
+        }
+        Some(table)
+    }
 }
 
 /// Runs the `ipfs gc` command.
@@ -99,7 +111,29 @@ pub(crate) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result
         let name = peername.filter(|name| !name.is_empty()).unwrap_or(id);
         output.print_summary(&format!("{name} has kept {kept}."))?;
     }
+    if output.is_for_person() && output.view().is_none() && !output.is_shell() {
+        output.note(&gc_total(&collected.gc));
+    }
     check_gc(&collected.gc)
+}
+
+/// Returns the line that closes Go's list of removed blocks.
+fn gc_total(gc: &GlobalRepoGc) -> String {
+    let mut n_blocks = 0;
+    let mut at_least = "";
+    for peer in gc.peer_map.values() {
+        let keys = peer.keys.iter().flatten();
+        let n_removed = keys.filter(|key| key.error.is_empty()).count();
+        n_blocks += n_removed;
+        if n_removed == MAX_LISTED_GC_BLOCKS {
+            at_least = "at least ";
+        }
+    }
+
+    match n_blocks {
+        1 => "Removed 1 block.".to_owned(),
+        n => format!("Removed {at_least}{n} blocks in total."),
+    }
 }
 
 /// Fails if the garbage collection failed on a peer, entirely or for some blocks.

@@ -11,6 +11,7 @@
 pub(super) mod activity;
 pub(super) mod events;
 mod graph;
+pub(crate) mod headlines;
 pub(super) mod health;
 pub(super) mod mfs;
 pub(super) mod peers;

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use cluster_client as client;
+use cluster_client::{self as client, RestClient};
 use cluster_types::go::time::Time;
 use cluster_types::text::one_line;
 use cluster_types::values::PeerError;
 use cluster_types::{Cid, MAX_COUNTED_PINS, PeerId, Purpose, Threshold, parse_peer_id};
 use futures::TryStreamExt as _;
 
-use crate::cli::ctl::lookup::peer_names::{PeerResolver, Unresolved};
+use crate::cli::ctl::lookup::peer_names::{PeerResolver, Unresolved, label};
 use crate::cli::ctl::omissions;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::placement::{caveats, maintenance, moves};
@@ -40,7 +40,12 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     // not have those endpoints.
     let mut offline = request.client.missing_peers().await.unwrap_or_default();
     offline.retain(|missing| !missing.is_long_gone());
-    for missing in &offline {
+    let closing_line = if output.is_for_person() {
+        states_line(&request.client).await
+    } else {
+        None
+    };
+    for missing in offline.iter().filter(|_| closing_line.is_none()) {
         let since = missing.missing_since.to_string();
         output.note(&format!(
             "{} | {} | missing since {since}",
@@ -55,13 +60,30 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     }
 
     for drain in request.client.drains().await.unwrap_or_default() {
-        output.note(&moves::line(&drain));
+        output.inform(&moves::line(&drain));
     }
     for maintenance in request.client.maintenance().await.unwrap_or_default() {
-        output.note(&maintenance::line(&maintenance));
+        output.inform(&maintenance::line(&maintenance));
     }
 
+    if let Some(line) = closing_line {
+        output.note(&line);
+    }
     Ok(())
+}
+
+/// Says which members are online, unless the peer has no health summary.
+async fn states_line(client: &RestClient) -> Option<String> {
+    let peers = client.health_summary().await.ok()?.peers;
+    let mut sentences = Vec::new();
+    for (state, is_online) in [("Online", true), ("Offline", false)] {
+        let members = peers.iter().filter(|peer| peer.online == is_online);
+        let names: Vec<String> = members.map(|peer| label(&peer.name, peer.id)).collect();
+        if !names.is_empty() {
+            sentences.push(format!("{state}: {}.", names.join(", ")));
+        }
+    }
+    (!sentences.is_empty()).then(|| sentences.join(" "))
 }
 
 /// Runs the `peers rm` command.

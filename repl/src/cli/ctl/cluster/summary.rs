@@ -6,13 +6,16 @@ use cluster_client::{self as client, RestClient};
 use cluster_types::go::size;
 use cluster_types::go::time::Time;
 use cluster_types::values::format_duration;
-use cluster_types::{HealthReport, HealthState, HealthSummary, ProblemKind};
+use cluster_types::{HealthReport, HealthState, HealthSummary, ProblemKind, Severity};
 use tokio::time::{sleep, timeout};
 
+use super::headlines;
 use crate::cli::ctl::output::format::{Lines, Text, put, put_line};
 use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::pinset::file_info::usable_space;
 use crate::cli::ctl::request::Request;
 use crate::cli::exit;
+use crate::escape::clean;
 
 /// How long the peer may take at most. A check that hangs would alert nobody.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,7 +25,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_RETRIES: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
-/// How long `status` waits for the summary before it omits its hint.
+/// How long a command waits for the figures of a hint before it omits that.
 const HINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs the `health summary` command. The exit code tells the state.
@@ -36,7 +39,11 @@ pub(crate) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> R
         report = read_report(&request.client).await?;
     }
 
-    output.show(&report)?;
+    if output.is_for_person() {
+        show_to_person(&request.client, &report, output).await?;
+    } else {
+        output.show(&report)?;
+    }
     let health = report.health;
 
     let code = match health.state {
@@ -45,10 +52,75 @@ pub(crate) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> R
         HealthState::Degraded => 5,
         HealthState::Unknown => 6,
     };
-    Err(Failure::Line(exit::Failure {
-        line: format!("cluster health: {}", health.state),
-        code,
-    }))
+    let line = if output.view().is_some() {
+        String::new()
+    } else {
+        format!("cluster health: {}", health.state)
+    };
+    Err(Failure::Line(exit::Failure { line, code }))
+}
+
+/// Prints the summary with the space that files can use, and with one line for each cause.
+async fn show_to_person(
+    client: &RestClient,
+    report: &HealthReport,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let health = &report.health;
+    let mut first = state_line(health);
+    if let Ok(Ok(capacity)) = timeout(HINT_TIMEOUT, client.capacity(None)).await
+        && capacity.peers > 0
+    {
+        first.push_str(&format!(" | Free: {}", usable_space(&capacity, output)));
+    }
+
+    let mut lines = vec![first];
+    lines.extend(headlines::lines(client, health).await);
+    lines.extend(
+        health
+            .notes
+            .iter()
+            .map(|note| format!("incomplete: {}", clean(note))),
+    );
+    lines.extend(archive_line(report, Time::now()));
+    output.raw(&(lines.join("\n") + "\n"))
+}
+
+fn state_line(health: &HealthSummary) -> String {
+    let n_online = health.peers.iter().filter(|peer| peer.online).count();
+    let n_peers = health.peers.len();
+    let line = format!(
+        "Health: {} | Peers online: {n_online} of {n_peers}",
+        health.state
+    );
+    match health.pins {
+        Some(pins) => format!("{line} | Pins: {pins}"),
+        None => line,
+    }
+}
+
+fn archive_line(report: &HealthReport, now: Time) -> Option<String> {
+    let age = now.unix().saturating_sub(report.archived_at?.unix());
+    let age = format_duration(u64::try_from(age).unwrap_or(0));
+    Some(format!("Last good archive run: {age} ago"))
+}
+
+/// Says below a list of files that some of them lack copies, if the health summary shows that.
+pub(crate) async fn hint_at_missing_copies(client: &RestClient, output: &mut Output<'_>) {
+    let Ok(Ok(health)) = timeout(HINT_TIMEOUT, client.health_summary()).await else {
+        return;
+    };
+
+    let lacks_copies = health.problems.iter().any(|problem| {
+        use ProblemKind::{PinsFetching, PinsUnavailable, PinsUnderReplicated};
+        matches!(
+            problem.kind,
+            PinsFetching | PinsUnavailable | PinsUnderReplicated
+        ) && problem.severity != Severity::Info
+    });
+    if lacks_copies {
+        output.note("Some files lack copies. \"audit\" lists them.");
+    }
 }
 
 async fn read_report(client: &RestClient) -> client::Result<HealthReport> {
@@ -102,17 +174,7 @@ pub(crate) async fn unavailable_pins_message(
 
 impl Text for HealthSummary {
     fn text(&self, _: Time, out: &mut Lines) {
-        let n_online = self.peers.iter().filter(|peer| peer.online).count();
-        put!(
-            out,
-            "Health: {} | Peers online: {n_online} of {}",
-            self.state,
-            self.peers.len()
-        );
-
-        if let Some(pins) = self.pins {
-            put!(out, " | Pins: {pins}");
-        }
+        out.push(state_line(self));
         if let (Some(used), Some(total)) = (self.used_bytes, self.total_bytes) {
             put!(
                 out,
@@ -139,9 +201,8 @@ impl Text for HealthSummary {
 impl Text for HealthReport {
     fn text(&self, now: Time, out: &mut Lines) {
         self.health.text(now, out);
-        if let Some(at) = self.archived_at {
-            let age = u64::try_from(now.unix().saturating_sub(at.unix())).unwrap_or(0);
-            put_line!(out, "Last good archive run: {} ago", format_duration(age));
+        if let Some(line) = archive_line(self, now) {
+            out.line(line);
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::io::Read as _;
 
+use cluster_types::api::phrases::OPEN_API;
 use cluster_types::go::time::Time;
 use cluster_types::{
     CreatedToken, ListedToken, TOKEN_PREFIX, Token, TokenRequest, text, token_id_of,
@@ -138,7 +139,15 @@ pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
         }
         return Err(failure);
     }
-    warn(output, &created.warning);
+    if output.is_for_person() && created.warning == OPEN_API {
+        output.note(
+            "For other machines, open a port that asks for tokens, if you have not yet: \
+             ipfs-cluster-service config set api.remote.listen_multiaddress /ip4/0.0.0.0/tcp/9093. \
+             This port asks for none.",
+        );
+    } else {
+        warn(output, &created.warning);
+    }
     Ok(())
 }
 
@@ -348,6 +357,31 @@ impl Text for ListedToken {
         let mut cells = cells(&self.details, &scope(self));
         cells.push(Cell::text(creator(self)));
         Some(Rows::one(&COLUMNS, cells))
+    }
+
+    fn table(&self, _: bool) -> Option<Rows> {
+        let token = &self.details;
+        let expires_at = token.expires_at.filter(|_| token.revoked_at.is_none());
+        let scope = if self.share.is_empty() {
+            scope(self)
+        } else {
+            "link".to_owned()
+        };
+
+        let cells = vec![
+            Cell::text(&token.name),
+            Cell::text(scope),
+            Cell::text(token.state(Time::now())),
+            expires_at.map_or(Cell::Empty, Cell::Time),
+            match self.created_by.as_str() {
+                "anonymous" => Cell::Empty,
+                creator => Cell::text(creator),
+            },
+        ];
+        Some(Rows::one(
+            &["name", "scope", "state", "expires", "creator"],
+            cells,
+        ))
     }
 }
 

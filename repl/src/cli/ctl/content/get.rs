@@ -12,7 +12,6 @@ use std::{fs, io};
 use cluster_types::FileKind;
 use cluster_types::go::system::error_text;
 use cluster_types::go::time::Time;
-use cluster_types::values::format_size;
 use indicatif::ProgressBar;
 use ipld::read::tree::{Step, Tree};
 use ipld::read::unixfs::EntryKind;
@@ -389,7 +388,7 @@ impl Text for Saved {
         out.line(format_args!(
             "Saved {} {files} ({}) to {}",
             self.files,
-            format_size(self.bytes),
+            out.size(self.bytes),
             self.path
         ));
     }
@@ -401,6 +400,10 @@ impl Text for Saved {
             Cell::Bytes(self.bytes),
         ];
         Some(Rows::one(&["saved", "files", "size"], row))
+    }
+
+    fn table(&self, _: bool) -> Option<Rows> {
+        None
     }
 }
 

@@ -206,6 +206,20 @@ impl Text for ContentEntry {
         ];
         Some(Rows::one(&["cid", "kind", "size", "name"], row))
     }
+
+    fn table(&self, _: bool) -> Option<Rows> {
+        let mut name = label(self);
+        let size = match self.kind {
+            FileKind::Unknown => Cell::text("not stored"),
+            _ => Cell::Bytes(self.size),
+        };
+        if self.kind == FileKind::Directory {
+            name.push('/');
+        }
+
+        let row = vec![Cell::text(name), size, Cell::Cid(self.cid)];
+        Some(Rows::one(&["name", "size", "cid"], row))
+    }
 }
 
 fn label(entry: &ContentEntry) -> String {

@@ -63,7 +63,7 @@ pub(in crate::cli::ctl) async fn share(
         return Err(failure);
     }
 
-    output.note(&text::one_line(&describe(&created)));
+    output.inform(&text::one_line(&describe(&created)));
     Ok(())
 }
 

@@ -12,6 +12,7 @@ use super::submit::retry;
 use crate::answer::essence;
 use crate::cli::ctl::lookup::peer_names::label;
 use crate::cli::ctl::pinset::pin::POLL_INTERVAL;
+use crate::cli::ctl::pinset::private;
 
 /// Number of CIDs in one status request, whose URL must stay below 4 KiB.
 const BATCH: usize = 30;
@@ -140,6 +141,7 @@ pub(super) async fn wait(
     let started_at = Instant::now();
     let mut n_arrived = 0;
     let mut failure = None;
+    let mut may_explain = true;
 
     while !pending.is_empty() {
         let round_at = Instant::now();
@@ -179,6 +181,16 @@ pub(super) async fn wait(
             progress.set(n_arrived);
         }
         pending.extend(rest);
+
+        if may_explain
+            && started_at.elapsed() >= private::EXPLAIN_AFTER
+            && let Some(first) = pending.first()
+        {
+            may_explain = false;
+            if private::is_out_of_reach(client, first.entry.cid).await {
+                progress.note(private::ADVICE);
+            }
+        }
 
         let left = if timeout.is_zero() {
             Duration::MAX

@@ -59,7 +59,7 @@ impl<'a, 'b> Progress<'a, 'b> {
         } else if self.printed_at.elapsed() >= LINE_INTERVAL {
             self.printed_at = Instant::now();
             self.output
-                .note(&format!("{} {n_done} of {} pins", self.phase, self.total));
+                .inform(&format!("{} {n_done} of {} pins", self.phase, self.total));
         }
     }
 

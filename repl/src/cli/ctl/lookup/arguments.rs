@@ -53,7 +53,7 @@ pub(crate) fn kinds(path: &[&str]) -> &'static [Argument] {
         ["status" | "recover" | "sync" | "why" | "repin"]
         | ["pin", "ls" | "edit" | "move"]
         | ["moves", "cancel"] => &[Pin],
-        ["pin", "rm"] => &[Unpinned],
+        ["pin", "rm"] | ["rm"] => &[Unpinned],
         ["pin", "update"] => &[Pin, Cid],
         ["pin", "add"] | ["orphans", "rm"] | ["find"] => &[Cid],
         ["ls" | "cat" | "share"] => &[Content],

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use cluster_client::{self as client, Items, RestClient};
 use cluster_types::{
-    Cid, FileInfo, FilePin, FileQuery, GlobalPinInfo, Pin, PinMove, PinQuery, RemovedPin,
+    AuditRow, Cid, FileInfo, FilePin, FileQuery, GlobalPinInfo, Pin, PinMove, PinQuery, RemovedPin,
     RestoredPin, Why,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
@@ -34,6 +34,12 @@ impl Named for GlobalPinInfo {
 }
 
 impl Named for PinMove {
+    fn name_mut(&mut self) -> Option<(Cid, &mut String)> {
+        Some((self.cid, &mut self.name))
+    }
+}
+
+impl Named for AuditRow {
     fn name_mut(&mut self) -> Option<(Cid, &mut String)> {
         Some((self.cid, &mut self.name))
     }

@@ -6,7 +6,6 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use cluster_api::ClusterApi;
 use cluster_client::{self as client, RestClient, parse_path};
-use cluster_types::values::format_size;
 use cluster_types::{Cid, Claim, ContentPath, FilePin, PinQuery, cid_begins, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
@@ -112,15 +111,22 @@ pub(crate) async fn resolve_pins(
         };
 
         match find_pin(client, &text, lookup, output).await {
-            Ok(None) if text.contains('…') => {
-                output.note(&format!("no pinned CID matches {text:?}"));
+            Ok(None) => {
+                let cause = if text.contains('…') {
+                    format!("no pinned CID matches {text:?}")
+                } else {
+                    format!("no pin has the name {text:?}")
+                };
+                if output.view().is_some() {
+                    return Err(Failure::new("", cause));
+                }
+                output.note(&cause);
             }
-            Ok(None) => output.note(&format!("no pin has the name {text:?}")),
             Ok(Some(cid)) => {
                 output.use_names();
                 *arg = cid.to_string().into();
             }
-            Err(NameError::Other(Failure::Call(error))) => {
+            Err(NameError::Other(Failure::Call(error))) if output.view().is_none() => {
                 output.note(&format!("cannot look up a pin named {text:?}: {error}"));
             }
             Err(NameError::Ambiguous(failure) | NameError::Other(failure)) => return Err(failure),
@@ -204,6 +210,10 @@ pub(crate) async fn content_path_for(
 
     let possible = possible_roots(client, text, output).await?;
     match possible[..] {
+        [] if output.is_for_person() => Err(Failure::new(
+            "",
+            format!("no pin has the name {:?}", String::from_utf8_lossy(first)),
+        )),
         [] => Err(failure(
             "starts with neither a CID nor a name; \"ls\" lists what is stored. Go peers and \
              older Rust peers know neither file names nor published names",
@@ -414,11 +424,17 @@ pub(crate) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output
 /// Sorts and prints the pins that `text` matches. Returns the cause of the error that follows them.
 fn list_candidates(text: &str, found: &mut [FilePin], output: &mut Output<'_>) -> String {
     found.sort_by_key(|found| std::cmp::Reverse(found.pin.timestamp.unix_nanos()));
+    if output.view().is_some() {
+        // A terminal fails only if it was closed. The error follows in any case.
+        let _ = output.list(Some(&found[..found.len().min(MAX_LISTED)]));
+        return format!("{text:?} matches {} pins, so give a CID", found.len());
+    }
+
     for found in found.iter().take(MAX_LISTED) {
         let size = found
             .file
             .size
-            .map_or_else(|| "unknown size".to_owned(), format_size);
+            .map_or_else(|| "unknown size".to_owned(), |size| output.size(size));
         let owners: Vec<String> = found.pin.claims().iter().map(Claim::describe).collect();
         let cid = found.pin.cid;
         let at = found.pin.timestamp.truncate_to_secs();

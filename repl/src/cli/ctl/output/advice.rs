@@ -18,7 +18,8 @@ const OPEN_PORT: &str = "By default, a peer accepts only its own machine. Run \"
 /// Returns what to try after a failed command. A script that runs one of Go's commands gets only
 /// Go's text.
 pub fn advice(run: &Run, failure: &Failure) -> Option<&'static str> {
-    if is_from_go(&run.path) && !std::io::stderr().is_terminal() {
+    let is_script = !std::io::stderr().is_terminal() || super::is_quiet(run);
+    if is_from_go(&run.path) && is_script {
         return None;
     }
 

@@ -16,6 +16,7 @@ use cluster_types::{
 
 use super::rows;
 use crate::answer::{Cell, Rows};
+use crate::render::view;
 
 /// An API response that can be printed as text.
 pub trait Text {
@@ -27,27 +28,43 @@ pub trait Text {
     fn rows(&self, _is_alone: bool) -> Option<Rows> {
         None
     }
+
+    /// Like [`Self::rows`], for a terminal. No script reads these columns.
+    fn table(&self, is_alone: bool) -> Option<Rows> {
+        self.rows(is_alone)
+    }
 }
 
 /// A buffer for text output that escapes all control characters, including line feeds. Names and
 /// errors can therefore neither control a terminal nor forge a line. Only [`Lines::line`] and
 /// [`Lines::end_line`] end a line.
 #[derive(Default)]
-pub struct Lines(String);
+pub struct Lines {
+    text: String,
+    is_for_person: bool,
+}
 
 impl Lines {
     /// Formats a list of responses as text.
-    pub(crate) fn of<T: Text>(responses: &[T], now: Time) -> String {
-        let mut lines = Self::default();
+    pub(crate) fn of<T: Text>(responses: &[T], now: Time, is_for_person: bool) -> String {
+        let mut lines = Self {
+            text: String::new(),
+            is_for_person,
+        };
         for response in responses {
             response.text(now, &mut lines);
         }
-        lines.0
+        lines.text
+    }
+
+    /// Formats a size for the reader of these lines.
+    pub(crate) fn size(&self, n_bytes: u64) -> String {
+        view::size(n_bytes, self.is_for_person)
     }
 
     /// Appends escaped text to the current line.
     pub(crate) fn push(&mut self, text: impl Display) {
-        self.0.push_str(&one_line(&text.to_string()));
+        self.text.push_str(&one_line(&text.to_string()));
     }
 
     /// Appends escaped text to the current line and ends the line.
@@ -58,7 +75,7 @@ impl Lines {
 
     /// Ends the current line.
     pub(crate) fn end_line(&mut self) {
-        self.0.push('\n');
+        self.text.push('\n');
     }
 }
 
@@ -476,7 +493,10 @@ mod tests {
     #[track_caller]
     fn check<T: Text + serde::de::DeserializeOwned>(json: &str, expected: &str) {
         let response = serde_json::from_str::<T>(json).unwrap();
-        assert_eq!(Lines::of(&[response], Time::from_unix(NOW, 0)), expected);
+        assert_eq!(
+            Lines::of(&[response], Time::from_unix(NOW, 0), false),
+            expected
+        );
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! Writes the results of ctl commands as text or JSON, or passes them to the shell, and maps
 //! failures to exit codes.
 //!
-//! `format` has the text of each API response, and `rows` has its table rows for the shell.
+//! `format` has the text of each API response, and `rows` has its table rows. The commands that Go
+//! lacks show those on a terminal, through `terminal`.
 
 mod advice;
 pub(crate) mod format;
 pub(super) mod rows;
+mod terminal;
 
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
@@ -22,8 +24,11 @@ use serde::Serialize;
 
 pub use self::advice::advice;
 use self::format::{Lines, Text};
-use crate::answer::{Answer, Sink, essence};
+use self::terminal::Terminal;
+use crate::answer::{Answer, Rows, Sink, essence};
 use crate::cli::exit;
+use crate::cli::table::Run;
+use crate::render::view::{self, Names, View};
 
 /// The reason why a ctl command failed.
 #[derive(Debug)]
@@ -77,6 +82,12 @@ pub struct Output<'a> {
     has_names: bool,
     /// The progress bar that must stay below the printed output.
     bar: Option<ProgressBar>,
+    /// Set if a person reads the output, and has asked neither for JSON nor for quiet.
+    terminal: Option<Terminal>,
+    /// Whether a terminal gets only the result and warnings, because a script may capture it.
+    is_silent: bool,
+    /// Whether the Go implementation lacks the command.
+    is_own: bool,
 }
 
 enum Destination<'a> {
@@ -101,6 +112,9 @@ const NO_REMOVAL_ADVICE: &str = "Stop the peer, and try again when \"peers ls\" 
 /// Length at which a line of a stored file is printed although it has not ended.
 const MAX_LINE_BYTES: usize = 1 << 20;
 
+/// Time without a new item after which a terminal gets the table so far.
+const IDLE_TABLE_DELAY: Duration = Duration::from_secs(2);
+
 /// Time without a new item after which the shell flushes its buffered output.
 const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 
@@ -113,6 +127,9 @@ impl<'a> Output<'a> {
             n_items: 0,
             has_names: false,
             bar: None,
+            terminal: None,
+            is_silent: false,
+            is_own: false,
         }
     }
 
@@ -124,7 +141,45 @@ impl<'a> Output<'a> {
             n_items: 0,
             has_names: false,
             bar: None,
+            terminal: None,
+            is_silent: false,
+            is_own: false,
         }
+    }
+
+    /// Adapts the output of a command to the terminal, if the process has one.
+    pub fn adapt_to(&mut self, run: &Run) {
+        let is_quiet = is_quiet(run);
+        self.is_silent = is_quiet && std::io::stderr().is_terminal();
+        self.is_own = !super::is_from_go(&run.path) || run.flags.bool("long");
+        self.terminal = (!is_quiet && std::io::stdout().is_terminal()).then(Terminal::new);
+    }
+
+    /// Returns whether a person reads the output on a terminal.
+    pub(super) fn is_for_person(&self) -> bool {
+        match &self.to {
+            Destination::Bytes(_) => self.terminal.is_some(),
+            Destination::Sink(sink) => sink.wants().cards,
+        }
+    }
+
+    /// Returns the display settings if ctl shows tables, because a person reads the output of a
+    /// command line that the Go implementation would refuse.
+    pub(super) fn view(&self) -> Option<&View> {
+        let terminal = self.terminal.as_ref()?;
+        (self.is_own || self.has_names).then_some(&terminal.view)
+    }
+
+    /// Sets the names under which tables show peers.
+    pub(super) fn name_peers(&mut self, names: Names) {
+        if let Some(terminal) = &mut self.terminal {
+            terminal.view.names = names;
+        }
+    }
+
+    /// Formats a size for the reader of the output.
+    pub(super) fn size(&self, n_bytes: u64) -> String {
+        view::size(n_bytes, self.is_for_person())
     }
 
     /// Returns whether to show a progress bar by default, which requires an interactive terminal.
@@ -132,6 +187,7 @@ impl<'a> Output<'a> {
         match &self.to {
             Destination::Bytes(_) => {
                 std::io::stderr().is_terminal()
+                    && !self.is_silent
                     && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
             }
             Destination::Sink(sink) => sink.wants_progress(),
@@ -192,13 +248,56 @@ impl<'a> Output<'a> {
         }
     }
 
+    /// Like [`Self::record`], but a person gets `rows`.
+    pub(super) fn record_rows(
+        &mut self,
+        value: &impl Serialize,
+        text: &str,
+        rows: Rows,
+    ) -> Result<(), Failure> {
+        if !self.is_for_person() {
+            return self.record(value, text);
+        }
+
+        match &mut self.to {
+            Destination::Sink(sink) => continue_if(sink.take(Answer {
+                rows: Some(rows),
+                ..Answer::default()
+            })),
+            Destination::Bytes(_) => self.add_to_table(rows),
+        }
+    }
+
+    fn add_to_table(&mut self, rows: Rows) -> Result<(), Failure> {
+        let is_full = self.terminal.as_mut().is_some_and(|one| one.push(rows));
+        if is_full { self.print_table() } else { Ok(()) }
+    }
+
+    /// Prints the rows that wait for the rest of their table.
+    fn print_table(&mut self) -> Result<(), Failure> {
+        match self.terminal.as_mut().map(Terminal::take_table) {
+            Some(table) if !table.is_empty() => self.raw(&table),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns whether `show` or `stream` has output at least one item.
     pub(super) fn has_items(&self) -> bool {
         self.n_items > 0
     }
 
+    /// Like [`Self::note`], for information that is no warning. A silent terminal does not get it.
+    pub(super) fn inform(&mut self, text: &str) {
+        if !self.is_silent {
+            self.note(text);
+        }
+    }
+
     /// Prints a remark for the user to standard error.
     pub(super) fn note(&mut self, text: &str) {
+        // A terminal fails only if it was closed, and then nobody misses the table.
+        let _ = self.print_table();
+
         match &mut self.to {
             Destination::Bytes(_) => match &self.bar {
                 Some(bar) => bar.suspend(|| print_error_line(text)),
@@ -223,12 +322,13 @@ impl<'a> Output<'a> {
         is_alone: bool,
     ) -> Result<(), Failure> {
         let wants = sink.wants();
+        let table = wants.cards.then(|| answer.table(is_alone)).flatten();
         let mut item = Answer {
-            rows: answer.rows(is_alone && wants.cards),
+            rows: table.or_else(|| answer.rows(is_alone && wants.cards)),
             ..Answer::default()
         };
         if wants.text || item.rows.is_none() {
-            item.text = Lines::of(std::slice::from_ref(answer), Time::now());
+            item.text = Lines::of(std::slice::from_ref(answer), Time::now(), wants.cards);
         }
         if wants.json {
             item.json = json::to_string(answer);
@@ -239,11 +339,15 @@ impl<'a> Output<'a> {
 
     /// Prints a single response.
     pub fn show<T: Text + Serialize>(&mut self, answer: &T) -> Result<(), Failure> {
+        self.item(answer, true)
+    }
+
+    fn item<T: Text + Serialize>(&mut self, answer: &T, is_alone: bool) -> Result<(), Failure> {
         self.n_items += 1;
         match &mut self.to {
-            Destination::Sink(sink) => Self::send_to_sink(*sink, answer, true),
+            Destination::Sink(sink) => Self::send_to_sink(*sink, answer, is_alone),
             Destination::Bytes(_) if self.is_json => self.document(answer),
-            Destination::Bytes(_) => self.lines(std::slice::from_ref(answer)),
+            Destination::Bytes(_) => self.lines(std::slice::from_ref(answer), is_alone),
         }
     }
 
@@ -255,7 +359,7 @@ impl<'a> Output<'a> {
                 .iter()
                 .try_for_each(|item| Self::send_to_sink(*sink, item, false)),
             Destination::Bytes(_) if self.is_json => self.document(&items),
-            Destination::Bytes(_) => self.lines(items.unwrap_or_default()),
+            Destination::Bytes(_) => self.lines(items.unwrap_or_default(), false),
         }
     }
 
@@ -264,22 +368,20 @@ impl<'a> Output<'a> {
         &mut self,
         mut items: impl Stream<Item = client::Result<T>> + Unpin,
     ) -> Result<(), Failure> {
-        let Destination::Sink(sink) = &mut self.to else {
-            while let Some(item) = items.next().await {
-                self.show(&item?)?;
-            }
-            return Ok(());
+        let delay = if self.is_shell() {
+            IDLE_FLUSH_DELAY
+        } else {
+            IDLE_TABLE_DELAY
         };
 
         loop {
-            match tokio::time::timeout(IDLE_FLUSH_DELAY, items.next()).await {
+            match tokio::time::timeout(delay, items.next()).await {
                 Ok(None) => return Ok(()),
-                Ok(Some(item)) => {
-                    self.n_items += 1;
-                    Self::send_to_sink(*sink, &item?, false)?;
-                }
-                Err(_) if sink.idle() => {}
-                Err(_) => return Err(Failure::Gone),
+                Ok(Some(item)) => self.item(&item?, false)?,
+                Err(_) => match &mut self.to {
+                    Destination::Sink(sink) => continue_if(sink.idle())?,
+                    Destination::Bytes(_) => self.print_table()?,
+                },
             }
         }
     }
@@ -298,6 +400,7 @@ impl<'a> Output<'a> {
 
     /// Prints text unchanged, regardless of the encoding. The caller must escape untrusted parts.
     pub fn raw(&mut self, text: &str) -> Result<(), Failure> {
+        self.print_table()?;
         match &mut self.to {
             Destination::Bytes(writer) => {
                 let mut write = || {
@@ -360,34 +463,55 @@ impl<'a> Output<'a> {
         self.raw(&text)
     }
 
-    fn lines<T: Text>(&mut self, items: &[T]) -> Result<(), Failure> {
-        self.raw(&Lines::of(items, Time::now()))
+    fn lines<T: Text>(&mut self, items: &[T], is_alone: bool) -> Result<(), Failure> {
+        if self.view().is_none() {
+            return self.raw(&Lines::of(items, Time::now(), false));
+        }
+
+        for item in items {
+            match item.table(is_alone) {
+                Some(rows) => self.add_to_table(rows)?,
+                None => self.raw(&Lines::of(std::slice::from_ref(item), Time::now(), true))?,
+            }
+        }
+        Ok(())
     }
 
     /// Prints the error of a failed command, if any, and returns the exit code.
     pub fn finish(&mut self, result: Result<(), Failure>) -> u8 {
-        match result {
-            Ok(()) => 0,
-            Err(Failure::Gone) => 1,
-            Err(Failure::Line(failure)) => {
-                if !failure.line.is_empty() {
-                    print_error_line(&failure.line);
+        let printed = self.print_table();
+        let Err(mut failure) = result.and(printed) else {
+            return 0;
+        };
+        // An upload that fails after its response has begun has the status 200.
+        if let Failure::Call(error) = &mut failure
+            && is_no_space(&error.message)
+        {
+            error.code = 500;
+        }
+
+        match &failure {
+            _ if self.view().is_some() => {
+                if let Some(line) = terminal::error_line(&failure) {
+                    print_error_line(&line);
                 }
-                failure.code
             }
-            Err(Failure::Call(mut error)) => {
-                // An upload that fails after its response has begun has the status 200.
-                if is_no_space(&error.message) {
-                    error.code = 500;
-                }
-                self.print_call_error(&error);
+            Failure::Line(failure) if !failure.line.is_empty() => print_error_line(&failure.line),
+            Failure::Call(error) => self.print_call_error(error),
+            Failure::Line(_) | Failure::Gone => {}
+        }
+
+        match failure {
+            Failure::Gone => 1,
+            Failure::Line(failure) => failure.code,
+            Failure::Call(error) => {
+                print_call_advice(split_reason(&error.message).0);
                 if error.code == 0 { 1 } else { 2 }
             }
         }
     }
 
-    /// Prints a failed API call on standard output, and its reason and any advice on standard
-    /// error.
+    /// Prints a failed API call on standard output, and its reason on standard error.
     fn print_call_error(&mut self, error: &client::Error) {
         // The Go implementation does not print the detailed reason of an error. To keep
         // standard output identical, the reason goes to standard error.
@@ -418,13 +542,21 @@ impl<'a> Output<'a> {
         if !reason.is_empty() {
             print_error_line(&essence(reason));
         }
-        if TransportFailure::of(message) == Some(TransportFailure::PlainPort) {
-            print_error_line(PLAIN_PORT_ADVICE);
-        }
-        if message == NO_REMOVAL_ERROR {
-            print_error_line(NO_REMOVAL_ADVICE);
-        }
     }
+}
+
+fn print_call_advice(message: &str) {
+    if TransportFailure::of(message) == Some(TransportFailure::PlainPort) {
+        print_error_line(PLAIN_PORT_ADVICE);
+    }
+    if message == NO_REMOVAL_ERROR {
+        print_error_line(NO_REMOVAL_ADVICE);
+    }
+}
+
+/// Returns whether a command line asks for JSON, `-q` or `-Q`.
+fn is_quiet(run: &Run) -> bool {
+    run.globals.string("encoding") == "json" || run.flags.bool("quiet") || run.flags.bool("quieter")
 }
 
 /// Ends the command with [`Failure::Gone`] if the sink accepts no more.

@@ -109,7 +109,7 @@ pub(crate) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
             output.note(&format!("Warning: {}", one_line(warning)));
         }
     }
-    output.note(NO_CONTENT);
+    output.inform(NO_CONTENT);
     let pins = if summary.n_pins == 1 { "pin" } else { "pins" };
     output.print_summary(&format!(
         "Saved {} {pins} to {}",

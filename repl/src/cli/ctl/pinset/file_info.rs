@@ -3,12 +3,16 @@
 use cluster_types::go::query::Query;
 use cluster_types::go::time::Time;
 use cluster_types::values::format_size;
-use cluster_types::{Capacity, FileInfo, FilePin, FileQuery, Page, Pin, PinQuery, PinTypes};
+use cluster_types::{
+    Capacity, FileInfo, FileKind, FilePin, FileQuery, HealthPeer, Page, Pin, PinQuery, PinTypes,
+};
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::{owners, query};
 use crate::answer::{Cell, Rows};
+use crate::cli::ctl::cluster::summary;
 use crate::cli::ctl::lookup::labels;
+use crate::cli::ctl::lookup::peer_names::label;
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
 use crate::cli::ctl::output::rows::replication_factor;
 use crate::cli::ctl::output::{Failure, Output};
@@ -111,7 +115,10 @@ pub(crate) async fn list_stored(
 
     let is_empty = !output.has_items() && request.client.omissions().is_empty();
     if is_empty && !output.is_shell() && !request.flags.is_set("owner") {
-        output.note("Nothing is stored yet. \"add -r PATH\" stores a file or a directory.");
+        output.inform("Nothing is stored yet. \"add -r PATH\" stores a file or a directory.");
+    }
+    if !is_empty && output.is_for_person() {
+        summary::hint_at_missing_copies(&request.client, output).await;
     }
     Ok(())
 }
@@ -155,6 +162,33 @@ pub(super) fn cells(FilePin { pin, file }: &FilePin) -> Vec<Cell> {
     ]
 }
 
+/// Like [`COLUMNS`], for a terminal.
+const TABLE_COLUMNS: [&str; 6] = ["name", "size", "added", "expires", "owners", "cid"];
+
+/// Returns the row of a pin for a terminal.
+pub(super) fn table(found: &FilePin, owners: &str) -> Rows {
+    let FilePin { pin, file } = found;
+    let mut names = match found.label() {
+        "" => "(no name)".to_owned(),
+        // Several files share this pin.
+        _ if file.names().count() > 1 => all_names(pin, Some(file)).join(", "),
+        label => label.to_owned(),
+    };
+    if file.kind == Some(FileKind::Directory) {
+        names.push('/');
+    }
+
+    let cells = vec![
+        Cell::text(names),
+        file.size.map_or(Cell::Empty, Cell::Bytes),
+        Cell::time(pin.timestamp),
+        Cell::time(pin.options.expire_at),
+        Cell::text(owners),
+        Cell::Cid(pin.cid),
+    ];
+    Rows::one(&TABLE_COLUMNS, cells)
+}
+
 impl Text for FilePin {
     fn text(&self, _: Time, out: &mut Lines) {
         put_line!(out, "{}", line(self));
@@ -162,6 +196,10 @@ impl Text for FilePin {
 
     fn rows(&self, _: bool) -> Option<Rows> {
         Some(Rows::one(&COLUMNS[..7], cells(self)))
+    }
+
+    fn table(&self, _: bool) -> Option<Rows> {
+        Some(table(self, ""))
     }
 }
 
@@ -179,7 +217,42 @@ pub(crate) async fn capacity(
         ));
     }
 
-    output.show(&request.client.capacity(replicas).await?)
+    let capacity = request.client.capacity(replicas).await?;
+    if !output.is_for_person() || capacity.peers == 0 {
+        return output.show(&capacity);
+    }
+
+    let copies = match capacity.replicas {
+        1 => "1 copy".to_owned(),
+        n => format!("{n} copies"),
+    };
+    let free = usable_space(&capacity, output);
+    output.raw(&format!("Free: {free}, with {copies} of each file\n"))?;
+
+    let health = request.client.health_summary().await?;
+    output.list(Some(&health.peers))
+}
+
+/// Formats how much more content fits, for example `4.0 GB of 10 GB`.
+pub(crate) fn usable_space(capacity: &Capacity, output: &Output<'_>) -> String {
+    let free = output.size(capacity.usable_free_bytes);
+    format!("{free} of {}", output.size(capacity.usable_total_bytes))
+}
+
+impl Text for HealthPeer {
+    fn text(&self, _: Time, out: &mut Lines) {
+        out.line(label(&self.name, self.id));
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let row = vec![
+            Cell::text(label(&self.name, self.id)),
+            Cell::text(if self.online { "online" } else { "offline" }),
+            self.used_bytes.map_or(Cell::Empty, Cell::Bytes),
+            self.total_bytes.map_or(Cell::Empty, Cell::Bytes),
+        ];
+        Some(Rows::one(&["peer", "state", "used", "limit"], row))
+    }
 }
 
 impl Text for Capacity {
@@ -188,7 +261,7 @@ impl Text for Capacity {
             return out.line("No peer has reported the size of its IPFS repository yet.");
         }
 
-        let space = |free, total| format!("{} free of {}", format_size(free), format_size(total));
+        let space = |free, total| format!("{} free of {}", out.size(free), out.size(total));
         let count = |n, what| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
         let raw = space(self.raw_free_bytes, self.raw_total_bytes);
         let usable = space(self.usable_free_bytes, self.usable_total_bytes);

@@ -16,6 +16,7 @@ mod empty_list;
 pub(super) mod file_info;
 pub(crate) mod owners;
 pub(super) mod pin;
+pub(crate) mod private;
 pub(super) mod query;
 pub(super) mod removed;
 pub(super) mod status;

@@ -140,6 +140,10 @@ impl Text for OwnedPin {
         cells.push(Cell::text(self.owners()));
         Some(Rows::one(&file_info::COLUMNS, cells))
     }
+
+    fn table(&self, _: bool) -> Option<Rows> {
+        Some(file_info::table(&self.found, &self.owners()))
+    }
 }
 
 /// The result of `pin release`.

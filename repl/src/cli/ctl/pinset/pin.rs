@@ -8,7 +8,7 @@ use cluster_types::values::parse_duration;
 use cluster_types::{Pin, PinEdit, PinMode, PinOptions, PinTypes, TrackerStatus, parse_cid};
 use tokio::time::Instant;
 
-use super::query;
+use super::{private, query};
 use crate::cli::ctl::lookup::peer_names;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::{Request, cid, metadata};
@@ -75,6 +75,13 @@ async fn add_paths(
         peer_names::warn_unallocated(options.user_allocations.as_deref(), allocated, output);
         warn_overruled(pin, options.expire_at, options.factors(), output);
         finish_write(request, output, pin, TrackerStatus::PINNED, written_at).await?;
+    }
+
+    let has_waited = written_at.elapsed() >= POLL_INTERVAL;
+    if let Some(pin) = pins.last().filter(|_| has_waited && output.is_for_person())
+        && private::is_out_of_reach(&request.client, pin.cid).await
+    {
+        output.note(private::ADVICE);
     }
     result
 }

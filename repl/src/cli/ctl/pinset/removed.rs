@@ -144,11 +144,12 @@ pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
 
     if !output.has_items() {
         let since = request.flags.string("since");
-        output.note(&format!(
+        output.inform(&format!(
             "nothing to restore among the pins that were removed in the last {since}"
         ));
-        output
-            .note("A peer that is new or was cleaned knows no earlier removals; ask another one.");
+        output.inform(
+            "A peer that is new or was cleaned knows no earlier removals; ask another one.",
+        );
     }
 
     match totals.failure() {
@@ -362,6 +363,17 @@ impl Text for RemovedPin {
         ];
         Some(Rows::one(&["cid", "name", "removed"], row))
     }
+
+    fn table(&self, _: bool) -> Option<Rows> {
+        let size = self.file.as_ref().and_then(|file| file.size);
+        let row = vec![
+            Cell::text(all_names(&self.pin, self.file.as_ref()).join(", ")),
+            size.map_or(Cell::Empty, Cell::Bytes),
+            Cell::time(self.removed_at),
+            Cell::Cid(self.pin.cid),
+        ];
+        Some(Rows::one(&["name", "size", "removed", "cid"], row))
+    }
 }
 
 impl Text for RestoredPin {
@@ -424,7 +436,7 @@ mod tests {
     }
 
     fn text<T: Text>(item: T) -> String {
-        Lines::of(&[item], Time::ZERO)
+        Lines::of(&[item], Time::ZERO, false)
     }
 
     #[test]

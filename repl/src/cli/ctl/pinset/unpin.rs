@@ -3,13 +3,19 @@
 use std::io::IsTerminal as _;
 
 use cluster_client::RestClient;
-use cluster_types::{Cid, Claim, PartyKind, Pin, TrackerStatus, parse_cid};
+use cluster_types::{Cid, Claim, FilePin, PartyKind, Pin, TrackerStatus, parse_cid};
+use futures::{StreamExt as _, TryStreamExt as _, future};
 use tokio::time::Instant;
 
 use super::pin::{finish_write, path};
 use super::unpin_confirmation;
+use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
+use crate::escape::quote;
+
+/// How many of the latest removals are searched for the one that has just been made.
+const MAX_SEARCHED: usize = 100;
 
 /// Runs the `pin rm` command.
 pub(crate) async fn rm(
@@ -63,11 +69,34 @@ pub(crate) async fn rm(
     }
 
     let target = TrackerStatus::UNPINNED;
-    finish_write(request, output, &removed, target, Instant::now()).await?;
+    if output.view().is_none() || request.flags.bool("wait") {
+        finish_write(request, output, &removed, target, Instant::now()).await?;
+    }
     if request.flags.bool("wait") {
         unpin_confirmation::confirm(client, &removed, output).await;
     }
+
+    if output.is_for_person() && !output.is_shell() {
+        output.note(&closing_line(client, &removed).await);
+    }
     Ok(())
+}
+
+/// Says what was removed, and how to undo that if the peer can.
+async fn closing_line(client: &RestClient, removed: &Pin) -> String {
+    let latest = client.removed_files(None).take(MAX_SEARCHED);
+    let mut own = latest.try_filter(|record| future::ready(record.pin.cid == removed.cid));
+    let record = own.try_next().await.ok().flatten().map(labels::of_removed);
+
+    let label = record.as_ref().map(FilePin::label);
+    let name = match label.unwrap_or(&removed.options.name) {
+        "" => removed.cid.to_string(),
+        name => quote(name),
+    };
+    match record {
+        Some(_) => format!("Removed {name}. To undo that, run \"pin restore {name}\"."),
+        None => format!("Removed {name}."),
+    }
 }
 
 /// Returns the question to ask before a takedown of `cid`, if it would end the pins of tokens.

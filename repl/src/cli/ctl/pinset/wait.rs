@@ -9,6 +9,7 @@ use cluster_client::{RestClient, Wait, WaitError};
 use cluster_types::{FetchPercentage, GlobalPinInfo, TrackerStatus};
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::private;
 use crate::answer::essence;
 use crate::cli::ctl::lookup::peer_names::label;
 use crate::cli::ctl::output::{Failure, Output};
@@ -64,7 +65,14 @@ pub(crate) async fn wait_quietly(
 
 /// Updates the progress line with each peer's state until the future is dropped.
 async fn update_progress(client: &RestClient, wait: &Wait, bar: &ProgressBar) -> Infallible {
+    let mut may_explain = wait.target == TrackerStatus::PINNED;
     loop {
+        let is_late = bar.elapsed() >= private::EXPLAIN_AFTER;
+        if may_explain && is_late && private::is_out_of_reach(client, wait.cid).await {
+            bar.println(private::ADVICE);
+        }
+        may_explain &= !is_late;
+
         // Ignore a failed status request here, because the task that waits for the pin reports the
         // same error.
         if let Ok(status) = client.status(wait.cid, false).await {

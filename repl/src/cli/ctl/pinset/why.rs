@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use cluster_api::{ClusterApi, SpaceRemedy, is_no_space};
 use cluster_client::RestClient;
-use cluster_types::go::size;
 use cluster_types::go::time::Time;
-use cluster_types::values::{format_duration, format_size};
+use cluster_types::values::format_duration;
 use cluster_types::{
     Claim, FetchPercentage, Metric, PeerId, Pin, PinType, Replica, TrackerStatus, Why, WhyPeer,
 };
 use serde::{Serialize, Serializer};
 
+use super::private;
 use crate::answer::{Cell, Rows, essence};
 use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::lookup::namesakes::Namesakes;
@@ -55,8 +55,13 @@ pub(crate) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     output.show(&Report {
         why,
         progress,
-        view: None,
-    })
+        view: output.view().cloned(),
+    })?;
+
+    if !output.is_data() && private::is_out_of_reach(&request.client, cid).await {
+        output.note(private::ADVICE);
+    }
+    Ok(())
 }
 
 /// Gives the pin and its peers the names that people read.
@@ -86,7 +91,7 @@ pub(crate) async fn progress(client: &RestClient, why: &Why) -> Vec<FetchPercent
 pub(crate) struct Report {
     pub(crate) why: Why,
     pub(crate) progress: Vec<FetchPercentage>,
-    /// The shell's display settings, or `None` for the defaults of ctl.
+    /// The display settings, or `None` for those of a script.
     pub(crate) view: Option<View>,
 }
 
@@ -96,6 +101,7 @@ impl Text for Report {
             width: None,
             colour: false,
             absolute: false,
+            has_variables: false,
             names: Default::default(),
             now,
         };
@@ -110,6 +116,10 @@ impl Text for Report {
 
     fn rows(&self, _: bool) -> Option<Rows> {
         Some(peers(&self.why, true))
+    }
+
+    fn table(&self, _: bool) -> Option<Rows> {
+        None
     }
 }
 
@@ -154,7 +164,7 @@ pub(crate) fn lines(why: &Why, progress: &[FetchPercentage], view: &View, width:
             let text = format!(
                 "{} has {percent}% of {}",
                 view.peer(&fetch.peer),
-                format_size(total)
+                view.size(total)
             );
             page.field("fetching", &text);
         }
@@ -496,7 +506,7 @@ fn value(metric: &Metric, allocations: &[PeerId], view: &View) -> String {
 
     let mark = if allocations.contains(peer) { "*" } else { "" };
     let value = match u64::try_from(metric.weight) {
-        Ok(weight) if metric.name == "freespace" && weight > 0 => size::ibytes(weight),
+        Ok(weight) if metric.name == "freespace" && weight > 0 => view.size(weight),
         _ => excerpt(&metric.value, 40),
     };
     format!("{}{mark} {value}", view.peer(peer))
@@ -504,7 +514,7 @@ fn value(metric: &Metric, allocations: &[PeerId], view: &View) -> String {
 
 /// Returns the suggested next steps. Peers that need the same remedy share one line.
 pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Vec<String> {
-    let cid = if view.is_terminal() {
+    let cid = if view.is_terminal() && view.has_variables {
         "$_".to_owned()
     } else {
         why.cid.to_string()
@@ -607,12 +617,7 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
         "no such file or directory",
         "connect:",
     ]);
-    let is_content_unavailable = mentions(&[
-        "context canceled",
-        "deadline exceeded",
-        "timed out",
-        "no peer",
-    ]);
+    let is_content_unavailable = private::is_timeout(&peer.error);
 
     let next = match peer.next_try {
         Some(at) if at.unix() > view.now.unix() => {

@@ -1,11 +1,13 @@
 //! The `audit` command: lists pins that have too few or too many replicas.
 
 use cluster_types::go::time::Time;
-use cluster_types::{AuditPeer, AuditRow, PeerId};
+use cluster_types::{AuditPeer, AuditRow, PeerId, TrackerStatus};
 use futures::TryStreamExt as _;
 
 use crate::answer::{Cell, Rows};
+use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::lookup::namesakes::Namesakes;
+use crate::cli::ctl::lookup::peer_names::label;
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
@@ -73,7 +75,11 @@ pub(crate) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
         Namesakes::fetch(&request.client).await
     };
 
-    let rows = request.client.audit(lists_all).map_ok(|mut row| {
+    let mut rows = request.client.audit(lists_all);
+    if output.is_for_person() {
+        rows = labels::named(&request.client, rows);
+    }
+    let rows = rows.map_ok(|mut row| {
         totals.add(&row);
         for peer in &mut row.peers {
             namesakes.tell_apart(&peer.peer, &mut peer.peername);
@@ -81,10 +87,22 @@ pub(crate) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
         row
     });
     output.stream(rows).await?;
-    output.print_summary(&totals.line(lists_all))?;
+    if !output.is_for_person() {
+        output.print_summary(&totals.line(lists_all))?;
+    } else if output.view().is_some() || totals.missing == 0 {
+        output.print_summary(&match totals.missing {
+            0 => "No copy is missing.".to_owned(),
+            1 => "1 copy is missing.".to_owned(),
+            n => format!("{n} copies are missing."),
+        })?;
+    }
 
     match totals.missing {
         0 => Ok(()),
+        _ if output.view().is_some() => Err(Failure::Line(exit::Failure {
+            line: String::new(),
+            code: COPIES_ARE_MISSING,
+        })),
         n => {
             let replicas = if n == 1 { "replica is" } else { "replicas are" };
             let failure =
@@ -168,5 +186,31 @@ impl Text for AuditRow {
                 }),
             ],
         ))
+    }
+
+    fn table(&self, _: bool) -> Option<Rows> {
+        let mut problems = Vec::new();
+        for peer in &self.peers {
+            let name = label(&peer.peername, peer.peer);
+            if peer.missing_since.is_some() {
+                problems.push(format!("{name} is offline"));
+            } else if peer.retained.is_some() {
+                problems.push(format!("{name} keeps a copy"));
+            } else if peer.status != TrackerStatus::PINNED {
+                problems.push(format!("{name}: {}", peer.status));
+            }
+        }
+        if self.shared_zone {
+            problems.push("in one failure domain".to_owned());
+        }
+
+        let wanted = (self.held + self.missing).saturating_sub(self.surplus);
+        let row = vec![
+            Cell::text(&self.name),
+            Cell::text(format!("{} of {wanted}", self.held)),
+            Cell::text(problems.join(", ")),
+            Cell::Cid(self.cid),
+        ];
+        Some(Rows::one(&["name", "copies", "problem", "cid"], row))
     }
 }

@@ -17,7 +17,7 @@ use tokio::io::BufReader;
 use super::files::{FileOptions, Files, Stdin};
 use super::replaced_options::{self, EarlierPins, Outline};
 use super::tally::Skipped;
-use super::{car_check, car_files};
+use super::{car_check, car_files, closing};
 use crate::answer::Rows;
 use crate::cli::ctl::lookup::peer_names;
 use crate::cli::ctl::output::format::{Lines, Text};
@@ -59,6 +59,10 @@ impl Text for Added {
 
     fn rows(&self, is_alone: bool) -> Option<Rows> {
         self.output.rows(is_alone)
+    }
+
+    fn table(&self, _: bool) -> Option<Rows> {
+        None
     }
 }
 
@@ -167,7 +171,12 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 
     // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that
     // it is pinned.
-    let (Response { printed, awaited }, car_warning) = response?;
+    let (Response { printed, awaited }, car_warning) = match response {
+        Err(Failure::Call(error)) if output.is_for_person() => {
+            return Err(closing::explain_failure(&request.client, error).await);
+        }
+        response => response?,
+    };
     let is_quiet = flags.bool("quiet") || flags.bool("quieter") || output.is_json();
     if is_quiet || !std::io::stderr().is_terminal() {
         // Go skips hidden files silently, and scripts compare standard error.
@@ -187,6 +196,7 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         }
     }
 
+    let root = printed.last().and_then(|root| root.output.cid);
     if flags.bool("wait") {
         let content = printed
             .iter()
@@ -196,6 +206,12 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
             _ => awaited,
         };
         wait_until_pinned(request, &params, awaited, output).await?;
+    }
+
+    if output.is_for_person() && !is_car && !params.no_pin {
+        let awaited = root.filter(|_| flags.bool("wait") && !params.shard);
+        let line = closing::line(&request.client, &tally, awaited).await;
+        output.note(&line);
     }
     Ok(())
 }
@@ -513,8 +529,10 @@ pub(crate) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Fa
 /// is known.
 pub(crate) fn progress_bar(total: Option<u64>) -> ProgressBar {
     let template = match total {
-        Some(_) => "{bar:30} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left",
-        None => "{spinner} {bytes} sent, {bytes_per_sec}",
+        Some(_) => {
+            "{bar:30} {decimal_bytes} of {decimal_total_bytes}, {decimal_bytes_per_sec}, {eta} left"
+        }
+        None => "{spinner} {decimal_bytes} sent, {decimal_bytes_per_sec}",
     };
     let style =
         ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner());

@@ -49,7 +49,7 @@ const MAX_SCANNED: usize = 100_000;
 
 /// Progress bar template for the time after the last byte is sent, while the peer still writes
 /// blocks.
-const SENT_TEMPLATE: &str = "{spinner} {bytes} sent, waiting for the peer, {elapsed}";
+const SENT_TEMPLATE: &str = "{spinner} {decimal_bytes} sent, waiting for the peer, {elapsed}";
 
 /// Options that control which files are uploaded.
 #[derive(Debug, Clone, Copy, Default)]

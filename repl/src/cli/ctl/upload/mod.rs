@@ -8,6 +8,7 @@
 pub(super) mod add;
 mod car_check;
 pub(super) mod car_files;
+mod closing;
 mod exclude;
 pub(super) mod files;
 mod local_file;

@@ -193,12 +193,12 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     }
     output.show(&version)?;
     if let Some(summary) = summary {
-        output.note(&summary);
+        output.inform(&summary);
     }
 
     // The version is published, so a failure here must not fail the command.
     match address::describe(&request.client, &name).await {
-        Ok(line) => output.note(&line),
+        Ok(line) => output.inform(&line),
         Err(cause) => output.note(&format!("The address of {name} is unknown: {cause}")),
     }
     Ok(())

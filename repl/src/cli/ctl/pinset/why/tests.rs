@@ -17,6 +17,7 @@ fn view() -> View {
         width: Some(80),
         colour: false,
         absolute: false,
+        has_variables: true,
         names: Default::default(),
         now,
     }
@@ -114,7 +115,7 @@ gamma  no      remote
 beta: context deadline exceeded\\u{1b}[2J
 chosen    by freespace; these are the current metrics, because the original ones
           are not stored (* was chosen)
-          freespace: alpha* 2.0 GiB, gamma 1.0 GiB
+          freespace: alpha* 2.1 GB, gamma 1.1 GB
 next      beta: no reachable IPFS node has the content. Start a peer that has
           it, or add the files again with add --no-pin; the next try is in 12 m.
           To retry now, run recover $_. To remove the pin, run pin rm $_
@@ -137,7 +138,7 @@ fn report_lists_the_claims_of_a_pin_with_marks() {
     claims.push(Claim::new(Party::from("token/ci".to_owned()), options));
     pin.set_claims(claims);
     let half = FetchPercentage::new(why.peers[0].peer, 2, Some(1024), Some(2048));
-    assert!(lines(&why, &[half], &view(), 300).contains(" has 50% of 2.0 KiB\n"));
+    assert!(lines(&why, &[half], &view(), 300).contains(" has 50% of 2.0 kB\n"));
     let report = lines(&why, &[], &view(), 300);
     let expected = "\
 needed by the cluster's users: name backup; replicas 2

@@ -32,16 +32,39 @@ fn state(status: &FollowStatus) -> String {
     }
 }
 
-/// Describes the followed names below the shell's table, whose columns scripts rely on.
+/// Describes the sources and the IPNS names below a table, which has no room for them.
 pub(super) fn note_beside_table(names: &[PublishedName], output: &mut Output<'_>) {
-    if !output.is_shell() || output.is_data() {
+    let is_table = output.view().is_some() || (output.is_shell() && !output.is_data());
+    if !is_table {
         return;
     }
 
-    for PublishedName { name, follows, .. } in names {
+    for PublishedName {
+        name,
+        follows,
+        ipns,
+        ..
+    } in names
+    {
         if let Some(status) = follows {
-            let text = format!("{name} follows {}: {}", status.source, state(status));
-            output.note(&cluster_types::text::one_line(&text));
+            output.note(&format!(
+                "{name} follows {}: {}",
+                status.source,
+                state(status)
+            ));
+        }
+
+        match ipns.as_ref().filter(|_| output.is_for_person()) {
+            Some(ipns) if !ipns.error.is_empty() => {
+                output.note(&format!(
+                    "{name} is not published with IPNS: {}",
+                    ipns.error
+                ));
+            }
+            Some(ipns) if ipns.cid.is_some() => {
+                output.note(&format!("{name} is /ipns/{}", ipns.name));
+            }
+            _ => {}
         }
     }
 }

@@ -1,0 +1,53 @@
+//! The last line of `add` on a terminal.
+
+use cluster_client::{self as client, RestClient};
+use cluster_types::api::space::{MAKE_ROOM, SpaceRemedy};
+use cluster_types::go::size;
+use cluster_types::{Cid, TrackerStatus};
+use parking_lot::Mutex;
+
+use super::tally::Tally;
+use crate::cli::ctl::output::Failure;
+use crate::cli::exit;
+
+/// Says what was added, and how many copies the `awaited` pin has by now.
+pub(super) async fn line(
+    client: &RestClient,
+    tally: &Mutex<Tally>,
+    awaited: Option<Cid>,
+) -> String {
+    let added = {
+        let tally = tally.lock();
+        let files = if tally.n_files == 1 { "file" } else { "files" };
+        format!(
+            "Added {} {files} ({})",
+            tally.n_files,
+            size::bytes(tally.n_bytes)
+        )
+    };
+
+    let Some(cid) = awaited else {
+        return format!("{added}.");
+    };
+    let peers = client.status(cid, false).await.unwrap_or_default().peer_map;
+    let holders = peers
+        .values()
+        .filter(|info| info.status == TrackerStatus::PINNED);
+    match holders.count() {
+        0 => format!("{added}."),
+        1 => format!("{added}, with 1 copy."),
+        n => format!("{added}, with {n} copies."),
+    }
+}
+
+/// Replaces the advice for a full cluster with its free space and the usual remedy.
+pub(super) async fn explain_failure(client: &RestClient, error: client::Error) -> Failure {
+    if error.message.contains(SpaceRemedy::Grow.advice())
+        && let Ok(capacity) = client.capacity(None).await
+    {
+        let free = size::bytes(capacity.usable_free_bytes);
+        let cause = format!("no space left for the upload; {free} are free. {MAKE_ROOM}");
+        return Failure::Line(exit::Failure::new("adding", cause).with_code(2));
+    }
+    Failure::Call(error)
+}

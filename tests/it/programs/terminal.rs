@@ -1,0 +1,158 @@
+//! Tests what ctl shows a person on a terminal, and that scripts get none of it.
+
+use serde_json::json;
+use test_support::{Members, Peer, SECRET, cid, eventually};
+
+use super::ctl::{ctl, on_terminal};
+use crate::node::cluster as node_cluster;
+
+/// Runs ctl on a terminal, and returns its exit code and everything that it has printed.
+async fn shown(peer: &Peer, line: &str) -> (u32, String) {
+    let args: Vec<&str> = line.split(' ').collect();
+    let mut terminal = on_terminal(peer, &args);
+    let code = terminal.wait_for_exit().await.exit_code();
+    (code, terminal.text_at_end().await.replace("\r\n", "\n"))
+}
+
+fn add(peer: &Peer, name: &str, flags: &[&str]) {
+    let path = peer.path(name);
+    std::fs::write(&path, format!("{name:2000}")).unwrap();
+    let args = [&["add", "--wait"], flags, &[path.to_str().unwrap()]].concat();
+    assert_eq!(ctl(peer, &args).0, Some(0));
+}
+
+async fn private_peer() -> Members {
+    let mut members = Members::init(1, |_, daemon| {
+        let peer = Peer::init_member(daemon, SECRET, |config| {
+            config["ipfs_connector"]["embedded"] = json!({
+                "swarm_listen_multiaddress": ["/ip4/127.0.0.1/tcp/0"],
+                "gateway_listen_multiaddress": [],
+                "bootstrap": [],
+                "mdns": false,
+            });
+        });
+        let key = format!("/key/swarm/psk/1.0.0/\n/base16/\n{SECRET}\n");
+        std::fs::write(peer.path("swarm.key"), key).unwrap();
+        peer
+    })
+    .await;
+    members.start_and_wait_for_metrics(&[0]).await;
+    members
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_are_listed_found_and_removed_by_name() {
+    let members = private_peer().await;
+    let peer = &members.peers[0];
+    add(peer, "thesis.pdf", &["--expire-in", "50h"]);
+    add(peer, "notes.txt", &[]);
+
+    let line = format!("add --wait {}", peer.path("notes.txt").display());
+    assert!(
+        shown(peer, &line)
+            .await
+            .1
+            .ends_with("Added 1 file (2.0 kB), with 1 copy.\n")
+    );
+
+    let (_, list) = shown(peer, "ls").await;
+    assert!(list.starts_with("NAME        SIZE "), "{list}");
+    assert!(list.contains("\nthesis.pdf  2.0 kB "), "{list}");
+    assert!(list.contains(" in 2 d "), "{list}");
+    let (_, for_script, _) = ctl(peer, &["ls"]);
+    assert!(for_script.contains(" | file | 2.0 KiB | "), "{for_script}");
+
+    let (_, found) = shown(peer, "find THES").await;
+    assert!(
+        found.contains("thesis") && !found.contains("notes"),
+        "{found}"
+    );
+    assert!(shown(peer, "du").await.1.contains(" of 10 GB"));
+
+    let undo = |name| format!("Removed {name}. To undo that, run \"pin restore {name}\".\n");
+    let removed = shown(peer, "rm thesis.pdf notes.txt").await;
+    assert_eq!(removed, (0, undo("thesis.pdf") + &undo("notes.txt")));
+    let refusal = "Error: no pin has the name \"notes.txt\"\n".to_owned();
+    assert_eq!(shown(peer, "rm notes.txt").await, (1, refusal));
+
+    assert!(shown(peer, "gc").await.1.starts_with("PEER "));
+    let (_, of_go) = shown(peer, "ipfs gc").await;
+    assert!(
+        of_go.contains("> CIDs:") && of_go.contains("\nRemoved "),
+        "{of_go}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quiet_and_json_output_is_the_same_on_a_terminal() {
+    let members = private_peer().await;
+    let peer = &members.peers[0];
+    let site = peer.path("site");
+    std::fs::create_dir(&site).unwrap();
+    std::fs::write(site.join("index.html"), "hello").unwrap();
+    std::fs::write(site.join(".env"), "secret").unwrap();
+
+    for flags in ["-Q --wait", "-q", "--json --wait"] {
+        let line = format!("add -r {flags} {}", site.display());
+        let args: Vec<&str> = line.split(' ').collect();
+        let (_, for_script, _) = ctl(peer, &args);
+        assert_eq!(shown(peer, &line).await, (0, for_script), "{flags}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn private_cluster_says_why_a_public_cid_does_not_arrive() {
+    let members = private_peer().await;
+    let peer = &members.peers[0];
+    let owl = cid(1).to_string();
+
+    let waiting = on_terminal(peer, &["pin", "add", "--wait", &owl]);
+    waiting.wait_for_text("This cluster is private").await;
+    let (_, report) = shown(peer, &format!("why {owl}")).await;
+    assert!(report.contains("--gateway"), "{report}");
+
+    add(peer, "own.txt", &[]);
+    assert!(!shown(peer, "why own.txt").await.1.contains("private"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_of_an_outage_name_the_peer_and_the_file() {
+    let mut members = node_cluster::start_with(|at, config| {
+        config["cluster"]["peername"] = ["attic", "cellar", "garden"][at].into();
+    })
+    .await;
+    add(&members.peers[0], "thesis.pdf", &[]);
+    members.peers[2].kill();
+
+    let peer = &members.peers[0];
+    let problem = "warning: garden is offline. 1 file has too few copies, but can still be read.";
+    let is_reported = async || shown(peer, "health summary").await.1.contains(problem);
+    eventually("the outage is one problem", is_reported)
+        .await
+        .unwrap();
+
+    assert!(
+        shown(peer, "health")
+            .await
+            .1
+            .contains("  Files: thesis.pdf\n")
+    );
+    assert!(
+        shown(peer, "ls")
+            .await
+            .1
+            .contains("Some files lack copies.")
+    );
+    assert!(
+        shown(peer, "peers ls")
+            .await
+            .1
+            .ends_with("Offline: garden.\n")
+    );
+
+    let row = "thesis.pdf  2 of 3  garden is offline";
+    let is_listed = async || shown(peer, "audit").await.1.contains(row);
+    eventually("the audit names the file", is_listed)
+        .await
+        .unwrap();
+}
