@@ -279,9 +279,13 @@ impl Server {
     /// Logs that the API is listening. `how` describes the transport and the address.
     pub fn log_listening(&self, how: &str) {
         match self.facility {
-            Facility::RestApi => info!(target: "restapi", multiline = true, "RESTAPI {how}"),
-            Facility::PinSvc => info!(target: "pinsvcapi", multiline = true, "PINSVCAPI {how}"),
-            Facility::Proxy => info!(target: "ipfsproxy", "IPFS Proxy {how}"),
+            Facility::RestApi => {
+                info!(target: "restapi", routine = true, multiline = true, "RESTAPI {how}");
+            }
+            Facility::PinSvc => {
+                info!(target: "pinsvcapi", routine = true, multiline = true, "PINSVCAPI {how}");
+            }
+            Facility::Proxy => info!(target: "ipfsproxy", routine = true, "IPFS Proxy {how}"),
         }
     }
 }

@@ -104,7 +104,7 @@ impl Identity {
 
     /// Writes the identity to `path`, readable only by its owner.
     pub fn save(&self, path: &Path) -> Result<(), Error> {
-        tracing::info!(target: "config", "Saving identity");
+        tracing::info!(target: "config", routine = true, "Saving identity");
         write_private(path, &self.to_json()).map_err(Error::Value)
     }
 

@@ -39,6 +39,7 @@ mod informer;
 mod ipfs;
 mod json;
 mod limits;
+mod log;
 mod monitor;
 mod names;
 mod network;
@@ -90,6 +91,7 @@ pub use self::informer::{Disk, DiskMetric, PinQueue, Tags};
 pub use self::ipfs::{ApiAuth, IpfsHttp};
 use self::json::{Json, Writer};
 pub use self::limits::{Limits, TokenLimits};
+pub use self::log::Log;
 pub use self::monitor::Pubsubmon;
 pub use self::names::{Names, is_domain, source_path};
 pub use self::network::NodeNetwork;
@@ -241,6 +243,8 @@ pub struct Config {
     pub tags: Section<Tags>,
     /// Settings of the pin queue informer (`informer.pinqueue`).
     pub pinqueue: Section<PinQueue>,
+    /// How much the peer logs (`observations.log`).
+    pub log: Section<Log>,
     /// Settings of the Prometheus endpoint (`observations.metrics`).
     pub metrics: Section<Metrics>,
     /// Settings of tracing (`observations.tracing`).
@@ -403,6 +407,7 @@ impl Config {
         config.verify.present = false;
         config.undo.present = false;
         config.writes.present = false;
+        config.log.present = false;
         config.limits.present = false;
         config.remote.present = false;
 
@@ -511,7 +516,7 @@ impl Config {
     /// Validates the configuration and writes it to `path`, readable only by its owner. Creates the
     /// configuration directory if it is missing.
     pub fn save(&self, path: &Path) -> Result<(), Error> {
-        tracing::info!(target: "config", "Saving configuration");
+        tracing::info!(target: "config", routine = true, "Saving configuration");
         self.clone().validate()?;
         make_folder(&self.folder).map_err(Error::File)?;
         write_private(path, &self.to_json()).map_err(Error::File)
@@ -556,6 +561,7 @@ impl Config {
             disk: Section::default(),
             tags: Section::default(),
             pinqueue: Section::default(),
+            log: Section::default(),
             metrics: Section::default(),
             tracing: Section::default(),
             datastore: Datastore::default(),
@@ -616,6 +622,7 @@ impl Config {
             (7, &mut self.disk),
             (7, &mut self.pinqueue),
             (7, &mut self.tags),
+            (8, &mut self.log),
             (8, &mut self.metrics),
             (8, &mut self.tracing),
             (9, &mut datastore.badger),

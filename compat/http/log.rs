@@ -113,13 +113,13 @@ impl Sink {
                 debug!(target: "restapilog", multiline = true, "{line}");
             }
             Self::Facility(Facility::RestApi) => {
-                info!(target: "restapilog", multiline = true, "{line}");
+                info!(target: "restapilog", routine = true, multiline = true, "{line}");
             }
             Self::Facility(Facility::PinSvc) => {
-                info!(target: "pinsvcapilog", multiline = true, "{line}");
+                info!(target: "pinsvcapilog", routine = true, multiline = true, "{line}");
             }
             Self::Facility(Facility::Proxy) => {
-                info!(target: "ipfsproxylog", multiline = true, "{line}");
+                info!(target: "ipfsproxylog", routine = true, multiline = true, "{line}");
             }
         }
     }

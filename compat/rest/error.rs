@@ -72,7 +72,7 @@ struct Document<'a> {
 
 /// Logs an error and returns its JSON body, terminated by a line feed.
 pub(super) fn document(status: StatusCode, message: &str) -> Bytes {
-    error!(target: "restapi", "sending error response: {}: {message}", status.as_u16());
+    error!(target: "restapi", routine = true, "sending error response: {}: {message}", status.as_u16());
     unlogged_document(status, message)
 }
 

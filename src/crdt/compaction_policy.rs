@@ -177,6 +177,7 @@ impl CompactionPolicy {
                 round.logged = Some(*peer);
                 info!(
                     target: "crdt",
+                    routine = true,
                     "{peer} is, or may be, a Go peer: the history of the pinset is kept while it \
                      is a member"
                 );
@@ -195,6 +196,7 @@ impl CompactionPolicy {
             if rust_only_since.elapsed() >= self.config.delay.to_std() && self.is_history_long()? {
                 info!(
                     target: "crdt",
+                    routine = true,
                     "history compaction is enabled, because all members are Rust peers"
                 );
                 self.send(HistoryCmd::EnableCompaction).await;

@@ -36,7 +36,7 @@ pub(super) fn to_event(change: Change, is_logged: bool) -> Option<PinsetEvent> {
         Change::Put { value, .. } => match pin_pb::decode_as(cid, &value) {
             Ok(pin) => {
                 if is_logged {
-                    info!(target: "crdt", "new pin added: {cid}");
+                    info!(target: "crdt", routine = true, "new pin added: {cid}");
                 }
                 Some(PinsetEvent::Pinned(Box::new(pin)))
             }
@@ -47,7 +47,7 @@ pub(super) fn to_event(change: Change, is_logged: bool) -> Option<PinsetEvent> {
         },
         Change::Deleted { .. } => {
             if is_logged {
-                info!(target: "crdt", "pin removed: {cid}");
+                info!(target: "crdt", routine = true, "pin removed: {cid}");
             }
             Some(PinsetEvent::Unpinned(cid))
         }

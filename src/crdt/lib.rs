@@ -263,7 +263,7 @@ impl Crdt {
         if let Some(batching) = batching {
             let size = batching.max_size;
             let age = config.batching.max_batch_age;
-            info!(target: "crdt", "'crdt batching' enabled: {size} items / {age}");
+            info!(target: "crdt", routine = true, "'crdt batching' enabled: {size} items / {age}");
             tasks.spawn("crdt batch age", watch_age(due, crdt.commands.clone()));
         }
 
@@ -638,7 +638,7 @@ impl Consensus for Crdt {
     }
 
     async fn stop(&self) -> Result<(), Error> {
-        info!(target: "crdt", "stopping Consensus component");
+        info!(target: "crdt", routine = true, "stopping Consensus component");
         // Sending only fails if the worker thread has stopped, and then that thread has already
         // committed its batch.
         let _ = self.commands.send(Cmd::Stop).await;
@@ -675,6 +675,7 @@ fn log_loaded(state: &core::State, db: &Db, trusts_all: bool) -> Result<(), stor
 
     info!(
         target: "crdt",
+        routine = true,
         "crdt Datastore created. Number of heads: {}. Current max-height: {}. Dirty: {}",
         state.heads().list().len(),
         state.heads().max_height(),
@@ -684,6 +685,7 @@ fn log_loaded(state: &core::State, db: &Db, trusts_all: bool) -> Result<(), stor
     if trusts_all {
         info!(
             target: "crdt",
+            routine = true,
             "'trust all' mode enabled. Any peer in the cluster can modify the pinset."
         );
     }

@@ -30,7 +30,7 @@ impl Addresses {
 
     pub(super) fn log(&self) {
         for (label, url) in &self.0 {
-            info!(target: "service", "{label}: {url}");
+            info!(target: "service", routine = true, "{label}: {url}");
         }
     }
 }

@@ -481,7 +481,7 @@ async fn open_store(config: &Config, is_database_lost: bool) -> Result<Db, Error
     let config = config.clone();
     let opened = tokio::task::spawn_blocking(move || {
         let db = data::open_checked(&config, Scope::Start)?;
-        info!(target: "service", "Datastore backend: lmdb");
+        info!(target: "service", routine = true, "Datastore backend: lmdb");
         db.add_missing_checksums()?;
         db.make_damage_fatal();
 

@@ -46,7 +46,7 @@ pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
     warn_of_other_daemons(config);
     config.ipfshttp.node_multiaddress = node.socket().clone();
     config.ipfsproxy.node_multiaddress = node.socket().clone();
-    info!(target: "service", "Embedded IPFS node: {}", node.peer());
+    info!(target: "service", routine = true, "Embedded IPFS node: {}", node.peer());
     Ok(Some(node))
 }
 

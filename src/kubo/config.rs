@@ -24,7 +24,7 @@ impl Client {
         let parsed = parse(path)
             .or_else(|_| parse(&below_ipfs))
             .map_err(|cause| {
-                error!(target: "ipfshttp", "could not parse path: {cause}");
+                error!(target: "ipfshttp", routine = true, "could not parse path: {cause}");
                 Error::Argument(cause.to_string())
             })?;
         if let Some(root) = parsed.root

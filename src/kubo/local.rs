@@ -133,7 +133,7 @@ impl Client {
 
         match self.pin_offline(&pin.cid, depth).await {
             Ok(()) => {
-                info!(target: "ipfshttp", "IPFS Pin request succeeded: {}", pin.cid);
+                info!(target: "ipfshttp", routine = true, "IPFS Pin request succeeded: {}", pin.cid);
                 Ok(LocalContent::Pinned)
             }
             Err(cause @ Error::Daemon { .. }) => {

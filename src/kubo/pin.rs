@@ -140,7 +140,7 @@ impl Client {
         added.inspect_err(|_| metrics::PIN_ADD_ERRORS.inc())?;
 
         metrics::IPFS_PINS.add(1);
-        info!(target: "ipfshttp", "IPFS Pin request succeeded: {}", pin.cid);
+        info!(target: "ipfshttp", routine = true, "IPFS Pin request succeeded: {}", pin.cid);
         Ok(())
     }
 
@@ -169,7 +169,7 @@ impl Client {
         // update may have timed out, since `pin/update` reports no progress. Blocks that were
         // already fetched are reused.
         if let Err(failure) = self.pin_update(from, &pin.cid).await {
-            info!(target: "ipfshttp", "IPFS Pin Update request failed, pinning anew: {failure}");
+            info!(target: "ipfshttp", routine = true, "IPFS Pin Update request failed, pinning anew: {failure}");
             return Ok(false);
         }
         Ok(true)
@@ -217,6 +217,7 @@ impl Client {
         metrics::IPFS_PINS.add(1);
         info!(
             target: "ipfshttp",
+            routine = true,
             "IPFS Pin Update request succeeded. {from} -> {to} (unpin=false)"
         );
         Ok(())
@@ -352,7 +353,7 @@ impl Client {
         match self.inner.daemon.call(&path, limit).await {
             Ok(_) => {
                 metrics::IPFS_PINS.add(-1);
-                info!(target: "ipfshttp", "IPFS Unpin request succeeded: {cid}");
+                info!(target: "ipfshttp", routine = true, "IPFS Unpin request succeeded: {cid}");
                 Ok(())
             }
             Err(Error::Daemon { message, .. }) if message == NOT_PINNED => {

@@ -288,7 +288,7 @@ impl Daemon {
                 if let Some(traced) = &mut traced {
                     traced.failed(&failure);
                 }
-                error!(target: "ipfshttp", "error posting to IPFS: {failure}");
+                error!(target: "ipfshttp", routine = true, "error posting to IPFS: {failure}");
                 return Err(failure);
             }
             Err(cause) => {
@@ -311,7 +311,7 @@ impl Daemon {
     /// Builds and logs the error of a request for which no redirect is known.
     fn unreachable(&self, path: &str, cause: NoResponse) -> Error {
         let failure = cause.into_error(&Method::POST, format!("{}/api/v0/{path}", self.origin));
-        error!(target: "ipfshttp", "error posting to IPFS: {failure}");
+        error!(target: "ipfshttp", routine = true, "error posting to IPFS: {failure}");
         failure
     }
 

@@ -102,7 +102,7 @@ impl Throttle {
 
         *next_at = if self.is_delaying() {
             if !self.is_limiting.swap(true, Ordering::Relaxed) {
-                warn!(target: "ipfshttp", "Rate-limiting requests to 1req/s");
+                warn!(target: "ipfshttp", routine = true, "Rate-limiting requests to 1req/s");
             }
             Some(Instant::now() + self.pause)
         } else {
@@ -120,7 +120,7 @@ impl Throttle {
         self.failed.store(0, Ordering::Relaxed);
         *self.next_at.lock() = None;
         if self.is_limiting.swap(false, Ordering::Relaxed) {
-            warn!(target: "ipfshttp", "Lifting up rate limit");
+            warn!(target: "ipfshttp", routine = true, "Lifting up rate limit");
         }
         self.lifted.notify_waiters();
     }

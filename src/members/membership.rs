@@ -112,6 +112,8 @@ pub struct Membership {
     detector: Mutex<FailureDetector>,
     /// The detector is never locked while this is.
     roll: Mutex<Roll>,
+    /// The members that the log calls offline.
+    logged_offline: Mutex<BTreeSet<PeerId>>,
     registry: MemberRegistry,
     pub databases: LostDatabases,
 }
@@ -148,6 +150,7 @@ impl Membership {
             network: args.network,
             monitor: args.monitor,
             events: args.events,
+            logged_offline: Mutex::default(),
             bootstrap: bootstrap.filter_map(multiaddr_peer).collect(),
             has_unnamed: ids.contains(&None),
             named: ids.into_iter().flatten().filter(|id| *id != peer).collect(),
@@ -329,6 +332,10 @@ impl Membership {
         let outdated = self.read_pings();
         self.announce(EventKind::PeerUp, &changes.came_online);
         self.announce(EventKind::PeerDown, &changes.went_offline);
+        self.log_outages(
+            changes.went_offline.iter().filter(|peer| is_member(peer)),
+            &changes.came_online,
+        );
 
         let changed = changes.came_online.iter().chain(&changes.went_offline);
         let seen = changed
@@ -388,10 +395,15 @@ impl Membership {
         let failed_for = failed_ms.map(Duration::from_millis);
         let has_changed = self.detector().note_disk(&peer, failed_for, self.uptime());
 
-        if has_changed && failed_for.is_some() {
-            warn!(target: "cluster", "a disk of {peer} has failed, so it counts as offline");
-        } else if has_changed {
-            info!(target: "cluster", "the disks of {peer} work again");
+        if !has_changed {
+            return;
+        }
+
+        let name = self.label_of(&peer);
+        if failed_for.is_some() {
+            warn!(target: "cluster", "a disk of {name} has failed, so it counts as offline");
+        } else {
+            info!(target: "cluster", "the disks of {name} work again");
         }
     }
 
@@ -480,6 +492,21 @@ impl Membership {
         }
     }
 
+    /// Logs the beginning and the end of each member's outage.
+    fn log_outages<'a>(&self, offline: impl Iterator<Item = &'a PeerId>, online: &[PeerId]) {
+        for peer in offline.filter(|peer| **peer != self.peer) {
+            self.logged_offline.lock().insert(*peer);
+            warn!(target: "cluster", "{} is offline", self.label_of(peer));
+        }
+
+        for peer in online {
+            let was_offline = self.logged_offline.lock().remove(peer);
+            if was_offline {
+                info!(target: "cluster", "{} is online again", self.label_of(peer));
+            }
+        }
+    }
+
     /// Returns the record to store for a member, or `None` if the monitor has no ping from it.
     fn as_last_seen(&self, peer: &PeerId) -> Option<MemberRecord> {
         let mut record = registry::seen(Member {
@@ -519,10 +546,11 @@ impl Membership {
             return;
         }
 
+        let name = self.label_of(peer);
         if works {
-            info!(target: "cluster", "the IPFS daemon of {peer} works again");
+            info!(target: "cluster", "the IPFS daemon of {name} works again");
         } else {
-            warn!(target: "cluster", "the IPFS daemon of {peer} does not answer");
+            warn!(target: "cluster", "the IPFS daemon of {name} does not answer");
         }
     }
 

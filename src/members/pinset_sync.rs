@@ -395,7 +395,7 @@ impl PinsetSync {
                     Ok(()) => {
                         self.mark_compared();
                         if has_warned {
-                            info!(target: "cluster", "this peer has received the pinset");
+                            info!(target: "cluster", routine = true, "this peer has received the pinset");
                         }
                         return;
                     }

@@ -66,7 +66,7 @@ impl Resources {
     /// means a quarter of the machine's memory, or half of the process's file descriptors.
     pub(super) fn new(config: &config::ResourceManager) -> Self {
         if !config.enabled {
-            info!(target: "cluster", "go-libp2p Resource Manager DISABLED");
+            info!(target: "cluster", routine = true, "go-libp2p Resource Manager DISABLED");
             return Self {
                 max_connections: None,
                 max_incoming: None,
@@ -84,6 +84,7 @@ impl Resources {
 
         info!(
             target: "cluster",
+            routine = true,
             "go-libp2p Resource Manager ENABLED: Limits based on max_memory: {}, max_fds: \
              {max_files}",
             bytes(max_memory_bytes)

@@ -656,7 +656,7 @@ impl Listeners {
 
         for listener in self.apis {
             let addr = listener.local_addr();
-            info!(target: "node", "IPFS RPC: {addr}");
+            info!(target: "node", routine = true, "IPFS RPC: {addr}");
             let access = Access {
                 token: core.config.api_token.clone(),
                 origins: origins(&addr),
@@ -665,13 +665,13 @@ impl Listeners {
         }
 
         for listener in self.gateways {
-            info!(target: "node", "IPFS gateway: {}", listener.local_addr());
+            info!(target: "node", routine = true, "IPFS gateway: {}", listener.local_addr());
             let handler = gateway::handler(Arc::clone(core), gateway::Audience::Everything);
             spawn("node gateway", listener, with_links(core, handler));
         }
 
         for listener in self.sites {
-            info!(target: "node", "Published sites: {}", listener.local_addr());
+            info!(target: "node", routine = true, "Published sites: {}", listener.local_addr());
             let handler = gateway::handler(Arc::clone(core), gateway::Audience::Sites);
             spawn("node sites", listener, handler);
         }

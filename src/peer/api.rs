@@ -404,7 +404,7 @@ impl ClusterApi for Cluster {
 
     async fn resolve(&self, path: &str) -> Result<Cid> {
         self.inner.ipfs.resolve(path).await.map_err(|cause| {
-            error!(target: "cluster", "could not resolve {path}: {cause}");
+            error!(target: "cluster", routine = true, "could not resolve {path}: {cause}");
             internal_error(cause)
         })
     }

@@ -132,12 +132,12 @@ impl Lifecycle {
         self.log_members().await;
 
         self.stage.send_replace(Stage::Daemon);
-        info!(target: "cluster", "Waiting for IPFS to be ready...");
+        info!(target: "cluster", routine = true, "Waiting for IPFS to be ready...");
         self.ipfs.wait_ready(&self.tasks.token()).await;
         if let Ok(daemon) = self.ipfs.id().await
             && let Some(id) = daemon.id
         {
-            info!(target: "cluster", "IPFS is ready. Peer ID: {id}");
+            info!(target: "cluster", routine = true, "IPFS is ready. Peer ID: {id}");
         }
 
         info!(target: "cluster", "** IPFS Cluster is READY **");
@@ -150,18 +150,18 @@ impl Lifecycle {
         for addr in self.directory.own_addrs() {
             listening.push_str(&format!("        {addr}\n"));
         }
-        info!(target: "cluster", multiline = true, "{listening}\n");
+        info!(target: "cluster", routine = true, multiline = true, "{listening}\n");
     }
 
     async fn log_members(&self) {
         let members = self.consensus.peers().await.unwrap_or_default();
-        info!(target: "cluster", "Cluster Peers (without including ourselves):");
+        info!(target: "cluster", routine = true, "Cluster Peers (without including ourselves):");
         let others: Vec<&PeerId> = members.iter().filter(|peer| **peer != self.peer).collect();
         if others.is_empty() {
-            info!(target: "cluster", "    - No other peers");
+            info!(target: "cluster", routine = true, "    - No other peers");
         }
         for peer in others {
-            info!(target: "cluster", "    - {peer}");
+            info!(target: "cluster", routine = true, "    - {peer}");
         }
     }
 

@@ -236,12 +236,12 @@ fn in_tie_break_order(peers: &Peers) -> Vec<PeerId> {
 /// Logs the available candidates and builds [`Error::NotEnough`]. Go: `allocate.go`,
 /// `allocationError`.
 fn not_enough(cid: &Cid, needed: i64, wanted: i64, available: &[PeerId]) -> Error {
-    error!(target: "cluster", "Not enough candidates to allocate {cid}:");
-    error!(target: "cluster", "  Needed: {needed}");
-    error!(target: "cluster", "  Wanted: {wanted}");
-    error!(target: "cluster", "  Available candidates: {}:", available.len());
+    error!(target: "cluster", routine = true, "Not enough candidates to allocate {cid}:");
+    error!(target: "cluster", routine = true, "  Needed: {needed}");
+    error!(target: "cluster", routine = true, "  Wanted: {wanted}");
+    error!(target: "cluster", routine = true, "  Available candidates: {}:", available.len());
     for peer in available {
-        error!(target: "cluster", "    - {peer}");
+        error!(target: "cluster", routine = true, "    - {peer}");
     }
     Error::NotEnough {
         needed,

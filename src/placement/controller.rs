@@ -794,7 +794,9 @@ impl Controller {
                 Some(failure) => {
                     warn!(target: "cluster", "{cid} has moved out of {removed}; {failure}");
                 }
-                None => info!(target: "cluster", "{cid} has moved out of {removed}"),
+                None => {
+                    info!(target: "cluster", routine = true, "{cid} has moved out of {removed}")
+                }
             }
         }
 
@@ -807,7 +809,7 @@ impl Controller {
         if !is_move && !before.iter().any(|peer| view.peer(peer).is_leaving) {
             metrics::PINS_REPAIRED.inc();
         }
-        info!(target: "cluster", "repinned {cid} to {}", listed(&added));
+        info!(target: "cluster", routine = true, "repinned {cid} to {}", listed(&added));
 
         let n_adds = attempt.n_adds + 1;
         let failure = attempt.failure.take();

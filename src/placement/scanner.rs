@@ -516,12 +516,13 @@ fn may_change(replication: &Replication<'_>, view: &ClusterView) -> bool {
 
 fn log_guard(failure: Option<&MassFailure>) {
     let Some(MassFailure { peers, n_members }) = failure else {
-        return info!(target: "cluster", "enough members are online again: pins are repaired");
+        return info!(target: "cluster", routine = true, "enough members are online again: pins are repaired");
     };
 
     let names: Vec<String> = peers.iter().map(ToString::to_string).collect();
     error!(
         target: "cluster",
+        routine = true,
         "{} of {n_members} members vanished at once, or their IPFS daemons did: no pin is \
          repaired until some come back. Remove those that are gone for good with \
          `ipfs-cluster-ctl peers rm <peer>`: {}",

@@ -63,6 +63,6 @@ pub(super) async fn assign_id(local: Arc<RaftNode>) {
     }
 
     if let Some(cluster) = local.gate.cluster() {
-        info!(target: "raft", "this peer belongs to {cluster}");
+        info!(target: "raft", routine = true, "this peer belongs to {cluster}");
     }
 }

@@ -217,6 +217,7 @@ impl LeaderClient {
             attempt += 1;
             error!(
                 target: "raft",
+                routine = true,
                 "retrying upon failed commit (retry {attempt}): {}",
                 failure.cause()
             );
@@ -254,7 +255,7 @@ impl LeaderClient {
             return Some(leader);
         }
 
-        warn!(target: "raft", "there seems to be no leader. Waiting for one");
+        warn!(target: "raft", routine = true, "there seems to be no leader. Waiting for one");
         self.local.wait_for_leader(None, time_left(deadline)).await
     }
 

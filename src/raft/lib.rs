@@ -466,11 +466,11 @@ async fn bootstrap_log(
     is_staging: bool,
 ) -> Result<(), Error> {
     if kv::read(disk.kv(), schema::last)?.is_some() {
-        info!(target: "raft", "existing Raft state found! raft.InitPeerset will be ignored");
+        info!(target: "raft", routine = true, "existing Raft state found! raft.InitPeerset will be ignored");
         return Ok(());
     }
     if is_staging {
-        info!(target: "raft", "peer is ready to join a cluster");
+        info!(target: "raft", routine = true, "peer is ready to join a cluster");
         return Ok(());
     }
 
@@ -488,6 +488,7 @@ async fn bootstrap_log(
         .collect();
     info!(
         target: "raft",
+        routine = true,
         multiline = true,
         "initializing raft cluster with the following voters:\n{}",
         names.concat()
@@ -533,13 +534,13 @@ async fn compact_log(local: Arc<RaftNode>, config: config::Raft) {
 impl Consensus for Raft {
     async fn log_pin(&self, pin: Pin) -> Result<(), Error> {
         self.proposals.write(EncodedChange::pin(&pin)).await?;
-        info!(target: "raft", "pin committed to global state: {}", pin.cid);
+        info!(target: "raft", routine = true, "pin committed to global state: {}", pin.cid);
         Ok(())
     }
 
     async fn log_unpin(&self, pin: Pin) -> Result<(), Error> {
         self.proposals.write(EncodedChange::unpin(&pin.cid)).await?;
-        info!(target: "raft", "unpin committed to global state: {}", pin.cid);
+        info!(target: "raft", routine = true, "unpin committed to global state: {}", pin.cid);
         Ok(())
     }
 
@@ -559,7 +560,7 @@ impl Consensus for Raft {
         let is_written = self.proposals.try_write(change.on(&condition)).await?;
         if is_written {
             let kind = if is_removal { "unpin" } else { "pin" };
-            info!(target: "raft", "{kind} committed to global state: {}", pin.cid);
+            info!(target: "raft", routine = true, "{kind} committed to global state: {}", pin.cid);
         }
         Ok(is_written)
     }
@@ -663,7 +664,7 @@ impl Consensus for Raft {
     }
 
     async fn stop(&self) -> Result<(), Error> {
-        info!(target: "raft", "stopping Consensus component");
+        info!(target: "raft", routine = true, "stopping Consensus component");
         self.tasks.stop();
         let stopped = self.local.engine().shutdown().await;
         stopped.map_err(|cause| Error::Message(cause.to_string()))

@@ -108,7 +108,7 @@ impl ElectionTimer {
 
             let configs = members.get_joint_config();
             if is_alone || self.wins_pre_vote(configs, &metrics).await {
-                info!(target: "raft", "{} stands for election", self.local.peer);
+                info!(target: "raft", routine = true, "{} stands for election", self.local.peer);
                 self.campaign(metrics.current_term, election_timeout).await;
                 leader_timeout = self.randomized_leader_timeout();
                 election_timeout = self.randomized_election_timeout();

@@ -230,6 +230,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             if let Err(cause) = compare(&shared).await {
                 warn!(
                     target: "pintracker",
+                    routine = true,
                     "comparing the daemon's pins with the pinset: {cause}"
                 );
                 sleep(shared.probe_interval.to_std()).await;

@@ -286,6 +286,8 @@ struct State {
     was_idle: Option<Cid>,
     /// The pins that the embedded IPFS node currently reports as damaged.
     damaged: Arc<HashSet<Cid>>,
+    /// Whether the log says that pins are failing.
+    is_failure_logged: bool,
 }
 
 /// A handle to a running daemon request.
@@ -420,6 +422,7 @@ impl Shared {
                 lookups: Lookups::default(),
                 was_idle: None,
                 damaged: Arc::default(),
+                is_failure_logged: false,
             }),
             n_held: AtomicUsize::new(0),
             pins_wait: Notify::new(),
@@ -554,6 +557,7 @@ impl Shared {
         if n_left > 0 {
             info!(
                 target: "pintracker",
+                routine = true,
                 "going on with {n_left} pins and unpins of the last run"
             );
         }

@@ -62,6 +62,7 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
             if let Err(cause) = compared {
                 warn!(
                     target: "pintracker",
+                    routine = true,
                     "comparing the daemon's pins with the pinset: {cause}; it goes on later"
                 );
             }

@@ -187,7 +187,7 @@ impl Tracker {
             self.shared.loss_signs.record();
         }
         let word = if kind == Kind::Pin { "pin" } else { "unpin" };
-        info!(target: "pintracker", "Restarting {word} operation for {cid}");
+        info!(target: "pintracker", routine = true, "Restarting {word} operation for {cid}");
 
         let queued = self
             .shared

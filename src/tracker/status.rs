@@ -99,7 +99,7 @@ impl Shared {
             },
             Ok(None) => me.cid_info(*cid, TrackerStatus::UNPINNED),
             Err(e) => {
-                error!(target: "pintracker", %cid, "{e}");
+                error!(target: "pintracker", routine = true, %cid, "{e}");
                 with_error(
                     me.cid_info(*cid, TrackerStatus::CLUSTER_ERROR),
                     e.to_string(),
@@ -121,7 +121,7 @@ impl Shared {
                 status => with_error(me.pin_info(pin, status), reason),
             },
             Err(e) => {
-                error!(target: "pintracker", %cid, "{e}");
+                error!(target: "pintracker", routine = true, %cid, "{e}");
                 with_error(
                     me.pin_info(pin, TrackerStatus::CLUSTER_ERROR),
                     e.to_string(),
@@ -312,7 +312,7 @@ impl List {
 
     /// Ends the listing, or continues it without the daemon.
     fn on_daemon_failure(&mut self, cause: kubo::Error) -> Page {
-        error!(target: "pintracker", "could not get pinset from IPFS: {cause}");
+        error!(target: "pintracker", routine = true, "could not get pinset from IPFS: {cause}");
         if self.tolerates_daemon_failure
             && let Stage::MergeJoin(join) = &mut self.stage
         {

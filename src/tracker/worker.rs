@@ -10,7 +10,7 @@ use cluster_types::{Pin, Retention, TrackerStatus};
 use custody::Permit;
 use store::outbox::Row;
 use tokio::time::Instant;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::handover::{Handover, Released, unconfirmed_retention};
 use super::operation::Kind;
@@ -388,7 +388,7 @@ impl Worker {
 
         let waits_for = retention.describe(ToString::to_string);
         if state.retained.insert(cid, retention, Instant::now()) {
-            info!(target: "pintracker", "retaining the replica of {cid}: {waits_for}");
+            info!(target: "pintracker", routine = true, "retaining the replica of {cid}: {waits_for}");
         }
         shared.replica_retained.notify_one();
     }
@@ -475,8 +475,14 @@ impl Worker {
         if job.kind == Kind::Pin {
             shared.finished.record(cid);
         }
+        if let Some(failure) = &failure {
+            log_first_failure(&mut state, job, failure);
+        }
         match state.ops.finish(job.id, failure, Time::now(), jitter) {
-            Finished::Done { noted_by } => self.on_success(&mut state, job, noted_by),
+            Finished::Done { noted_by } => {
+                log_recovery(&mut state);
+                self.on_success(&mut state, job, noted_by);
+            }
             Finished::Failed => {
                 let is_repaired = !is_listed && cause == Some(Cause::Damaged);
                 if is_repaired {
@@ -536,5 +542,22 @@ impl Worker {
         if operation.confirmed_in.is_some() && has_tried {
             shared.outbox.mark_lost(cid);
         }
+    }
+}
+
+/// Logs the failure of a pin, unless pins are failing already. A daemon that is down has a line of
+/// its own.
+fn log_first_failure(state: &mut State, job: &Job, failure: &Failure) {
+    let is_current = state.ops.by_id(job.id).is_some();
+    let is_news = job.kind == Kind::Pin && failure.cause != Cause::NotTried;
+    if is_current && is_news && !std::mem::replace(&mut state.is_failure_logged, true) {
+        warn!(target: "pintracker", "pins are failing, such as {}: {}", job.pin.cid, failure.text);
+    }
+}
+
+fn log_recovery(state: &mut State) {
+    if state.is_failure_logged && state.ops.n_failing() == 0 {
+        state.is_failure_logged = false;
+        info!(target: "pintracker", "no pin is failing any more");
     }
 }

@@ -80,7 +80,7 @@ struct Detail<'a> {
 
 /// Logs an error and returns its JSON body, terminated by a line feed.
 pub(super) fn document(status: StatusCode, reason: &str) -> Bytes {
-    error!(target: "pinsvcapi", "sending error response: {}: {reason}", status.as_u16());
+    error!(target: "pinsvcapi", routine = true, "sending error response: {}: {reason}", status.as_u16());
     let mut document = json::to_vec(&Document {
         error: Detail { reason },
     });

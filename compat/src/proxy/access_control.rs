@@ -130,7 +130,7 @@ fn answer_preflight(
 fn reject(has_passwords: bool) -> Reject {
     Arc::new(move |refusal| {
         let (status, message) = refusal.status_and_message();
-        warn!(target: "ipfsproxy", "refusing a request: {message}");
+        warn!(target: "ipfsproxy", routine = true, "refusing a request: {message}");
 
         let mut response = access::rpc_refusal(&refusal);
         if has_passwords && status == StatusCode::UNAUTHORIZED {

@@ -10,7 +10,7 @@ use tracing::error;
 
 /// Logs an error and returns it as a response with the given status.
 pub(super) fn with_status(status: StatusCode, message: &str) -> Response {
-    error!(target: "ipfsproxy", "sending error response: {}: {message}", status.as_u16());
+    error!(target: "ipfsproxy", routine = true, "sending error response: {}: {message}", status.as_u16());
     let mut response = respond::document(status, json::to_vec(&KuboError::new(message, 0)));
     response
         .headers_mut()

@@ -275,6 +275,7 @@ impl Proxy {
         for listener in listeners {
             info!(
                 target: "ipfsproxy",
+                routine = true,
                 "IPFS Proxy: {} -> {}",
                 listener.local_addr(),
                 self.shared.node

@@ -46,6 +46,7 @@ impl Prober {
             Err(e) => {
                 error!(
                     target: "ipfsproxy",
+                    routine = true,
                     "error making {method} {path} request to the daemon: {e}"
                 );
                 None

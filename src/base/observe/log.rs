@@ -9,6 +9,7 @@
 //! message must not contain untrusted text.
 
 mod control;
+mod quiet;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -30,6 +31,8 @@ use tracing_subscriber::registry::{LookupSpan, Registry};
 use tracing_subscriber::reload;
 
 pub use self::control::Control;
+pub use self::quiet::set_quiet;
+use self::quiet::{ROUTINE, level_of};
 use super::Error;
 
 /// The cluster's own log facilities, at level `info` by default. Go: `logging.go:11`.
@@ -230,7 +233,7 @@ impl Levels {
             .facilities
             .get(facility(metadata.target()))
             .unwrap_or(&self.default);
-        metadata.level() <= level
+        level_of(metadata) <= *level
     }
 }
 
@@ -447,7 +450,7 @@ impl LineFormatter {
         );
 
         if self.format == Format::Json {
-            let level = level_name(*metadata.level()).to_ascii_lowercase();
+            let level = level_name(level_of(metadata)).to_ascii_lowercase();
             write!(
                 out,
                 "{{\"level\":\"{level}\",\"ts\":\"{}\",\"logger\":",
@@ -461,13 +464,13 @@ impl LineFormatter {
             return self.end_json_line(out, parts);
         }
 
-        let level = level_name(*metadata.level());
+        let level = level_name(level_of(metadata));
         let now = iso8601(now);
         match self.format {
             Format::Colour => write!(
                 out,
                 "{now}\t\x1b[{}m{level}\x1b[0m",
-                colour(*metadata.level())
+                colour(level_of(metadata))
             )?,
             _ => write!(out, "{now}\t{level}")?,
         }
@@ -574,7 +577,7 @@ impl Visit for EventFields {
     fn record_bool(&mut self, field: &Field, value: bool) {
         if field.name() == "multiline" {
             self.is_multiline = value;
-        } else {
+        } else if field.name() != ROUTINE {
             self.fields.push((field.name(), value.to_string()));
         }
     }

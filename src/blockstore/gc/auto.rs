@@ -175,7 +175,7 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
     let after = Usage::of(repo);
     if after.used < usage.used {
         let freed = size::bytes(usage.used - after.used);
-        info!(target: "node", "automatic garbage collection has freed {freed}");
+        info!(target: "node", routine = true, "automatic garbage collection has freed {freed}");
     }
 
     let is_enough = if is_urgent {

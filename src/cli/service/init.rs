@@ -157,7 +157,7 @@ fn convert(
         ));
     }
 
-    save(context, &converted.config, &converted.peers)
+    save(context, &converted.config, &converted.peers, print_error)
 }
 
 /// Writes a default configuration without prompting, for `daemon --init`. The caller holds the lock
@@ -172,7 +172,7 @@ pub(super) fn write_defaults(context: &Context, embedded: bool) -> Result<(), Fa
     config
         .apply_env(&context.env, true)
         .map_err(failed(operation))?;
-    save(context, &config, &[])
+    save(context, &config, &[], print_error)
 }
 
 /// Adds the embedded IPFS node's section to a new configuration. The `ipfshttp` section is omitted,
@@ -219,16 +219,21 @@ fn write(
         config.crdt.trusted_peers = peers;
     }
 
-    save(context, &config, &addrs)
+    save(context, &config, &addrs, print_error)
 }
 
 /// Writes the configuration, an identity if there is none, and the peerstore file unless the
-/// configuration is remote.
-pub(super) fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> Result<(), Failure> {
+/// configuration is remote. `report` gets a line for each file.
+pub(super) fn save(
+    context: &Context,
+    config: &Config,
+    addrs: &[Multiaddr],
+    report: fn(&str),
+) -> Result<(), Failure> {
     config
         .save(&context.service_json())
         .map_err(failed("saving default configuration"))?;
-    print_error(&format!(
+    report(&format!(
         "configuration written to {}.\n",
         context.service_json().display()
     ));
@@ -241,7 +246,7 @@ pub(super) fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> R
         identity
             .save(&context.identity_json())
             .map_err(failed("saving identity.json"))?;
-        print_error(&format!(
+        report(&format!(
             "new identity written to {}\n",
             context.identity_json().display()
         ));
@@ -249,7 +254,7 @@ pub(super) fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> R
 
     if config.source.is_some() {
         // The path of the peerstore file is unknown until the remote configuration is fetched.
-        print_error("new empty peerstore written to .\n");
+        report("new empty peerstore written to .\n");
         return Ok(());
     }
 
@@ -263,7 +268,7 @@ pub(super) fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> R
     let path = config.peerstore_path();
     let lines: Vec<String> = addrs.iter().map(Multiaddr::to_string).collect();
     peerstore::write(&path, &lines).map_err(failed("saving peers to peerstore"))?;
-    print_error(&match lines.len() {
+    report(&match lines.len() {
         0 => format!("new empty peerstore written to {}.\n", path.display()),
         n => format!(
             "peerstore written to {} with {n} entries.\n",

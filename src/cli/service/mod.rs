@@ -90,7 +90,9 @@ impl Context {
     /// Loads the configuration and identity for starting the peer. Unlike [`Context::load`], it
     /// uses a cached copy if the remote configuration is unreachable.
     async fn load_to_run(&self) -> Result<(Config, Identity), Failure> {
-        self.with_identity(Config::load_to_run(&self.service_json(), &self.env).await)
+        let config = Config::load_to_run(&self.service_json(), &self.env).await;
+        base::observe::log::set_quiet(config.as_ref().is_ok_and(|config| config.log.quiet));
+        self.with_identity(config)
     }
 
     fn with_identity(&self, config: Result<Config, Error>) -> Result<(Config, Identity), Failure> {

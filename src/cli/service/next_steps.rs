@@ -29,17 +29,15 @@ pub(super) fn text(context: &Context, web_ui: Option<&str>) -> String {
         ("Store a file:", format!("{ctl} add FILE")),
         ("Check the cluster:", format!("{ctl} health summary")),
         ("Add a machine:", format!("{service} invite")),
-        ("Change a setting:", format!("{service} config set --help")),
-        ("Find a problem:", format!("{service} doctor")),
     ];
     if let Some(url) = web_ui {
         steps.push(("Open the web UI:", url.to_owned()));
     }
 
     let mut text =
-        "\nThe peer is ready. Leave it running, and continue in another terminal:\n".to_owned();
+        "The peer is ready. Leave it running, and continue in another terminal:\n".to_owned();
     for (goal, command) in steps {
         text.push_str(&format!("  {goal:<19} {command}\n"));
     }
-    text + "\n"
+    text
 }

@@ -6,6 +6,7 @@
 
 use std::io::Read as _;
 
+use base::observe::log;
 use cluster_compat::config::{Config, Consensus, Embedded, Engine, Env, Writes};
 use cluster_compat::http::cors::NO_ORIGIN;
 use cluster_compat::text;
@@ -19,7 +20,7 @@ use super::invite::is_host_name;
 use super::run::check_sections;
 use super::storage::{self, LIMIT_VARIABLE, StorageLimit};
 use super::{Context, NAME, init, next_steps, peer_directories, release_lock, unannounced_mfs};
-use crate::cli::exit::{Failure, failed, print};
+use crate::cli::exit::{Failure, failed, print, print_error};
 use crate::cli::table::{Run, Values};
 use crate::daemon::{self, RunArgs, offline};
 
@@ -66,7 +67,8 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
         unannounced_mfs::check(&config, &context.env)
             .await
             .map_err(failed(OPERATION))?;
-        init::save(context, &config, &request.bootstrap())?;
+        log::set_quiet(config.log.quiet);
+        init::save(context, &config, &request.bootstrap(), |_| ())?;
     }
 
     let loaded = context.load_to_run().await;
@@ -233,12 +235,14 @@ fn refuse_to_abandon_cluster(
 /// Creates a peer as `up` does without flags.
 pub(super) fn create_default(context: &Context) -> Result<(), Failure> {
     let config = prepare(context, &Request::default())?;
-    init::save(context, &config, &[])
+    init::save(context, &config, &[], print_error)
 }
 
 /// Applies the settings in which `up` differs from `init` to a default configuration.
 fn recommend(config: &mut Config, hosts: &[String]) {
     config.cluster.disable_repinning = false;
+    config.log.present = true;
+    config.log.quiet = true;
     config.writes.present = true;
     config.writes.value = Writes::with_two_machines();
     "kubo".clone_into(&mut config.ipfsproxy.mode);

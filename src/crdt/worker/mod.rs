@@ -380,7 +380,7 @@ impl Worker {
         }
 
         for (reason, n_items) in &done.commits {
-            info!(target: "crdt", "batch commit ({reason}): {n_items} items");
+            info!(target: "crdt", routine = true, "batch commit ({reason}): {n_items} items");
         }
         done.maintenance.log();
         self.set_due(!done.commits.is_empty());

@@ -143,6 +143,7 @@ impl Worker {
             let height = self.state.heads().max_height();
             info!(
                 target: "crdt",
+                routine = true,
                 "merged {n_merged} nodes of other peers in {took:.1?}. Current max-height: {height}"
             );
         }

@@ -314,6 +314,7 @@ impl Sharded {
 
         info!(
             target: "adder",
+            routine = true,
             "{root} successfully added to cluster: {n_shards} shards, {n_bytes} bytes, \
              cluster DAG {cluster_dag}"
         );

@@ -119,7 +119,7 @@ impl Single {
 
         pre_pinned.roots.clear();
         for root in roots {
-            info!(target: "adder", "{root} successfully added to cluster");
+            info!(target: "adder", routine = true, "{root} successfully added to cluster");
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ impl Monitor {
     pub fn publish(&self, metric: Metric) {
         let now = Time::now();
         if is_discarded(&metric, now.unix_nanos()) {
-            warn!(target: "monitor", "discarding invalid metric: {}", go_text(&metric));
+            warn!(target: "monitor", routine = true, "discarding invalid metric: {}", go_text(&metric));
             return;
         }
 

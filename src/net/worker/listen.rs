@@ -114,6 +114,7 @@ impl Worker {
                 Err(e) if self.has_contacts && is_any_ipv6 => {
                     info!(
                         target: "node",
+                        routine = true,
                         "not listening on {addr}, because IPv6 is unavailable: {e}"
                     );
                 }

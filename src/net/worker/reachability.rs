@@ -156,16 +156,17 @@ impl Worker {
             is_private,
         } = verdict;
         for addr in reachable.difference(&self.reach.tested) {
-            info!(target: "node", "other IPFS nodes reach this node at {addr}");
+            info!(target: "node", routine = true, "other IPFS nodes reach this node at {addr}");
         }
         for addr in self.reach.tested.difference(&reachable) {
-            info!(target: "node", "other IPFS nodes no longer reach this node at {addr}");
+            info!(target: "node", routine = true, "other IPFS nodes no longer reach this node at {addr}");
         }
 
         self.reach.tested = reachable;
         if is_private {
             info!(
                 target: "node",
+                routine = true,
                 "other IPFS nodes cannot dial this node, so it looks for a relay"
             );
             return self.make_private();

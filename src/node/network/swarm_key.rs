@@ -79,8 +79,8 @@ pub(crate) fn mark_repository(node_dir: &Path) {
 pub(crate) fn load(dirs: &[&Path], is_required: bool) -> Result<Option<[u8; 32]>, Error> {
     let key = read(dirs, is_required)?;
     if let Some(key) = key {
-        info!(target: "node", "Swarm is limited to private network of peers with the swarm key");
-        info!(target: "node", "Swarm key fingerprint: {}", PreSharedKey::new(key).fingerprint());
+        info!(target: "node", routine = true, "Swarm is limited to private network of peers with the swarm key");
+        info!(target: "node", routine = true, "Swarm key fingerprint: {}", PreSharedKey::new(key).fingerprint());
     }
     Ok(key)
 }

@@ -1,10 +1,12 @@
 //! The disk informer: reports the space in the IPFS daemon's repository.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use base::observe::metrics;
 use cluster_config::{self as config, DiskMetric};
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{IpfsRepoStat, Metric};
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 /// Reports the free or the used bytes of the IPFS daemon's repository.
 #[derive(Debug)]
@@ -12,6 +14,8 @@ pub struct Disk {
     metric_ttl: Duration,
     kind: DiskMetric,
     ipfs: kubo::Client,
+    /// Whether the log says that the repository is full.
+    is_full: AtomicBool,
 }
 
 impl Disk {
@@ -21,6 +25,7 @@ impl Disk {
             metric_ttl: config.metric_ttl,
             kind: config.metric_type,
             ipfs,
+            is_full: AtomicBool::new(false),
         }
     }
 
@@ -30,9 +35,13 @@ impl Disk {
 
     pub(super) async fn metric(&self) -> Metric {
         let mut metric = match self.ipfs.repo_stat().await {
-            Ok(stat) => measured(self.kind, stat),
+            Ok(stat) => {
+                let metric = measured(self.kind, stat);
+                self.log_change(!metric.valid);
+                metric
+            }
             Err(failure) => {
-                error!(target: "diskinfo", "{failure}");
+                error!(target: "diskinfo", routine = true, "{failure}");
                 Metric {
                     name: self.kind.name().into(),
                     ..Metric::default()
@@ -46,6 +55,14 @@ impl Disk {
         metric.set_ttl(Time::now(), self.metric_ttl);
         metric
     }
+
+    fn log_change(&self, is_full: bool) {
+        match (self.is_full.swap(is_full, Ordering::Relaxed), is_full) {
+            (false, true) => warn!(target: "diskinfo", "this peer is full, and takes no new pins"),
+            (true, false) => info!(target: "diskinfo", "this peer has free space again"),
+            _ => {}
+        }
+    }
 }
 
 /// Converts repository statistics to a metric. More free space, or a smaller repository, gives a
@@ -55,7 +72,7 @@ fn measured(kind: DiskMetric, stat: IpfsRepoStat) -> Metric {
         DiskMetric::Freespace => {
             let free = stat.storage_max.saturating_sub(stat.repo_size);
             if free == 0 {
-                warn!(target: "diskinfo", "reported freespace is 0");
+                warn!(target: "diskinfo", routine = true, "reported freespace is 0");
             }
             (free, i64::try_from(free).unwrap_or(i64::MAX), free > 0)
         }

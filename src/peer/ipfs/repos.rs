@@ -91,7 +91,7 @@ impl Repos {
     /// Logs that a member's garbage collection has failed, and returns its row of the response.
     fn failed_gc_row(&self, peer: PeerId, error: String) -> RepoGc {
         let own = self.peer;
-        error!(target: "cluster", "{own}: error in broadcast response from {peer}: {error}");
+        error!(target: "cluster", routine = true, "{own}: error in broadcast response from {peer}: {error}");
 
         let peername = if peer == own {
             self.config.peername.clone()
@@ -175,7 +175,7 @@ impl Repos {
                     sum.storage_max = sum.storage_max.saturating_add(stat.storage_max);
                 }
                 Err(failure) => {
-                    error!(target: "ipfsproxy", "{peer} repo/stat errored: {failure}");
+                    error!(target: "ipfsproxy", routine = true, "{peer} repo/stat errored: {failure}");
                     last_failure = Some(failure);
                 }
             }

@@ -74,7 +74,7 @@ impl Alerts {
             .peer
             .map(|peer| peer.to_string())
             .unwrap_or_default();
-        warn!(target: "cluster", "metric alert for {}: Peer: {peer}.", alert.metric.name);
+        warn!(target: "cluster", routine = true, "metric alert for {}: Peer: {peer}.", alert.metric.name);
 
         let mut event = Event::alert(&alert.metric);
         if let Some(peer) = alert.metric.peer {

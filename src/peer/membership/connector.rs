@@ -99,7 +99,7 @@ impl Connector {
         match self.network.bootstrap(wanted).await {
             Ok(dialed) => {
                 for peer in dialed {
-                    info!(target: "cluster", "reconnected to {peer}");
+                    info!(target: "cluster", routine = true, "reconnected to {peer}");
                     self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);
                 }
             }
@@ -175,7 +175,7 @@ impl Connector {
             {
                 attempt.abort();
                 if connected.contains(&peer) && since.elapsed() >= WARN_AFTER {
-                    info!(target: "cluster", "member {peer} is reachable again");
+                    info!(target: "cluster", routine = true, "member {peer} is reachable again");
                 }
             }
             for peer in missing {
@@ -224,6 +224,7 @@ impl Connector {
                 let cause = cause.to_string().replace('\n', "");
                 warn!(
                     target: "cluster",
+                    routine = true,
                     "cannot reach member {peer}, and will keep trying: {cause}"
                 );
             }

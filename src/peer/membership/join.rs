@@ -78,7 +78,7 @@ impl Joiner {
     /// has joined a cluster.
     pub(crate) fn join_in_background(self: &Arc<Self>, mut addrs: Vec<Multiaddr>) {
         for addr in &addrs {
-            info!(target: "service", "Bootstrapping to {addr}");
+            info!(target: "service", routine = true, "Bootstrapping to {addr}");
         }
         addrs.retain(|addr| multiaddr_peer(addr) != Some(self.peer));
         if addrs.is_empty() {

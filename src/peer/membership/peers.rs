@@ -269,7 +269,7 @@ impl PeerDirectory {
         }
 
         if peername.is_none() {
-            warn!(target: "cluster", "cluster peer {peer} not its own peer.  No ipfs info ");
+            warn!(target: "cluster", routine = true, "cluster peer {peer} not its own peer.  No ipfs info ");
         }
         graph
             .id_to_peername

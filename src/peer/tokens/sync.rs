@@ -368,12 +368,7 @@ impl Syncer {
                 } else {
                     "token"
                 };
-                info!(
-                    target: "cluster",
-                    "received the {change} {} (scope {}) from {peer}",
-                    token.name,
-                    token.scope
-                );
+                info!(target: "cluster", "received the {change} {} from {peer}", token.name);
             }
         }
 

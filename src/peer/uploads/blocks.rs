@@ -504,7 +504,7 @@ impl Queue {
 }
 
 fn log_failure(peer: &PeerId, cause: &DestinationError) {
-    error!(target: "adder", "error streaming blocks to {peer}: {cause}");
+    error!(target: "adder", routine = true, "error streaming blocks to {peer}: {cause}");
 }
 
 #[cfg(test)]

@@ -582,7 +582,7 @@ impl PinWriter {
             |read: &Stored| !is_claim || read.pin.options.has_marks() || pin.options.has_marks();
         let written = match read {
             Some(read) if !is_removal && is_edit(&read) => {
-                info!(target: "cluster", "changing the pin of {cid} for {}", request.party);
+                info!(target: "cluster", routine = true, "changing the pin of {cid} for {}", request.party);
                 self.pending.insert(cid, Some(pin), &request.author, None);
                 let pin = pin.clone();
                 self.consensus.edit(Replacement { read, pin }).await
@@ -686,11 +686,13 @@ fn keep_placement(pin: &mut Pin, existing: &Pin) {
 
 fn log_write(pin: &Pin, is_removal: bool) {
     match pin.allocations.as_deref() {
-        _ if is_removal => info!(target: "cluster", "unpinning {}", pin.cid),
-        None | Some([]) => info!(target: "cluster", "pinning {} everywhere:", pin.cid),
+        _ if is_removal => info!(target: "cluster", routine = true, "unpinning {}", pin.cid),
+        None | Some([]) => {
+            info!(target: "cluster", routine = true, "pinning {} everywhere:", pin.cid);
+        }
         Some(peers) => {
             let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
-            info!(target: "cluster", "pinning {} on [{}]:", pin.cid, peers.join(" "));
+            info!(target: "cluster", routine = true, "pinning {} on [{}]:", pin.cid, peers.join(" "));
         }
     }
 }

@@ -90,6 +90,7 @@ impl Build {
                 if n_pins > 0 {
                     info!(
                         target: "dsstate",
+                        routine = true,
                         "index of {n_pins} pins built in {:.1?}",
                         began.elapsed()
                     );

@@ -111,7 +111,7 @@ async fn web_ui_works_below_a_prefix_with_the_password_of_the_proxy() {
     browser.go("#/add");
     browser.wait_for("Drop files or folders here");
     browser.choose("input[type=file]:not([webkitdirectory])", &[file]);
-    browser.wait_for("Added and pinned.");
+    browser.wait_for("Uploaded.");
     assert!(
         fake.pins()
             .iter()

@@ -95,7 +95,7 @@ impl Machine {
             .stderr(log);
         self.child = Some(command.spawn().unwrap());
         self.wait_until("the peer is ready", async || {
-            self.read("log").contains("REST API: http")
+            self.read("log").contains("Open the web UI")
         })
         .await;
     }
@@ -816,22 +816,55 @@ async fn lost_configuration_does_not_turn_a_raft_peer_into_a_new_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn next_steps_follow_the_log_of_the_start() {
-    let mut machine = Machine::new();
-    machine.up(&["--private"], &[]).await;
-    machine
-        .wait_until("the advice is printed", async || {
-            machine.read("log").contains("Open the web UI")
-        })
-        .await;
-
-    let log = machine.read("log");
-    let (_, advice) = log.split_once("Files in a browser").unwrap();
-    let add = format!("--host http://127.0.0.1:{} add FILE", machine.rest_port);
+async fn log_has_a_short_start_and_one_line_for_each_end_of_an_outage() {
+    let [mut first, mut second] = [(); 2].map(|()| Machine::new());
+    first.up(&["--private"], &[]).await;
+    let start = first.read("log");
+    let add = format!("--host http://127.0.0.1:{} add FILE", first.rest_port);
     assert!(
-        advice.contains(&add) && advice.contains(" invite\n"),
-        "{log}"
+        start.contains(&add) && start.lines().count() <= 15,
+        "{start}"
     );
+
+    let name = [("CLUSTER_PEERNAME", "attic")];
+    second.up(&["--join", &first.invite()], &name).await;
+    second.wait_for_file(&first.add("text").await, "text").await;
+    let summary = format!("http://127.0.0.1:{}/health/summary", first.rest_port);
+    let is_member = async || {
+        let response = client().get(&summary).send().await.unwrap();
+        response.text().await.unwrap().contains("attic")
+    };
+    first.wait_until("the member is known", is_member).await;
+    let earlier = first.read("log");
+
+    for path in [
+        "pins",
+        "health/summary",
+        "health/raft",
+        "allocations/no-cid",
+    ] {
+        let url = format!("http://127.0.0.1:{}/{path}", first.rest_port);
+        client()
+            .get(url)
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap();
+    }
+    second.kill();
+    let has_logged = async |text| {
+        first
+            .wait_until(text, async || first.read("log").contains(text))
+            .await
+    };
+    has_logged("attic is offline").await;
+    second.up(&[], &name).await;
+    has_logged("attic is online again").await;
+
+    let log = first.read("log");
+    assert_eq!(log.lines().count(), earlier.lines().count() + 2, "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -131,7 +131,7 @@ pub(super) fn publish(labels: &[(String, String)], metadata: &Metadata<'_>, part
 
     let line = Line {
         facility: facility(metadata.target()).to_owned(),
-        level: *metadata.level(),
+        level: super::level_of(metadata),
         json: json.into(),
     };
     // An error only means that the last follower has just left.

@@ -346,6 +346,7 @@ impl Gateway {
         } else if !self.is_failing.swap(true, Ordering::Relaxed) {
             info!(
                 target: "node",
+                routine = true,
                 "pausing requests to the provider {} for {pause:?}: {cause}",
                 self.url
             );

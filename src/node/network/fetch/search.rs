@@ -145,12 +145,13 @@ impl Searcher {
 
         let mut routers = self.routers.lock();
         for url in urls.iter().filter(|url| !routers.urls.contains(url)) {
-            info!(target: "node", "Delegated router: {}", url.origin().ascii_serialization());
+            info!(target: "node", routine = true, "Delegated router: {}", url.origin().ascii_serialization());
         }
         for url in routers.urls.iter().filter(|url| !urls.contains(url)) {
             let name = url.origin().ascii_serialization();
             info!(
                 target: "node",
+                routine = true,
                 "the delegated router {name} is off, because the bootstrap list has changed"
             );
         }

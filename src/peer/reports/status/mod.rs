@@ -515,5 +515,5 @@ fn to_row_error(cause: rpc::Error) -> RowError {
 }
 
 fn log_broadcast_error(me: PeerId, peer: PeerId, cause: &str) {
-    error!(target: "cluster", "{me}: error in broadcast response from {peer}: {cause}");
+    error!(target: "cluster", routine = true, "{me}: error in broadcast response from {peer}: {cause}");
 }
