@@ -3,7 +3,7 @@
 
 import { may } from './about.js';
 import { request } from './api.js';
-import { action, details, el, label, number, pinLink, sure } from './dom.js';
+import { action, details, el, label, pinLink, sure } from './dom.js';
 import { renewHealth } from './health.js';
 
 /** @typedef {import('./types.js').Headline} Headline */
@@ -65,5 +65,8 @@ async function collectGarbage() {
     if (failure) throw new Error(`${peername} could not free all its space: ${failure}`);
     nBlocks += keys?.length ?? 0;
   }
-  return nBlocks ? `Deleted ${number(nBlocks)} blocks of removed files.` : 'There was nothing to delete. Remove files first, or raise the storage limit.';
+  if (nBlocks) return 'Deleted the removed files.';
+
+  location.hash = '#/files?order=-size';
+  return 'No removed file was taking space. Remove some of these, or raise the limit with “up --storage”.';
 }

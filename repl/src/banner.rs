@@ -35,6 +35,7 @@ pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
         tokio::join!(
             client.summary(),
             client.metrics("freespace"),
+            client.capacity(None),
             client.health_summary()
         )
     };
@@ -43,9 +44,10 @@ pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
         id,
         ..Statistics::default()
     };
-    if let Ok((summary, free, health)) = tokio::time::timeout(TIMEOUT, others).await {
+    if let Ok((summary, free, capacity, health)) = tokio::time::timeout(TIMEOUT, others).await {
         statistics.summary = summary.ok();
-        statistics.free = free.ok().map(|metrics| {
+        // A Go peer knows only the sum, which does not allow for copies.
+        let total_free = free.ok().map(|metrics| {
             let weights = metrics
                 .unwrap_or_default()
                 .into_iter()
@@ -54,6 +56,9 @@ pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
                 .filter_map(|weight| u64::try_from(weight).ok())
                 .sum()
         });
+        let capacity = capacity.ok().filter(|capacity| capacity.peers > 0);
+        let usable_free = capacity.map(|capacity| capacity.usable_free_bytes);
+        statistics.free = usable_free.or(total_free);
         statistics.health = health.ok();
     }
 

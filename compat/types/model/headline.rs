@@ -197,6 +197,9 @@ impl Group<'_> {
         let advice = match first.kind {
             // The rest of this message is an error of the daemon, which `why` explains.
             ProblemKind::PinsFailing if first.pins.is_some() => "",
+            ProblemKind::PeerOffline if first.message.ends_with("if it is lost.") => {
+                "Start it again. If it is lost, use \"peers rm\" or \"peers replace OLD NEW\"."
+            }
             _ if first.message.ends_with(SpaceRemedy::Grow.advice()) => MAKE_ROOM,
             _ => split(&first.message).1,
         };

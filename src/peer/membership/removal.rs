@@ -132,7 +132,8 @@ impl PeerRemoval {
     }
 
     async fn forget_member(&self, peer: &PeerId) {
-        info!(target: "cluster", "{peer} is no longer a member");
+        let name = self.placement.membership().label_of(peer);
+        info!(target: "cluster", "{name} is no longer a member");
         self.monitor.forget_peer(peer);
         self.network.forget(peer);
         self.placement.peers().forget(*peer).await;

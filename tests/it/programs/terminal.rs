@@ -84,6 +84,22 @@ async fn files_are_listed_found_and_removed_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn add_says_that_several_files_become_one_directory() {
+    let members = private_peer().await;
+    let peer = &members.peers[0];
+    let paths = ["a.txt", "b.txt"].map(|name| {
+        std::fs::write(peer.path(name), name).unwrap();
+        peer.path(name).display().to_string()
+    });
+
+    let line = format!("add {}", paths.join(" "));
+    let (_, unnamed) = shown(peer, &line).await;
+    assert!(unnamed.contains("They form one directory."), "{unnamed}");
+    let (_, named) = shown(peer, &line.replacen("add", "add --name both", 1)).await;
+    assert!(named.ends_with("Added 2 files (10 B).\n"), "{named}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn quiet_and_json_output_is_the_same_on_a_terminal() {
     let members = private_peer().await;
     let peer = &members.peers[0];
@@ -155,4 +171,12 @@ async fn reports_of_an_outage_name_the_peer_and_the_file() {
     eventually("the audit names the file", is_listed)
         .await
         .unwrap();
+
+    let (_, refusal) = shown(peer, "peers replace garden").await;
+    assert!(refusal.contains("a second peer"), "{refusal}");
+    let (_, removal) = shown(peer, "peers rm garden").await;
+    assert!(
+        removal.ends_with("Removed garden from the cluster.\n"),
+        "{removal}"
+    );
 }

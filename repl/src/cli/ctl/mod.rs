@@ -317,8 +317,11 @@ pub async fn blame_host_variable(globals: &Values, dialer: DialerOf<'_>) {
             return false;
         };
         // Only a peer says what is wrong with one of its tokens.
-        let is_of_peer =
-            |error: client::Error| error.code == 401 && error.message.contains("token \"");
+        let is_of_peer = |error: client::Error| match error.code {
+            401 => error.message.contains("token \""),
+            403 => error.message.starts_with("forbidden: "),
+            _ => false,
+        };
         client.version().await.map_or_else(is_of_peer, |_| true)
     };
     if timeout(HOST_CHECK_TIMEOUT, has_peer).await != Ok(true) {

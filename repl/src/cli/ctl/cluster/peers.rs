@@ -135,6 +135,10 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
              operator, run \"token ls\", and revoke every token that you did not create."
         ));
     }
+
+    if output.is_for_person() {
+        output.note(&format!("Removed {name} from the cluster."));
+    }
     Ok(())
 }
 

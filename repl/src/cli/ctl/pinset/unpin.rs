@@ -76,7 +76,7 @@ pub(crate) async fn rm(
         unpin_confirmation::confirm(client, &removed, output).await;
     }
 
-    if output.is_for_person() && !output.is_shell() {
+    if output.is_for_person() {
         output.note(&closing_line(client, &removed).await);
     }
     Ok(())

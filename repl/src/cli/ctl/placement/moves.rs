@@ -165,7 +165,10 @@ pub(crate) async fn undrain(request: &Request<'_>) -> Result<(), Failure> {
 /// Runs the `peers replace` command.
 pub(crate) async fn replace(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let old = peer(request, 0)?;
-    let new = peer(request, 1)?;
+    let new = peer(request, 1).map_err(|_| {
+        let cause = "the name or ID of a second peer is required, which takes over the copies";
+        Failure::new("", cause)
+    })?;
     output.show(&request.client.drain(&old, Some(&new)).await?)?;
 
     caveats::warn(request, &old, output).await;

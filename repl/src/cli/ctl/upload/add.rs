@@ -173,7 +173,7 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     // it is pinned.
     let (Response { printed, awaited }, car_warning) = match response {
         Err(Failure::Call(error)) if output.is_for_person() => {
-            return Err(closing::explain_failure(&request.client, error).await);
+            return Err(closing::explain_failure(error));
         }
         response => response?,
     };
@@ -210,7 +210,11 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 
     if output.is_for_person() && !is_car && !params.no_pin {
         let awaited = root.filter(|_| flags.bool("wait") && !params.shard);
-        let line = closing::line(&request.client, &tally, awaited).await;
+        let mut line = closing::line(&request.client, &tally, awaited).await;
+        let is_unnamed = request.args.len() > 1 && params.options.name.is_empty();
+        if let Some(root) = root.filter(|_| is_unnamed && !params.shard) {
+            line = format!("{line} {}", closing::unnamed_directory(root));
+        }
         output.note(&line);
     }
     Ok(())

@@ -40,13 +40,16 @@ pub(super) async fn line(
     }
 }
 
-/// Replaces the advice for a full cluster with its free space and the usual remedy.
-pub(super) async fn explain_failure(client: &RestClient, error: client::Error) -> Failure {
-    if error.message.contains(SpaceRemedy::Grow.advice())
-        && let Ok(capacity) = client.capacity(None).await
-    {
-        let free = size::bytes(capacity.usable_free_bytes);
-        let cause = format!("no space left for the upload; {free} are free. {MAKE_ROOM}");
+/// Says that several arguments have become one directory, which has no name to be found by.
+pub(super) fn unnamed_directory(root: Cid) -> String {
+    format!("They form one directory. To name it, run \"pin edit --name NAME {root}\".")
+}
+
+/// Replaces the advice for a full cluster with the usual remedy. The free space is not given,
+/// because the blocks of the failed upload count against it until they are collected.
+pub(super) fn explain_failure(error: client::Error) -> Failure {
+    if error.message.contains(SpaceRemedy::Grow.advice()) {
+        let cause = format!("no space left for the whole upload. {MAKE_ROOM}");
         return Failure::Line(exit::Failure::new("adding", cause).with_code(2));
     }
     Failure::Call(error)
