@@ -1034,8 +1034,9 @@ paths:
                 allOf:
                   - { $ref: "#/components/schemas/ScopedToken" }
                   - type: object
+                    required: [token]
                     properties:
-                      token: { type: string, description: "The secret, unless the request has `share`" }
+                      token: { type: string, description: The secret }
                       link: { type: string, description: "The URL, if the request has `share`" }
                       warning: { type: string }
         "400": { $ref: "#/components/responses/Refused" }

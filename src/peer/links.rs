@@ -159,6 +159,7 @@ impl LinkApi for Cluster {
         }
         Ok(CreatedLink::new(
             link,
+            secret,
             created.details,
             warnings.join(", and "),
         ))

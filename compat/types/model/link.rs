@@ -55,7 +55,9 @@ impl LinkRequest {
 pub struct CreatedLink {
     /// The URL.
     pub link: String,
-    /// The link's token.
+    /// The secret, which is also a part of the URL.
+    pub token: String,
+    /// The details of the link's token.
     #[serde(flatten)]
     pub details: Token,
     /// A warning for the user who created the link, or empty.
@@ -65,9 +67,10 @@ pub struct CreatedLink {
 
 impl CreatedLink {
     /// Combines a link with its token.
-    pub const fn new(link: String, details: Token, warning: String) -> Self {
+    pub const fn new(link: String, token: String, details: Token, warning: String) -> Self {
         Self {
             link,
+            token,
             details,
             warning,
         }
