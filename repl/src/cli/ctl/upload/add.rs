@@ -208,7 +208,7 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         wait_until_pinned(request, &params, awaited, output).await?;
     }
 
-    if output.is_for_person() && !is_car && !params.no_pin {
+    if output.is_for_person() && !output.is_shell() && !is_car && !params.no_pin {
         let awaited = root.filter(|_| flags.bool("wait") && !params.shard);
         let mut line = closing::line(&request.client, &tally, awaited).await;
         let is_unnamed = request.args.len() > 1 && params.options.name.is_empty();
