@@ -795,7 +795,7 @@ impl Controller {
                     warn!(target: "cluster", "{cid} has moved out of {removed}; {failure}");
                 }
                 None => {
-                    info!(target: "cluster", routine = true, "{cid} has moved out of {removed}")
+                    info!(target: "cluster", routine = true, "{cid} has moved out of {removed}");
                 }
             }
         }

@@ -857,7 +857,7 @@ async fn log_has_a_short_start_and_one_line_for_each_end_of_an_outage() {
     let has_logged = async |text| {
         first
             .wait_until(text, async || first.read("log").contains(text))
-            .await
+            .await;
     };
     has_logged("attic is offline").await;
     second.up(&[], &name).await;
