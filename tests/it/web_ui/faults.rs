@@ -252,6 +252,8 @@ async fn search_and_unpin_work_with_the_keyboard_only() {
         "Remove",
         "the focus is where it was"
     );
+    // The button ignores keys until the dialog's close event has arrived.
+    browser.wait("!document.activeElement.hasAttribute('aria-busy')");
     assert_eq!(fake.pins().len(), 3);
     browser.key("Enter");
     browser.wait("document.getElementById('question').open");
