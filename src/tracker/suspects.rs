@@ -3,6 +3,10 @@
 //! - Kubo does not sync its blocks, so a power cut can empty those of the latest pins. An empty
 //!   block is a valid DAG node without links, and a garbage collection deletes all below it.
 //! - `pin/update` does not look at the blocks that the new pin shares with a damaged one.
+//!
+//! The check after a restart goes by the dates of the pins, so it misses an older pin that has just
+//! been moved or has taken long to fetch. New uploads are not read back: Kubo does not say which
+//! blocks it already had, so that would cost as much as a scrub.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

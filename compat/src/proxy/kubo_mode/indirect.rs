@@ -1,5 +1,5 @@
 //! Indirect pins: the blocks below the cluster's recursive pins. They are found by walking each DAG
-//! on a daemon that has it.
+//! on a daemon that has it. Only the daemons of online, trusted Rust peers can be asked.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
