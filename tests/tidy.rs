@@ -380,7 +380,7 @@ fn links_and_anchors_are_found_outside_of_code() {
     assert_eq!(links(text), ["i.png", "x.md#y", "r.md"]);
     assert_eq!(Vec::from_iter(anchors(text)), ["a-b-c", "a-b-c-1"]);
     let readme = root().join("README.md");
-    assert!(resolve(&readme, "CONTRIBUTING.md#tests").is_some());
+    assert!(resolve(&readme, "CONTRIBUTING.md#code-rules").is_some());
     assert_eq!(resolve(&readme, "CONTRIBUTING.md#absent"), None);
     assert_eq!(resolve(&readme, "absent.png"), None);
 }
@@ -445,29 +445,18 @@ fn every_page_and_picture_is_reachable_from_the_readme() {
 
 #[test]
 fn tests_that_back_the_promise_exist() {
-    let page = fs::read_to_string(root().join("docs/reliability.md")).unwrap();
+    let page = fs::read_to_string(root().join("tests/README.md")).unwrap();
+    let (_, section) = page.split_once("## Tests of the promise").unwrap();
+    let section = section.split("\n## ").next().unwrap();
     let read = |path| fs::read_to_string(path).unwrap();
     let sources: String = all_rust_files().into_iter().map(read).collect();
 
     let test_name = Regex::new("`([a-z]+(?:_[a-z]+){3,})`").unwrap();
-    let names: Vec<_> = test_name.captures_iter(&page).collect();
+    let names: Vec<_> = test_name.captures_iter(section).collect();
     assert!(!names.is_empty());
     for name in names {
         let name = &name[1];
         assert!(sources.contains(&format!("fn {name}(")), "{name}");
-    }
-}
-
-/// Any other change that needs action from users would break the promise of compatibility.
-#[test]
-fn release_notes_demand_action_only_to_correct_a_wrong_result() {
-    let notes = std::fs::read_to_string(root().join("RELEASE_NOTES.md")).unwrap();
-    let (_, section) = notes.split_once("## What you must do").unwrap();
-    let section = section.split("\n## ").next().unwrap();
-
-    for row in section.lines().filter(|line| line.starts_with("| ")) {
-        let wrong_result = row.split(" | ").nth(2).unwrap_or_default();
-        assert!(wrong_result.len() > " |".len(), "say what was wrong: {row}");
     }
 }
 

@@ -11,7 +11,7 @@ permissions:
   contents: read
 
 env:
-  LAST_RELEASE: 46f559611e19e6c2796d45e8ea67b2725605b8ae
+  LAST_RELEASE: 309d647ecbb1432108c781532d509b1507f5b550
   GO_IMAGE: ipfs/ipfs-cluster:v1.1.6
   KUBO_IMAGE: ipfs/kubo:v0.42.0
   # Incremental compilation and debug information would only take disk space.

@@ -103,7 +103,8 @@ jobs:
         if: github.event_name == 'push'
         env:
           GH_TOKEN: ${{ github.token }}
-        # On the page of a release, links to the manual must be absolute.
+        # The notes are the first section of the changelog. On the page of a release, links must be absolute.
         run: |
-          sed "s|](docs/|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/docs/|g" RELEASE_NOTES.md >"$RUNNER_TEMP/notes.md"
+          awk '/^## / { sections++; next } sections == 1' CHANGELOG.md |
+            sed "s|](docs/|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/docs/|g" >"$RUNNER_TEMP/notes.md"
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file "$RUNNER_TEMP/notes.md" target/dist/*

@@ -192,7 +192,8 @@ fn program_in(variable: &str) -> Option<PathBuf> {
 
 /// Returns the paths of the pages with examples, relative to `root`.
 fn pages(root: &Path) -> Vec<String> {
-    let mut pages = vec!["README.md".to_owned(), "docs/troubleshooting.md".to_owned()];
+    let mut pages = vec!["README.md".to_owned()];
+    pages.extend(["kubo", "raft", "troubleshooting"].map(|name| format!("docs/{name}.md")));
     for dir in ["docs/getting-started", "docs/how-to"] {
         let names = fs::read_dir(root.join(dir))
             .unwrap()
@@ -238,10 +239,11 @@ macro_rules! tested_pages {
 
 tested_pages! {
     readme: "README.md",
+    kubo: "docs/kubo.md",
+    raft: "docs/raft.md",
     troubleshooting: "docs/troubleshooting.md",
     concepts: "docs/getting-started/concepts.md",
     first_week: "docs/getting-started/first-week.md",
-    tutorial: "docs/getting-started/tutorial.md",
     backup: "docs/how-to/backup.md",
     collaborative: "docs/how-to/collaborative.md",
     deploy: "docs/how-to/deploy.md",
@@ -251,6 +253,7 @@ tested_pages! {
     import_pins: "docs/how-to/import-pins.md",
     kubernetes_upgrade: "docs/how-to/kubernetes-upgrade.md",
     kubernetes: "docs/how-to/kubernetes.md",
+    make_private: "docs/how-to/make-private.md",
     migrate: "docs/how-to/migrate.md",
     monitor: "docs/how-to/monitor.md",
     publish: "docs/how-to/publish.md",
@@ -262,6 +265,7 @@ tested_pages! {
     share: "docs/how-to/share.md",
     stack_clusters: "docs/how-to/stack-clusters.md",
     upgrade: "docs/how-to/upgrade.md",
+    upload_from_code: "docs/how-to/upload-from-code.md",
     use_kubo_tools: "docs/how-to/use-kubo-tools.md",
 }
 

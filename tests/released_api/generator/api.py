@@ -84,7 +84,7 @@ class Api:
         self.third_party: list[tuple[str, str]] = []
         for name in RELEASED_CRATES:
             if name not in self.crates:
-                sys.exit(f"{directory} has no {name}.json; run `cargo doc` as CONTRIBUTING.md says")
+                sys.exit(f"{directory} has no {name}.json; run `cargo doc` as packaging/README.md says")
             self.visit(Item(self.crates[name], self.crates[name].root), name)
 
         for paths in self.paths.values():

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Prints Rust code that compiles only while the public API keeps the signatures of a release.
 
-Run it once for each release, as the section "Releases" of CONTRIBUTING.md describes. What the code
+Run it once for each release, as packaging/README.md describes. What the code
 cannot check is listed at its end, and on standard error. Methods in an `impl dyn Trait` block are
 neither checked nor listed, because rustdoc leaves them out.
 """

@@ -87,7 +87,7 @@ fn every_kind_is_documented() {
         ),
         (
             Baseline::Release,
-            include_str!("../../../../RELEASE_NOTES.md"),
+            include_str!("../../../../CHANGELOG.md"),
         ),
     ];
     for (baseline, document) in documents {

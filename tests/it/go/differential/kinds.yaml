@@ -1,6 +1,6 @@
 # The differences that `go::differential` permits, for each baseline. The first entry that matches names the kind.
 #
-# row:        words from the row that documents it, in compat/DEVIATIONS.md or in RELEASE_NOTES.md
+# row:        words from the row that documents it, in compat/DEVIATIONS.md or in CHANGELOG.md
 # situation:  a regular expression for the step and its circumstances
 # difference: a regular expression for a line of the form "path: baseline => tested"
 # exception:  a regular expression for the breaches of the rule that are permitted, with the reason in a comment
@@ -152,77 +152,4 @@ Go:
     situation: ^Proxy (Pin|Add|Update).*; was
     difference: ^state\.(daemons|pinset\.\*\.(name|metadata|replication_factor|allocations|shard_size|pin_update|expire_at))
 
-Release:
-  - row: A failed REST upload ends with an error line
-    situation: ^Rest Add.*; the baseline failed
-    difference: ^response\.body
-
-  - row: The proxy lists a sharded file as recursive
-    situation: ^Proxy (Status|List).*(stream=true|type=direct).*a sharded file exists
-    difference: ^response
-
-  - row: "`add` replaces the options of a pin"
-    situation: ^(Ctl|Shell) Add.*; was
-    difference: '^response\.stderr: .* => "Warning: (this content was already pinned|the pin has lost its metadata)'
-
-  # The line removed more than it showed.
-  - row: put `head` after a removal in the shell
-    situation: each pin rm --no-status \| head 1;
-    difference: ""
-    exception: ^rule\.fails
-
-  # The name of a file selected a pin with another name.
-  - row: remove a pin that has a name by the name of its file
-    situation: '^Ctl Unpin: (--enc=json )?pin rm --no-status (\S+\.(txt|bin)|empty|site);'
-    difference: ""
-    exception: ^rule\.fails
-
-  # The line would remove a pin that the release has kept.
-  - row: The shell refuses a removal that would now take more pins
-    situation: ^Shell Unpin.*name!~
-    difference: '^response|^state\.(daemons|pinset)\.\*: "<absent>" =>'
-    exception: ^rule\.fails.*excludes the name of its file
-
-  # The release refused the name as ambiguous, and the one before it removed this pin too.
-  - row: also matched the file of a pin with another name
-    situation: Unpin:.*; the baseline failed.*matches several pins
-    difference: ""
-    exception: ^rule\.(replicas|lifetime)
-
-  - row: also matched the file of a pin with another name
-    situation: '^(Ctl|Shell).*(a\.txt|name!?~)'
-    difference: '^response\.(stderr: .*matches several pins|status: [12] => 0|body)|^state'
-
-  # The release edited a pin that it had selected by the name of its file.
-  - row: also matched the file of a pin with another name
-    situation: ^Shell Pin.*name~.*each pin edit
-    difference: ^(state|response\.body)
-    exception: ^rule\.replicas
-
-  - row: "`csv` put file names into the column `name`"
-    situation: ^Shell List.*\| csv
-    difference: ^response\.body
-
-  - row: "`pin update` onto a CID that was pinned already"
-    situation: Update:.*; was
-    difference: ^(state|response)
-
-  # The request has an expiry, and the release refused it for a sharded file.
-  - row: "`pin update` onto a CID that was pinned already"
-    situation: Update:.*expire-in.*; was direct meta-pin.*; the baseline failed
-    difference: ^(state|response)
-    exception: ^rule\.lifetime
-
-  - row: A request for a direct pin failed
-    situation: ^(Rest Pin:.POST./pins/Qm.*mode=direct|Proxy Pin.*recursive=false).*; was recursive
-    difference: '^response\.(status: 500 => 200|body)|^state'
-
-  # The request has an expiry, and the release refused it as a whole.
-  - row: A request for a direct pin failed
-    situation: ^Rest Pin:.POST./pins/Qm.*expire-in.*mode=direct.*; was recursive
-    difference: ^(state|response)
-    exception: ^rule\.lifetime
-
-  - row: now decides whether any copy may go
-    situation: (Add|Pin):.*; was
-    difference: '(allocations|daemons\.\*): \["[^"]+"\] => \["[^"]+","[^"]+"\]$'
+Release: []
