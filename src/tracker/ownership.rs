@@ -1,5 +1,9 @@
 //! Unpins in the daemon, but spares the operator's own pin if only tokens and secrets have claimed
 //! its CID. The records are those of [`store::pin_ownership`].
+//!
+//! The pin is not recognised as the operator's if the operator made it after the token did, if this
+//! peer missed the token's requests, or if the token stored the CID with `block put`, `dag put` or
+//! `dag import`. Nor is it if a Go peer or an older release handled the claim.
 
 use cluster_types::Cid;
 use store::pin_ownership::{self, Ownership};
