@@ -3,6 +3,9 @@
 //!
 //! The last entries of a log may be uncommitted. They are applied too, as they would be if the peer
 //! became the leader.
+//!
+//! A directory that has lost `raft.db` looks like one after Go's `state import`, so only its
+//! snapshot is read. A changed byte in a value of `raft.db` can go unnoticed too.
 
 pub(crate) mod bolt;
 mod snapshot;
