@@ -2,6 +2,8 @@
 //!
 //! The checks never change a selection, so a line removes what it would list, or nothing. `--yes`
 //! does not skip them. The conditions of `pins where` are checked in `filter::ambiguity`.
+//!
+//! After a selection by name, `each pin rm` spares the pins of `own` tokens, as `pin rm NAME` does.
 
 use cluster_client::RestClient;
 use cluster_types::{

@@ -3,6 +3,9 @@
 //!
 //! The wait is a claim in the pinset, so it survives restarts, and any member can end it. The peer
 //! that made the claim acts first. The others follow in the order of their distance to the CID.
+//!
+//! Meanwhile, the pinning service and the proxy's `kubo` mode leave the replaced pin out of their
+//! lists.
 
 use std::collections::HashMap;
 use std::sync::Arc;

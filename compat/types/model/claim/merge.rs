@@ -2,6 +2,9 @@
 //!
 //! Nothing flows back from the pin into a claim, apart from the peers: repairs and moves change
 //! only the allocations, and the claims follow them.
+//!
+//! A new claim inherits nothing from the others, and each keeps its own minimum of replicas. If one
+//! claim is recursive, a replica counts only when it has all blocks, even for a direct claim.
 
 use super::{Claim, has_peername, peers_of};
 use crate::go::time::Time;

@@ -2,6 +2,10 @@
 //!
 //! `files cp` fetches only one block. The others may be on daemons that know nothing of this MFS,
 //! so a temporary claim tells their peers that the content is needed.
+//!
+//! A file that is linked by its own CID gets a temporary pin if its directory is unpinned. That
+//! does not protect a file on a Go peer or across several shards, which must be linked as
+//! `/ipfs/DIRECTORY/file`.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Finds every CID in a text, whatever its format. It knows only that a CID is a run of letters and
 //! digits.
+//!
+//! Encoded data, such as a `data:` URI in base 64, is not decoded and so not searched.
 
 use cluster_types::{Cid, parse_cid};
 

@@ -2,6 +2,10 @@
 //!
 //! A wrong skip loses data, and a wrong pin publishes what was deleted. So a record is skipped only
 //! for a marker that says so literally, and a guess fails the import.
+//!
+//! An application's own status, such as `paid` or `failed` on an order, excludes nothing. Neither
+//! does an unclear marker such as `"active": false`. CIDs in `versions` or `previous_cid` are
+//! pinned.
 
 use cluster_types::go::time::Time;
 

@@ -1,4 +1,7 @@
 //! Finds what would break a site, before `publish` creates a version of it.
+//!
+//! Content that is published by its CID is checked only if the cluster has it and the token may
+//! read it. An uploaded CAR file is never checked.
 
 use std::fs::File;
 use std::io::{self, Read as _};
