@@ -158,7 +158,9 @@ fn placement_of(pin: &Pin) -> PinOptions {
 }
 
 /// Changes the claims that would remove the pin right after its restore, or would end claims that
-/// it has by then.
+/// it has by then. The temporary claims of uploads and replaced pins are left out, and a pin that
+/// has no other becomes an ordinary one. Expired claims are left out too, unless all have expired,
+/// in which case they lose their expiry.
 fn revive(pin: &mut Pin, now: Time) {
     let mut claims = pin.claims();
     let is_transient =
