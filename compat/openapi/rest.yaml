@@ -99,7 +99,6 @@ paths:
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
-        # always with CRDT, which has no list of members
         "500": { $ref: "#/components/responses/Failed" }
   /add:
     post:

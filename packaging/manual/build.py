@@ -53,7 +53,8 @@ def convert(page: Path, pages: list[Path], source_url: str) -> str:
 def write_book(book: Path, source_url: str) -> None:
     sources = book / "src"
     shutil.copytree(PICTURES, sources / place_in_book(PICTURES))
-    shutil.copy(Path(__file__).with_name("book.toml"), book)
+    for name in ("book.toml", "tables.css"):
+        shutil.copy(Path(__file__).with_name(name), book)
 
     pages = [*listed_pages(), CONTENTS]
     for page in pages:

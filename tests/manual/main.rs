@@ -84,6 +84,13 @@ impl Reader {
                     });
                     self.export_go_programs(go_programs.as_deref())
                 }
+                Action::OnlyIf(command) => {
+                    if self.hidden(&command).is_err() {
+                        skip(format_args!("the example needs `{command}` to succeed"));
+                        break;
+                    }
+                    Ok(())
+                }
                 Action::Setup(script) => self.hidden(&script).map(drop),
                 Action::Let {
                     placeholder,

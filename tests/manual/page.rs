@@ -34,6 +34,8 @@ pub(crate) enum Action {
     On(String),
     /// Skips the rest of the page unless this program is available.
     Needs(Program),
+    /// Skips the rest of the page unless this hidden command succeeds.
+    OnlyIf(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -96,6 +98,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Step>, String> {
                 {
                     Action::On(name.to_owned())
                 }
+                ("only-if", command) => Action::OnlyIf(command.to_owned()),
                 ("needs", "kubo") => Action::Needs(Program::Kubo),
                 ("needs", "go") => Action::Needs(Program::Go),
                 ("skip", reason) if !reason.is_empty() => {
