@@ -1,7 +1,8 @@
 //! Asks the router to forward a port to each listener, by UPnP, and reports the public addresses.
 //!
 //! Every round repeats all requests. That renews the leases, and notices a router that has
-//! restarted or has a new address.
+//! restarted or has a new address. libp2p's implementation does not fit: it asks only for the same
+//! outside port, and searches for the router once.
 
 mod router;
 
