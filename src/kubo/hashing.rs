@@ -1,4 +1,5 @@
-//! Walks a DAG in Kubo with `block/get`, and compares each block with its CID.
+//! Walks a DAG in Kubo with `block/get`, and compares each block with its CID. Most
+//! [`leaves`](super::leaves) are read in batches.
 //!
 //! By default Kubo neither syncs a block nor hashes it when it reads. Its own traversals therefore
 //! follow the links of a corrupt block, and blame whatever those lead to. Its `dag/export` also
@@ -31,7 +32,7 @@ const MAX_COMPARED_BYTES: u8 = 64;
 pub type AnyCid = CidGeneric<128>;
 
 /// What has been found in one block.
-enum Inspected {
+pub(super) enum Inspected {
     /// The block matches its CID, and has these links.
     Intact(Vec<CidBytes>),
     /// The block matches its CID, but this peer cannot decode it.
@@ -43,10 +44,10 @@ impl Client {
     /// Checks the blocks of a pin, given the bytes that the daemon has for its root.
     pub(super) async fn hash_blocks(&self, pin: &Pin, root: Bytes) -> Result<Verified, Error> {
         let cid = decode_cid(&pin.cid.to_bytes())?;
-        let links = match inspect(cid, root).await? {
+        let links = match inspect(cid, root.clone()).await? {
             Inspected::Corrupt => return Ok(mismatch(&cid)),
             _ if pin.max_depth == 0 => return Ok(Verified::Whole),
-            Inspected::Intact(links) => links,
+            Inspected::Intact(links) => self.without_intact_leaves(&cid, &root, links).await,
             Inspected::Opaque => match self.ask_for_links(&cid).await {
                 Ok(links) => links,
                 Err(failure) => return judge_failed_read(&pin.cid, failure),
@@ -87,14 +88,30 @@ impl Client {
         }
     }
 
-    /// Reads a block, and returns its links. Returns `None` if it is corrupt.
+    /// Reads a block, and returns the links that remain to be checked. Returns `None` if it is corrupt.
     async fn visit(&self, cid: AnyCid) -> Result<Option<Vec<CidBytes>>, Error> {
         let data = self.read_block(&cid).await?;
-        match inspect(cid, data).await? {
-            Inspected::Intact(links) => Ok(Some(links)),
+        match inspect(cid, data.clone()).await? {
+            Inspected::Intact(links) => {
+                Ok(Some(self.without_intact_leaves(&cid, &data, links).await))
+            }
             Inspected::Opaque => self.ask_for_links(&cid).await.map(Some),
             Inspected::Corrupt => Ok(None),
         }
+    }
+
+    /// Returns those links of an intact block that must be followed one by one.
+    async fn without_intact_leaves(
+        &self,
+        cid: &AnyCid,
+        data: &[u8],
+        mut links: Vec<CidBytes>,
+    ) -> Vec<CidBytes> {
+        if cid.codec() == ipld::DAG_PB && links.len() > 1 {
+            let leaves = Box::pin(self.intact_leaves(data)).await;
+            links.retain(|link| !leaves.contains(link));
+        }
+        links
     }
 
     /// Returns the unchecked bytes of a block, without fetching it.
@@ -181,7 +198,7 @@ fn parse_link(text: &str) -> Result<CidBytes, Error> {
     }
 }
 
-async fn inspect(cid: AnyCid, data: Bytes) -> Result<Inspected, Error> {
+pub(super) async fn inspect(cid: AnyCid, data: Bytes) -> Result<Inspected, Error> {
     if data.len() <= MAX_INLINE_BYTES {
         return hash_and_decode(&cid, &data);
     }

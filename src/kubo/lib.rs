@@ -37,6 +37,7 @@ mod hashing;
 mod http_proxy;
 mod in_process;
 mod json;
+mod leaves;
 mod link;
 mod link_fault;
 mod local;

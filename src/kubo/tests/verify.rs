@@ -1,5 +1,6 @@
 //! Tests of the check of a replica, with the error messages of Kubo 0.42.0.
 
+use ipld::pb::PbLink;
 use multihash_codetable::{Code, MultihashDigest as _};
 
 use super::*;
@@ -202,6 +203,87 @@ async fn replica_is_whole_only_if_every_block_was_hashed() {
             let found = hashed(&root, [vec![fault], intact.clone()].concat()).await;
             assert_ne!(found, Ok(Verified::Whole));
             assert_eq!(found.is_ok(), is_damage, "{found:?}");
+        }
+    }
+}
+
+/// A DAG-PB root above a UnixFS leaf, a raw leaf and another UnixFS leaf.
+struct File {
+    root: (Cid, Vec<u8>),
+    leaves: Vec<(Cid, Vec<u8>)>,
+}
+
+impl File {
+    fn new() -> Self {
+        let block = |codec, data: Vec<u8>| (Cid::new_v1(codec, Code::Sha2_256.digest(&data)), data);
+        let node = |links, data: &[u8]| {
+            let data = Some(data.to_vec());
+            block(ipld::DAG_PB, ipld::pb::Node { links, data }.encode())
+        };
+
+        let leaves = vec![
+            node(Vec::new(), b"first"),
+            block(ipld::RAW, b"second".to_vec()),
+            node(Vec::new(), b"third"),
+        ];
+        let links = leaves
+            .iter()
+            .map(|(cid, data)| PbLink::named(Vec::new(), *cid, data.len() as u64));
+        let root = node(links.collect(), b"file");
+        Self { root, leaves }
+    }
+
+    /// Checks the file in a Kubo that has these blocks. Also returns how many it read one by one.
+    async fn check(&self, has_cat: bool) -> (Verified, usize) {
+        let (kubo, client) = fake().await;
+        let root = self.root.0.to_string();
+        kubo.set_pinned(&root, "recursive");
+
+        let sending = |pattern: &str, body: &[u8]| {
+            let length = body.len();
+            let head =
+                format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n");
+            Rule::new(pattern, vec![Part::Bytes([head.as_bytes(), body].concat())])
+        };
+        let mut rules = Vec::new();
+        if has_cat {
+            let joined: Vec<u8> = self.leaves.iter().flat_map(|leaf| leaf.1.clone()).collect();
+            rules.push(sending("/cat?offline=true", &joined));
+        }
+        rules.push(Rule::reply("/cat?", "403 Forbidden", "denied"));
+        for (cid, data) in self.leaves.iter().chain([&self.root]) {
+            rules.push(sending(&format!("block/get?arg={cid}"), data));
+        }
+        kubo.set_rules(rules);
+
+        let verified = client.verify_hashes(&pin(&root, -1)).await.unwrap();
+        (verified, kubo.n_requests("block/get"))
+    }
+}
+
+#[tokio::test]
+async fn leaves_are_read_together_if_the_daemon_allows_it() {
+    assert_eq!(File::new().check(true).await, (Verified::Whole, 1));
+    assert_eq!(File::new().check(false).await, (Verified::Whole, 4));
+}
+
+#[tokio::test]
+async fn any_change_of_a_leaf_in_a_batch_is_blamed_on_that_leaf() {
+    for leaf in 0..3 {
+        let (cid, intact) = File::new().leaves.swap_remove(leaf);
+        let mut versions = vec![[&intact[..], b"more"].concat()];
+        for at in 0..intact.len() {
+            versions.push(intact[..at].to_vec());
+            let mut flipped = intact.clone();
+            flipped[at] ^= 1;
+            versions.push(flipped);
+        }
+
+        for version in versions {
+            let mut file = File::new();
+            file.leaves[leaf].1 = version;
+            let message = format!("block {cid} does not match its hash");
+            assert_eq!(file.check(true).await.0, Verified::Damaged(message));
         }
     }
 }
