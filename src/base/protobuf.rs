@@ -61,6 +61,7 @@ impl<'a> Fields<'a> {
         clippy::should_implement_trait,
         reason = "`Result<Option<_>>` lets callers use `?` in a loop"
     )]
+    #[inline]
     pub fn next(&mut self) -> Result<Option<(u32, Value<'a>)>, Error> {
         let Some((number, wire_type)) = self.tag()? else {
             return Ok(None);
@@ -69,6 +70,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads the next field's number and wire type. Call [`value`](Self::value) next.
+    #[inline]
     pub fn tag(&mut self) -> Result<Option<(u32, u8)>, Error> {
         if self.rest.is_empty() {
             return Ok(None);
@@ -83,10 +85,12 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads the field value that follows a tag.
+    #[inline]
     pub fn value(&mut self, number: u32, wire_type: u8) -> Result<Value<'a>, Error> {
         self.value_within(number, wire_type, 0)
     }
 
+    #[inline]
     fn value_within(
         &mut self,
         number: u32,
@@ -106,6 +110,7 @@ impl<'a> Fields<'a> {
         }
     }
 
+    #[cold]
     fn skip_group(&mut self, group: u32, depth: usize) -> Result<Value<'a>, Error> {
         if depth > MAX_GROUP_DEPTH {
             return Err(Error::Nested);
@@ -120,6 +125,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads a varint without a tag, as found in packed fields.
+    #[inline]
     pub fn varint(&mut self) -> Result<u64, Error> {
         if let [first, rest @ ..] = self.rest
             && *first < 0x80
@@ -147,6 +153,7 @@ impl<'a> Fields<'a> {
         })
     }
 
+    #[inline]
     fn take(&mut self, length: usize) -> Result<&'a [u8], Error> {
         let (head, rest) = self.rest.split_at_checked(length).ok_or(Error::Cut)?;
         self.rest = rest;

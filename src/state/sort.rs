@@ -167,8 +167,11 @@ impl Run {
 
     fn sort(&mut self) {
         let Self { rows, starts } = self;
-        // Break ties by offset, so that rows with equal keys stay in insertion order.
-        starts.sort_unstable_by(|a, b| key_at(rows, *a).cmp(key_at(rows, *b)).then(a.cmp(b)));
+
+        // The rows of an index arrive mixed, but those with one tag are often partly in order. Both
+        // sorts are stable, so they exploit that, and keep equal keys in the order of insertion.
+        starts.sort_by_key(|start| key_at(rows, *start).first().copied());
+        starts.sort_by(|a, b| key_at(rows, *a).cmp(key_at(rows, *b)));
     }
 
     fn row(&self, i: usize) -> &[u8] {
@@ -184,11 +187,11 @@ impl Run {
 }
 
 /// Returns the key length and the value length of the first row in `rows`.
+#[inline]
 fn lengths(rows: &[u8]) -> (usize, usize) {
-    let number = |at: usize| {
-        u32::from_le_bytes([rows[at], rows[at + 1], rows[at + 2], rows[at + 3]]) as usize
-    };
-    (number(0), number(4))
+    let (numbers, _) = rows[..HEADER_BYTES].as_chunks();
+    let number = |at: usize| u32::from_le_bytes(numbers[at]) as usize;
+    (number(0), number(1))
 }
 
 fn key_at(rows: &[u8], start: u32) -> &[u8] {

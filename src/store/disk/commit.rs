@@ -149,6 +149,7 @@ impl Inner {
             capacity,
             n_bytes: 0,
             number,
+            is_index_sorted: true,
         })
     }
 

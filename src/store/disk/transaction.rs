@@ -28,6 +28,8 @@ pub(super) struct Transaction<'a> {
     /// The encoded size of the transaction's changes so far.
     pub(super) n_bytes: usize,
     pub(super) number: u64,
+    /// Whether each row that went to LMDB's index table was its greatest, as during a build.
+    pub(super) is_index_sorted: bool,
 }
 
 impl Transaction<'_> {
@@ -78,18 +80,26 @@ impl Transaction<'_> {
 
     fn put_into_lmdb(&mut self, table: Table, key: &[u8], row: &[u8]) -> heed::Result<()> {
         let inner = self.inner;
-        let is_sorted = inner.is_filling() && matches!(table, Table::Values | Table::Blocks);
+        let is_sorted = match table {
+            Table::Values | Table::Blocks => inner.is_filling(),
+            Table::Index => self.is_index_sorted,
+            _ => false,
+        };
         let mut put = |rows: &RawTable, value: &[u8]| {
             if is_sorted {
                 append(rows, &mut self.lmdb, key, value)
             } else {
-                rows.put(&mut self.lmdb, key, value)
+                rows.put(&mut self.lmdb, key, value).map(|()| false)
             }
         };
 
-        put(inner.rows(table), row)?;
+        let is_appended = put(inner.rows(table), row)?;
         if let Some(checksums) = inner.checksums.of(table) {
             put(checksums, &checksum(key, row))?;
+        }
+
+        if table == Table::Index {
+            self.is_index_sorted = is_appended;
         }
         Ok(())
     }
@@ -130,16 +140,16 @@ impl Transaction<'_> {
 }
 
 /// Inserts a row whose key is probably the greatest, which fills pages completely. A key that is out
-/// of order falls back to a normal insert.
+/// of order falls back to a normal insert. Returns whether the key was the greatest.
 pub(super) fn append(
     rows: &RawTable,
     lmdb: &mut RwTxn<'_>,
     key: &[u8],
     value: &[u8],
-) -> heed::Result<()> {
+) -> heed::Result<bool> {
     match rows.put_with_flags(lmdb, PutFlags::APPEND, key, value) {
-        Err(heed::Error::Mdb(MdbError::KeyExist)) => rows.put(lmdb, key, value),
-        appended => appended,
+        Err(heed::Error::Mdb(MdbError::KeyExist)) => rows.put(lmdb, key, value).map(|()| false),
+        appended => appended.map(|()| true),
     }
 }
 
