@@ -27,6 +27,9 @@ const MAX_UNTRUSTED_ADDRESSES: usize = 32;
 /// Minimum interval between two checks that the local daemon is connected to the members' daemons.
 const DAEMON_CHECK_PAUSE: Duration = Duration::from_secs(5);
 
+/// The same for a peer without members, which must notice its first one soon.
+const LONE_CHECK_PAUSE: Duration = Duration::from_millis(100);
+
 /// How long after that pause the next check starts if nothing asks for it. A daemon loses its
 /// connections if it restarts or has too many.
 const DAEMON_CHECK_WAIT: Duration = Duration::from_secs(15);
@@ -91,9 +94,12 @@ impl DaemonConnector {
                     let _ =
                         tokio::time::timeout(DAEMON_CHECK_WAIT, this.connect_daemons.notified())
                             .await;
-                    if this.check_links().await {
-                        tokio::time::sleep(DAEMON_CHECK_PAUSE).await;
-                    }
+                    let pause = if this.check_links().await {
+                        DAEMON_CHECK_PAUSE
+                    } else {
+                        LONE_CHECK_PAUSE
+                    };
+                    tokio::time::sleep(pause).await;
                 }
             });
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use state::Pinset;
 use store::{Error, Kv, KvRead, KvWrite, Mem, Outcome, Reads, Storage, Table, kv};
@@ -16,6 +16,7 @@ pub(crate) struct Disk {
     tables: Arc<Mem>,
     is_full: Arc<AtomicBool>,
     has_failed: Arc<AtomicBool>,
+    n_transactions: Arc<AtomicUsize>,
 }
 
 impl Disk {
@@ -39,6 +40,11 @@ impl Disk {
 
     pub(crate) fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of write transactions so far. On a real disk, each would be synced.
+    pub(crate) fn n_transactions(&self) -> usize {
+        self.n_transactions.load(Ordering::Relaxed)
     }
 
     pub(crate) fn pinset(&self) -> Pinset {
@@ -68,6 +74,8 @@ impl Kv for Disk {
         if self.has_failed() {
             return Err(Error::Database(IO_ERROR.into()));
         }
+
+        self.n_transactions.fetch_add(1, Ordering::Relaxed);
         self.tables.with_transaction(job)
     }
 }

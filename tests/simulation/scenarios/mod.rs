@@ -30,4 +30,5 @@ mod scale;
 mod shards;
 mod silence;
 mod stalled_downloads;
+mod steps;
 mod undo;
