@@ -23,10 +23,13 @@ def raw_cid(multihash: bytes) -> str:
     return "b" + base64.b32encode(b"\x01\x55" + multihash).decode().lower().rstrip("=")
 
 
+def inline_cids(numbers: range) -> list[str]:
+    """Returns CIDs that contain their own content, so that every daemon has it."""
+    return [raw_cid(b"\x00\x08" + number.to_bytes(8, "big")) for number in numbers]
+
+
 def pin_requests(peer: Peer, numbers: range) -> list[str]:
-    """Returns requests to pin CIDs that contain their own content, so that every daemon has it."""
-    cids = (raw_cid(b"\x00\x08" + number.to_bytes(8, "big")) for number in numbers)
-    return [f"request = POST\nurl = {peer.rest}/pins/{cid}" for cid in cids]
+    return [f"request = POST\nurl = {peer.rest}/pins/{cid}" for cid in inline_cids(numbers)]
 
 
 def count_lines(url: str) -> int:
@@ -99,7 +102,13 @@ def large_pinset(lab: Lab) -> Figures:
     figures["resident memory, MiB"] = peer.resident_mib()
     figures["disk, MiB"] = sum(path.stat().st_blocks for path in peer.directory.rglob("*")) / 2048
     assert count_lines(f"{peer.rest}/allocations") == n_pins
-    return figures | peer.measure("list them", lambda: curl("-o", "/dev/null", f"{peer.rest}/allocations"))
+    figures |= peer.measure("list them", lambda: curl("-o", "/dev/null", f"{peer.rest}/allocations"))
+
+    # Only the first start after an import builds the index.
+    peer.process.terminate()
+    peer.process.wait()
+    peer.start().wait_until_idle()
+    return figures | {"start again: CPU until idle, s": peer.cpu_seconds()}
 
 
 def takeover(lab: Lab) -> Figures:
