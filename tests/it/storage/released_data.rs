@@ -350,6 +350,27 @@ async fn raft_member_keeps_its_cluster_id_and_tokens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rows_with_checksums_and_the_term_history_are_read() {
+    for release in ["309d647e-crdt", "309d647e-raft"] {
+        let mut peer = unpack(release).await;
+        open(&mut peer).await;
+        assert_tokens(&peer).await;
+        write_and_stop(peer).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn markers_outlast_a_lost_database() {
+    let mut peer = unpack("309d647e-crdt").await;
+    std::fs::remove_dir_all(peer.path("lmdb")).unwrap();
+    peer.start().await;
+
+    let tokens = get(&peer, "/tokens").await;
+    assert!(tokens.contains("\"name\":\"revoked\""), "{tokens}");
+    assert_eq!(peer.rest("GET", "/backup").await.status, 500);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn backup_file_is_imported() {
     let mut peer = unpack("65613ce1-crdt").await;
     std::fs::remove_dir_all(peer.path("lmdb")).unwrap();
