@@ -297,6 +297,24 @@ async fn small_uploads_survive_continuous_garbage_collection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pin_takes_two_requests_as_in_go() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+
+    for root in (0..20).map(cid) {
+        let response = peer.rest("POST", &format!("/pins/{root}")).await;
+        assert_eq!(response.status, 200);
+        daemon.wait_for(&format!("pin/add?arg={root}"), 1).await;
+
+        // These two are sent only after a second, to learn the size and to protect a slow pin.
+        let mut requests = daemon.saw(&root.to_string());
+        requests.retain(|line| !line.contains("files/stat") && !line.contains("block/stat"));
+        assert_eq!(requests.len(), 2, "{requests:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn small_upload_takes_four_requests_and_is_written_again_if_it_was_collected() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});

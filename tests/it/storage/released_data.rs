@@ -365,9 +365,15 @@ async fn markers_outlast_a_lost_database() {
     std::fs::remove_dir_all(peer.path("lmdb")).unwrap();
     peer.start().await;
 
-    let tokens = get(&peer, "/tokens").await;
-    assert!(tokens.contains("\"name\":\"revoked\""), "{tokens}");
-    assert_eq!(peer.rest("GET", "/backup").await.status, 500);
+    let backup = peer.rest("GET", "/backup").await.text();
+    assert!(backup.contains("database"), "{backup}");
+
+    // The peer rewrites this file with the next revocation.
+    let tokens = parse(&read(&peer, "tokens.json"));
+    let revoked = tokens["revoked"]["id"].as_str().unwrap();
+    peer.rest("POST", "/tokens?name=new&scope=read").await;
+    assert_eq!(peer.rest("DELETE", "/tokens/new").await.status, 200);
+    assert!(read(&peer, "revoked-tokens.json").contains(revoked));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -49,25 +49,6 @@ async fn pin_of(peer: &Peer, event: &Value) -> Option<Value> {
     (reply.status == 200).then(|| reply.documents().remove(0))
 }
 
-/// Go sends three: `block/put`, `pin/ls` and `pin/add`. The second `pin/ls` looks for a direct pin.
-#[tokio::test(flavor = "multi_thread")]
-async fn small_upload_takes_four_requests_to_the_daemon() {
-    const N_UPLOADS: usize = 10;
-    let (daemon, peer) = started(|_| {}).await;
-
-    for number in 0..N_UPLOADS {
-        let event = add(&peer, "", &format!("file {number}")).await;
-        let cid = event["cid"].as_str().unwrap();
-        let is_done = async || peer.rest("GET", "/pins?filter=queued,pinning").await.status == 204;
-        eventually("the pin is tracked", is_done).await.unwrap();
-
-        assert_eq!(daemon.saw(cid).len(), 2, "{:?}", daemon.saw(cid));
-    }
-
-    assert_eq!(daemon.n_requests("block/put"), N_UPLOADS);
-    assert_eq!(daemon.n_requests("dag/import"), N_UPLOADS);
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn upload_options_are_applied_to_the_pin() {
     let (daemon, mut peer) = started(|_| {}).await;

@@ -103,7 +103,6 @@ impl InProcessDaemon for Api {
         let command = Command::parse(text);
         let mut world = self.ipfs.0.lock();
         (self.at, text, Time::now().unix_nanos()).hash(&mut world.trace);
-        world.n_requests += 1;
         tracing::debug!(target: "daemon", "n{}: {text}", self.at);
 
         let daemon = &world.daemons[self.at];

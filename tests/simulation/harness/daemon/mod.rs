@@ -184,7 +184,6 @@ struct World {
     source: sources::Source,
     /// A hash of all requests and their times.
     trace: DefaultHasher,
-    n_requests: usize,
 }
 
 impl World {
@@ -261,7 +260,6 @@ impl Ipfs {
             temp_pins: HashMap::new(),
             source: sources::Source::default(),
             trace: DefaultHasher::new(),
-            n_requests: 0,
         })))
     }
 
@@ -491,11 +489,6 @@ impl Ipfs {
             .filter(|(_, daemon)| is_wanted(daemon))
             .map(|(at, _)| at)
             .collect()
-    }
-
-    /// Returns the number of requests to all daemons so far.
-    pub(crate) fn n_requests(&self) -> usize {
-        self.0.lock().n_requests
     }
 
     /// Returns a hash of all requests so far and of their times.
