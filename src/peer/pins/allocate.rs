@@ -7,6 +7,8 @@ use cluster_api::Result;
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{Choice, Cid, Metric, PeerId, Pin, PinOptions};
+use futures::future::join_all;
+use net::SharedNetwork;
 use net::monitor::Monitor;
 use placement::allocator::{AllocateArgs, allocate, candidates};
 use placement::{FREE_SPACE, Placement};
@@ -23,12 +25,16 @@ pub(crate) type SentBytes = std::collections::BTreeMap<PeerId, u64>;
 /// How long an upload waits for this peer's first metrics after startup.
 const OWN_METRICS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
+/// How long an upload waits for a connection to a destination that another peer could replace.
+const DIAL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// Chooses the peers that a pin is allocated to.
 pub(crate) struct PinAllocator {
     peer: PeerId,
     config: Arc<config::Cluster>,
     allocate_by: Vec<String>,
     monitor: Monitor,
+    network: SharedNetwork,
     pub(super) placement: Placement,
     publisher: Arc<MetricPublisher>,
     choices: ChoiceLog,
@@ -41,6 +47,7 @@ impl PinAllocator {
             config: Arc::clone(&handles.config),
             allocate_by: handles.allocate_by.clone(),
             monitor: handles.monitor.clone(),
+            network: handles.network.clone(),
             placement: handles.placement.clone(),
             publisher: Arc::clone(publisher),
             choices: ChoiceLog::default(),
@@ -281,6 +288,49 @@ impl PinAllocator {
         }
 
         self.allocate_except(&pin.cid, &[], &pin.options, &[], excluded, sent)
+    }
+
+    /// Replaces those destinations of an upload that cannot be reached, if other peers can take
+    /// their places. The metrics of a peer stay valid for a while after it has stopped.
+    pub(crate) async fn replace_unreachable(
+        &self,
+        mut chosen: Vec<PeerId>,
+        options: &PinOptions,
+        mut excluded: Vec<PeerId>,
+        sent: &SentBytes,
+    ) -> Vec<PeerId> {
+        let named = options.user_allocations.as_deref().unwrap_or_default();
+        loop {
+            let n_members = self.placement.membership().members().len();
+            if chosen.len() + excluded.len() >= n_members {
+                return chosen;
+            }
+
+            let mut unreachable = self.unreachable_among(&chosen).await;
+            unreachable.retain(|peer| !named.contains(peer));
+            if unreachable.is_empty() {
+                return chosen;
+            }
+
+            excluded.extend(unreachable);
+            match self.allocate_shard(options, &excluded, sent).await {
+                Ok(others) if others.len() == chosen.len() => chosen = others,
+                _ => return chosen,
+            }
+        }
+    }
+
+    async fn unreachable_among(&self, peers: &[PeerId]) -> Vec<PeerId> {
+        let connected = self.network.connected_peers();
+        let unconnected = peers
+            .iter()
+            .filter(|peer| **peer != self.peer && !connected.contains(peer));
+
+        let dials = unconnected.map(|&peer| async move {
+            let dialled = tokio::time::timeout(DIAL_TIMEOUT, self.network.dial(peer)).await;
+            (!matches!(dialled, Ok(Ok(())))).then_some(peer)
+        });
+        join_all(dials).await.into_iter().flatten().collect()
     }
 
     /// Returns this peer as the destination of blocks that are not pinned. A follower accepts no

@@ -586,10 +586,19 @@ impl Host for UploadHost {
         // The client may read the content through the local daemon next, and a destination that
         // fails must fetch it.
         connect_daemons.notify_one();
-        match without_self {
-            Some(peers) => Ok(peers),
-            None => Ok(allocator.allocate_shard(options, &[], &sent).await?),
+        let (chosen, excluded) = match without_self {
+            Some(peers) => (peers, vec![*peer]),
+            None => (
+                allocator.allocate_shard(options, &[], &sent).await?,
+                Vec::new(),
+            ),
+        };
+
+        if !self.uploads.writer.acknowledger.requires_second_machine() {
+            return Ok(chosen);
         }
+        let reachable = allocator.replace_unreachable(chosen, options, excluded, &sent);
+        Ok(Box::pin(reachable).await)
     }
 
     async fn put_blocks(

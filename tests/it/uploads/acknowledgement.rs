@@ -10,9 +10,9 @@ use crate::uploads::multipart_attacks::{form, named, part};
 const HEADER: &str = "x-cluster-one-machine: true";
 const WARNING: &str = "only one machine has this write";
 
-/// Starts two peers. Their batches would keep a write from the other peer for an hour.
-async fn pair() -> Members {
-    let mut members = Members::init(2, |_, daemon| {
+/// Starts peers whose batches would keep a write from the others for an hour.
+async fn start(n_peers: usize) -> Members {
+    let mut members = Members::init(n_peers, |_, daemon| {
         Peer::init_member(daemon, SECRET, |config| {
             tolerate_stalls(config);
             config["pin_tracker"]["writes"] = json!({ "acknowledgement": "two_machines" });
@@ -23,7 +23,8 @@ async fn pair() -> Members {
     })
     .await;
 
-    members.start_and_wait_for_metrics(&[0, 1]).await;
+    let all: Vec<usize> = (0..n_peers).collect();
+    members.start_and_wait_for_metrics(&all).await;
     members
 }
 
@@ -41,7 +42,7 @@ async fn upload(peer: &Peer, api: &str, target: &str, content: &[u8]) -> RawResp
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_peer_has_the_pin_the_blocks_and_the_file_name_at_the_response() {
-    let mut members = pair().await;
+    let mut members = start(2).await;
     let uploads = [
         ("rest", "/add?cid-version=1"),
         ("proxy", "/api/v0/add?cid-version=1"),
@@ -72,7 +73,7 @@ async fn second_peer_has_the_pin_the_blocks_and_the_file_name_at_the_response() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_succeed_with_a_warning_while_the_second_peer_is_down() {
-    let mut members = pair().await;
+    let mut members = start(2).await;
     let file = members.peers[0].path("file");
     std::fs::write(&file, "content").unwrap();
     let add = ["add", file.to_str().unwrap()];
@@ -108,4 +109,23 @@ async fn writes_succeed_with_a_warning_while_the_second_peer_is_down() {
         unpinned.head.to_lowercase().contains(HEADER),
         "{unpinned:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_passes_over_a_peer_that_has_just_stopped() {
+    // Whichever peers the allocator prefers, one of them is stopped in some round.
+    for stopped in [1, 2] {
+        let mut members = start(3).await;
+        members.peers[stopped].kill();
+        let stopped_id = members.peers[stopped].id();
+
+        // The first upload may begin before the connection has ended.
+        let is_passed_over = async || {
+            let content = rand::random::<[u8; 16]>();
+            let response = upload(&members.peers[0], "rest", "/add?replication=2", &content).await;
+            !response.body.contains(&stopped_id) && !response.body.contains(WARNING)
+        };
+        is_passed_over().await;
+        assert!(is_passed_over().await, "peer {stopped}");
+    }
 }
