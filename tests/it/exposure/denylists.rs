@@ -214,6 +214,12 @@ async fn list_keeps_its_rules_until_it_is_deleted() {
     fs::write(&list, format!("/ipfs/{first}\n")).unwrap();
     wait_for_denial(peer, &first, true).await;
 
+    // Commenting out the last rule is deliberate.
+    for (prefix, is_denied) in [("# ", false), ("", true)] {
+        fs::write(&list, format!("{prefix}/ipfs/{first}\n")).unwrap();
+        wait_for_denial(peer, &first, is_denied).await;
+    }
+
     for (text, fault) in [
         ("", "is empty"),
         ("<html>\n502\n</html>\n", "mostly invalid lines"),

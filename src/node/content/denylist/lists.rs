@@ -1,6 +1,7 @@
 //! Loads the rules of all lists. A list that has become empty or unreadable keeps its rules.
 
 use std::fs::File;
+use std::io::Read as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -117,6 +118,13 @@ impl Lists {
     }
 }
 
+/// Returns whether there is a comment near the start of a list. Performs blocking I/O.
+fn has_comment(path: &Path) -> bool {
+    let mut start = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(4096).read_to_end(&mut start));
+    read.is_ok() && start.contains(&b'#')
+}
+
 impl Loader<'_> {
     fn read(&mut self, path: &Path) {
         let start = self.builder.position();
@@ -125,12 +133,12 @@ impl Loader<'_> {
             return self.fail(path, &unreadable(path, &cause));
         }
 
-        // A failed download leaves nothing, or an error page.
+        // A failed download leaves nothing, or an error page. An edit can leave comments.
         let positions = start..self.builder.position();
         let n_invalid = self.n_invalid - n_invalid_before;
         let state = if n_invalid > positions.len() as u64 {
             Some("has mostly invalid lines")
-        } else if positions.is_empty() {
+        } else if positions.is_empty() && !has_comment(path) {
             Some("is empty")
         } else {
             None
