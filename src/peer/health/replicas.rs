@@ -241,7 +241,9 @@ impl DefaultHolders {
                 daemon: member.daemon,
             };
             members.insert(member.id, holder);
-            if member.is_trusted && member.gone_since.is_none() {
+
+            let has_retired = member.gone_since.is_some() || member.is_drained() && !member.works();
+            if member.is_trusted && !has_retired {
                 trusted.push(member.id);
             }
         }

@@ -143,3 +143,17 @@ fn repair_uses_the_last_free_space_only_for_replicas_that_are_needed() {
         sim.until_on(&spare, &[0, 1, 3], mins(30)).await;
     });
 }
+
+#[test]
+fn replacing_a_lost_peer_ends_the_warning_about_pins_for_every_peer() {
+    simulate(0, async {
+        let mut sim = Sim::started(3).await;
+        sim.store(0, 0..3, PinOptions::default()).await;
+        sim.crash(2).await;
+        sim.until_health(0, HealthState::Degraded, mins(2)).await;
+
+        sim.drain(0, 2).await.unwrap();
+
+        sim.until_health(0, HealthState::Healthy, mins(5)).await;
+    });
+}

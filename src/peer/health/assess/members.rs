@@ -13,10 +13,11 @@ use crate::health::facts::Member;
 pub(super) fn member_problems(
     member: &Member,
     pins: Option<u64>,
+    is_drained: bool,
     remedy: Option<SpaceRemedy>,
 ) -> Vec<HealthProblem> {
     let name = member.label();
-    let mut problems = Vec::from_iter(outage_problem(&name, member, pins));
+    let mut problems = Vec::from_iter(outage_problem(&name, member, pins, is_drained));
     problems.extend(privacy_problem(&name, member));
 
     if let Some(report) = member.report() {
@@ -55,12 +56,16 @@ pub(super) fn member_problems(
 }
 
 /// Returns a problem if a member or its IPFS daemon is offline.
-fn outage_problem(name: &str, member: &Member, pins: Option<u64>) -> Option<HealthProblem> {
+fn outage_problem(
+    name: &str,
+    member: &Member,
+    pins: Option<u64>,
+    is_drained: bool,
+) -> Option<HealthProblem> {
     if member.works() {
         return None;
     }
 
-    let is_drained = member.is_drained() && pins == Some(0);
     let is_retired = member.gone_since.is_some() && !member.is_in_quorum;
     let is_expected = member.is_in_maintenance || is_drained || is_retired;
     let severity = if is_expected {

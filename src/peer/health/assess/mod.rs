@@ -36,7 +36,9 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
         // An untrusted peer that the cluster does not rely on must not be able to raise problems.
         if member.is_trusted || replicas.n_allocated.get(&member.id).is_some_and(|n| *n > 0) {
             let remedy = SpaceRemedy::of(peer, &peers);
-            problems.extend(member_problems(member, peer.pins, remedy));
+            // A drain leaves the pins for every peer where they are.
+            let is_drained = member.is_drained() && peer.pins == Some(replicas.n_everywhere);
+            problems.extend(member_problems(member, peer.pins, is_drained, remedy));
         }
     }
     problems.sort_by_key(|problem| (problem.severity, problem.kind));
