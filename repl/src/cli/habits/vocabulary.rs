@@ -146,7 +146,7 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
     (
         "",
         "alias login",
-        "Set CLUSTER_HOST=http://HOST:9094 and CLUSTER_TOKEN in the environment, and test them \
+        "Set CLUSTER_HOST=http://HOST:9093 and CLUSTER_TOKEN in the environment, and test them \
          with \"ls\".",
     ),
     (

@@ -3,7 +3,7 @@
 
 use cluster_client::{self as client, Items, RestClient};
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, FilePin, Party, PartyKind, Pin};
+use cluster_types::{Cid, FilePin, Party, PartyKind, Pin, VersionClaim};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use serde::Serialize;
 
@@ -58,12 +58,24 @@ pub(crate) fn parse(text: &str) -> Party {
     }
 }
 
-/// Returns the parties that need a pin, without the cluster's own.
+/// Returns the parties that need a pin, without the cluster's own. The versions of a published name
+/// are one owner, `name/NAME`.
 pub(crate) fn of(pin: &Pin) -> Vec<Party> {
-    let claims = pin.claims().into_iter();
-    let parties = claims.filter(|claim| !claim.is_given_up());
-    let parties = parties.map(|claim| claim.party);
-    parties.filter(|party| !party.is_internal()).collect()
+    let mut owners = Vec::new();
+    for claim in pin.claims() {
+        if claim.is_given_up() || claim.party.is_internal() {
+            continue;
+        }
+
+        let owner = match VersionClaim::of(&claim.party, &pin.cid) {
+            Some(version) => Party::from(format!("name/{}", version.name)),
+            None => claim.party,
+        };
+        if !owners.contains(&owner) {
+            owners.push(owner);
+        }
+    }
+    owners
 }
 
 /// Returns whether `ls` has a flag about owners.
@@ -212,6 +224,18 @@ async fn pins_of(client: &RestClient, owner: &Party) -> client::Result<Vec<(Cid,
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn version_is_owned_by_its_published_name() {
+        let cid = "QmVtXd8Q5RgQaFMtVjPpgGymfDhNwC1EaTPj2yqPvuejPf";
+        let mut pin = Pin::new(cid.parse().unwrap());
+        let mut claims = pin.claims();
+        let version = "name/site/1/6643ea47b8d0c/5/1799070070561927/qPvuejPf/active";
+        claims[0].party = Party::from(version.to_owned());
+        pin.set_claims(claims);
+
+        assert_eq!(of(&pin), [parse("name/site")]);
+    }
 
     #[test]
     fn bare_name_is_a_token() {

@@ -197,8 +197,9 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     }
 
     // The version is published, so a failure here must not fail the command.
-    match address::describe(&request.client, &name).await {
-        Ok(line) => output.inform(&line),
+    match address::describe(&request.client, &name, version.version == 1).await {
+        Ok(Some(line)) => output.inform(&line),
+        Ok(None) => {}
         Err(cause) => output.note(&format!("The address of {name} is unknown: {cause}")),
     }
     Ok(())
