@@ -1,12 +1,13 @@
 //! Records which directories have had a peer, so that `up` does not mistake a disk that is not
 //! mounted for a first start.
 //!
-//! A record is a file in the user's state directory, named by the hash of a path. Peers that start
-//! together thus need no lock, and the content of a record is only for people to read.
+//! A record is a file in the user's state directory, named by the hash of a path, so peers that
+//! start together need no lock. Its lines are that path and the mount point of its file system.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -21,15 +22,7 @@ const MAX_RECORDS: usize = 1000;
 
 /// Fails if a peer has run in the directory, and its configuration and identity are both gone.
 pub(super) fn check_unused(context: &Context) -> Result<(), String> {
-    if context.service_json().exists() || context.identity_json().exists() {
-        return Ok(());
-    }
-    let Some(records) = records_directory(&context.folder) else {
-        return Ok(());
-    };
-
-    let is_recorded = |path: &PathBuf| records.join(record_name(path)).exists();
-    if !spellings(&context.folder).iter().any(is_recorded) {
+    if records_of_vanished_peer(context).is_empty() {
         return Ok(());
     }
     Err(format!(
@@ -38,6 +31,46 @@ pub(super) fn check_unused(context: &Context) -> Result<(), String> {
          add --new-cluster",
         context.folder.display()
     ))
+}
+
+/// Like [`check_unused`], but only if the directory is now on another file system. A peer whose disk
+/// was wiped or replaced may join again, but one whose disk is absent would become a second member.
+pub(super) fn check_mounted(context: &Context) -> Result<(), String> {
+    let records = records_of_vanished_peer(context);
+    let mount_point = mount_point(&context.folder);
+
+    for record in &records {
+        let recorded = fs::read_to_string(record).unwrap_or_default();
+        if let Some(former) = recorded.lines().nth(1)
+            && former != mount_point.to_string_lossy()
+        {
+            let files: Vec<String> = records
+                .iter()
+                .map(|file| format!("'{}'", file.display()))
+                .collect();
+            return Err(format!(
+                "a peer has run in {} on the file system at {former}, but its files are gone. Mount \
+                 its disk. To join as a new peer instead, first run: rm {}",
+                context.folder.display(),
+                files.join(" ")
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the records of the directory, if its configuration and identity are both gone.
+fn records_of_vanished_peer(context: &Context) -> Vec<PathBuf> {
+    if context.service_json().exists() || context.identity_json().exists() {
+        return Vec::new();
+    }
+    let Some(records) = records_directory(&context.folder) else {
+        return Vec::new();
+    };
+
+    let paths = spellings(&context.folder).into_iter();
+    let files = paths.map(|path| records.join(record_name(&path)));
+    files.filter(|file| file.exists()).collect()
 }
 
 /// Records that `folder` has a peer. A failure must not keep the peer from starting.
@@ -85,12 +118,17 @@ fn write_records(records: &Path, folder: &Path) -> Result<(), String> {
 
     for path in spellings(folder) {
         let record = records.join(record_name(&path));
+        let content = format!("{}\n{}\n", path.display(), mount_point(folder).display());
+        let is_current = fs::read_to_string(&record).is_ok_and(|recorded| recorded == content);
+
         let renewed = File::open(&record).and_then(|file| file.set_modified(SystemTime::now()));
         if renewed.is_err() {
             // Making space first keeps the new record, even if the clock is behind.
             remove_oldest(records, MAX_RECORDS - 1)
                 .map_err(|cause| format!("{}: {cause}", records.display()))?;
-            write_private(&record, &format!("{}\n", path.display()))?;
+        }
+        if !is_current {
+            write_private(&record, &content)?;
         }
     }
     Ok(())
@@ -119,6 +157,17 @@ fn spellings(folder: &Path) -> Vec<PathBuf> {
     let mut paths = vec![folder.to_owned(), resolve(folder)];
     paths.dedup();
     paths
+}
+
+/// Returns the top directory of the file system on which a directory is, or would be created.
+fn mount_point(folder: &Path) -> PathBuf {
+    let folder = resolve(folder);
+    let device_of = |path: &Path| path.metadata().ok().map(|file| file.dev());
+    let device = folder.ancestors().find_map(device_of);
+
+    let below = folder.ancestors().skip_while(|path| !path.exists());
+    let top = below.take_while(|path| device_of(path) == device).last();
+    top.unwrap_or(&folder).to_owned()
 }
 
 /// Resolves the symbolic links in the part of a path that exists.

@@ -50,8 +50,11 @@ struct Request {
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     let request = Request::parse(run, &context.env).map_err(failed(OPERATION))?;
-    if request.invitation.is_none() && !request.wants_new_cluster {
-        // This precedes the lock, which would create the directory below an empty mount point.
+
+    // This precedes the lock, which would create the directory below an empty mount point.
+    if request.invitation.is_some() {
+        peer_directories::check_mounted(context).map_err(failed(OPERATION))?;
+    } else if !request.wants_new_cluster {
         peer_directories::check_unused(context).map_err(failed(OPERATION))?;
     }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
+use cluster_compat::testing::skip;
 use test_support::{eventually, service};
 
 const REFUSAL: &str = "but its files are gone";
@@ -143,6 +144,31 @@ async fn deleted_directory_needs_only_the_flag_an_invitation_or_init() {
     assert!(init.unwrap().status.success());
     let up = machine.command("peer", &["up"]);
     machine.start(up).await.unwrap();
+}
+
+#[tokio::test]
+async fn invitation_makes_no_second_member_while_the_disk_is_not_mounted() {
+    let Ok(disk) = tempfile::tempdir_in("/dev/shm") else {
+        return skip("there is no second file system at /dev/shm");
+    };
+    let machine = Machine::new();
+    symlink(disk.path(), machine.path("disk")).unwrap();
+    machine.start(machine.up("disk/peer", &[])).await.unwrap();
+
+    let mut invite = machine.command("disk/peer", &["invite", "--address", "127.0.0.1:1"]);
+    let line = String::from_utf8(invite.output().unwrap().stdout).unwrap();
+    let invitation = line.split_whitespace().next_back().unwrap();
+    let join = || machine.up("disk/peer", &["--join", invitation]);
+
+    machine.unmount("disk");
+    let output = machine.start(join()).await.unwrap_err();
+    assert!(output.contains("Mount its disk"), "{output}");
+    assert!(!machine.path("disk/peer").exists());
+
+    let (_, remedy) = output.split_once("first run: ").unwrap();
+    let removal = Command::new("sh").args(["-c", remedy]).status();
+    assert!(removal.unwrap().success(), "{remedy}");
+    machine.start(join()).await.unwrap();
 }
 
 /// Older releases wrote no record, and the systemd unit starts some peers with `daemon`.
