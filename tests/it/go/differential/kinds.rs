@@ -85,10 +85,7 @@ fn every_kind_is_documented() {
             Baseline::Go,
             include_str!("../../../../compat/DEVIATIONS.md"),
         ),
-        (
-            Baseline::Release,
-            include_str!("../../../../CHANGELOG.md"),
-        ),
+        (Baseline::Release, include_str!("../../../../CHANGELOG.md")),
     ];
     for (baseline, document) in documents {
         for kind in Classifier::new(baseline).kinds {
