@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use cluster_types::go::query::escape;
-use cluster_types::{Multiaddr, PeerId};
+use cluster_types::{Cid, Multiaddr, PeerId};
 use futures::future::join_all;
 use tracing::debug;
 
@@ -77,6 +77,13 @@ impl Client {
         self.inner.daemon.call(&path, self.request_limit()).await?;
 
         self.dial(daemon, addresses).await;
+        Ok(())
+    }
+
+    /// Asks the daemon to fetch a block. It gives up after `timeout`.
+    pub async fn fetch_block(&self, block: &Cid, timeout: Duration) -> Result<(), Error> {
+        let path = format!("block/stat?arg={block}&timeout={}ms", timeout.as_millis());
+        self.inner.daemon.call(&path, self.request_limit()).await?;
         Ok(())
     }
 

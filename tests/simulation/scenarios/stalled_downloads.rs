@@ -209,6 +209,21 @@ fn content_that_no_member_has_renews_no_connection() {
 }
 
 #[test]
+fn want_that_no_request_waits_for_is_not_blamed_on_the_link() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        for n in 0..3 {
+            let content = Content::new(n);
+            sim.ipfs.put(0, &content);
+            sim.ipfs.leak_want(1, &content);
+        }
+
+        assert_no_alarm(&sim, 0, mins(10)).await;
+        assert_eq!(sim.ipfs.n_disconnects(), 3);
+    });
+}
+
+#[test]
 fn corrupt_block_is_not_blamed_on_the_link() {
     simulate(0, async {
         let sim = Sim::started(2).await;

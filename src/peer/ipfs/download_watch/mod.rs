@@ -30,7 +30,7 @@ use net::SharedNetwork;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 use tracker::Tracker;
 
 use self::search::{Holder, Overdue, Sources};
@@ -56,6 +56,10 @@ const IDLE_ROUND_EVERY: Duration = Duration::from_secs(10);
 
 /// Maximum number of connections that are renewed at the same time.
 const MAX_CONCURRENT_RENEWALS: usize = 8;
+
+/// How long the daemon is asked for a block during a renewal. It is shorter than the wait for the
+/// next renewal, which it therefore cannot cause.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Owns the task that watches the local daemon's downloads.
 pub(super) struct DownloadWatch {
@@ -246,9 +250,21 @@ impl DownloadWatch {
             "renewing the connection to the IPFS daemon of member {member}, which has not sent \
              the block {block}"
         );
+        self.request_block(*block);
         if let Err(cause) = self.ipfs.renew_link(daemon, &addresses).await {
             warn!(target: "ipfshttp", "cannot close the connection to {daemon}: {cause}");
         }
         Renewal::Tried
+    }
+
+    /// Makes sure that a request waits for the block. Kubo sometimes keeps the wants of a cancelled
+    /// request, but does not store their blocks, which looks like a stall.
+    fn request_block(&self, block: Cid) {
+        let ipfs = self.ipfs.clone();
+        self.tasks.spawn_until_stopped("block request", async move {
+            if let Err(cause) = ipfs.fetch_block(&block, REQUEST_TIMEOUT).await {
+                debug!(target: "ipfshttp", "the block {block} has not arrived: {cause}");
+            }
+        });
     }
 }

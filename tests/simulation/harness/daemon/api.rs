@@ -147,6 +147,10 @@ impl Api {
 
     /// Runs a command whose response begins at once.
     fn respond(&self, world: &mut World, command: &Command<'_>) -> Response {
+        if command.name == "block/stat" {
+            self.fetch_leaked_want(world, command);
+        }
+
         let dag = command.dag;
         let daemon = &mut world.daemons[self.at];
         let has_root = daemon.repo.present(dag).contains(Blocks::ROOT);
@@ -246,6 +250,20 @@ impl Api {
             }
             "block/stat" | "files/stat" | "refs" => error(NOT_FOUND),
             name => error(&format!("the simulated daemon has no command {name}")),
+        }
+    }
+
+    /// Fetches the block of a command, if the daemon has leaked a want for it.
+    fn fetch_leaked_want(&self, world: &mut World, command: &Command<'_>) {
+        let leaked = &world.daemons[self.at].leaked_wants;
+        let Some(index) = leaked.iter().position(|root| **root == *command.dag) else {
+            return;
+        };
+
+        if self.finds_root(world, command) {
+            let daemon = &mut world.daemons[self.at];
+            let root = daemon.leaked_wants.remove(index);
+            daemon.store(&root, Blocks::ROOT);
         }
     }
 

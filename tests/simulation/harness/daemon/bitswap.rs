@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::{Blocks, Ipfs, LinkFault, Response, World, body, error};
+use crate::harness::Content;
 
 /// How many bytes pass between two looks at a connection that carries blocks, and at an idle one.
 const BUSY_BYTES: u64 = 32 << 10;
@@ -14,6 +15,13 @@ impl Ipfs {
     /// Makes all daemons refuse `stats/bw`, as Kubo does with `Swarm.DisableBandwidthMetrics`.
     pub(crate) fn disable_bandwidth_metrics(&self) {
         self.0.lock().counts_traffic = false;
+    }
+
+    /// Leaves the root of a DAG in a daemon's wantlist, as Kubo sometimes does after a cancelled
+    /// request. The block arrives only when a new request asks for it.
+    pub(crate) fn leak_want(&self, at: usize, content: &Content) {
+        let root = content.cid.to_string().into();
+        self.0.lock().daemons[at].leaked_wants.push(root);
     }
 }
 
@@ -65,6 +73,9 @@ impl World {
             };
             wantlist.push(json!({ "/": cid }));
         }
+
+        let leaked = self.daemons[at].leaked_wants.iter();
+        wantlist.extend(leaked.map(|root| json!({ "/": &**root })));
 
         let n_blocks = self.daemons[at].n_fetched;
         let stat = json!({ "Wantlist": wantlist, "BlocksReceived": n_blocks });

@@ -108,6 +108,8 @@ struct Daemon {
     downloads: Vec<Arc<str>>,
     /// The DAGs that `refs` is reading, and whose missing blocks it fetches.
     online_reads: Vec<Arc<str>>,
+    /// The roots that stay in the wantlist although no request waits for them.
+    leaked_wants: Vec<Arc<str>>,
     n_fetched: u64,
     usage: HashMap<Arc<str>, Usage>,
     block_time: Duration,
@@ -234,6 +236,7 @@ impl Ipfs {
             run: CancellationToken::new(),
             downloads: Vec::new(),
             online_reads: Vec::new(),
+            leaked_wants: Vec::new(),
             n_fetched: 0,
             usage: HashMap::new(),
             block_time: Duration::from_millis(20),
