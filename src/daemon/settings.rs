@@ -2,7 +2,7 @@
 //! hosts that the web UI links to.
 
 use cluster_compat::api::PublicHosts;
-use cluster_compat::config::{Cluster, Config};
+use cluster_compat::config::Config;
 use cluster_compat::types::{ClusterSettings, Privacy};
 
 /// Returns the settings of a peer, without any secret.
@@ -35,10 +35,6 @@ pub(super) fn of(config: &Config, privacy: Privacy) -> ClusterSettings {
         .map(|(name, key)| format!("{key} for the name {name}"))
         .collect();
 
-    // `up` allows the name of its own machine, which means nothing on the machines of a restore.
-    let machine = Cluster::default().peername;
-    let is_chosen = |host: &&String| **host != machine;
-
     let mut add = |section: &str, key: &str, values: &mut dyn Iterator<Item = &String>| {
         settings
             .access_rules
@@ -56,11 +52,7 @@ pub(super) fn of(config: &Config, privacy: Privacy) -> ClusterSettings {
                 .iter()
                 .flat_map(|users| users.keys()),
         );
-        add(
-            section,
-            "allowed_hosts",
-            &mut api.allowed_hosts.iter().filter(is_chosen),
-        );
+        add(section, "allowed_hosts", &mut api.allowed_hosts.iter());
     }
 
     add(
@@ -76,7 +68,7 @@ pub(super) fn of(config: &Config, privacy: Privacy) -> ClusterSettings {
     add(
         "ipfsproxy",
         "allowed_hosts",
-        &mut proxy.allowed_hosts.iter().filter(is_chosen),
+        &mut proxy.allowed_hosts.iter(),
     );
 
     add("network", "denylists", &mut config.network.denylists.iter());
@@ -88,11 +80,7 @@ pub(super) fn of(config: &Config, privacy: Privacy) -> ClusterSettings {
     add(
         "network",
         "gateway_allowed_hosts",
-        &mut config
-            .network
-            .gateway_allowed_hosts
-            .iter()
-            .filter(is_chosen),
+        &mut config.network.gateway_allowed_hosts.iter(),
     );
 
     let switches = [
@@ -134,24 +122,5 @@ pub(super) fn public_hosts(config: &Config, has_gateway: bool) -> PublicHosts {
     PublicHosts {
         public_gateways: serving.map(|(host, _)| host.clone()).collect(),
         sites: config.names.hosts.clone(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use cluster_compat::config::{Consensus, Engine};
-
-    use super::*;
-
-    #[test]
-    fn name_of_the_machine_is_no_access_rule() {
-        let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/"));
-        config.restapi.allowed_hosts = vec![Cluster::default().peername, "example.org".into()];
-
-        let rules = of(&config, Privacy::Private).access_rules;
-
-        assert_eq!(Vec::from_iter(rules), ["restapi.allowed_hosts example.org"]);
     }
 }

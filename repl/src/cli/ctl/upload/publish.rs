@@ -197,9 +197,8 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     }
 
     // The version is published, so a failure here must not fail the command.
-    match address::describe(&request.client, &name, version.version == 1).await {
-        Ok(Some(line)) => output.inform(&line),
-        Ok(None) => {}
+    match address::describe(&request.client, &name).await {
+        Ok(line) => output.inform(&line),
         Err(cause) => output.note(&format!("The address of {name} is unknown: {cause}")),
     }
     Ok(())

@@ -3,16 +3,11 @@
 use cluster_client::{self as client, RestClient};
 
 /// Returns a line with the addresses of a name on the contacted peer, or with how to give it one.
-/// Only the first version gets that advice, because not every name is meant to be a site.
-pub(super) async fn describe(
-    client: &RestClient,
-    name: &str,
-    is_first: bool,
-) -> client::Result<Option<String>> {
+pub(super) async fn describe(client: &RestClient, name: &str) -> client::Result<String> {
     let Some(hosts) = client.site_hosts(name).await? else {
-        return Ok(Some(format!(
+        return Ok(format!(
             "This peer runs an earlier release, which does not tell the address of {name}."
-        )));
+        ));
     };
 
     let mut addresses = Vec::new();
@@ -25,18 +20,14 @@ pub(super) async fn describe(
         addresses.push(format!("ipns://{}", ipns.name));
     }
 
-    if !addresses.is_empty() {
-        return Ok(Some(format!("Address: {}", addresses.join(" and "))));
+    if addresses.is_empty() {
+        return Ok(format!(
+            "{name} has no address on this peer. To serve it as www.example.org, run there: \
+             ipfs-cluster-service config set ipfs_connector.names.hosts.www.example.org {name} \
+             ipfs_connector.names.listen_multiaddress /ip4/127.0.0.1/tcp/9099"
+        ));
     }
-    if !is_first {
-        return Ok(None);
-    }
-
-    Ok(Some(format!(
-        "{name} has no address on this peer. To serve it as www.example.org, run there: \
-         ipfs-cluster-service config set ipfs_connector.names.hosts.www.example.org {name} \
-         ipfs_connector.names.listen_multiaddress /ip4/127.0.0.1/tcp/9099"
-    )))
+    Ok(format!("Address: {}", addresses.join(" and ")))
 }
 
 /// Returns the URL of a site's host. A name below `localhost` has no certificate, so it
