@@ -11,7 +11,7 @@ use super::cluster::Cluster;
 use super::ledger::Fate;
 use super::machine::Machine;
 use super::plan::Build;
-use super::requests::{fetch, field, last_document};
+use super::requests::{Confirmation, fetch, field, last_document, send_write};
 use crate::drivers::multipart::{self, DIRECTORY, Part};
 
 /// With chunks of this size, even a small file has several blocks.
@@ -133,8 +133,9 @@ impl<'a> Client<'a> {
         let target = format!("/add?{CHUNKER}&{}&local={is_local}", self.factors());
 
         let upload = with_file(via.rest("POST", &target), text.as_bytes());
-        let cid = field(upload, "/cid").await?;
-        self.acknowledge(cid, via, &target, Some(text));
+        let receipt = send_write(upload).await?;
+        let cid = receipt.field("/cid")?;
+        self.acknowledge(cid, receipt.confirmation, via, &target, Some(text));
         Ok(())
     }
 
@@ -150,33 +151,36 @@ impl<'a> Client<'a> {
             fetch(via.rest("DELETE", &format!("/pins/{cid}"))).await?;
             return Err(format!("{cid} is not pinned twice yet"));
         }
-        self.acknowledge(cid, via, "/add", Some(text));
+        self.acknowledge(cid, Confirmation::OneMachine, via, "/add", Some(text));
         Ok(())
     }
 
     async fn proxy_add(&mut self, via: &Machine) -> Result<(), String> {
         let text = self.text();
         let upload = with_file(via.proxy(&format!("add?{CHUNKER}")), text.as_bytes());
-        let cid = field(upload, "/Hash").await?;
-        self.acknowledge(cid, via, "proxy add", Some(text));
+        let receipt = send_write(upload).await?;
+        let cid = receipt.field("/Hash")?;
+        self.acknowledge(cid, receipt.confirmation, via, "proxy add", Some(text));
         Ok(())
     }
 
     async fn guest_add(&mut self, via: &Machine) -> Result<(), String> {
         let text = self.text();
         let request = via.rest("POST", "/add").bearer_auth(self.guest_token);
-        let cid = field(with_file(request, text.as_bytes()), "/cid").await?;
+        let receipt = send_write(with_file(request, text.as_bytes())).await?;
+        let cid = receipt.field("/cid")?;
 
         self.note_guest_claim(&cid, via);
-        self.acknowledge(cid, via, "guest's add", Some(text));
+        self.acknowledge(cid, receipt.confirmation, via, "guest's add", Some(text));
         Ok(())
     }
 
     async fn add_directory(&mut self, via: &Machine) -> Result<(), String> {
         let parts = directory(&mut self.chance);
         let target = format!("/add?recursive=true&{}", self.factors());
-        let cid = field(multipart::attach(via.rest("POST", &target), &parts), "/cid").await?;
-        self.acknowledge(cid, via, &target, None);
+        let receipt = send_write(multipart::attach(via.rest("POST", &target), &parts)).await?;
+        let cid = receipt.field("/cid")?;
+        self.acknowledge(cid, receipt.confirmation, via, &target, None);
         Ok(())
     }
 
@@ -187,8 +191,9 @@ impl<'a> Client<'a> {
             ("dag/put?pin=true", "/Cid/~1"),
         ]);
 
-        let cid = field(with_file(via.proxy(command), content.as_bytes()), pointer).await?;
-        self.acknowledge(cid, via, command, None);
+        let receipt = send_write(with_file(via.proxy(command), content.as_bytes())).await?;
+        let cid = receipt.field(pointer)?;
+        self.acknowledge(cid, receipt.confirmation, via, command, None);
         Ok(())
     }
 
@@ -209,14 +214,20 @@ impl<'a> Client<'a> {
             1 => (via.rest("POST", &target), target.as_str()),
             _ => (via.pinsvc("POST", "/pins").body(body), "pinning service"),
         };
-        fetch(request).await?;
+        let receipt = send_write(request).await?;
         drop(no_collection);
+
+        // The other APIs respond before the content is fetched.
+        let confirmation = match how {
+            "proxy pin" => receipt.confirmation,
+            _ => Confirmation::OneMachine,
+        };
 
         sleep(UNPROTECTED_TIME).await;
         if via.working_period() != Some(period) {
             return Err("the machine had a fault meanwhile".to_owned());
         }
-        self.acknowledge(cid, via, how, Some(text));
+        self.acknowledge(cid, confirmation, via, how, Some(text));
         Ok(())
     }
 
@@ -234,7 +245,8 @@ impl<'a> Client<'a> {
 
         let cid = field(via.proxy(&format!("files/stat?arg={path}")), "/Hash").await?;
         let event = format!("MFS file {path} on {}", via.name);
-        self.cluster.ledger.set_fate(&cid, Fate::InMfs, &event);
+        let ledger = &self.cluster.ledger;
+        ledger.acknowledge(&cid, Fate::InMfs, Confirmation::OneMachine, &event);
         Ok(())
     }
 
@@ -315,19 +327,26 @@ impl<'a> Client<'a> {
             1 if !entry.has_guest_claim => via.pinsvc("DELETE", &format!("/pins/{cid}")),
             _ => via.rest("DELETE", &format!("/pins/{cid}")),
         };
-        fetch(request).await?;
+        let confirmation = promised_by(via, send_write(request).await?.confirmation);
 
         // A Go peer acknowledges a write before it is on disk.
         if !entry.was_repinned && !entry.has_guest_claim && via.build() != Build::Go {
-            ledger.set_fate(&cid, Fate::Unpinned, "acknowledged");
+            ledger.acknowledge(&cid, Fate::Unpinned, confirmation, "acknowledged");
         }
         Ok(())
     }
 
-    fn acknowledge(&mut self, cid: String, via: &Machine, request: &str, text: Option<String>) {
-        let event = format!("{request} through {}", via.name);
-        self.cluster.ledger.record(&cid, &event, |entry| {
-            entry.fate = Fate::Pinned;
+    fn acknowledge(
+        &mut self,
+        cid: String,
+        confirmation: Confirmation,
+        via: &Machine,
+        request: &str,
+        text: Option<String>,
+    ) {
+        let ledger = &self.cluster.ledger;
+        ledger.acknowledge(&cid, Fate::Pinned, promised_by(via, confirmation), request);
+        ledger.record(&cid, &format!("through {}", via.name), |entry| {
             entry.allows_one_replica = allows_one_replica(request);
             entry.text = text;
         });
@@ -379,6 +398,14 @@ pub(super) fn directory(chance: &mut Chance) -> Vec<Part> {
         });
     }
     parts
+}
+
+/// The promise of a second machine is for current peers.
+fn promised_by(via: &Machine, confirmation: Confirmation) -> Confirmation {
+    match via.build() {
+        Build::Tested => confirmation,
+        Build::Released | Build::Go => Confirmation::OneMachine,
+    }
 }
 
 fn allows_one_replica(request: &str) -> bool {

@@ -15,7 +15,7 @@ use super::journal::Journal;
 use super::ledger::Ledger;
 use super::machine::Machine;
 use super::plan::{Plan, Software};
-use super::requests::{fetch, output};
+use super::requests::{Receipt, fetch, run_program};
 
 /// At this rate, a copy of a gigabyte takes a minute and a half.
 const LIMIT_LINK: &str = "tc qdisc add dev eth0 root tbf rate 100mbit burst 256kb latency 50ms";
@@ -158,6 +158,11 @@ impl Cluster {
 
     /// Runs ctl against the first machine. The arguments are separated by spaces.
     pub(super) async fn ctl(&self, arguments: &str) -> Result<String, String> {
+        Ok(self.ctl_with_receipt(arguments).await?.text)
+    }
+
+    /// Like [`Self::ctl`], for a command that writes.
+    pub(super) async fn ctl_with_receipt(&self, arguments: &str) -> Result<Receipt, String> {
         let service = std::path::absolute(test_support::program()).unwrap();
         let mut command = Command::new(service.with_file_name("ipfs-cluster-ctl"));
         command.current_dir(self.work_dir());
@@ -165,7 +170,7 @@ impl Cluster {
         command.args(["--host", &format!("/ip4/{}/tcp/9094", self.first().api_ip)]);
         command.args(arguments.split(' '));
 
-        let result = timeout(self.plan.timeout, output(&mut command)).await;
+        let result = timeout(self.plan.timeout, run_program(&mut command)).await;
         let result = result.unwrap_or_else(|_elapsed| Err("it does not end".to_owned()));
         result.map_err(|cause| format!("ctl {arguments}: {cause}"))
     }

@@ -17,7 +17,7 @@ use super::ledger::Fate;
 use super::machine::Machine;
 use super::operator;
 use super::plan::Build;
-use super::requests::{fetch, field};
+use super::requests::{fetch, send_write};
 use super::survey::Inventory;
 use super::writes::{Write, Writer};
 
@@ -258,8 +258,10 @@ impl<'a, 'j> Incidents<'a, 'j> {
         let upload = async || {
             let text = random_text(&mut self.chance);
             let request = with_file(source.rest("POST", &add), text.as_bytes());
-            let cid = field(request, "/cid").await?;
-            cluster.ledger.set_fate(&cid, Fate::Pinned, &add);
+            let receipt = send_write(request).await?;
+            let cid = receipt.field("/cid")?;
+            let ledger = &cluster.ledger;
+            ledger.acknowledge(&cid, Fate::Pinned, receipt.confirmation, &add);
 
             // A peer whose daemon has not responded yet gets no pins.
             let pin = fetch(source.rest("GET", &format!("/allocations/{cid}"))).await?;

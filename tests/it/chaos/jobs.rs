@@ -85,17 +85,18 @@ async fn replace_file(
     output(generate.current_dir(cluster.work_dir())).await?;
 
     let add = format!("add --raw-leaves {flags} {name}");
-    let added = cluster.ctl(&add).await;
+    let added = cluster.ctl_with_receipt(&add).await;
     fs::remove_file(cluster.work_dir().join(&name)).unwrap();
 
     // A sharded upload also has a line for each shard.
     let added = added?;
-    let line = added.lines().find(|line| line.ends_with(&name)).unwrap();
-    let cid = line.split(' ').nth(1).unwrap();
-    cluster.ledger.set_fate(cid, Fate::Pinned, &add);
+    let line = added.text.lines().find(|line| line.ends_with(&name));
+    let cid = line.unwrap().split(' ').nth(1).unwrap();
+    let ledger = &cluster.ledger;
+    ledger.acknowledge(cid, Fate::Pinned, added.confirmation, &add);
 
     if let Some(cid) = previous.replace(cid.to_owned()) {
-        cluster.ledger.set_fate(&cid, Fate::Unknown, "pin rm");
+        ledger.set_fate(&cid, Fate::Unknown, "pin rm");
         let unpin = cluster.first().rest("DELETE", &format!("/pins/{cid}"));
         let result = fetch(unpin).await;
         cluster.journal.count("LargeUnpin", &result);
@@ -114,9 +115,11 @@ async fn publish(cluster: &Cluster, current: &mut Option<String>) -> Result<(), 
         cluster.ledger.set_fate(&cid, Fate::Unknown, "replaced");
     }
     let publish = format!("--enc json publish {SITE_NAME} ./pages --keep 3");
-    let version: Value = serde_json::from_str(&cluster.ctl(&publish).await?).unwrap();
+    let published = cluster.ctl_with_receipt(&publish).await?;
+    let version: Value = serde_json::from_str(&published.text).unwrap();
     let cid = current.insert(version["cid"].as_str().unwrap().to_owned());
-    cluster.ledger.set_fate(cid, Fate::Pinned, "publish");
+    let ledger = &cluster.ledger;
+    ledger.acknowledge(cid, Fate::Pinned, published.confirmation, "publish");
 
     let served = fetch(cluster.first().site()).await?;
     if served != page {

@@ -9,6 +9,7 @@ mod promises;
 use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value;
+use tokio::time::Instant;
 
 pub(super) use self::health::{wait_for_clock_warning, watch_outage};
 use self::losses::Risk;
@@ -26,6 +27,8 @@ pub(super) struct Judge<'a> {
     reader: Reader,
     /// What the current incident may rightly destroy.
     at_risk: HashMap<String, Risk>,
+    /// When the current incident has destroyed a disk.
+    disk_lost_at: Option<Instant>,
 }
 
 impl<'a> Judge<'a> {
@@ -34,6 +37,7 @@ impl<'a> Judge<'a> {
             cluster,
             reader: Reader::default(),
             at_risk: HashMap::new(),
+            disk_lost_at: None,
         }
     }
 

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use cluster_compat::go::time::Time;
 use tokio::time::Instant;
 
+use super::requests::Confirmation;
+
 /// What must be true of a CID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {
@@ -22,6 +24,8 @@ pub(super) enum Fate {
 pub(super) struct Entry {
     pub(super) fate: Fate,
     pub(super) changed_at: Instant,
+    /// When the fate was acknowledged with only one machine, unless two have confirmed it.
+    pub(super) unconfirmed_at: Option<Instant>,
     /// Whether a client has ever been content with one replica.
     pub(super) allows_one_replica: bool,
     /// In CRDT mode, pinning again wins over a concurrent unpin on another peer.
@@ -50,6 +54,7 @@ impl Ledger {
         let entry = entries.entry(cid.to_owned()).or_insert(Entry {
             fate: Fate::Unknown,
             changed_at: Instant::now(),
+            unconfirmed_at: None,
             allows_one_replica: false,
             was_repinned: false,
             has_guest_claim: false,
@@ -65,6 +70,17 @@ impl Ledger {
 
     pub(super) fn set_fate(&self, cid: &str, fate: Fate, event: &str) {
         self.record(cid, event, |entry| entry.fate = fate);
+    }
+
+    /// Records the response to a write.
+    pub(super) fn acknowledge(&self, cid: &str, fate: Fate, by: Confirmation, event: &str) {
+        self.record(cid, &format!("{event} ({by:?})"), |entry| {
+            entry.fate = fate;
+            entry.unconfirmed_at = match by {
+                Confirmation::OneMachine => Some(Instant::now()),
+                Confirmation::TwoMachines => None,
+            };
+        });
     }
 
     pub(super) fn get(&self, cid: &str) -> Option<Entry> {

@@ -3,10 +3,56 @@
 use std::process::Stdio;
 
 use bytes::Bytes;
+use cluster_types::api::phrases::ON_ONE_MACHINE;
+use cluster_types::headers::ONE_MACHINE;
 use http_body_util::BodyExt as _;
 use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
 use tokio::process::Command;
+
+/// How many machines have a write, by its response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Confirmation {
+    /// The response has a warning, or is of a kind that promises no second machine.
+    OneMachine,
+    TwoMachines,
+}
+
+impl Confirmation {
+    fn unless_warned(has_warning: bool) -> Self {
+        if has_warning {
+            Self::OneMachine
+        } else {
+            Self::TwoMachines
+        }
+    }
+}
+
+/// The result of a successful write.
+pub(super) struct Receipt {
+    /// The body of the response, or the standard output of the program.
+    pub(super) text: String,
+    pub(super) confirmation: Confirmation,
+}
+
+impl Receipt {
+    /// Returns the text at a JSON pointer in the last line.
+    pub(super) fn field(&self, pointer: &str) -> Result<String, String> {
+        let last = self.text.lines().next_back().unwrap_or_default();
+        let last = serde_json::from_str(last).map_err(|cause| format!("{}: {cause}", self.text))?;
+        text_at(&last, pointer)
+    }
+}
+
+/// Sends a request that changes the cluster.
+pub(super) async fn send_write(request: RequestBuilder) -> Result<Receipt, String> {
+    let response = request.send().await.map_err(|cause| format!("{cause:?}"))?;
+    let has_header = response.headers().contains_key(ONE_MACHINE);
+
+    let text = String::from_utf8_lossy(&body_of(response).await?).into_owned();
+    let confirmation = Confirmation::unless_warned(has_header || text.contains(ON_ONE_MACHINE));
+    Ok(Receipt { text, confirmation })
+}
 
 /// Returns the body of a successful response.
 pub(super) async fn fetch(request: RequestBuilder) -> Result<Bytes, String> {
@@ -15,7 +61,7 @@ pub(super) async fn fetch(request: RequestBuilder) -> Result<Bytes, String> {
 }
 
 /// Returns the body of a response, if it is successful.
-pub(super) async fn body_of(response: Response) -> Result<Bytes, String> {
+async fn body_of(response: Response) -> Result<Bytes, String> {
     let status = response.status();
     let url = response.url().clone();
 
@@ -51,7 +97,10 @@ pub(super) async fn last_document(request: RequestBuilder) -> Result<Value, Stri
 
 /// Returns the text at a JSON pointer in the last document of a successful response.
 pub(super) async fn field(request: RequestBuilder, pointer: &str) -> Result<String, String> {
-    let document = last_document(request).await?;
+    text_at(&last_document(request).await?, pointer)
+}
+
+fn text_at(document: &Value, pointer: &str) -> Result<String, String> {
     match document.pointer(pointer).and_then(Value::as_str) {
         Some(text) => Ok(text.to_owned()),
         None => Err(format!("{document} lacks {pointer}")),
@@ -60,13 +109,22 @@ pub(super) async fn field(request: RequestBuilder, pointer: &str) -> Result<Stri
 
 /// Returns the standard output of a program that exits with 0.
 pub(super) async fn output(command: &mut Command) -> Result<String, String> {
+    Ok(run_program(command).await?.text)
+}
+
+/// Runs a program that must exit with 0, and that may change the cluster.
+pub(super) async fn run_program(command: &mut Command) -> Result<Receipt, String> {
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
     let output = output.await.map_err(|cause| cause.to_string())?;
 
     let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
-        let stderr = String::from_utf8_lossy(&output.stderr);
         return Err(format!("{}: {stderr:.2000} {stdout:.2000}", output.status));
     }
-    Ok(stdout.trim().to_owned())
+
+    Ok(Receipt {
+        text: stdout.trim().to_owned(),
+        confirmation: Confirmation::unless_warned(stderr.contains(ON_ONE_MACHINE)),
+    })
 }

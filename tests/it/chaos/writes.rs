@@ -2,16 +2,15 @@
 
 use cluster_compat::testing::chance::Chance;
 use cluster_types::api::phrases::ON_ONE_MACHINE;
-use cluster_types::headers::ONE_MACHINE;
 use reqwest::RequestBuilder;
-use serde_json::{Value, json};
+use serde_json::json;
 use test_support::with_file;
 
 use super::clients::{CHUNKER, directory, random_text};
 use super::cluster::Cluster;
 use super::judge::{Claim, Promise};
 use super::machine::Machine;
-use super::requests::{body_of, fetch, field};
+use super::requests::{Confirmation, Receipt, fetch, field, send_write};
 use crate::drivers::multipart;
 
 const NEW_NAME: &str = "renamed";
@@ -194,27 +193,15 @@ fn service_pin(via: &Machine, cid: &str) -> RequestBuilder {
     via.pinsvc("POST", "/pins").body(body)
 }
 
-/// Returns the body of a successful response, unless it says that only one machine has the write.
-async fn confirmed(request: RequestBuilder) -> Result<String, String> {
-    let response = request.send().await.map_err(|cause| format!("{cause:?}"))?;
-    let url = response.url().clone();
-    let has_warning = response.headers().contains_key(ONE_MACHINE);
-
-    let body = String::from_utf8_lossy(&body_of(response).await?).into_owned();
-    if has_warning || body.contains(ON_ONE_MACHINE) {
-        return Err(format!("{url}: {ON_ONE_MACHINE}"));
+/// Sends a write, and fails if the response says that only one machine has it.
+async fn confirmed(request: RequestBuilder) -> Result<Receipt, String> {
+    let receipt = send_write(request).await?;
+    match receipt.confirmation {
+        Confirmation::OneMachine => Err(ON_ONE_MACHINE.to_owned()),
+        Confirmation::TwoMachines => Ok(receipt),
     }
-    Ok(body)
 }
 
-/// Returns the text at a JSON pointer in the last line of a confirmed response.
 async fn confirmed_field(request: RequestBuilder, pointer: &str) -> Result<String, String> {
-    let body = confirmed(request).await?;
-    let last = body.lines().next_back().unwrap_or_default();
-    let last: Value = serde_json::from_str(last).map_err(|cause| format!("{body}: {cause}"))?;
-
-    match last.pointer(pointer).and_then(Value::as_str) {
-        Some(text) => Ok(text.to_owned()),
-        None => Err(format!("{last} lacks {pointer}")),
-    }
+    confirmed(request).await?.field(pointer)
 }

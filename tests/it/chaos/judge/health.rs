@@ -81,6 +81,7 @@ impl Judge<'_> {
         cluster.retry("the cluster recovers", check).await?;
 
         self.at_risk.clear();
+        self.disk_lost_at = None;
         cluster.journal.note(format_args!(
             "healthy after {:.0?}, with {} pins and files",
             began_at.elapsed(),
@@ -129,7 +130,7 @@ impl Judge<'_> {
         let mut shortfalls = BTreeMap::new();
         for cid in ledger.select(|it| it.fate == Fate::Pinned && it.changed_at < began_at) {
             let Some(pin) = survey.pinset.get(&cid) else {
-                if self.at_risk.get(&cid) == Some(&Risk::Recent) {
+                if self.risk_of(&cid) == Some(Risk::Unconfirmed) {
                     ledger.set_fate(&cid, Fate::Unknown, "lost with the peer that accepted it");
                 } else {
                     shortfalls.insert(cid, "is not in the pinset".to_owned());

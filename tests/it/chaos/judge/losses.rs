@@ -17,10 +17,12 @@ const N_SEARCHES: usize = 3;
 pub(super) enum Risk {
     /// One replica was enough for its owner, and the disk had it.
     OnlyReplica,
+    /// One replica was enough for its owner, and it may just have arrived on the disk.
+    NewOnlyReplica,
     /// The other replica may have a changed bit, which nobody has noticed yet.
     DamagedReplica,
-    /// The pin or its last change may not have reached another machine.
-    Recent,
+    /// The pin is new, and its response did not promise a second machine.
+    Unconfirmed,
 }
 
 /// The first peer's pinset, and what the daemons listed after it was read.
@@ -37,12 +39,14 @@ impl Judge<'_> {
         let cluster = self.cluster;
         victim.kill().await;
         self.distrust(victim);
+        self.disk_lost_at = Some(Instant::now());
 
         // Once the clients have let go of the machine, the ledger has all that it acknowledged.
         drop(victim.takes_requests.write().await);
-        let is_recent = |entry: &Entry| entry.changed_at + MAX_LAG > survey.started_at;
+        let is_recent = |at: Instant| at + MAX_LAG > survey.started_at;
+        let is_unconfirmed = |entry: &Entry| entry.unconfirmed_at.is_some_and(is_recent);
         let ledger = &cluster.ledger;
-        for cid in ledger.select(|entry| entry.fate == Fate::Unpinned && is_recent(entry)) {
+        for cid in ledger.select(|entry| entry.fate == Fate::Unpinned && is_unconfirmed(entry)) {
             ledger.set_fate(&cid, Fate::Unknown, "the unpin may be lost");
         }
 
@@ -50,14 +54,29 @@ impl Judge<'_> {
         for cid in ledger.kept() {
             let entry = ledger.get(&cid).unwrap();
             let has_replica = disk.unwrap().pins.contains(&cid);
-            if is_recent(&entry) {
-                self.at_risk.insert(cid, Risk::Recent);
+            if is_unconfirmed(&entry) {
+                self.at_risk.insert(cid, Risk::Unconfirmed);
+            } else if is_recent(entry.changed_at) && entry.allows_one_replica {
+                self.at_risk.insert(cid, Risk::NewOnlyReplica);
             } else if has_replica && entry.has_changed_bit {
                 self.at_risk.insert(cid, Risk::DamagedReplica);
             } else if has_replica && entry.allows_one_replica {
                 self.at_risk.insert(cid, Risk::OnlyReplica);
             }
         }
+    }
+
+    /// Returns why the current incident may rightly lose a pin.
+    pub(super) fn risk_of(&self, cid: &str) -> Option<Risk> {
+        if let Some(risk) = self.at_risk.get(cid) {
+            return Some(*risk);
+        }
+
+        // Another machine may have been waiting for the lost one, and have responded with a warning.
+        let lost_at = self.disk_lost_at?;
+        let responded_at = self.cluster.ledger.get(cid)?.unconfirmed_at?;
+        let was_in_flight = (lost_at..lost_at + MAX_LAG).contains(&responded_at);
+        was_in_flight.then_some(Risk::Unconfirmed)
     }
 
     /// Reads and hashes all acknowledged content anew.
@@ -87,9 +106,9 @@ impl Judge<'_> {
 
         let mut must_be_reported = false;
         for cid in missing.iter().filter(|cid| cluster.ledger.is_kept(cid)) {
-            match self.at_risk.get(cid) {
+            match self.risk_of(cid) {
                 Some(risk) => {
-                    must_be_reported |= *risk == Risk::OnlyReplica;
+                    must_be_reported |= risk == Risk::OnlyReplica;
                     let kind = format!("pin destroyed by a fault: {risk:?}");
                     cluster.journal.count(&kind, &Ok(()));
                 }
