@@ -118,13 +118,26 @@ impl Server {
             };
             (method, pattern, permission)
         });
-        Self::with_permissions(config, config_dir, site, None, permissions, None)
+        Self::with_permissions(config, config_dir, site, None, permissions)
     }
 
     /// As [`Server::new`], but accepts the scoped tokens of `cluster` for the routes that their
-    /// scopes permit. `links` serves the requests for links, which carry their own credentials.
+    /// scopes permit.
     #[doc(hidden)]
     pub fn with_permissions<E: Copy + Send + Sync>(
+        config: &HttpApi,
+        config_dir: &Path,
+        site: Site<E>,
+        cluster: Option<Arc<dyn ClusterApi>>,
+        permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>,
+    ) -> Result<Self, Error> {
+        Self::with_links(config, config_dir, site, cluster, permissions, None)
+    }
+
+    /// As [`Server::with_permissions`]. `links` serves the requests for links, which carry their own
+    /// credentials.
+    #[doc(hidden)]
+    pub fn with_links<E: Copy + Send + Sync>(
         config: &HttpApi,
         config_dir: &Path,
         site: Site<E>,

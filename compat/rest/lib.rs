@@ -449,7 +449,7 @@ pub fn server(
         front,
     };
 
-    Server::with_permissions(config, base_dir, site, cluster, permissions(), links)
+    Server::with_links(config, base_dir, site, cluster, permissions(), links)
 }
 
 /// Runs the handler of `endpoint` with the view of the cluster that the caller is allowed.

@@ -1,9 +1,9 @@
-//! Deprecated names of methods that were part of a release.
+//! Deprecated methods that were part of a release.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Block, Cid};
+use cluster_types::{Block, Cid, PeerId};
 use store::Kv;
 
 use crate::{Client, DueTempPin, Error, GcLock, TempPinGuard};
@@ -43,6 +43,16 @@ impl Client {
     #[deprecated(note = "use `release_temp_pin`")]
     pub async fn dismiss_keeper(&self, root: &Cid) {
         self.release_temp_pin(root).await;
+    }
+
+    /// Makes the daemon close its connections to a peer, and dial the addresses that it knows.
+    #[deprecated(note = "use `renew_link`")]
+    pub async fn swarm_reconnect(&self, peer: &PeerId) -> Result<(), Error> {
+        for command in ["disconnect", "connect"] {
+            let path = format!("swarm/{command}?arg=%2Fp2p%2F{peer}");
+            self.inner.daemon.call(&path, self.request_limit()).await?;
+        }
+        Ok(())
     }
 }
 

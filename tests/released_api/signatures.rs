@@ -1,15 +1,15 @@
-//! Uses every public item of the release 46f55961 with its signature.
+//! Uses every public item of the release 309d647e with its signature.
 //!
 //! `generator/generate.py` wrote this file. Do not edit it.
 
 use crate::{Complete, Minimal, any, require_send};
 use bytes::{Bytes};
-use cid::{Cid};
+use cid::{Cid, CidGeneric};
 use cluster_compat::access::{Permission, Refusal, Secret};
 use cluster_compat::api::{ArchiveApi, ClusterApi, EventFeed, Items, NameApi, PinRequest, PublicHosts, Publication, Requester, Session, Upload};
 use cluster_compat::backup::{Line};
 use cluster_compat::client::{Dialer, Options, RestClient, WaitError};
-use cluster_compat::config::{ApiAuth, Cluster, Config, Consensus, Crdt, Disk, Embedded, Engine, Env, HttpApi, Identity, IpfsHttp, Limits, Names, PinQueue, Proxy, PublicGateway, Pubsubmon, Raft, Section, Stateless, Tags, Verify};
+use cluster_compat::config::{ApiAuth, Authorizations, Cluster, Config, Consensus, Crdt, Disk, Embedded, Engine, Env, HttpApi, Identity, IpfsHttp, Limits, Names, PinQueue, Proxy, PublicGateway, Pubsubmon, Raft, Section, Stateless, Tags, Verify};
 use cluster_compat::go::duration::{Duration};
 use cluster_compat::go::query::{Query};
 use cluster_compat::go::time::{Time};
@@ -18,12 +18,11 @@ use cluster_compat::http::auth::{User};
 use cluster_compat::http::client::{AnyBody, ClientBody, Outgoing, Reply};
 use cluster_compat::http::conn::{ConnOptions, Handler, Layer, PeerAddr, Request, RequestBody};
 use cluster_compat::http::dial::{Endpoint};
-use cluster_compat::http::face::{Face};
+use cluster_compat::http::face::{Face, Site};
 use cluster_compat::http::listen::{Duplex, Listener};
 use cluster_compat::http::log::{Facility};
 use cluster_compat::http::mux::{Params};
 use cluster_compat::http::respond::{BodyError, Response};
-use cluster_compat::http::tls::{Client};
 use cluster_compat::rpc::call::{Files};
 use cluster_compat::rpc::encoder::{Encoder};
 use cluster_compat::rpc::reply::{Failure, Lines};
@@ -31,10 +30,11 @@ use cluster_compat::rpc::signature::{Arg, Kind, Opt, Signature};
 use cluster_compat::testing::golden::{Answer, Api, Apis, DaemonRequest, Data, Difference, Recording, Step};
 use cluster_compat::testing::golden::record::{Ports};
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
-use cluster_compat::types::{About, Activity, AddParams, AddedOutput, Alert, ArchiveState, AuditPeer, AuditRow, Bandwidths, Block, Capacity, Choice, Claim, ClusterSettings, ConnectGraph, ContentEntry, ContentFormat, ContentPath, ContentState, CreatedToken, DirectoryLimits, Document, Drain, Event, EventFilter, EventForm, EventKind, FetchPercentage, Fetching, FileInfo, FileKind, FileMetadata, FilePin, FileQuery, GlobalPinInfo, GlobalRepoGc, HealthPeer, HealthSummary, Id, ImportEvent, ImportOptions, Imported, IpfsId, IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, NameVersion, Orphan, Page, Party, Pin, PinAtRisk, PinDepth, PinEdit, PinInfo, PinInfoShort, PinMove, PinOptions, PinQuery, PinSort, PinType, PinTypes, ProblemKind, PublishedName, Purpose, RaftHealth, RemovedPin, Replica, ReplicaCount, RepoGc, RepoGcKey, RestoredPin, Retention, Revocation, Scope, Summary, Threshold, Token, TokenRequest, TrackerStatus, Version, VersionClaim, Why};
-use cluster_repl::{Address, DialerOf};
+use cluster_compat::types::{About, Activity, AddParams, AddedOutput, Alert, ArchiveState, AuditPeer, AuditRow, Bandwidths, Block, Capacity, Choice, Claim, ClusterSettings, ConnectGraph, ContentEntry, ContentFormat, ContentPath, ContentState, CreatedToken, DirectoryLimits, Document, Drain, Event, EventFilter, EventForm, EventKind, FetchPercentage, Fetching, FileInfo, FileKind, FileMetadata, FilePin, FileQuery, GlobalPinInfo, GlobalRepoGc, HealthPeer, HealthSummary, Id, ImportEvent, ImportOptions, Imported, IpfsId, IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, NameVersion, Orphan, Overruled, Page, Party, Pin, PinAtRisk, PinDepth, PinEdit, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions, PinQuery, PinSort, PinType, PinTypes, PinsetState, Privacy, ProblemKind, PublishedName, Purpose, RaftHealth, RemovedPin, Replica, ReplicaCount, RepoGc, RepoGcKey, RestoredPin, Retention, Revocation, Scope, Summary, Threshold, Token, TokenRequest, TrackerStatus, Version, VersionClaim, Why};
+use cluster_repl::{Address};
 use cluster_repl::answer::{Cell, Wants};
 use cluster_repl::cli::complete::{Level};
+use cluster_repl::cli::ctl::{DialerOf};
 use cluster_repl::cli::ctl::output::{Output};
 use cluster_repl::cli::table::{App, Command, Done, Flag, Run, Stop, Values};
 use futures::future::{BoxFuture};
@@ -54,14 +54,14 @@ use ipfs_cluster::daemon::{Ended, RunArgs};
 use ipfs_cluster::daemon::demo::{Doing};
 use ipfs_cluster::daemon::signals::{Signals};
 use ipfs_cluster::informer::{QueueSize};
-use ipfs_cluster::ipfs::{Cause, DueKeeper, IpfsPinStatus, Kept, Progress};
+use ipfs_cluster::ipfs::{Cause, Client, DueKeeper, IpfsPinStatus, Kept, Progress, Verified};
 use ipfs_cluster::monitor::{MonitorArgs};
-use ipfs_cluster::net::{Blocks, Contact, Fetched, Network, OpenArgs, Stats};
+use ipfs_cluster::net::{Blocks, Contact, Fetched, Members, Network, OpenArgs, Stats};
 use ipfs_cluster::net::host::{HostArgs};
 use ipfs_cluster::node::{Node, NodeArgs};
 use ipfs_cluster::observe::metrics::{Counter, Gauge, Latencies, Sizes};
 use ipfs_cluster::observe::trace::{Context};
-use ipfs_cluster::rpc::{Call, Outcome};
+use ipfs_cluster::rpc::{Arguments, Call, Outcome, Outcomes};
 use ipfs_cluster::state::{Cursor, Pinset, Stored};
 use ipfs_cluster::state::index::{ValueOf};
 use ipfs_cluster::store::{Db, Error, Kv, KvRead, KvWrite, Reads, Table, Visit};
@@ -90,8 +90,8 @@ use std::borrow::{Cow};
 use std::boxed::{Box};
 use std::clone::{Clone};
 use std::cmp::{Eq, Ord, PartialEq, PartialOrd};
-use std::collections::{BTreeMap, BTreeSet};
-use std::convert::{From, Into};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::convert::{AsRef, From, Into};
 use std::default::{Default};
 use std::ffi::{OsString};
 use std::fmt::{Debug, Display};
@@ -144,6 +144,9 @@ fn cluster_compat__access__Caller() {
     let _: fn(Session) -> This = This::Token;
     let _: fn(&Request) -> Option<&This> = This::of;
     let _: fn(&Request, &Arc<dyn ClusterApi>) -> Arc<dyn ClusterApi> = This::api_for;
+    let _: fn(&Request) -> bool = This::may_write;
+    let _: fn(&Request) = This::record_write;
+    let _: fn(&Request) -> String = This::creator;
     implements!(This: Clone + Send + Sync + Unpin);
 }
 
@@ -169,6 +172,7 @@ fn cluster_compat__access__Refusal() {
     variants!(This: This::Missing | This::WrongPassword | This::BadToken | This::BadScopedToken { .. } | This::WrongPath | This::Forbidden { .. });
     let _: fn(String) -> This = This::BadScopedToken;
     let _: fn(String) -> This = This::Forbidden;
+    let _: fn(&This) -> (StatusCode, String) = This::status_and_message;
     implements!(This: Clone + Debug + Eq + PartialEq + Send + Sync + Unpin);
 }
 
@@ -180,7 +184,10 @@ fn cluster_compat__access__Reject() {
 fn cluster_compat__access__Secret() {
     use cluster_compat::access::Secret as This;
     let _: fn(&str, &str, Vec<String>) -> This = This::new;
+    { fn from_authorizations(authorizations: &Authorizations) -> impl Iterator<Item = This> { This::from_authorizations(authorizations) } }
     let _: fn(&str) -> Vec<This> = This::of_api_token;
+    let _: for<'this> fn(&'this This) -> &'this str = This::name;
+    let _: fn(&This, &str) -> Option<Party> = This::party_unless_allowed;
     implements!(This: Send + Sync + Unpin);
 }
 
@@ -254,6 +261,7 @@ fn cluster_compat__api__ClusterApi() {
         async fn peer_rm(&self, _: PeerId) -> cluster_compat::api::Result<()> { any() }
         async fn pin(&self, _: Pin) -> cluster_compat::api::Result<Pin> { any() }
         async fn unpin(&self, _: Cid) -> cluster_compat::api::Result<Pin> { any() }
+        async fn unpin_sparing_guests(&self, _: Cid) -> cluster_compat::api::Result<Pin> { any() }
         async fn pin_path(&self, _: &str, _: PinOptions) -> cluster_compat::api::Result<Pin> { any() }
         async fn pin_stored_block(&self, _: Pin) -> cluster_compat::api::Result<Pin> { any() }
         async fn merge_pin(&self, _: PinRequest) -> cluster_compat::api::Result<Pin> { any() }
@@ -266,6 +274,7 @@ fn cluster_compat__api__ClusterApi() {
         async fn restore_pin(&self, _: Cid) -> cluster_compat::api::Result<RestoredPin> { any() }
         fn restore_pins(&self, _: Duration) -> Items<RestoredPin> { any() }
         async fn restore_archived(&self, _: Pin, _: Option<Box<dyn Upload>>) -> cluster_compat::api::Result<Pin> { any() }
+        async fn report_lost_content(&self, _: Cid) -> () { any() }
         fn archive(&self) -> Option<Arc<dyn ArchiveApi>> { any() }
         async fn forget_pin(&self, _: Cid) -> cluster_compat::api::Result<()> { any() }
         async fn unpin_path(&self, _: &str) -> cluster_compat::api::Result<Pin> { any() }
@@ -298,6 +307,8 @@ fn cluster_compat__api__ClusterApi() {
         async fn edit(&self, _: Cid, _: PinEdit) -> cluster_compat::api::Result<Pin> { any() }
         async fn fetching(&self, _: Cid) -> cluster_compat::api::Result<Vec<Fetching>> { any() }
         async fn missing_peers(&self) -> cluster_compat::api::Result<Vec<MissingPeer>> { any() }
+        async fn omitted_members(&self) -> Vec<String> { any() }
+        async fn pinset_state(&self) -> PinsetState { any() }
         async fn summary(&self) -> cluster_compat::api::Result<Summary> { any() }
         async fn health_summary(&self) -> cluster_compat::api::Result<HealthSummary> { any() }
         fn audit(&self, _: bool) -> Items<AuditRow> { any() }
@@ -314,9 +325,14 @@ fn cluster_compat__api__ClusterApi() {
         async fn set_maintenance(&self, _: &str, _: bool) -> cluster_compat::api::Result<Maintenance> { any() }
         async fn maintenance(&self) -> cluster_compat::api::Result<Vec<Maintenance>> { any() }
         fn safe_to_stop(&self, _: String) -> Items<PinAtRisk> { any() }
+        fn last_replicas(&self, _: String) -> Items<PinAtRisk> { any() }
+        fn cluster_id(&self) -> Option<PeerId> { any() }
         fn backup(&self) -> Items<Line> { any() }
         async fn events(&self, _: Option<u64>) -> cluster_compat::api::Result<EventFeed> { any() }
         async fn about(&self) -> cluster_compat::api::Result<About> { any() }
+        fn privacy(&self) -> Privacy { any() }
+        fn is_untrusted(&self) -> bool { any() }
+        async fn check_privacy(&self) -> cluster_compat::api::Result<Option<PeerId>> { any() }
         fn daemon_peers(&self) -> Vec<PeerId> { any() }
         async fn query_daemon(&self, _: PeerId, _: &str) -> cluster_compat::api::Result<cluster_compat::api::DaemonResponse> { any() }
         async fn content_stat(&self, _: &ContentPath) -> cluster_compat::api::Result<ContentEntry> { any() }
@@ -371,13 +387,16 @@ fn cluster_compat__api__EntryKind() {
 fn cluster_compat__api__Error() {
     use cluster_compat::api::Error as This;
     all_fields!(This, This { kind: cluster_compat::api::ErrorKind, message: String });
+    { fn class(this: &This) { let _: _ = This::class(this); } }
     { fn bad_request(message: impl Into<String>) -> This { This::bad_request(message) } }
     { fn forbidden(reason: impl Display) -> This { This::forbidden(reason) } }
+    { fn too_many_requests(reason: impl Display) -> This { This::too_many_requests(reason) } }
     let _: fn(&This) -> StatusCode = This::status;
     let _: fn() -> This = This::not_found;
     let _: fn() -> This = This::not_raft;
     let _: fn() -> This = This::no_health_summary;
     { fn internal(message: impl Into<String>) -> This { This::internal(message) } }
+    let _: fn(This) -> This = This::after_other_writes;
     implements!(This: Clone + Debug + Display + Eq + std::error::Error + From<cluster_compat::client::Error> + From<ipfs_cluster::adder::Error> + PartialEq + Send + Sync + Unpin);
 }
 
@@ -551,6 +570,7 @@ fn cluster_compat__backup() {
 fn cluster_compat__backup__Encoder() {
     use cluster_compat::backup::Encoder as This;
     let _: fn(PeerId, Time, String) -> serde_json::Result<(This, Line)> = This::begin;
+    let _: fn(PeerId, Time, String, String) -> serde_json::Result<(This, Line)> = This::begin_with_note;
     let _: fn(&[u8]) -> This = This::after_header;
     let _: fn(&mut This, &[u8]) = This::count_pin;
     let _: fn(&mut This, &Pin) -> serde_json::Result<Line> = This::pin;
@@ -575,7 +595,7 @@ fn cluster_compat__backup__Line() {
 
 fn cluster_compat__backup__Summary() {
     use cluster_compat::backup::Summary as This;
-    some_fields!(This, This { n_pins: u64, warning: String });
+    some_fields!(This, This { n_pins: u64, warning: String, note: String });
     implements!(This: Debug + Send + Sync + Unpin);
 }
 
@@ -627,7 +647,7 @@ fn cluster_compat__client__Host() {
     use cluster_compat::client::Host as This;
     variants!(This: This::Multiaddr { .. } | This::Url { .. } | _);
     let _: fn(Multiaddr) -> This = This::Multiaddr;
-    let _: fn(Box<cluster_compat::client::ApiUrl>, Option<Client>) -> This = This::Url;
+    let _: fn(Box<cluster_compat::client::ApiUrl>, Option<cluster_compat::http::tls::Client>) -> This = This::Url;
     implements!(This: Clone + Debug + Send + Sync + Unpin);
 }
 
@@ -640,7 +660,7 @@ fn cluster_compat__client__Items() {
 
 fn cluster_compat__client__Options() {
     use cluster_compat::client::Options as This;
-    all_fields!(This, This { hosts: Vec<Multiaddr>, username: String, password: String, tls: Option<Client>, dialer: Option<Dialer>, timeout: Option<std::time::Duration> });
+    all_fields!(This, This { hosts: Vec<Multiaddr>, username: String, password: String, tls: Option<cluster_compat::http::tls::Client>, dialer: Option<Dialer>, timeout: Option<std::time::Duration> });
     implements!(This: Clone + Debug + Default + Send + Sync + Unpin);
 }
 
@@ -653,6 +673,7 @@ fn cluster_compat__client__Rehearsal() {
 fn cluster_compat__client__RestClient() {
     use cluster_compat::client::RestClient as This;
     let _: fn(&This, &Query, Box<dyn Upload>) -> cluster_compat::client::Items<AddedOutput> = This::add;
+    { async fn can_preserve_metadata(this: &This) -> cluster_compat::client::Result<bool> { require_send(This::can_preserve_metadata(this)).await } }
     { async fn id(this: &This) -> cluster_compat::client::Result<Id> { require_send(This::id(this)).await } }
     { async fn version(this: &This) -> cluster_compat::client::Result<Version> { require_send(This::version(this)).await } }
     let _: fn(&This) -> cluster_compat::client::Items<Id> = This::peers;
@@ -663,6 +684,8 @@ fn cluster_compat__client__RestClient() {
     { async fn unpin(this: &This, cid: Cid) -> cluster_compat::client::Result<Pin> { require_send(This::unpin(this, cid)).await } }
     { async fn pin_path(this: &This, path: &str, options: &PinOptions) -> cluster_compat::client::Result<Pin> { require_send(This::pin_path(this, path, options)).await } }
     { async fn unpin_path(this: &This, path: &str) -> cluster_compat::client::Result<Pin> { require_send(This::unpin_path(this, path)).await } }
+    { async fn unpin_path_sparing_guests(this: &This, path: &str) -> cluster_compat::client::Result<Pin> { require_send(This::unpin_path_sparing_guests(this, path)).await } }
+    { async fn party(this: &This) -> cluster_compat::client::Result<Party> { require_send(This::party(this)).await } }
     let _: fn(&This, &str) -> cluster_compat::client::Items<Pin> = This::allocations;
     { async fn find_pins(this: &This, query: &PinQuery) -> cluster_compat::client::Result<Page<Pin>> { require_send(This::find_pins(this, query)).await } }
     let _: fn(&This, &PinQuery) -> cluster_compat::client::Items<Pin> = This::every_pin;
@@ -707,6 +730,7 @@ fn cluster_compat__client__RestClient() {
     { async fn revoke_token(this: &This, name_or_id: &str) -> cluster_compat::client::Result<Revocation> { require_send(This::revoke_token(this, name_or_id)).await } }
     { async fn maintenance(this: &This) -> cluster_compat::client::Result<Vec<Maintenance>> { require_send(This::maintenance(this)).await } }
     let _: fn(&This, &str) -> cluster_compat::client::Items<PinAtRisk> = This::safe_to_stop;
+    let _: fn(&This, &str) -> cluster_compat::client::Items<PinAtRisk> = This::last_replicas;
     let _: fn(&This) -> cluster_compat::client::Items<Line> = This::backup;
     let _: fn(&This, Option<u64>, &EventFilter) -> cluster_compat::client::Items<Event> = This::events;
     { async fn about(this: &This) -> cluster_compat::client::Result<About> { require_send(This::about(this)).await } }
@@ -724,14 +748,19 @@ fn cluster_compat__client__RestClient() {
     { async fn set_file_names(this: &This, cid: Cid, names: &[&str]) -> cluster_compat::client::Result<FilePin> { require_send(This::set_file_names(this, cid, names)).await } }
     { async fn fetch_percentages(this: &This, cid: Cid) -> cluster_compat::client::Result<Vec<FetchPercentage>> { require_send(This::fetch_percentages(this, cid)).await } }
     { async fn capacity(this: &This, replicas: Option<u64>) -> cluster_compat::client::Result<Capacity> { require_send(This::capacity(this, replicas)).await } }
-    let _: fn(Arc<dyn ClusterApi>) -> Result<This, cluster_compat::client::Error> = This::over;
     { async fn new(options: Options) -> Result<This, String> { require_send(This::new(options)).await } }
     { async fn with_hosts(options: Options, hosts: Vec<cluster_compat::client::Host>) -> Result<This, String> { require_send(This::with_hosts(options, hosts)).await } }
     let _: fn(This, &str) -> Result<This, String> = This::with_token;
     let _: fn(This) -> This = This::for_console;
+    let _: fn(&This) -> bool = This::has_untrusted_writes;
+    let _: fn(This) -> This = This::without_earlier_writes;
+    let _: fn(&This) -> cluster_compat::types::Omissions = This::omissions;
+    let _: fn(This) -> This = This::without_earlier_omissions;
     let _: fn(This, Option<std::time::Duration>) -> This = This::with_timeout;
+    let _: fn(Arc<dyn ClusterApi>) -> Result<This, cluster_compat::client::Error> = This::over;
     { async fn published_names(this: &This) -> cluster_compat::client::Result<Vec<PublishedName>> { require_send(This::published_names(this)).await } }
     { async fn published_name(this: &This, name: &str) -> cluster_compat::client::Result<PublishedName> { require_send(This::published_name(this, name)).await } }
+    { async fn site_hosts(this: &This, name: &str) -> cluster_compat::client::Result<Option<Vec<String>>> { require_send(This::site_hosts(this, name)).await } }
     { async fn publish_version(this: &This, name: &str, query: &Query, upload: Option<Box<dyn Upload>>) -> cluster_compat::client::Result<NameVersion> { require_send(This::publish_version(this, name, query, upload)).await } }
     { async fn rollback_name(this: &This, name: &str, version: Option<&str>) -> cluster_compat::client::Result<NameVersion> { require_send(This::rollback_name(this, name, version)).await } }
     { async fn remove_name(this: &This, name: &str, version: Option<&str>) -> cluster_compat::client::Result<Vec<NameVersion>> { require_send(This::remove_name(this, name, version)).await } }
@@ -747,6 +776,7 @@ fn cluster_compat__client__RestClient() {
     { async fn archive_state(this: &This) -> cluster_compat::client::Result<Option<ArchiveState>> { require_send(This::archive_state(this)).await } }
     { async fn record_archive_run(this: &This, id: &str, is_good: bool) -> cluster_compat::client::Result<()> { require_send(This::record_archive_run(this, id, is_good)).await } }
     { async fn restore_archived(this: &This, pin: &Pin, car: Items<Bytes>) -> cluster_compat::client::Result<Pin> { require_send(This::restore_archived(this, pin, car)).await } }
+    { async fn restore_as_lost(this: &This, pin: &Pin) -> cluster_compat::client::Result<Pin> { require_send(This::restore_as_lost(this, pin)).await } }
     { async fn wait(this: &This, wait: cluster_compat::client::Wait) -> Result<GlobalPinInfo, WaitError> { require_send(This::wait(this, wait)).await } }
     implements!(This: Clone + ClusterApi + Debug + NameApi + Send + Sync + Unpin);
 }
@@ -781,8 +811,10 @@ fn cluster_compat__config() {
     let _: fn(&Path) -> Result<(), String> = cluster_compat::config::make_folder;
     let _: fn(&str) -> Result<Option<[u8; 32]>, String> = cluster_compat::config::parse_secret;
     let _: fn(&Path) -> Result<String, String> = cluster_compat::config::read_text;
+    let _: fn(&str) -> Option<String> = cluster_compat::config::suggest_key;
     let _: fn(&str, &str, &str, &str) -> Option<String> = cluster_compat::config::with_connector_value;
     let _: fn(&str, u64) -> Option<String> = cluster_compat::config::with_storage_limit;
+    let _: fn(&str, &[&str], &str) -> Option<String> = cluster_compat::config::with_value;
     let _: fn(&Path, &str) -> Result<(), String> = cluster_compat::config::write_private;
 }
 
@@ -796,6 +828,7 @@ fn cluster_compat__config__ApiAuth() {
 fn cluster_compat__config__Authorizations() {
     use cluster_compat::config::Authorizations as This;
     { fn names<'this>(this: &'this This) -> impl Iterator<Item = &'this String> { This::names(this) } }
+    { fn entries<'this>(this: &'this This) -> impl Iterator<Item = (&'this str, String, &'this [String])> { This::entries(this) } }
     implements!(This: Clone + Debug + Default + Eq + PartialEq + Send + Sync + Unpin);
 }
 
@@ -852,7 +885,7 @@ fn cluster_compat__config__Compaction() {
 
 fn cluster_compat__config__Config() {
     use cluster_compat::config::Config as This;
-    some_fields!(This, This { folder: PathBuf, source: Option<String>, cluster: Cluster, crdt: Section<Crdt>, raft: Section<Raft>, restapi: Section<HttpApi>, pinsvcapi: Section<HttpApi>, ipfsproxy: Section<Proxy>, limits: Section<Limits>, embedded: Section<Embedded>, blockstore: Section<cluster_compat::config::Blockstore>, network: Section<cluster_compat::config::NodeNetwork>, names: Section<Names>, ipfshttp: Section<IpfsHttp>, stateless: Section<Stateless>, verify: Section<Verify>, undo: Section<cluster_compat::config::Undo>, pubsubmon: Section<Pubsubmon>, balanced: Section<cluster_compat::config::Balanced>, disk: Section<Disk>, tags: Section<Tags>, pinqueue: Section<PinQueue>, metrics: Section<cluster_compat::config::Metrics>, tracing: Section<cluster_compat::config::Tracing>, datastore: cluster_compat::config::Datastore });
+    some_fields!(This, This { folder: PathBuf, source: Option<String>, cluster: Cluster, crdt: Section<Crdt>, raft: Section<Raft>, restapi: Section<HttpApi>, remote: Section<cluster_compat::config::RemoteApi>, pinsvcapi: Section<HttpApi>, ipfsproxy: Section<Proxy>, limits: Section<Limits>, embedded: Section<Embedded>, blockstore: Section<cluster_compat::config::Blockstore>, network: Section<cluster_compat::config::NodeNetwork>, import: Section<cluster_compat::config::Import>, names: Section<Names>, ipfshttp: Section<IpfsHttp>, stateless: Section<Stateless>, verify: Section<Verify>, undo: Section<cluster_compat::config::Undo>, pubsubmon: Section<Pubsubmon>, balanced: Section<cluster_compat::config::Balanced>, disk: Section<Disk>, tags: Section<Tags>, pinqueue: Section<PinQueue>, metrics: Section<cluster_compat::config::Metrics>, tracing: Section<cluster_compat::config::Tracing>, datastore: cluster_compat::config::Datastore });
     { async fn load(path: &Path, env: &Env) -> Result<This, cluster_compat::config::Error> { require_send(This::load(path, env)).await } }
     let _: fn(&str, &Path, &Env) -> Result<This, cluster_compat::config::Error> = This::parse;
     let _: fn(Consensus, Engine, &Path, &Env) -> Result<This, cluster_compat::config::Error> = This::init;
@@ -864,6 +897,7 @@ fn cluster_compat__config__Config() {
     let _: fn(&This) -> String = This::to_display_json;
     let _: fn(&This, &Path) -> Result<(), cluster_compat::config::Error> = This::save;
     let _: fn(&This) -> PathBuf = This::peerstore_path;
+    let _: fn(&This) -> Vec<cluster_compat::config::Setting> = This::settings;
     { async fn load_to_run(path: &Path, env: &Env) -> Result<This, cluster_compat::config::Error> { require_send(This::load_to_run(path, env)).await } }
     implements!(This: Clone + Debug + Send + Sync + Unpin);
 }
@@ -967,6 +1001,14 @@ fn cluster_compat__config__Identity() {
     implements!(This: Clone + Debug + Send + Sync + Unpin);
 }
 
+fn cluster_compat__config__Import() {
+    use cluster_compat::config::Import as This;
+    some_fields!(This, This { profile: Option<String>, cid_version: Option<i64>, raw_leaves: Option<bool>, chunker: Option<String>, hash_function: Option<String>, file_max_links: Option<i64>, directory_max_links: Option<i64>, hamt_max_fanout: Option<i64>, hamt_size_threshold: Option<String>, hamt_size_estimation: Option<String>, dag_layout: Option<String> });
+    let _: fn(&This) -> [(&'static str, &'static str, Value); 10] = This::settings;
+    let _: fn(&This) -> Result<Value, String> = This::to_kubo_section;
+    implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
+}
+
 fn cluster_compat__config__IpfsHttp() {
     use cluster_compat::config::IpfsHttp as This;
     all_fields!(This, This { node_multiaddress: Multiaddr, connect_swarms_delay: Duration, ipfs_request_timeout: Duration, pin_timeout: Duration, unpin_timeout: Duration, repogc_timeout: Duration, informer_trigger_interval: i64, unpin_disable: bool, api_auth: ApiAuth, api_auth_file: PathBuf });
@@ -983,6 +1025,7 @@ fn cluster_compat__config__Leveldb() {
 fn cluster_compat__config__Limits() {
     use cluster_compat::config::Limits as This;
     some_fields!(This, This { requests_per_second: u64, max_concurrent_requests: u64, tokens: cluster_compat::config::TokenLimits });
+    let _: fn(&This, &str) -> (u64, u64) = This::of_token;
     implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
 }
 
@@ -1007,7 +1050,7 @@ fn cluster_compat__config__Names() {
 
 fn cluster_compat__config__NodeNetwork() {
     use cluster_compat::config::NodeNetwork as This;
-    some_fields!(This, This { address_filters: Vec<String>, append_announce_multiaddress: Vec<Multiaddr>, ssl_cert_file: String, ssl_key_file: String, cluster_only_gateway: bool, routing_api: bool, denylists: Vec<String>, gateway_allowed_origins: Vec<String>, gateway_allowed_hosts: Vec<String> });
+    some_fields!(This, This { private: bool, address_filters: Vec<String>, append_announce_multiaddress: Vec<Multiaddr>, no_announce_multiaddress: Vec<Multiaddr>, port_mapping: bool, ssl_cert_file: String, ssl_key_file: String, cluster_only_gateway: bool, routing_api: bool, denylists: Vec<String>, gateway_allowed_origins: Vec<String>, gateway_allowed_hosts: Vec<String> });
     let _: fn(&This) -> Result<Vec<Multiaddr>, String> = This::filtered_ranges;
     let _: fn(&This, &Path) -> Option<(PathBuf, PathBuf)> = This::tls_paths;
     implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
@@ -1033,7 +1076,8 @@ fn cluster_compat__config__ProvideStrategy() {
 
 fn cluster_compat__config__Proxy() {
     use cluster_compat::config::Proxy as This;
-    all_fields!(This, This { listen_multiaddress: Vec<Multiaddr>, node_multiaddress: Multiaddr, node_https: bool, log_file: String, read_timeout: Duration, read_header_timeout: Duration, write_timeout: Duration, idle_timeout: Duration, max_header_bytes: i64, extract_headers_extra: Vec<String>, extract_headers_path: String, extract_headers_ttl: Duration, ssl_cert_file: String, ssl_key_file: String, basic_auth_credentials: BTreeMap<String, String>, authorizations: cluster_compat::config::Authorizations, require_token: bool, cors_allowed_origins: Vec<String>, allowed_hosts: Vec<String>, mode: String });
+    all_fields!(This, This { listen_multiaddress: Vec<Multiaddr>, node_multiaddress: Multiaddr, node_https: bool, log_file: String, read_timeout: Duration, read_header_timeout: Duration, write_timeout: Duration, idle_timeout: Duration, max_header_bytes: i64, extract_headers_extra: Vec<String>, extract_headers_path: String, extract_headers_ttl: Duration, ssl_cert_file: String, ssl_key_file: String, basic_auth_credentials: BTreeMap<String, String>, authorizations: Authorizations, require_token: bool, cors_allowed_origins: Vec<String>, allowed_hosts: Vec<String>, mode: String });
+    let _: fn(&This, &Multiaddr) -> bool = This::lacks_address_of;
     let _: fn(&This) -> bool = This::is_kubo_mode;
     let _: fn(&This, &Path) -> Option<(PathBuf, PathBuf)> = This::tls_paths;
     let _: fn(&This, &Path) -> Option<PathBuf> = This::log_path;
@@ -1070,6 +1114,12 @@ fn cluster_compat__config__Raft() {
     implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
 }
 
+fn cluster_compat__config__RemoteApi() {
+    use cluster_compat::config::RemoteApi as This;
+    some_fields!(This, This { listen_multiaddress: Vec<Multiaddr> });
+    implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
+}
+
 fn cluster_compat__config__Repair() {
     use cluster_compat::config::Repair as This;
     all_fields!(This, This { grace_period: Duration, max_pins_per_second: u64, max_bytes_per_second: u64, dry_run: bool, count_untrusted_replicas: bool });
@@ -1095,6 +1145,19 @@ fn cluster_compat__config__Section() {
     implements!([T] where [T: Send] This<T>: Send);
     implements!([T] where [T: Sync] This<T>: Sync);
     implements!([T] where [T: Unpin] This<T>: Unpin);
+}
+
+fn cluster_compat__config__Setting() {
+    use cluster_compat::config::Setting as This;
+    some_fields!(This, This { section: String, name: String, variable: String, kind: cluster_compat::config::SettingKind, is_secret: bool, value: Value });
+    let _: fn(&This) -> String = This::key;
+    implements!(This: Clone + Eq + PartialEq + Send + Sync + Unpin);
+}
+
+fn cluster_compat__config__SettingKind() {
+    use cluster_compat::config::SettingKind as This;
+    variants!(This: This::Text | This::Bool | This::Number | This::List | This::Map | This::Json | _);
+    implements!(This: Clone + Copy + Debug + Eq + PartialEq + Send + Sync + Unpin);
 }
 
 fn cluster_compat__config__Stateless() {
@@ -1153,6 +1216,7 @@ fn cluster_compat__config__peerstore() {
 
 fn cluster_compat__file() {
     use cluster_compat::file as _;
+    let _: fn(&Path) -> std::io::Result<()> = cluster_compat::file::close_to_others;
     let _: fn(&mut std::fs::OpenOptions, &Path) -> std::io::Result<std::fs::File> = cluster_compat::file::open_private;
     let _: fn(&Path) -> std::io::Result<()> = cluster_compat::file::sync_directory;
     let _: fn(&Path) -> std::io::Result<()> = cluster_compat::file::sync_parent;
@@ -1305,6 +1369,7 @@ fn cluster_compat__go__time__Time() {
     let _: fn(This, Duration) -> This = This::add;
     let _: fn(This) -> This = This::local;
     let _: fn(&str) -> Result<This, String> = This::parse_rfc3339;
+    let _: fn(This) -> bool = This::fits_json;
     implements!(This: Clone + Copy + Debug + Default + DeserializeOwned + Display + Eq + Ord + PartialEq + PartialOrd + Send + Serialize + Sync + Unpin);
 }
 
@@ -1333,6 +1398,7 @@ fn cluster_compat__http__admission() {
 fn cluster_compat__http__admission__Admission() {
     use cluster_compat::http::admission::Admission as This;
     let _: fn(Option<Pool>, Limits) -> This = This::new;
+    { fn admit(this: &This, principal: String, token: Option<&str>) { let _: Result<_, String> = This::admit(this, principal, token); } }
     implements!(This: Send + Sync + Unpin);
 }
 
@@ -1348,6 +1414,7 @@ fn cluster_compat__http__admission__Share() {
     use cluster_compat::http::admission::Share as This;
     same!(This, ipfs_cluster::memory::Share);
     let _: fn(&This, u64) = This::resize;
+    let _: fn(&This, u64) -> bool = This::grow_if_spare;
     implements!(This: Default + Send + Sync + Unpin);
 }
 
@@ -1385,6 +1452,7 @@ fn cluster_compat__http__auth__Document() {
 
 fn cluster_compat__http__auth__User() {
     use cluster_compat::http::auth::User as This;
+    let _: for<'this> fn(&'this This) -> &'this str = This::name;
     let _: fn(&This) -> String = This::token;
     implements!(This: Clone + Debug + Send + Sync + Unpin);
 }
@@ -1511,6 +1579,7 @@ fn cluster_compat__http__conn__Request() {
 
 fn cluster_compat__http__conn__RequestBody() {
     use cluster_compat::http::conn::RequestBody as This;
+    let _: fn(&This) -> bool = This::is_empty;
     implements!(This: Body<Data = Bytes, Error = hyper::Error> + From<Bytes> + Send + Sync + Unpin);
 }
 
@@ -1524,6 +1593,8 @@ fn cluster_compat__http__cors__Cors() {
     use cluster_compat::http::cors::Cors as This;
     let _: fn(&cluster_compat::http::cors::CorsOptions) -> This = This::new;
     let _: fn(This, Handler) -> Handler = This::layer;
+    let _: fn(Arc<This>, Handler) -> Handler = This::shared_layer;
+    let _: fn(&This, &HeaderValue, &Method) -> bool = This::allows_write;
     let _: fn(&This) -> bool = This::allows_all_origins;
     let _: fn(&This, &HeaderValue) -> bool = This::allows_origin;
     implements!(This: Debug + Send + Sync + Unpin);
@@ -1552,8 +1623,8 @@ fn cluster_compat__http__dial__Endpoint() {
     let _: fn(IpAddr, u16) -> This = This::Ip;
     let _: fn(String, u16, Option<bool>) -> This = This::Name;
     let _: fn(PathBuf) -> This = This::Unix;
-    let _: fn(Box<This>, Client) -> This = This::Tls;
-    let _: fn(This, Client) -> This = This::over;
+    let _: fn(Box<This>, cluster_compat::http::tls::Client) -> This = This::Tls;
+    let _: fn(This, cluster_compat::http::tls::Client) -> This = This::over;
     let _: fn(&http::uri::Authority) -> This = This::of_authority;
     let _: fn(&This) -> String = This::authority;
     implements!(This: Clone + Debug + Eq + PartialEq + Send + Sync + Unpin);
@@ -1562,6 +1633,7 @@ fn cluster_compat__http__dial__Endpoint() {
 fn cluster_compat__http__dial__Error() {
     use cluster_compat::http::dial::Error as This;
     let _: fn(This) -> std::io::Error = This::into_cause;
+    let _: fn(&This) -> String = This::reason;
     implements!(This: Debug + Display + std::error::Error + Send + Sync + Unpin);
 }
 
@@ -1588,7 +1660,8 @@ fn cluster_compat__http__face__Call() {
 fn cluster_compat__http__face__Face() {
     use cluster_compat::http::face::Face as This;
     same!(This, cluster_compat::http::server::Server);
-    { fn new<E: Copy + Send + Sync>(config: &HttpApi, config_dir: &Path, site: cluster_compat::http::face::Site<E>) -> Result<This, cluster_compat::pinsvc::Error> { This::new::<E>(config, config_dir, site) } }
+    { fn new<E: Copy + Send + Sync>(config: &HttpApi, config_dir: &Path, site: Site<E>) -> Result<This, cluster_compat::pinsvc::Error> { This::new::<E>(config, config_dir, site) } }
+    { fn with_permissions<E: Copy + Send + Sync>(config: &HttpApi, config_dir: &Path, site: Site<E>, cluster: Option<Arc<dyn ClusterApi>>, permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>) -> Result<This, cluster_compat::pinsvc::Error> { This::with_permissions::<E>(config, config_dir, site, cluster, permissions) } }
     let _: fn(This, Layer) -> This = This::layered;
     let _: fn(&This) -> Handler = This::handler;
     { async fn serve(this: This, listeners: Vec<Listener>, stop: CancellationToken) { require_send(This::serve(this, listeners, stop)).await } }
@@ -1919,6 +1992,7 @@ fn cluster_compat__pinsvc__PinSvc() {
 
 fn cluster_compat__proxy() {
     use cluster_compat::proxy as _;
+    constant!(cluster_compat::proxy::CLUSTER_ID: HeaderName);
     constant!(cluster_compat::proxy::FROM_CLUSTER: HeaderName);
     constant!(cluster_compat::proxy::MERGES_PINS: HeaderName);
     constant!(cluster_compat::proxy::ROOTS_BOUNDARY: &str);
@@ -1926,7 +2000,7 @@ fn cluster_compat__proxy() {
 
 fn cluster_compat__proxy__Daemon() {
     use cluster_compat::proxy::Daemon as This;
-    some_fields!(This, This { secret: Option<HeaderValue>, api_token: String, is_private: bool, is_cluster: Option<cluster_compat::proxy::IsCluster> });
+    some_fields!(This, This { secret: Option<HeaderValue>, api_token: String, is_private: bool, is_cluster: Option<cluster_compat::proxy::IsCluster>, connector_multiaddress: Option<Multiaddr> });
     implements!(This: Clone + Default + Send + Sync + Unpin);
 }
 
@@ -1960,9 +2034,16 @@ fn cluster_compat__rest() {
     use cluster_compat::rest as _;
 }
 
+fn cluster_compat__rest__OtherServers() {
+    use cluster_compat::rest::OtherServers as This;
+    some_fields!(This, This { is_remote_guarded: bool, site_port: Option<u16> });
+    implements!(This: Clone + Copy + Debug + Default + Send + Sync + Unpin);
+}
+
 fn cluster_compat__rest__Rest() {
     use cluster_compat::rest::Rest as This;
     let _: fn(&HttpApi, &Path, Arc<dyn ClusterApi>) -> Result<This, cluster_compat::pinsvc::Error> = This::new;
+    let _: fn(cluster_compat::rest::OtherServers, &HttpApi, &Path, Arc<dyn ClusterApi>) -> Result<This, cluster_compat::pinsvc::Error> = This::beside;
     { fn routes() -> impl Iterator<Item = (&'static str, &'static str)> { This::routes() } }
     { fn permissions() -> impl Iterator<Item = (&'static str, &'static str, Permission)> { This::permissions() } }
     let _: fn(This, Layer) -> This = This::layered;
@@ -2016,6 +2097,8 @@ fn cluster_compat__rpc__add__Output() {
 
 fn cluster_compat__rpc__call() {
     use cluster_compat::rpc::call as _;
+    constant!(cluster_compat::rpc::call::MAX_BODY_ARG_BYTES: usize);
+    { async fn body_args(headers: &HeaderMap, body: RequestBody) -> Result<Vec<String>, Failure> { require_send(cluster_compat::rpc::call::body_args(headers, body)).await } }
     { async fn content(files: &mut Files, limit: usize, error_message: impl FnOnce() -> String) -> Result<Bytes, Failure> { cluster_compat::rpc::call::content(files, limit, error_message).await } }
     { fn content(files: &mut Files, limit: usize, error_message: impl Send + Sync + FnOnce() -> String) { require_send(cluster_compat::rpc::call::content(files, limit, error_message)); } }
     let _: fn(cluster_compat::api::Error) -> Failure = cluster_compat::rpc::call::failed;
@@ -2097,6 +2180,7 @@ fn cluster_compat__rpc__reply__Failure() {
     { fn request(message: impl Into<String>) -> This { This::request(message) } }
     { fn client(message: impl Into<String>) -> This { This::client(message) } }
     let _: fn() -> This = This::deadline;
+    { fn kind(this: &This) { let _: _ = This::kind(this); } }
     implements!(This: Clone + Debug + Display + Eq + From<cluster_compat::api::Error> + From<ipfs_cluster::node::Error> + PartialEq + Send + Sync + Unpin);
 }
 
@@ -2201,6 +2285,7 @@ fn cluster_compat__testing__chance__Chance() {
     let _: fn(u64) -> This = This::new;
     let _: fn(&mut This, usize) -> usize = This::below;
     let _: fn(&mut This, usize) -> bool = This::one_in;
+    { fn pick<T: Clone>(this: &mut This, items: &[T]) -> T { This::pick::<T>(this, items) } }
     implements!(This: Clone + Debug + Send + Sync + Unpin);
 }
 
@@ -2211,6 +2296,7 @@ fn cluster_compat__testing__clock() {
 fn cluster_compat__testing__clock__SimulatedClock() {
     use cluster_compat::testing::clock::SimulatedClock as This;
     let _: fn() -> This = This::start;
+    let _: fn(&This, fn() -> i64) = This::set_skew;
     implements!(This: Send + Sync + Unpin);
 }
 
@@ -2402,6 +2488,7 @@ fn cluster_compat__testing__kubo() {
 fn cluster_compat__testing__kubo__FakeKubo() {
     use cluster_compat::testing::kubo::FakeKubo as This;
     { async fn start() -> std::io::Result<This> { require_send(This::start()).await } }
+    { async fn start_distinct() -> std::io::Result<This> { require_send(This::start_distinct()).await } }
     { async fn start_unix(path: &Path) -> std::io::Result<This> { require_send(This::start_unix(path)).await } }
     { async fn stop(this: This) { require_send(This::stop(this)).await } }
     { async fn go_offline(this: &mut This) { require_send(This::go_offline(this)).await } }
@@ -2519,6 +2606,7 @@ fn cluster_compat__types() {
     constant!(cluster_compat::types::MAX_COUNTED_PINS: usize);
     constant!(cluster_compat::types::MAX_FILE_NAMES: usize);
     constant!(cluster_compat::types::MAX_FILE_NAME_BYTES: usize);
+    constant!(cluster_compat::types::MAX_FURTHER_ORIGINS: usize);
     constant!(cluster_compat::types::MAX_HEALTH_EXAMPLES: usize);
     constant!(cluster_compat::types::MAX_ID_BYTES: usize);
     constant!(cluster_compat::types::MAX_KEEP: u32);
@@ -2531,7 +2619,7 @@ fn cluster_compat__types() {
     constant!(cluster_compat::types::REVIEW_SUCCESSOR: &str);
     constant!(cluster_compat::types::TOKEN_PREFIX: &str);
     constant!(cluster_compat::types::USUAL_PIN_BYTES: usize);
-    { fn check_id_length(text: impl std::convert::AsRef<[u8]>) -> Result<(), String> { cluster_compat::types::check_id_length(text) } }
+    { fn check_id_length(text: impl AsRef<[u8]>) -> Result<(), String> { cluster_compat::types::check_id_length(text) } }
     let _: fn(&[String]) -> Result<(), String> = cluster_compat::types::check_publishable_names;
     let _: fn(&str) -> Result<(), String> = cluster_compat::types::check_published_name;
     let _: fn(&str) -> Result<(), String> = cluster_compat::types::check_token_name;
@@ -2539,6 +2627,7 @@ fn cluster_compat__types() {
     let _: fn(&Cid) -> cluster_compat::types::Text = cluster_compat::types::cid_text;
     let _: fn(&str) -> Cow<'_, str> = cluster_compat::types::excerpt;
     let _: fn(&Pin) -> bool = cluster_compat::types::expires;
+    let _: fn(&[Claim], Vec<PeerId>, PinMode) -> Claim = cluster_compat::types::handover_claim;
     { const fn is_cut(sorted: &[u8]) -> bool { cluster_compat::types::is_cut(sorted) } }
     let _: fn(&str) -> bool = cluster_compat::types::is_mark;
     let _: fn(&str, &str) -> bool = cluster_compat::types::is_reserved;
@@ -2553,6 +2642,7 @@ fn cluster_compat__types() {
     let _: fn(&str) -> Result<Multiaddr, String> = cluster_compat::types::parse_multiaddr;
     let _: fn(&str) -> Result<PeerId, String> = cluster_compat::types::parse_peer_id;
     let _: fn(&str) -> Option<Duration> = cluster_compat::types::parse_span;
+    let _: fn(&[Claim]) -> Vec<PeerId> = cluster_compat::types::peers_of;
     let _: fn(Vec<u8>, &Cid) -> Vec<u8> = cluster_compat::types::place;
     let _: fn(&str) -> Vec<u8> = cluster_compat::types::sorted_text;
     let _: fn(Time) -> [u8; 5] = cluster_compat::types::sorted_time;
@@ -2597,7 +2687,7 @@ fn cluster_compat__types__Alert() {
 
 fn cluster_compat__types__ArchiveState() {
     use cluster_compat::types::ArchiveState as This;
-    some_fields!(This, This { runs: BTreeSet<String>, archived_at: Option<Time>, state_created_at: Option<Time>, never_stored: Vec<Cid>, settings: ClusterSettings });
+    some_fields!(This, This { runs: BTreeSet<String>, archived_at: Option<Time>, state_created_at: Option<Time>, cluster_created_at: Option<Time>, members: Vec<String>, never_stored: Vec<Cid>, settings: ClusterSettings });
     implements!(This: Clone + Debug + Default + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
 }
 
@@ -2648,12 +2738,17 @@ fn cluster_compat__types__Choice() {
 
 fn cluster_compat__types__Claim() {
     use cluster_compat::types::Claim as This;
-    some_fields!(This, This { party: Party, options: PinOptions, peername: String, supersedes: Vec<Party>, peers: Vec<PeerId>, since: Option<Time> });
+    some_fields!(This, This { party: Party, options: PinOptions, peername: String, supersedes: Vec<Party>, peers: Vec<PeerId>, since: Option<Time>, renewed_at: Option<Time>, is_guest: bool, has_uploaded: bool, file_names: Vec<String> });
     { const fn new(party: Party, options: PinOptions) -> This { This::new(party, options) } }
     { const fn factors(this: &This) -> (i64, i64) { This::factors(this) } }
     let _: fn(&This, Time) -> bool = This::is_expired_at;
+    { const fn give_up(this: &mut This) { This::give_up(this) } }
+    { const fn is_given_up(this: &This) -> bool { This::is_given_up(this) } }
+    let _: fn(&This, &Party) -> bool = This::is_released_by;
     let _: fn(&This, &This) -> bool = This::is_same;
     let _: fn(&This) -> usize = This::encoded_len;
+    let _: fn(&This) -> usize = This::max_replicas;
+    let _: fn(&This) -> bool = This::is_direct;
     let _: fn(&This) -> String = This::describe;
     implements!(This: Clone + Debug + Send + Serialize + Sync + Unpin);
 }
@@ -2696,7 +2791,7 @@ fn cluster_compat__types__ContentPath() {
     let _: fn(Cid, &[u8]) -> This = This::below;
     let _: fn(&This, &[u8]) -> This = This::join;
     let _: fn(&This) -> Vec<u8> = This::name;
-    implements!(This: Clone + Debug + Display + Eq + From<cid::CidGeneric<64>> + PartialEq + Send + Sync + Unpin);
+    implements!(This: Clone + Debug + Display + Eq + From<CidGeneric<64>> + PartialEq + Send + Sync + Unpin);
 }
 
 fn cluster_compat__types__ContentState() {
@@ -2916,7 +3011,7 @@ fn cluster_compat__types__Id() {
 
 fn cluster_compat__types__ImportEvent() {
     use cluster_compat::types::ImportEvent as This;
-    some_fields!(This, This { output: AddedOutput, subject: Imported, is_root: bool, root_metadata: FileMetadata });
+    some_fields!(This, This { output: AddedOutput, subject: Imported, is_root: bool, root_metadata: FileMetadata, warning: Option<&'static str> });
     let _: fn(AddedOutput, Imported, bool) -> This = This::new;
     let _: fn(AddedOutput, bool) -> This = This::of_add;
     implements!(This: Clone + Debug + Default + Eq + PartialEq + Send + Sync + Unpin);
@@ -2924,7 +3019,7 @@ fn cluster_compat__types__ImportEvent() {
 
 fn cluster_compat__types__ImportOptions() {
     use cluster_compat::types::ImportOptions as This;
-    some_fields!(This, This { inline_limit: Option<usize>, max_file_links: usize, directories: DirectoryLimits, root_directory: Option<DirectoryLimits>, empty_dirs: bool, preserve_mode: bool, preserve_mtime: bool, metadata: FileMetadata, only_hash: bool, full_progress_paths: bool });
+    some_fields!(This, This { inline_limit: Option<usize>, max_file_links: usize, directories: DirectoryLimits, root_directory: Option<DirectoryLimits>, empty_dirs: bool, preserve_mode: bool, preserve_mtime: bool, metadata: FileMetadata, only_hash: bool, full_progress_paths: bool, unique_names: bool });
     let _: fn(&This, FileMetadata) -> FileMetadata = This::stored_metadata;
     implements!(This: Clone + Copy + Debug + Default + Eq + PartialEq + Send + Sync + Unpin);
 }
@@ -3017,6 +3112,18 @@ fn cluster_compat__types__NameVersion() {
     implements!(This: Clone + Debug + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
 }
 
+fn cluster_compat__types__Omissions() {
+    use cluster_compat::types::Omissions as This;
+    some_fields!(This, This { n_offline: usize, offline: Vec<String>, pinset: PinsetState });
+    let _: fn(&[String], PinsetState) -> This = This::new;
+    let _: fn(&This) -> bool = This::is_empty;
+    let _: fn(&mut This, This) = This::merge;
+    let _: fn(&This) -> String = This::offline_names;
+    let _: fn(&This) -> String = This::to_header;
+    let _: fn(&HeaderMap) -> This = This::from_headers;
+    implements!(This: Clone + Debug + Default + Eq + PartialEq + Send + Sync + Unpin);
+}
+
 fn cluster_compat__types__Orphan() {
     use cluster_compat::types::Orphan as This;
     all_fields!(This, This { cid: Option<Cid>, name: String, peer: PeerId, peername: String, from_cluster: bool, error: String });
@@ -3061,8 +3168,13 @@ fn cluster_compat__types__Party() {
     let _: fn(PeerId, u32) -> This = This::mfs;
     let _: fn(PeerId) -> This = This::mfs_link;
     let _: fn(Cid) -> This = This::successor;
+    let _: fn() -> This = This::handover;
+    let _: fn(&This) -> bool = This::is_handover;
+    let _: fn((i64, i64)) -> This = This::sharded_root;
+    let _: fn(&This) -> bool = This::is_sharded_root;
     let _: fn(u64) -> This = This::upload;
     let _: fn(&This) -> cluster_compat::types::PartyKind = This::kind;
+    { fn internal_key_prefixes() -> impl Iterator<Item = String> { This::internal_key_prefixes() } }
     let _: for<'this> fn(&'this This) -> &'this str = This::id;
     let _: fn(&This) -> Option<Cid> = This::successor_cid;
     let _: fn(&This) -> Option<PeerId> = This::upper_peer;
@@ -3098,8 +3210,13 @@ fn cluster_compat__types__Pin() {
     all_fields!(This, This { options: PinOptions, cid: Cid, pin_type: PinType, allocations: Option<Vec<PeerId>>, max_depth: PinDepth, reference: Option<Cid>, timestamp: Time });
     let _: fn(&This) -> Vec<Claim> = This::claims;
     let _: fn(&mut This, Vec<Claim>) = This::set_claims;
+    let _: fn(&This, Vec<Claim>) -> This = This::with_only;
+    let _: fn(&This, Claim) -> This = This::as_asked_by;
+    let _: fn(&mut This, &This, &Party) = This::outlast_claims;
+    let _: fn(&This) -> Option<usize> = This::min_replicas;
     let _: fn(&This) -> bool = This::is_internal;
-    let _: fn(&This, Time, (i64, i64)) -> Vec<cluster_compat::types::Overruled> = This::overruled;
+    let _: fn(&This, Time, (i64, i64)) -> Vec<Overruled> = This::overruled;
+    let _: fn(&This, PinMode) -> Option<Overruled> = This::overruled_mode;
     let _: fn(&This) -> bool = This::belongs_to_user;
     let _: fn(&This) -> bool = This::is_only_mfs_root;
     let _: fn(&This) -> usize = This::excess_bytes;
@@ -3170,7 +3287,7 @@ fn cluster_compat__types__PinMove() {
 
 fn cluster_compat__types__PinOptions() {
     use cluster_compat::types::PinOptions as This;
-    all_fields!(This, This { replication_factor_min: i64, replication_factor_max: i64, name: String, mode: cluster_compat::types::PinMode, shard_size: u64, user_allocations: Option<Vec<PeerId>>, expire_at: Time, metadata: Option<BTreeMap<String, String>>, pin_update: Option<Cid>, origins: Option<Vec<Multiaddr>> });
+    all_fields!(This, This { replication_factor_min: i64, replication_factor_max: i64, name: String, mode: PinMode, shard_size: u64, user_allocations: Option<Vec<PeerId>>, expire_at: Time, metadata: Option<BTreeMap<String, String>>, pin_update: Option<Cid>, origins: Option<Vec<Multiaddr>> });
     { const fn factors(this: &This) -> (i64, i64) { This::factors(this) } }
     { const fn set_factors(this: &mut This, argument_1: (i64, i64)) { This::set_factors(this, argument_1) } }
     let _: fn(&This) -> bool = This::has_marks;
@@ -3229,6 +3346,21 @@ fn cluster_compat__types__PinTypes() {
     implements!(This: Clone + Copy + Debug + Default + Display + Eq + PartialEq + Send + Sync + Unpin);
 }
 
+fn cluster_compat__types__PinsetState() {
+    use cluster_compat::types::PinsetState as This;
+    variants!(This: This::Known | This::Outdated | This::Incomplete | This::Unknown | _);
+    { const fn doubt(this: This) -> Option<&'static str> { This::doubt(this) } }
+    implements!(This: Clone + Copy + Debug + Default + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin);
+}
+
+fn cluster_compat__types__Privacy() {
+    use cluster_compat::types::Privacy as This;
+    variants!(This: This::Public | This::Private | This::Unknown | _);
+    { fn of_addresses<A: AsRef<str>>(addrs: impl IntoIterator<Item = A>) -> This { This::of_addresses::<A>(addrs) } }
+    let _: fn(&This) -> bool = This::is_unknown;
+    implements!(This: Clone + Copy + Debug + Default + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
+}
+
 fn cluster_compat__types__ProblemKind() {
     use cluster_compat::types::ProblemKind as This;
     variants!(This: This::PinsUnavailable | This::PinsUnderReplicated | This::PinsFailing | This::PinsInOneZone | This::PeerOffline | This::DaemonDown | This::DiskFull | This::QuorumLost | This::RepairPaused | This::ClockSkew | This::DrainRunning | This::RebalanceRunning | This::PinsFetching | This::Other);
@@ -3284,12 +3416,13 @@ fn cluster_compat__types__Replica() {
 
 fn cluster_compat__types__ReplicaCount() {
     use cluster_compat::types::ReplicaCount as This;
-    some_fields!(This, This { cid: Cid, confirmed: u64, minimum: u64, wanted: u64, lost: bool, lacking: Vec<AuditPeer>, error: String });
+    some_fields!(This, This { cid: Cid, confirmed: u64, unobserved: u64, minimum: u64, wanted: u64, lost: bool, lacking: Vec<AuditPeer>, error: String });
     let _: fn(&Pin, Vec<cluster_compat::types::ReplicaReport>, Purpose) -> This = This::of;
     let _: fn(&Pin, &GlobalPinInfo) -> This = This::of_statuses;
     let _: fn(&Pin, String) -> This = This::uncounted;
     let _: fn(&mut This, This) = This::include;
     { const fn has(this: &This, threshold: Threshold) -> bool { This::has(this, threshold) } }
+    { const fn n_pinned(this: &This) -> u64 { This::n_pinned(this) } }
     { const fn n_needed(this: &This, threshold: Threshold) -> u64 { This::n_needed(this, threshold) } }
     let _: fn(&This, TrackerStatus) -> bool = This::has_status;
     let _: fn(&This) -> u64 = This::n_trying;
@@ -3508,7 +3641,7 @@ fn cluster_compat__types__kubo__RepoStat() {
 
 fn cluster_compat__values() {
     use cluster_compat::values as _;
-    let _: fn(&str, &std::collections::HashMap<PeerId, String>) -> Result<PeerId, cluster_compat::values::PeerError> = cluster_compat::values::find_peer;
+    let _: fn(&str, &HashMap<PeerId, String>) -> Result<PeerId, cluster_compat::values::PeerError> = cluster_compat::values::find_peer;
     let _: fn(u64) -> String = cluster_compat::values::format_duration;
     let _: fn(u64) -> String = cluster_compat::values::format_size;
     { fn names_in_pings(pings: &[Metric]) -> impl Iterator<Item = (PeerId, String)> { cluster_compat::values::names_in_pings(pings) } }
@@ -3526,12 +3659,12 @@ fn cluster_compat__values__PeerError() {
 
 fn cluster_repl() {
     use cluster_repl as _;
-    { async fn client_of(address: Address, dialer: DialerOf) -> Result<RestClient, String> { require_send(cluster_repl::client_of(address, dialer)).await } }
+    { async fn client_of(address: Address, dialer: cluster_repl::DialerOf) -> Result<RestClient, String> { require_send(cluster_repl::client_of(address, dialer)).await } }
     let _: fn(&Mutex<Vec<u8>>) -> String = cluster_repl::contents;
     let _: fn(&dyn Fn(&str) -> Option<String>) -> Option<PathBuf> = cluster_repl::history_file;
-    let _: fn(Vec<OsString>, cluster_repl::Env<'_>, DialerOf) -> u8 = cluster_repl::main;
+    let _: fn(Vec<OsString>, cluster_repl::Env<'_>, cluster_repl::DialerOf) -> u8 = cluster_repl::main;
     let _: fn(&tokio::runtime::Handle, cluster_repl::Session, cluster_repl::Way, bool, &[String], Option<PathBuf>) -> u8 = cluster_repl::run;
-    let _: fn(&Values, &Values, Vec<OsString>, cluster_repl::Env<'_>, DialerOf) -> u8 = cluster_repl::shell;
+    let _: fn(&Values, &Values, Vec<OsString>, cluster_repl::Env<'_>, cluster_repl::DialerOf) -> u8 = cluster_repl::shell;
 }
 
 fn cluster_repl__Address() {
@@ -3640,6 +3773,7 @@ fn cluster_repl__answer__Sink() {
     }
     impl<T> This for Complete<T> where Self: Send {
         fn wants(&self) -> Wants { any() }
+        fn shows_labels(&self) -> bool { any() }
         fn take(&mut self, _: cluster_repl::answer::Answer) -> bool { any() }
         fn take_bytes(&mut self, _: &[u8]) -> Option<bool> { any() }
         fn idle(&mut self) -> bool { any() }
@@ -3657,6 +3791,11 @@ fn cluster_repl__answer__Wants() {
 
 fn cluster_repl__cli() {
     use cluster_repl::cli as _;
+}
+
+fn cluster_repl__cli__arity() {
+    use cluster_repl::cli::arity as _;
+    let _: fn(&App, &Run, bool) -> Result<(), cluster_repl::cli::exit::Failure> = cluster_repl::cli::arity::check;
 }
 
 fn cluster_repl__cli__complete() {
@@ -3678,8 +3817,9 @@ fn cluster_repl__cli__complete__Level() {
 fn cluster_repl__cli__ctl() {
     use cluster_repl::cli::ctl as _;
     let _: fn() -> App = cluster_repl::cli::ctl::app;
-    { async fn connect(globals: &Values, dialer: cluster_repl::cli::ctl::DialerOf<'_>) -> Result<RestClient, cluster_repl::cli::ctl::output::Failure> { require_send(cluster_repl::cli::ctl::connect(globals, dialer)).await } }
-    { async fn run_archive(run: &Run, dialer: cluster_repl::cli::ctl::DialerOf<'_>, output: &mut Output<'_>) -> Result<(), cluster_repl::cli::ctl::output::Failure> { cluster_repl::cli::ctl::run_archive(run, dialer, output).await } }
+    { async fn blame_host_variable(globals: &Values, dialer: DialerOf<'_>) { require_send(cluster_repl::cli::ctl::blame_host_variable(globals, dialer)).await } }
+    { async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClient, cluster_repl::cli::ctl::output::Failure> { require_send(cluster_repl::cli::ctl::connect(globals, dialer)).await } }
+    { async fn run_archive(run: &Run, dialer: DialerOf<'_>, output: &mut Output<'_>) -> Result<(), cluster_repl::cli::ctl::output::Failure> { cluster_repl::cli::ctl::run_archive(run, dialer, output).await } }
     { async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), cluster_repl::cli::ctl::output::Failure> { cluster_repl::cli::ctl::run_command(client, run, output).await } }
     let _: fn() -> Result<String, String> = cluster_repl::cli::ctl::token_from_env;
 }
@@ -3693,6 +3833,7 @@ fn cluster_repl__cli__ctl__DialerOf() {
 
 fn cluster_repl__cli__ctl__output() {
     use cluster_repl::cli::ctl::output as _;
+    let _: fn(&Run, &cluster_repl::cli::ctl::output::Failure) -> Option<&'static str> = cluster_repl::cli::ctl::output::advice;
 }
 
 fn cluster_repl__cli__ctl__output__Failure() {
@@ -3755,7 +3896,18 @@ fn cluster_repl__cli__man() {
 
 fn cluster_repl__cli__offers() {
     use cluster_repl::cli::offers as _;
-    let _: fn(&App, &str, &dyn Fn(&str) -> Option<String>, cluster_repl::cli::ctl::DialerOf<'_>) -> Result<(), cluster_repl::cli::exit::Failure> = cluster_repl::cli::offers::print;
+    let _: fn(&App, &str, &dyn Fn(&str) -> Option<String>, DialerOf<'_>) -> Result<(), cluster_repl::cli::exit::Failure> = cluster_repl::cli::offers::print;
+}
+
+fn cluster_repl__cli__overwrite() {
+    use cluster_repl::cli::overwrite as _;
+    let _: fn(&Path, cluster_repl::cli::overwrite::Format, bool) -> Result<(), String> = cluster_repl::cli::overwrite::check;
+}
+
+fn cluster_repl__cli__overwrite__Format() {
+    use cluster_repl::cli::overwrite::Format as This;
+    variants!(This: This::Pinset | This::PeerGraph | This::CrdtGraph | _);
+    implements!(This: Clone + Copy + Debug + Eq + PartialEq + Send + Sync + Unpin);
 }
 
 fn cluster_repl__cli__table() {
@@ -4050,21 +4202,27 @@ fn ipfs_cluster__cluster__Cluster() {
     let _: fn(&This) -> ipfs_cluster::cluster::Stage = This::stage;
     { async fn ended(this: &This) -> End { require_send(This::ended(this)).await } }
     let _: fn(&This) -> Option<End> = This::end;
+    { fn set_trust_monitor(this: &This) { This::set_trust_monitor(this, any::<Arc<_>>()) } }
     let _: fn(&This, Admission) = This::set_admission;
     { fn set_embedded_content(this: &This) { This::set_embedded_content(this, any::<Box<_>>(), any::<Option<Box<dyn Fn() -> Arc<_> + Send + Sync>>>()) } }
+    { fn relay_reads_through(this: &This, node: Client) { let _: Box<dyn Fn() -> Option<Arc<_>> + Send + Sync> = This::relay_reads_through(this, node); } }
+    let _: fn(&This, PathBuf) = This::watch_adopted_pins;
     let _: fn(&This, ClusterSettings) = This::set_settings;
     let _: fn(&This, PublicHosts) = This::set_public_hosts;
     let _: fn(&This, &[Multiaddr]) = This::set_gateways;
+    { fn set_store_probe(this: &This, probe: impl Fn() -> Result<(), String> + Send + Sync + 'static) { This::set_store_probe(this, probe) } }
     { fn set_network_fault(this: &This, fault: impl Fn() -> String + Send + Sync + 'static) { This::set_network_fault(this, fault) } }
     { fn set_denylist_fault(this: &This, fault: impl Fn() -> String + Send + Sync + 'static) { This::set_denylist_fault(this, fault) } }
     { fn holders(this: &This) -> impl Fn(&Cid) -> Vec<PeerId> + Send + Sync + use<> { This::holders(this) } }
     { fn daemons_by_member(this: &This) -> impl Fn() -> Vec<(PeerId, Contact, bool)> + Send + Sync + use<> { This::daemons_by_member(this) } }
     { fn pin_lookup(this: &This) -> impl Fn(&Cid) -> Result<Option<Pin>, String> + Send + Sync + use<> { This::pin_lookup(this) } }
+    { fn collection_check(this: &This) -> impl Fn(std::time::Duration) -> BoxFuture<'static, Result<(), String>> + Send + Sync + use<> { This::collection_check(this) } }
     { fn set_tokens(this: &This) { This::set_tokens(this, any::<_>()) } }
     let _: fn(&This) = This::replicate_mfs;
     let _: fn(&This, &Names) = This::publish_ipns;
     let _: fn(&This) -> PeerId = This::peer;
     { fn published_names(this: &This) { let _: _ = This::published_names(this); } }
+    let _: fn(&This, Party) -> Arc<dyn ClusterApi> = This::limited_to_own_pins;
     implements!(This: ArchiveApi + Clone + ClusterApi + NameApi + Send + Sync + Unpin);
 }
 
@@ -4072,7 +4230,7 @@ fn ipfs_cluster__cluster__ClusterArgs() {
     use ipfs_cluster::cluster::ClusterArgs as This;
     fn shape<D, N, S>(_: &This<D, N, S>) {
         same!(This, This<Db, Network, ipfs_cluster::net::Stream>);
-        all_fields!(This<D, N, S>, This { config: Cluster, allocate_by: Vec<String>, connect_swarms_delay: std::time::Duration, db: D, consensus: Arc<dyn ipfs_cluster::consensus::Consensus>, events: Receiver<PinsetEvent>, network: N, ipfs: ipfs_cluster::ipfs::Client, tracker: ipfs_cluster::tracker::Tracker, monitor: ipfs_cluster::monitor::Monitor, alerts: Receiver<Alert>, informers: Vec<ipfs_cluster::informer::Informer>, daemon_seen: ipfs_cluster::cluster::DaemonSeen, memory: ipfs_cluster::memory::Memory, calls: Receiver<(PeerId, S)>, closed: &'static [Call], tasks: Tasks });
+        all_fields!(This<D, N, S>, This { config: Cluster, allocate_by: Vec<String>, connect_swarms_delay: std::time::Duration, db: D, consensus: Arc<dyn ipfs_cluster::consensus::Consensus>, events: Receiver<PinsetEvent>, network: N, ipfs: Client, tracker: ipfs_cluster::tracker::Tracker, monitor: ipfs_cluster::monitor::Monitor, alerts: Receiver<Alert>, informers: Vec<ipfs_cluster::informer::Informer>, daemon_seen: ipfs_cluster::cluster::DaemonSeen, memory: ipfs_cluster::memory::Memory, calls: Receiver<(PeerId, S)>, closed: &'static [Call], tasks: Tasks });
     }
     implements!([D, N, S] where [D: Send, N: Send, S: Send] This<D, N, S>: Send);
     implements!([D, N, S] where [D: Sync, N: Sync, S: Send] This<D, N, S>: Sync);
@@ -4081,6 +4239,7 @@ fn ipfs_cluster__cluster__ClusterArgs() {
 
 fn ipfs_cluster__cluster__DaemonSeen() {
     use ipfs_cluster::cluster::DaemonSeen as This;
+    let _: fn(Privacy) -> This = This::with_privacy;
     let _: fn(&This) -> (Option<PeerId>, Vec<Multiaddr>) = This::get;
     implements!(This: Clone + Default + Send + Sync + Unpin);
 }
@@ -4162,6 +4321,7 @@ fn ipfs_cluster__consensus__Error() {
     let _: fn(&str) -> This = This::not_applied;
     let _: fn(&str) -> This = This::in_doubt;
     let _: fn(&str) -> This = This::not_visible;
+    { fn write_outcome(this: &This) { let _: _ = This::write_outcome(this); } }
     let _: fn(&This) -> bool = This::may_take_effect;
     implements!(This: Debug + Display + std::error::Error + From<Error> + Send + Sync + Unpin);
 }
@@ -4426,6 +4586,7 @@ fn ipfs_cluster__consensus__raft__offline() {
 fn ipfs_cluster__consensus__raft__offline__Folder() {
     use ipfs_cluster::consensus::raft::offline::Folder as This;
     all_fields!(This, This { path: PathBuf, map_size_bytes: u64, n_backups: usize });
+    { fn require_only_go_state(this: &This) { let _: Result<(), _> = This::require_only_go_state(this); } }
     let _: fn(&Path, u64) -> Result<Db, Error> = This::open;
     let _: fn(&This) -> Option<Error> = This::damage;
     let _: fn(&This, ipfs_cluster::store::pages::Scope) -> Result<(), Error> = This::check;
@@ -4548,7 +4709,7 @@ fn ipfs_cluster__informer() {
 
 fn ipfs_cluster__informer__Disk() {
     use ipfs_cluster::informer::Disk as This;
-    let _: fn(&Disk, ipfs_cluster::ipfs::Client) -> This = This::new;
+    let _: fn(&Disk, Client) -> This = This::new;
     implements!(This: Debug + Send + Sync + Unpin);
 }
 
@@ -4558,7 +4719,7 @@ fn ipfs_cluster__informer__Informer() {
     let _: fn(ipfs_cluster::informer::Disk) -> This = This::Disk;
     let _: fn(ipfs_cluster::informer::Tags) -> This = This::Tags;
     let _: fn(ipfs_cluster::informer::PinQueue) -> This = This::PinQueue;
-    let _: fn(&Config, &ipfs_cluster::ipfs::Client, &QueueSize) -> Vec<This> = This::configured;
+    let _: fn(&Config, &Client, &QueueSize) -> Vec<This> = This::configured;
     { async fn metrics(this: &This) -> Vec<Metric> { require_send(This::metrics(this)).await } }
     let _: fn(&This) -> Duration = This::metric_ttl;
     implements!(This: Debug + Send + Sync + Unpin);
@@ -4609,41 +4770,60 @@ fn ipfs_cluster__ipfs__Client() {
     let _: fn(&This, Vec<Block>, std::time::Duration) -> ipfs_cluster::ipfs::Hold = This::lock_gc_later;
     { async fn lock_contended(this: &This) { require_send(This::lock_contended(this)).await } }
     { async fn has_all(this: &This, root: &Cid, n_bytes: u64) -> bool { require_send(This::has_all(this, root, n_bytes)).await } }
+    { async fn read_block<const SIZE: usize>(this: &This, cid: &CidGeneric<SIZE>) -> Result<Bytes, ipfs_cluster::ipfs::Error> { This::read_block::<SIZE>(this, cid).await } }
+    { fn read_block<const SIZE: usize>(this: &This, cid: &CidGeneric<SIZE>) { require_send(This::read_block::<SIZE>(this, cid)); } }
+    { async fn has_whole_leaf(this: &This, cid: Cid) -> bool { require_send(This::has_whole_leaf(this, cid)).await } }
     { fn in_process(options: ipfs_cluster::ipfs::Options) -> Result<This, ipfs_cluster::ipfs::Error> { This::in_process(options, any::<Arc<_>>()) } }
     let _: fn(&IpfsHttp) -> Result<This, ipfs_cluster::ipfs::Error> = This::new;
     let _: fn(ipfs_cluster::ipfs::Options) -> Result<This, ipfs_cluster::ipfs::Error> = This::with_options;
     let _: fn(&This) -> Option<HeaderValue> = This::authorization;
     let _: fn(&This, PeerId) = This::identify_as;
+    let _: fn(&This, &str) = This::set_peer_key;
     { async fn wait_ready(this: &This, stop: &CancellationToken) -> bool { require_send(This::wait_ready(this, stop)).await } }
     let _: fn(&This) -> Arc<Notify> = This::informer_trigger;
     let _: fn(&This) -> std::time::Duration = This::pin_timeout;
     let _: fn(&This) -> bool = This::is_cluster;
+    let _: fn(&This) = This::set_embedded;
+    let _: fn(&This) -> bool = This::is_embedded;
+    { async fn test_link(this: &This, daemon: &PeerId, addresses: &[Multiaddr]) { let _: _ = require_send(This::test_link(this, daemon, addresses)).await; } }
+    { async fn ping(this: &This, daemon: &PeerId) { let _: _ = require_send(This::ping(this, daemon)).await; } }
     { async fn pin_local(this: &This, pin: &Pin) { let _: Result<_, ipfs_cluster::ipfs::Error> = require_send(This::pin_local(this, pin)).await; } }
     { async fn pin_offline(this: &This, cid: &Cid, depth: i64) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::pin_offline(this, cid, depth)).await } }
     { async fn has_pin(this: &This, cid: &Cid) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::has_pin(this, cid)).await } }
     { async fn has_direct_pin(this: &This, cid: &Cid) -> bool { require_send(This::has_direct_pin(this, cid)).await } }
     let _: fn(&This) -> bool = This::is_responding;
     { async fn has_block(this: &This, cid: &Cid) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::has_block(this, cid)).await } }
+    { async fn may_have_block(this: &This, cid: &Cid) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::may_have_block(this, cid)).await } }
     let _: fn(&This, Arc<dyn Kv>, bool) = This::expect_go_cluster;
     let _: fn(&This) -> bool = This::is_go_cluster;
+    let _: fn(&This) -> Option<PeerId> = This::lower_cluster_id;
     let _: fn(&This) -> bool = This::trusts_go_cluster;
     { async fn kind_changed(this: &This) { require_send(This::kind_changed(this)).await } }
+    let _: fn(&This, &Cid) -> bool = This::is_unobserved;
+    { async fn retain_pinned_behind_proxy(this: &This, pins: &mut Vec<Pin>) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::retain_pinned_behind_proxy(this, pins)).await } }
     { async fn recheck_root(this: &This, cid: &Cid) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::recheck_root(this, cid)).await } }
     { async fn before_pin(this: &This, cid: &Cid) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::before_pin(this, cid)).await } }
     { async fn ensure_marker(this: &This, me: &PeerId) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::ensure_marker(this, me)).await } }
     { async fn is_shared_pin(this: &This, pin: &Pin) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::is_shared_pin(this, pin)).await } }
+    { async fn has_marker_of(this: &This, peer: &PeerId) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::has_marker_of(this, peer)).await } }
     { async fn adopt_pins(this: &This, cids: Vec<Cid>) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::adopt_pins(this, cids)).await } }
     let _: fn(&This, &Cid) -> Result<bool, ipfs_cluster::ipfs::Error> = This::is_foreign_pin;
     { async fn pin_ls_cid(this: &This, cid: &Cid, depth: i64) -> Result<IpfsPinStatus, ipfs_cluster::ipfs::Error> { require_send(This::pin_ls_cid(this, cid, depth)).await } }
     { async fn pin_state(this: &This, cid: &Cid, depth: i64) -> Result<(IpfsPinStatus, String), ipfs_cluster::ipfs::Error> { require_send(This::pin_state(this, cid, depth)).await } }
+    { async fn look_up_pin(this: &This, cid: &Cid, depth: i64) { let _: Result<_, ipfs_cluster::ipfs::Error> = require_send(This::look_up_pin(this, cid, depth)).await; } }
     { async fn holds_all(this: &This, cids: &[Cid], depth: i64) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::holds_all(this, cids, depth)).await } }
     { async fn unpinned_among(this: &This, cids: Vec<Cid>, n_pins: usize) -> Vec<Cid> { require_send(This::unpinned_among(this, cids, n_pins)).await } }
+    { async fn has_pins(this: &This, cids: &[Cid]) -> Vec<Option<bool>> { require_send(This::has_pins(this, cids)).await } }
     let _: fn(&This, &'static [&'static str]) -> BoxStream<'static, Result<(Cid, IpfsPinStatus), ipfs_cluster::ipfs::Error>> = This::pin_ls;
     { async fn pin(this: &This, pin: &Pin) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::pin(this, pin)).await } }
     { async fn pin_counting(this: &This, pin: &Pin, progress: &Progress) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::pin_counting(this, pin, progress)).await } }
     { async fn pin_after_lookup(this: &This, pin: &Pin, progress: &Progress) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::pin_after_lookup(this, pin, any::<Option<_>>(), progress)).await } }
     let _: fn(&This) -> bool = This::merges_pins;
     { async fn unpin(this: &This, cid: &Cid) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::unpin(this, cid)).await } }
+    { async fn probe_read(this: &This, cid: &Cid) { let _: _ = require_send(This::probe_read(this, cid)).await; } }
+    { async fn probe_write(this: &This) { let _: _ = require_send(This::probe_write(this)).await; } }
+    let _: fn(&This) -> bool = This::is_disk_full;
+    let _: fn(&This) -> u64 = This::n_failed_uploads;
     { async fn hold(this: &This, timeout: std::time::Duration) -> ipfs_cluster::ipfs::Hold { require_send(This::hold(this, timeout)).await } }
     let _: fn(&This, Arc<dyn Kv>) -> Result<(), Error> = This::open_keepers;
     { async fn keeper_due(this: &This) { require_send(This::keeper_due(this)).await } }
@@ -4653,23 +4833,31 @@ fn ipfs_cluster__ipfs__Client() {
     { async fn repo_stat(this: &This) -> Result<IpfsRepoStat, ipfs_cluster::ipfs::Error> { require_send(This::repo_stat(this)).await } }
     { async fn size_of(this: &This, cid: &Cid) -> Result<u64, ipfs_cluster::ipfs::Error> { require_send(This::size_of(this, cid)).await } }
     { async fn stored_size_of(this: &This, cid: &Cid) -> Result<u64, ipfs_cluster::ipfs::Error> { require_send(This::stored_size_of(this, cid)).await } }
+    { async fn stored_sizes_of(this: &This, cids: Vec<Cid>) -> Vec<Option<u64>> { require_send(This::stored_sizes_of(this, cids)).await } }
     { async fn repo_gc(this: &This) -> (Vec<RepoGcKey>, Option<ipfs_cluster::ipfs::Error>) { require_send(This::repo_gc(this)).await } }
     { async fn block_get(this: &This, cid: &Cid) -> Result<Bytes, ipfs_cluster::ipfs::Error> { require_send(This::block_get(this, cid)).await } }
+    { async fn find_corrupt_blocks(this: &This) { let _: Result<Option<_>, ipfs_cluster::ipfs::Error> = require_send(This::find_corrupt_blocks(this)).await; } }
     { async fn id(this: &This) -> Result<IpfsId, ipfs_cluster::ipfs::Error> { require_send(This::id(this)).await } }
     { async fn swarm_peers(this: &This) -> Result<Vec<PeerId>, ipfs_cluster::ipfs::Error> { require_send(This::swarm_peers(this)).await } }
+    { async fn swarm_routes(this: &This) { let _: Result<HashMap<PeerId, _>, ipfs_cluster::ipfs::Error> = require_send(This::swarm_routes(this)).await; } }
     { async fn swarm_connect(this: &This, address: &Multiaddr) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::swarm_connect(this, address)).await } }
+    { async fn swarm_reconnect(this: &This, peer: &PeerId) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::swarm_reconnect(this, peer)).await } }
     let _: fn(&This, Arc<dyn Kv>) -> Result<(), Error> = This::load_temp_pins;
     { async fn temp_pin_due(this: &This) { require_send(This::temp_pin_due(this)).await } }
     let _: fn(&This, bool) -> Vec<DueKeeper> = This::take_due_temp_pins;
+    let _: fn(&This, &Cid) -> bool = This::awaits_other_peer;
     let _: fn(&This, &Cid) -> bool = This::is_temp_pin;
     let _: fn(&This, &Cid) -> bool = This::is_awaited;
-    let _: fn(&This) -> std::collections::HashSet<Cid> = This::awaited_pins;
+    let _: fn(&This) -> HashSet<Cid> = This::awaited_pins;
     let _: fn(&This, &Cid) = This::on_replicated;
     let _: fn(&This, &Cid) = This::on_unpinned;
     { async fn assign_temp_pins(this: &This, earlier: &[Kept], last: &Kept) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::assign_temp_pins(this, earlier, last, any::<_>())).await } }
+    { async fn restore_temp_pins(this: &This) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::restore_temp_pins(this)).await } }
     { async fn release_temp_pin(this: &This, root: &Cid) { require_send(This::release_temp_pin(this, root)).await } }
-    { async fn verify(this: &This, pin: &Pin) -> Result<ipfs_cluster::ipfs::Verified, ipfs_cluster::ipfs::Error> { require_send(This::verify(this, pin)).await } }
+    { async fn verify(this: &This, pin: &Pin) -> Result<Verified, ipfs_cluster::ipfs::Error> { require_send(This::verify(this, pin)).await } }
+    { async fn verify_hashes(this: &This, pin: &Pin) -> Result<Verified, ipfs_cluster::ipfs::Error> { require_send(This::verify_hashes(this, pin)).await } }
     { async fn repair(this: &This, pin: &Pin, progress: &Progress) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::repair(this, pin, progress)).await } }
+    { async fn refetch(this: &This, pin: &Pin, progress: &Progress) -> Result<Verified, ipfs_cluster::ipfs::Error> { require_send(This::refetch(this, pin, progress)).await } }
     implements!(This: Clone + Debug + Send + Sync + Unpin);
 }
 
@@ -4854,6 +5042,7 @@ fn ipfs_cluster__net__Error() {
     all_fields!(This, This::AlreadyAccepted { protocol: &'static str });
     all_fields!(This, This::Unverifiable { cid: Cid, code: u64 });
     all_fields!(This, This::AlreadySubscribed { topic: String });
+    { fn dial_failure(this: &This) { let _: Option<_> = This::dial_failure(this); } }
     implements!(This: Debug + Display + std::error::Error + Send + Sync + Unpin);
 }
 
@@ -4900,10 +5089,6 @@ fn ipfs_cluster__net__Network() {
     use ipfs_cluster::net::Network as This;
     let _: fn(&This, Arc<dyn Fn(&PeerId) -> bool + Send + Sync>, Vec<PeerId>) = This::reserve_for;
     let _: fn(&This, &PeerId) -> bool = This::has_trusted_quota;
-    { async fn provide(this: &This, cid: &Cid) -> Result<(), ipfs_cluster::net::Error> { require_send(This::provide(this, cid)).await } }
-    { async fn closest_servers(this: &This, key: &[u8]) -> Result<Vec<Contact>, ipfs_cluster::net::Error> { require_send(This::closest_servers(this, any::<_>(), key)).await } }
-    { async fn add_provider<'a>(this: &This, server: &Contact, multihashes: impl Iterator<Item = &'a [u8]>) -> std::io::Result<()> { This::add_provider(this, any::<_>(), server, multihashes).await } }
-    { fn add_provider<'a>(this: &This, server: &Contact, multihashes: impl Send + Sync + Iterator<Item = &'a [u8]>) { require_send(This::add_provider(this, any::<_>(), server, multihashes)); } }
     let _: fn(&This, Arc<dyn Blocks>) = This::serve_blocks;
     let _: fn(&This, &[Cid]) = This::blocks_stored;
     let _: fn(&This, &Cid) -> Result<(), ipfs_cluster::net::Error> = This::check_verifiable;
@@ -4919,8 +5104,14 @@ fn ipfs_cluster__net__Network() {
     { async fn connect(this: &This, addr: &Multiaddr) -> Result<PeerId, ipfs_cluster::net::Error> { require_send(This::connect(this, addr)).await } }
     { async fn dial_at(this: &This, contact: &Contact) -> Result<(), ipfs_cluster::net::Error> { require_send(This::dial_at(this, contact)).await } }
     { async fn disconnect(this: &This, peer: PeerId, addr: Option<Multiaddr>) -> Result<usize, ipfs_cluster::net::Error> { require_send(This::disconnect(this, peer, addr)).await } }
-    { async fn find_providers(this: &This, cid: &Cid) -> Result<Receiver<Contact>, ipfs_cluster::net::Error> { require_send(This::find_providers(this, cid)).await } }
+    { async fn providers_at(this: &This, server: &Contact, key: &[u8]) -> std::io::Result<Vec<Contact>> { require_send(This::providers_at(this, any::<_>(), server, key)).await } }
+    { async fn closest_at(this: &This, server: &Contact, key: &[u8]) -> std::io::Result<Vec<Contact>> { require_send(This::closest_at(this, any::<_>(), server, key)).await } }
+    { async fn provide(this: &This, cid: &Cid) -> Result<(), ipfs_cluster::net::Error> { require_send(This::provide(this, cid)).await } }
     { async fn put_value(this: &This, key: Vec<u8>, value: Vec<u8>) -> Result<(), ipfs_cluster::net::Error> { require_send(This::put_value(this, key, value)).await } }
+    { async fn add_provider<'a>(this: &This, server: &Contact, multihashes: impl Iterator<Item = &'a [u8]>) -> std::io::Result<()> { This::add_provider(this, any::<_>(), server, multihashes).await } }
+    { fn add_provider<'a>(this: &This, server: &Contact, multihashes: impl Send + Sync + Iterator<Item = &'a [u8]>) { require_send(This::add_provider(this, any::<_>(), server, multihashes)); } }
+    { async fn closest_servers(this: &This, key: &[u8]) -> Result<Vec<Contact>, ipfs_cluster::net::Error> { require_send(This::closest_servers(this, any::<_>(), key)).await } }
+    { async fn find_providers(this: &This, cid: &Cid) -> Result<Receiver<Contact>, ipfs_cluster::net::Error> { require_send(This::find_providers(this, cid)).await } }
     { async fn get_values(this: &This, key: Vec<u8>) -> Result<Receiver<Vec<u8>>, ipfs_cluster::net::Error> { require_send(This::get_values(this, key)).await } }
     { async fn import_addr(this: &This, addr: &Multiaddr) -> Result<PeerId, ipfs_cluster::net::Error> { require_send(This::import_addr(this, addr)).await } }
     { async fn start(args: ipfs_cluster::net::NetworkArgs<'_>) -> Result<This, ipfs_cluster::net::Error> { require_send(This::start(args)).await } }
@@ -4936,7 +5127,8 @@ fn ipfs_cluster__net__Network() {
     let _: fn(&This, &PeerId) -> BTreeSet<IpAddr> = This::ips_of;
     let _: fn(&This, &PeerId) = This::forget;
     { fn protect(this: &This, peers: impl IntoIterator<Item = PeerId>) { This::protect(this, peers) } }
-    let _: fn(&This, ipfs_cluster::net::Members) = This::protect_members;
+    let _: fn(&This, Members) = This::protect_members;
+    let _: fn(&This, Members) = This::never_ban;
     let _: fn(&This) -> Vec<String> = This::peerstore_lines;
     { async fn bootstrap(this: &This, wanted: usize) -> Result<Vec<PeerId>, ipfs_cluster::net::Error> { require_send(This::bootstrap(this, wanted)).await } }
     { async fn dial(this: &This, peer: PeerId) -> Result<(), ipfs_cluster::net::Error> { require_send(This::dial(this, peer)).await } }
@@ -5059,6 +5251,9 @@ fn ipfs_cluster__node__Node() {
     { fn start_with(args: NodeArgs) -> BoxFuture<'static, Result<This, ipfs_cluster::node::Error>> { This::start_with(args, any::<_>()) } }
     { fn store(this: &This) { let _: _ = This::store(this); } }
     { fn stored_blocks(this: &This) { let _: Box<_> = This::stored_blocks(this); } }
+    { fn peer_keys<'this>(this: &'this This) { let _: &'this _ = This::peer_keys(this); } }
+    { fn set_member_blocks(this: &This) { This::set_member_blocks(this, any::<Box<dyn Fn() -> Option<Arc<_>> + Send + Sync>>()) } }
+    let _: fn(&This) -> bool = This::has_swarm_key;
     { fn denylist(this: &This) { let _: Option<Box<dyn Fn() -> Arc<_> + Send + Sync>> = This::denylist(this); } }
     { fn denylist_fault(this: &This) -> impl Fn() -> String + Send + Sync + use<> { This::denylist_fault(this) } }
     { fn connectivity(this: &This) { let _: _ = This::connectivity(this); } }
@@ -5069,6 +5264,7 @@ fn ipfs_cluster__node__Node() {
     let _: fn(&This) -> PeerId = This::peer;
     let _: fn(&This, Box<dyn Fn(&Cid) -> Vec<PeerId> + Send + Sync>) = This::set_holders;
     { fn set_cluster(this: &This) { This::set_cluster(this, any::<_>()) } }
+    let _: fn(&This, Box<dyn Fn(std::time::Duration) -> BoxFuture<'static, Result<(), String>> + Send + Sync>) = This::set_collection_check;
     let _: fn(&This) -> (u64, u64) = This::stat;
     { async fn asked_to_stop(this: &This) { require_send(This::asked_to_stop(this)).await } }
     { async fn panicked(this: &This) -> String { require_send(This::panicked(this)).await } }
@@ -5347,7 +5543,15 @@ fn ipfs_cluster__rpc__Handler() {
         fn is_trusted(&self, _: &PeerId) -> bool { any() }
         fn is_closed(&self, _: Call) -> bool { any() }
         async fn call(&self, _: Call, _: Bytes) -> Outcome { any() }
-        fn stream(&self, _: Call, _: ipfs_cluster::rpc::Arguments) -> ipfs_cluster::rpc::Outcomes { any() }
+        fn stream(&self, _: Call, _: Arguments) -> Outcomes { any() }
+    }
+    #[async_trait::async_trait]
+    impl<T> This for Complete<T> where Self: Send + Sync + 'static {
+        fn is_trusted(&self, _: &PeerId) -> bool { any() }
+        fn is_closed(&self, _: Call) -> bool { any() }
+        async fn call(&self, _: Call, _: Bytes) -> Outcome { any() }
+        fn stream(&self, _: Call, _: Arguments) -> Outcomes { any() }
+        fn stream_for(&self, _: PeerId, _: Call, _: Arguments) -> Outcomes { any() }
     }
 }
 
@@ -5406,6 +5610,7 @@ fn ipfs_cluster__state() {
 fn ipfs_cluster__state__Cursor() {
     use ipfs_cluster::state::Cursor as This;
     let _: fn(Vec<u8>) -> This = This::from_bytes;
+    let _: fn(&[u8]) -> This = This::at_position;
     let _: for<'this> fn(&'this This) -> &'this [u8] = This::as_bytes;
     implements!(This: Clone + Debug + Eq + PartialEq + Send + Sync + Unpin);
 }
@@ -5451,7 +5656,10 @@ fn ipfs_cluster__state__Pinset() {
     { fn snapshot(this: &This, scratch: &Path, is_cancelled: impl Fn() -> bool) { let _: Result<_, ipfs_cluster::state::Error> = This::snapshot(this, scratch, is_cancelled); } }
     let _: fn(&This, &PinQuery) -> Result<Option<Page<Pin>>, ipfs_cluster::state::Error> = This::find;
     let _: fn(&This, FileQuery) -> Result<Option<Page<Pin>>, ipfs_cluster::state::Error> = This::find_files;
+    let _: fn(&This, FileQuery, &CancellationToken) -> Result<Option<Page<Pin>>, ipfs_cluster::state::Error> = This::find_files_until;
     let _: fn(&This, &str) -> Result<Option<Vec<Pin>>, ipfs_cluster::state::Error> = This::with_key_prefix;
+    let _: fn(&This, String, Option<Cursor>) -> BoxStream<'static, Result<Vec<Pin>, ipfs_cluster::state::Error>> = This::pages_with_key;
+    { async fn count_user_pins(this: &This) -> Result<Option<u64>, ipfs_cluster::state::Error> { require_send(This::count_user_pins(this)).await } }
     let _: fn(&This, &FileQuery, &mut Vec<Pin>) -> Result<(), ipfs_cluster::state::Error> = This::retain_matching;
     let _: fn(&This) -> BoxStream<'static, Result<Pin, ipfs_cluster::state::Error>> = This::stream;
     let _: fn(&This, PinTypes) -> BoxStream<'static, Result<Pin, ipfs_cluster::state::Error>> = This::of_types;
@@ -5469,6 +5677,7 @@ fn ipfs_cluster__state__Sorted() {
 fn ipfs_cluster__state__Sorter() {
     use ipfs_cluster::state::Sorter as This;
     let _: fn(&Path) -> This = This::new;
+    let _: fn(&Path, usize) -> This = This::with_runs;
     let _: fn(&mut This, &[u8], &[u8]) -> Result<(), ipfs_cluster::state::Error> = This::push;
     let _: fn(This) -> Result<ipfs_cluster::state::Sorted, ipfs_cluster::state::Error> = This::finish;
     implements!(This: Send + Sync + Unpin);
@@ -5522,11 +5731,14 @@ fn ipfs_cluster__store__Db() {
     { fn rebuild<R, E: From<Error>>(this: This, job: impl FnOnce(&This, &This, &Path) -> Result<R, E>) -> Result<R, E> { This::rebuild::<R, E>(this, job) } }
     { fn stage_replacement<R, E: From<Error>>(this: This, job: impl FnOnce(&This, &This, &Path) -> Result<R, E>) { let _: Result<(_, R), E> = This::stage_replacement::<R, E>(this, job); } }
     let _: fn(This, std::time::Duration) -> bool = This::close;
+    let _: fn(&This) = This::make_damage_fatal;
     let _: for<'this> fn(&'this This) -> &'this Path = This::folder;
     let _: fn(&This) -> Result<u64, Error> = This::size_bytes;
     let _: fn(&This, Table) -> Result<u64, Error> = This::bytes_of;
     let _: fn(&This, Table) -> Result<u64, Error> = This::len;
     let _: fn(&This) -> Result<bool, Error> = This::is_full;
+    let _: fn(&This, ipfs_cluster::store::pages::Scope) -> Result<(), Error> = This::verify;
+    let _: fn(&This) -> Result<(), Error> = This::add_missing_checksums;
     let _: fn(&This) = This::checkpoint;
     let _: fn(&This) -> Result<u64, Error> = This::free_bytes;
     let _: fn(&This) -> Result<u64, Error> = This::punch_holes;
@@ -5859,6 +6071,8 @@ fn ipfs_cluster__tracker__IpfsIdOf() {
 
 fn ipfs_cluster__tracker__Mark() {
     use ipfs_cluster::tracker::Mark as This;
+    { const fn after(n_failures: u64) -> This { This::after(n_failures) } }
+    { const fn n_failures(this: This) -> u64 { This::n_failures(this) } }
     implements!(This: Clone + Copy + Debug + Default + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin);
 }
 
@@ -5870,17 +6084,32 @@ fn ipfs_cluster__tracker__Reports() {
 fn ipfs_cluster__tracker__Tracker() {
     use ipfs_cluster::tracker::Tracker as This;
     { async fn activity(this: &This) -> Activity { require_send(This::activity(this)).await } }
+    let _: fn(&This) -> u64 = This::n_loss_signs;
+    { async fn protect_all(this: &This) { let _: Result<Vec<Pin>, _> = require_send(This::protect_all(this, any::<&_>())).await; } }
+    { async fn protect_missed(this: &This, cids: HashSet<Cid>) { let _: Result<Vec<Pin>, _> = require_send(This::protect_missed(this, cids)).await; } }
+    { async fn finished_after(this: &This, n_known: u64) { let _: _ = require_send(This::finished_after(this, n_known)).await; } }
     let _: fn(&This, Option<PeerId>) = This::on_daemon_id;
+    { async fn identify_daemon(this: &This) -> Result<Option<PeerId>, ipfs_cluster::ipfs::Error> { require_send(This::identify_daemon(this)).await } }
+    { async fn daemon_id(this: &This) -> Option<PeerId> { require_send(This::daemon_id(this)).await } }
     let _: fn(&This, tokio::sync::watch::Receiver<Arc<[Cid]>>) = This::follow_damaged_pins;
     let _: fn(&This, Mark, usize) -> Vec<Failing> = This::failing_after;
+    { fn failing_with_reasons(this: &This, mark: Mark, limit: usize) { let _: Vec<(Failing, _)> = This::failing_with_reasons(this, mark, limit); } }
     let _: fn(&This, Mark) -> BoxStream<'static, Failing> = This::failures_after;
     let _: fn(&This) -> usize = This::n_failing;
+    let _: fn(&This) -> Mark = This::last_failure;
     let _: fn(&This, &Cid) -> Option<Failing> = This::failure_of;
     { fn confirm_replicas_with(this: &This) { This::confirm_replicas_with(this, any::<Arc<_>>()) } }
     { async fn retention_of(this: &This, pin: &Pin) -> Option<Retention> { require_send(This::retention_of(this, pin)).await } }
     let _: fn(&This, &Cid) -> Option<Box<Retention>> = This::retained;
     let _: fn(&This) -> u64 = This::n_retained;
     let _: fn(&This) -> Option<Cid> = This::any_retained;
+    let _: fn(&This, &Cid) -> bool = This::on_lost_elsewhere;
+    let _: fn(&This, usize) -> Vec<Arc<Pin>> = This::awaited_downloads;
+    { async fn on_initial_sync(this: &This) { require_send(This::on_initial_sync(this)).await } }
+    let _: fn(&This) -> Time = This::history_start;
+    let _: fn(&This) -> u64 = This::progress;
+    { async fn on_remembered_progress(this: &This, remembered: u64) { require_send(This::on_remembered_progress(this, remembered)).await } }
+    { async fn possessions(this: &This, cids: &[Cid]) { let _: Vec<_> = require_send(This::possessions(this, cids)).await; } }
     let _: fn(ipfs_cluster::tracker::TrackerArgs) -> This = This::start;
     let _: fn(&This, &Cid) = This::sync;
     let _: fn(&This, Pin) = This::sync_written;
@@ -5889,6 +6118,7 @@ fn ipfs_cluster__tracker__Tracker() {
     let _: fn(&This, &Cid) -> Option<u64> = This::n_blocks;
     let _: fn(&This) -> u64 = This::pin_queue_size;
     let _: fn(&This, Wanted) -> BoxStream<'static, Result<Orphan, ipfs_cluster::tracker::Error>> = This::orphans;
+    { async fn record_daemon_pin(this: &This, cid: Cid, was_direct: bool) -> Result<(), ipfs_cluster::state::Error> { require_send(This::record_daemon_pin(this, cid, was_direct)).await } }
     { async fn protect(this: &This, pin: &Pin) { let _: Option<_> = require_send(This::protect(this, pin)).await; } }
     let _: fn(&This, &Pin) = This::protect_later;
     let _: fn(&This, &Pin) -> bool = This::has_pinned;
@@ -5899,26 +6129,35 @@ fn ipfs_cluster__tracker__Tracker() {
     { async fn recover(this: &This, cid: &Cid) -> Result<PinInfo, ipfs_cluster::tracker::Error> { require_send(This::recover(this, cid)).await } }
     let _: fn(&This) -> BoxStream<'static, Result<PinInfo, ipfs_cluster::tracker::Error>> = This::recover_all;
     let _: fn(&This) -> BoxStream<'static, Result<PinInfo, ipfs_cluster::tracker::Error>> = This::recover_lost;
+    { async fn prepare_collection(this: &This) { let _: Result<(), _> = require_send(This::prepare_collection(this, any::<&_>())).await; } }
     { async fn track(this: &This, pin: Pin) { require_send(This::track(this, pin)).await } }
     { async fn untrack(this: &This, cid: Cid) { require_send(This::untrack(this, cid)).await } }
-    { async fn on_initial_sync(this: &This) { require_send(This::on_initial_sync(this)).await } }
     let _: fn(&This, &Cid, &[PeerId]) = This::on_reallocated;
     { async fn replicas(this: &This, cids: &[Cid]) { let _: Vec<_> = require_send(This::replicas(this, cids)).await; } }
     { async fn unconfirmed(this: &This) { let _: Result<_, ipfs_cluster::tracker::Error> = require_send(This::unconfirmed(this)).await; } }
     let _: fn(&This) = This::expect_pending;
     let _: fn(&This) = This::sync_pending;
     { async fn status(this: &This, cid: &Cid) -> PinInfo { require_send(This::status(this, cid)).await } }
-    { async fn statuses(this: &This, cids: &[Cid]) -> Vec<PinInfo> { require_send(This::statuses(this, cids)).await } }
     let _: fn(&This, TrackerStatus) -> BoxStream<'static, Result<PinInfo, ipfs_cluster::tracker::Error>> = This::status_all;
     let _: fn(&This) -> BoxStream<'static, Result<PinInfo, ipfs_cluster::tracker::Error>> = This::status_of_pinset;
+    { async fn statuses(this: &This, cids: &[Cid]) -> Vec<PinInfo> { require_send(This::statuses(this, cids)).await } }
+    let _: fn(&This) -> bool = This::offers_pages;
+    { async fn status_page(this: &This, daemon_failure: Option<&str>) { let _: Result<_, ipfs_cluster::tracker::Error> = require_send(This::status_page(this, any::<_>(), daemon_failure)).await; } }
+    { fn set_storage_fault(this: &This) { This::set_storage_fault(this, any::<Option<_>>()) } }
+    { fn storage_fault(this: &This) { let _: Option<_> = This::storage_fault(this); } }
+    { async fn probe_read(this: &This) { let _: _ = require_send(This::probe_read(this)).await; } }
+    { async fn corrupt_replicas(this: &This) { let _: Result<Vec<Pin>, _> = require_send(This::corrupt_replicas(this)).await; } }
+    { async fn require_repaired(this: &This, pin: &Pin, is_offline: bool) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::require_repaired(this, pin, is_offline)).await } }
     let _: fn(&This) -> bool = This::has_embedded_node;
     { async fn vouches_for(this: &This, cid: &Cid) -> bool { require_send(This::vouches_for(this, cid)).await } }
+    { async fn verify_replica(this: &This, cid: &Cid) { let _: _ = require_send(This::verify_replica(this, cid)).await; } }
+    { async fn verify_replicas(this: &This, cids: &[Cid]) { let _: Vec<_> = require_send(This::verify_replicas(this, cids)).await; } }
     implements!(This: Clone + Send + Sync + Unpin);
 }
 
 fn ipfs_cluster__tracker__TrackerArgs() {
     use ipfs_cluster::tracker::TrackerArgs as This;
-    all_fields!(This, This { config: Stateless, verify: Verify, max_retry_pause: Duration, memory_bytes: u64, peer: PeerId, peername: String, ipfs: ipfs_cluster::ipfs::Client, pinset: Pinset, kv: Arc<dyn Kv>, ipfs_id: ipfs_cluster::tracker::IpfsIdOf, tasks: Tasks });
+    all_fields!(This, This { config: Stateless, verify: Verify, max_retry_pause: Duration, memory_bytes: u64, peer: PeerId, peername: String, ipfs: Client, pinset: Pinset, kv: Arc<dyn Kv>, ipfs_id: ipfs_cluster::tracker::IpfsIdOf, tasks: Tasks });
     implements!(This: Send + Sync + Unpin);
 }
 
@@ -6447,58 +6686,84 @@ fn ipfs_cluster__wire__why__Known() {
 
 // What this file cannot check:
 //
-// an impl of ipfs_cluster::store::KvRead: not checked, because cluster_store::Rows has no released
-// path cluster_repl::cli::ctl::output::Output::list: not checked, because
-// cluster_repl::cli::ctl::format::Text has no released path
-// cluster_repl::cli::ctl::output::Output::show: not checked, because
-// cluster_repl::cli::ctl::format::Text has no released path
-// cluster_repl::cli::ctl::output::Output::stream: not checked, because
-// cluster_repl::cli::ctl::format::Text has no released path ipfs_cluster::adder::Error::Cids.0: any
-// type passes for cluster_ipld::cids::Error ipfs_cluster::adder::Error::Hamt.0: any type passes for
-// cluster_ipld::hamt::TooDeep ipfs_cluster::cluster::Cluster::published_names: any type passes for
-// cluster_peer::cluster::names::handle::PublishedNames
-// ipfs_cluster::cluster::Cluster::set_embedded_content: any type passes for
-// cluster_ipld::read::source::BlockSource ipfs_cluster::cluster::Cluster::set_embedded_content: any
-// type passes for cluster_ipld::read::source::Filter
-// ipfs_cluster::cluster::Cluster::set_store_report: not checked, because
-// cluster_wire::health::StoreReport has no released path
+// an impl of ipfs_cluster::store::KvRead: not checked, because cluster_store::Rows has no released path
+// cluster_compat::api::ClusterApi::confirmations: not checked, because cluster_api::listing::Confirmations has no released path
+// cluster_compat::api::ClusterApi::pinset_outline: not checked, because cluster_api::listing::PinsetOutline has no released path
+// cluster_compat::api::Error::class: any type passes for cluster_types::api::class::Class
+// cluster_compat::http::admission::Admission::admit: any type passes for cluster_http::admission::Admitted
+// cluster_compat::rpc::reply::Failure::kind: any type passes for cluster_types::rpc::failure::FailureKind
+// cluster_repl::cli::ctl::output::Output::list: not checked, because cluster_repl::cli::ctl::output::format::Text has no released path
+// cluster_repl::cli::ctl::output::Output::show: not checked, because cluster_repl::cli::ctl::output::format::Text has no released path
+// cluster_repl::cli::ctl::output::Output::stream: not checked, because cluster_repl::cli::ctl::output::format::Text has no released path
+// ipfs_cluster::adder::Error::Cids.0: any type passes for cluster_ipld::cids::Error
+// ipfs_cluster::adder::Error::Hamt.0: any type passes for cluster_ipld::hamt::TooDeep
+// ipfs_cluster::cluster::Cluster::published_names: any type passes for cluster_peer::cluster::names::handle::PublishedNames
+// ipfs_cluster::cluster::Cluster::relay_reads_through: any type passes for cluster_ipld::read::source::BlockSource
+// ipfs_cluster::cluster::Cluster::set_embedded_content: any type passes for cluster_ipld::read::source::BlockSource
+// ipfs_cluster::cluster::Cluster::set_embedded_content: any type passes for cluster_ipld::read::source::Filter
+// ipfs_cluster::cluster::Cluster::set_store_report: not checked, because cluster_wire::health::StoreReport has no released path
 // ipfs_cluster::cluster::Cluster::set_tokens: any type passes for cluster_peer::tokens::Tokens
-// ipfs_cluster::cluster::Cluster::start_with: not checked, because
-// cluster_net::rpc::client::RpcStream has no released path
-// ipfs_cluster::consensus::Consensus::pin_version: not checked, because
-// cluster_wire::edit::PinVersion has no released path
-// ipfs_cluster::consensus::crdt::core::Event::Prune.0: any type passes for
-// cluster_crdt::core::prune::Plan ipfs_cluster::consensus::raft::Raft::launch: any type passes for
-// cluster_raft::startup::Startup ipfs_cluster::ipfs::Client::assign_temp_pins: any type passes for
-// cluster_kubo::temp_pin::AwaitedPins ipfs_cluster::ipfs::Client::in_process: any type passes for
-// cluster_kubo::in_process::InProcessDaemon ipfs_cluster::ipfs::Client::pin_after_lookup: any type
-// passes for cluster_kubo::local::LocalContent ipfs_cluster::ipfs::Client::pin_local: any type
-// passes for cluster_kubo::local::LocalContent ipfs_cluster::ipfs::Client::run: any type passes for
-// cluster_kubo::command::Output ipfs_cluster::ipfs::Hold::pin_temporarily_for: any type passes for
-// cluster_kubo::temp_pin::AwaitedPins ipfs_cluster::monitor::Monitor::start_on: any type passes for
-// cluster_net::cluster_network::ClusterNetwork ipfs_cluster::net::Network::add_provider: any type
-// passes for cluster_net::dht::Scope ipfs_cluster::net::Network::closest_servers: any type passes
-// for cluster_net::dht::Scope ipfs_cluster::net::Network::start_open_with: any type passes for
-// cluster_net::plan::OpenOptions ipfs_cluster::node::Node::connectivity: any type passes for
-// cluster_node::network::connectivity::status::ConnectivityMonitor
+// ipfs_cluster::cluster::Cluster::set_trust_monitor: any type passes for cluster_peer::trust::TrustMonitor
+// ipfs_cluster::cluster::Cluster::start_with: not checked, because cluster_net::rpc::client::RpcStream has no released path
+// ipfs_cluster::consensus::Consensus::pin_version: not checked, because cluster_wire::edit::PinVersion has no released path
+// ipfs_cluster::consensus::Error::write_outcome: any type passes for cluster_state::consensus::operation::WriteOutcome
+// ipfs_cluster::consensus::crdt::core::Event::Prune.0: any type passes for cluster_crdt::core::prune::Plan
+// ipfs_cluster::consensus::raft::Raft::launch: any type passes for cluster_raft::startup::Startup
+// ipfs_cluster::consensus::raft::offline::Folder::require_only_go_state: any type passes for cluster_raft::offline::TwoStates
+// ipfs_cluster::ipfs::Client::assign_temp_pins: any type passes for cluster_kubo::temp_pin::AwaitedPins
+// ipfs_cluster::ipfs::Client::find_corrupt_blocks: any type passes for cluster_kubo::repo_verify::CorruptBlocks
+// ipfs_cluster::ipfs::Client::in_process: any type passes for cluster_kubo::in_process::InProcessDaemon
+// ipfs_cluster::ipfs::Client::look_up_pin: any type passes for cluster_kubo::ls::PinState
+// ipfs_cluster::ipfs::Client::pin_after_lookup: any type passes for cluster_kubo::local::LocalContent
+// ipfs_cluster::ipfs::Client::pin_local: any type passes for cluster_kubo::local::LocalContent
+// ipfs_cluster::ipfs::Client::ping: any type passes for cluster_kubo::link::Link
+// ipfs_cluster::ipfs::Client::probe_read: any type passes for cluster_kubo::probe::Probed
+// ipfs_cluster::ipfs::Client::probe_write: any type passes for cluster_kubo::probe::Probed
+// ipfs_cluster::ipfs::Client::run: any type passes for cluster_kubo::command::Output
+// ipfs_cluster::ipfs::Client::swarm_routes: any type passes for cluster_kubo::swarm::Route
+// ipfs_cluster::ipfs::Client::test_link: any type passes for cluster_kubo::link::Link
+// ipfs_cluster::ipfs::Hold::pin_temporarily_for: any type passes for cluster_kubo::temp_pin::AwaitedPins
+// ipfs_cluster::monitor::Monitor::start_on: any type passes for cluster_net::cluster_network::ClusterNetwork
+// ipfs_cluster::net::Error::dial_failure: any type passes for cluster_net::worker::dial::DialFailure
+// ipfs_cluster::net::Network::add_provider: any type passes for cluster_net::dht::Scope
+// ipfs_cluster::net::Network::closest_at: any type passes for cluster_net::dht::Scope
+// ipfs_cluster::net::Network::closest_servers: any type passes for cluster_net::dht::Scope
+// ipfs_cluster::net::Network::providers_at: any type passes for cluster_net::dht::Scope
+// ipfs_cluster::net::Network::start_open_with: any type passes for cluster_net::plan::OpenOptions
+// ipfs_cluster::node::Node::connectivity: any type passes for cluster_node::network::connectivity::status::ConnectivityMonitor
 // ipfs_cluster::node::Node::denylist: any type passes for cluster_ipld::read::source::Filter
+// ipfs_cluster::node::Node::peer_keys: any type passes for cluster_node::rpc::reads::PeerKeys
 // ipfs_cluster::node::Node::set_cluster: any type passes for cluster_node::cluster::ClusterView
-// ipfs_cluster::node::Node::set_versions: not checked, because
-// cluster_node::names::published::CurrentVersions has no released path
+// ipfs_cluster::node::Node::set_member_blocks: any type passes for cluster_ipld::read::source::BlockSource
+// ipfs_cluster::node::Node::set_versions: not checked, because cluster_node::names::published::CurrentVersions has no released path
 // ipfs_cluster::node::Node::start_with: any type passes for cluster_node::NodeOptions
 // ipfs_cluster::node::Node::store: any type passes for cluster_node::content::monitor::StoreMonitor
-// ipfs_cluster::node::Node::stored_blocks: any type passes for
-// cluster_ipld::read::source::BlockSource ipfs_cluster::rpc::Client::on: any type passes for
-// cluster_net::cluster_network::ClusterNetwork ipfs_cluster::rpc::Error::Broken.0: any type passes
-// for cluster_net::rpc::codec::Error ipfs_cluster::rpc::Server::run_on: not checked, because
-// cluster_net::rpc::client::RpcStream has no released path ipfs_cluster::state::Pinset::snapshot:
-// any type passes for cluster_state::pinset::Snapshot ipfs_cluster::store::Db::stage_replacement:
-// any type passes for cluster_store::disk::staged::Staged ipfs_cluster::task::Tasks::panic_guard:
-// any type passes for cluster_base::task::PanicGuard
-// ipfs_cluster::tracker::Tracker::confirm_replicas_with: any type passes for
-// cluster_tracker::handover::ReplicaCheck ipfs_cluster::tracker::Tracker::protect: any type passes
-// for cluster_kubo::local::LocalContent ipfs_cluster::tracker::Tracker::replicas: any type passes
-// for cluster_wire::replicas::Evidence ipfs_cluster::tracker::Tracker::unconfirmed: any type passes
-// for cluster_tracker::replicas::UnconfirmedPins ipfs_cluster::wire::raft::Batch::conditions: any
-// type passes for cluster_raft::protocol::Condition ipfs_cluster::wire::raft::EncodedChange::on:
-// any type passes for cluster_raft::protocol::Condition
+// ipfs_cluster::node::Node::stored_blocks: any type passes for cluster_ipld::read::source::BlockSource
+// ipfs_cluster::rpc::Client::on: any type passes for cluster_net::cluster_network::ClusterNetwork
+// ipfs_cluster::rpc::Error::Broken.0: any type passes for cluster_net::rpc::codec::Error
+// ipfs_cluster::rpc::Server::run_on: not checked, because cluster_net::rpc::client::RpcStream has no released path
+// ipfs_cluster::state::Pinset::snapshot: any type passes for cluster_state::pinset::Snapshot
+// ipfs_cluster::store::Db::stage_replacement: any type passes for cluster_store::disk::staged::Staged
+// ipfs_cluster::task::Tasks::panic_guard: any type passes for cluster_base::task::PanicGuard
+// ipfs_cluster::tracker::Tracker::confirm_replicas_with: any type passes for cluster_tracker::handover::ReplicaCheck
+// ipfs_cluster::tracker::Tracker::corrupt_replicas: any type passes for cluster_tracker::collection::Unprotected
+// ipfs_cluster::tracker::Tracker::failing_with_reasons: any type passes for cluster_wire::replicas::Reason
+// ipfs_cluster::tracker::Tracker::finished_after: any type passes for cluster_wire::custody::Finished
+// ipfs_cluster::tracker::Tracker::possessions: any type passes for cluster_custody::witness::Possession
+// ipfs_cluster::tracker::Tracker::prepare_collection: any type passes for cluster_tracker::collection::ReportedReplicas
+// ipfs_cluster::tracker::Tracker::prepare_collection: any type passes for cluster_tracker::collection::Unprotected
+// ipfs_cluster::tracker::Tracker::probe_read: any type passes for cluster_kubo::probe::Probed
+// ipfs_cluster::tracker::Tracker::protect: any type passes for cluster_kubo::local::LocalContent
+// ipfs_cluster::tracker::Tracker::protect_all: any type passes for cluster_tracker::collection::ReportedReplicas
+// ipfs_cluster::tracker::Tracker::protect_all: any type passes for cluster_tracker::collection::Unprotected
+// ipfs_cluster::tracker::Tracker::protect_missed: any type passes for cluster_tracker::collection::Unprotected
+// ipfs_cluster::tracker::Tracker::replicas: any type passes for cluster_wire::replicas::Evidence
+// ipfs_cluster::tracker::Tracker::set_storage_fault: any type passes for cluster_tracker::storage::StorageFault
+// ipfs_cluster::tracker::Tracker::status_page: any type passes for cluster_wire::status_page::Page
+// ipfs_cluster::tracker::Tracker::status_page: any type passes for cluster_wire::status_page::Range
+// ipfs_cluster::tracker::Tracker::storage_fault: any type passes for cluster_tracker::storage::StorageFault
+// ipfs_cluster::tracker::Tracker::unconfirmed: any type passes for cluster_tracker::replicas::UnconfirmedPins
+// ipfs_cluster::tracker::Tracker::verify_replica: any type passes for cluster_wire::custody::Verification
+// ipfs_cluster::tracker::Tracker::verify_replicas: any type passes for cluster_wire::custody::Verification
+// ipfs_cluster::wire::raft::Batch::conditions: any type passes for cluster_raft::protocol::Condition
+// ipfs_cluster::wire::raft::EncodedChange::on: any type passes for cluster_raft::protocol::Condition

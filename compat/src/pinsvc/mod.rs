@@ -156,7 +156,7 @@ impl PinSvc {
         };
 
         let server =
-            Server::with_permissions(config, base_dir, site, cluster, Self::permissions(), None)?;
+            Server::with_permissions(config, base_dir, site, cluster, Self::permissions())?;
         Ok(Self(server))
     }
 }

@@ -93,6 +93,7 @@ class Wrapper:
         self.parameters = [*lifetimes, *syntax.parameters(outer), *syntax.parameters(generics)]
         self.predicates = [*syntax.predicates(outer), *syntax.predicates(generics)]
         self.type_parameters = type_parameters(outer) + type_parameters(generics)
+        self.constants = constant_parameters(outer) + constant_parameters(generics)
 
         turbofish = angled(type_parameters(generics))
         self.call = Call(f"{path}::{turbofish}" if turbofish else path, [], [])
@@ -142,7 +143,8 @@ class Wrapper:
 
     def send_if_arguments_are(self) -> str:
         inputs = [re.sub(r": impl ", ": impl Send + Sync + ", one) for one in self.call.inputs]
-        predicates = self.predicates + [f"{name}: Send + Sync" for name in self.type_parameters]
+        types = [name for name in self.type_parameters if name not in self.constants]
+        predicates = self.predicates + [f"{name}: Send + Sync" for name in types]
         signature = f"({', '.join(inputs)})"
         declaration = declare(self.function.name, self.parameters, signature, predicates)
         return f"{{ {declaration} {{ require_send({self.call}); }} }}"
@@ -150,6 +152,10 @@ class Wrapper:
 
 def type_parameters(generics: Json) -> list[str]:
     return [name for name in parameter_names(generics) if not name.startswith("'")]
+
+
+def constant_parameters(generics: Json) -> list[str]:
+    return [one["name"] for one in generics["params"] if "const" in one["kind"]]
 
 
 def input_name(position: int, pattern: str) -> str:
