@@ -1,5 +1,5 @@
 //! Walks a DAG in Kubo with `block/get`, and compares each block with its CID. Most
-//! [`leaves`](super::leaves) are read in batches.
+//! leaves are read in [batches](super::leaf_batches).
 //!
 //! By default Kubo neither syncs a block nor hashes it when it reads. Its own traversals therefore
 //! follow the links of a corrupt block, and blame whatever those lead to. Its `dag/export` also

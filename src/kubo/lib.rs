@@ -37,7 +37,7 @@ mod hashing;
 mod http_proxy;
 mod in_process;
 mod json;
-mod leaves;
+mod leaf_batches;
 mod link;
 mod link_fault;
 mod local;

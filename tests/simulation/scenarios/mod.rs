@@ -30,5 +30,5 @@ mod scale;
 mod shards;
 mod silence;
 mod stalled_downloads;
-mod steps;
+mod sync_counts;
 mod undo;
