@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use cluster_compat::testing::wait::LIMIT;
+use cluster_types::{REVIEW_KEY, REVIEW_SUCCESSOR};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use test_support::kubo::Kubo;
@@ -274,6 +275,12 @@ impl Side {
 
     /// Returns whether all peers and daemons agree with the pinset of `state`, and are idle.
     async fn has_reached(&self, state: &State) -> bool {
+        // A replaced pin stays until its successor is replicated.
+        let is_replaced = |pin: &Value| pin["metadata"][REVIEW_KEY] == REVIEW_SUCCESSOR;
+        if state.pinset.values().any(is_replaced) {
+            return false;
+        }
+
         let lower_pins = pinset_of(&self.lower.peers[0]).await;
         let is_passed_down = match &self.upper {
             Some(upper) => {
