@@ -277,11 +277,13 @@ impl Browser {
         self.wait(&format!("({find}).{method}() === undefined"));
     }
 
-    /// Clicks the visible and enabled button or link whose label is `text`.
+    /// Clicks the visible and enabled button or link whose label is `text`. A button ignores clicks
+    /// while it is busy, which lasts until the close event of its dialog has arrived.
     pub(crate) fn press(&mut self, text: &str) {
         let find = format!(
             "[...document.querySelectorAll('button, a')]\
-             .find((one) => one.innerText.trim() === {} && one.checkVisibility() && !one.disabled)",
+             .find((one) => one.innerText.trim() === {} && one.checkVisibility() \
+             && !one.disabled && !one.hasAttribute('aria-busy'))",
             json!(text)
         );
         self.call_on(&find, "click");
