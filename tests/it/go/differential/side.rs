@@ -19,7 +19,7 @@ use super::content::{self, UPLOADS};
 use super::state::{Holders, Pinset, State, allocated_to};
 use super::steps::{Api, Body, Request, Step, Vocabulary};
 use super::untidy::{self, Blocks};
-use super::{Consensus, Layout, Setup};
+use super::{Baseline, Consensus, Layout, Setup};
 use crate::drivers::multipart;
 
 const N_DAEMONS: usize = 2;
@@ -52,6 +52,7 @@ pub(super) struct Identities {
 }
 
 pub(super) struct Side {
+    baseline: Baseline,
     /// The service whose ctl and shell the steps run.
     program: PathBuf,
     /// The directory of the uploads, in which the programs run.
@@ -155,6 +156,7 @@ impl Side {
         }
 
         Self {
+            baseline: setup.baseline,
             program: program_unless(Layout::BelowGo).into(),
             files,
             cids,
@@ -275,9 +277,10 @@ impl Side {
 
     /// Returns whether all peers and daemons agree with the pinset of `state`, and are idle.
     async fn has_reached(&self, state: &State) -> bool {
-        // A replaced pin stays until its successor is replicated.
+        // A replaced pin stays until its successor is replicated. Against Go, that is a documented
+        // difference, and it can outlast the timeout.
         let is_replaced = |pin: &Value| pin["metadata"][REVIEW_KEY] == REVIEW_SUCCESSOR;
-        if state.pinset.values().any(is_replaced) {
+        if self.baseline == Baseline::Release && state.pinset.values().any(is_replaced) {
             return false;
         }
 
