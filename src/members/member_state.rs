@@ -17,7 +17,8 @@ pub enum MemberState {
     NotMet,
     Online,
     Offline,
-    /// The member has been silent for a week. It is still dialled, but nothing waits for it.
+    /// The member has been silent for a week. Nothing waits for it, but it is still dialled, and
+    /// what it has is still unknown.
     LongGone,
     /// The operator has removed the member.
     Removed,

@@ -213,6 +213,22 @@ impl Membership {
             && ping.is_some_and(|ping| !ping.value.is_empty() && !ping.is_discarded_at(Time::now()))
     }
 
+    /// Returns a time that the clock of an online member has reached, give or take the lifetime of
+    /// a ping.
+    pub fn time_reached_by(&self, peer: &PeerId) -> Time {
+        let now = Time::now();
+        if let Some(skew) = self.monitor.clock_skew(peer) {
+            return now.add(skew);
+        }
+
+        // The estimate of the skew needs several pings after a start or a jump.
+        let ping = self.monitor.latest_of(PING, peer);
+        match ping.filter(|ping| !ping.value.is_empty()) {
+            Some(ping) => Time::from_unix_nanos(ping.expire),
+            None => self.silent_since(peer).unwrap_or(Time::ZERO),
+        }
+    }
+
     /// Returns whether a peer has said that one of its disks has failed.
     pub fn has_failed_disk(&self, peer: &PeerId) -> bool {
         self.detector().has_failed_disk(peer)

@@ -324,8 +324,9 @@ impl PinsetSync {
     }
 
     /// Fails unless a majority of `members` confirms that this peer has all of their changes.
-    /// Returns those that have not confirmed it. A Raft member needs a read barrier instead.
-    pub async fn confirm_with_majority(&self, members: Vec<PeerId>) -> Result<Vec<PeerId>> {
+    /// Returns those that have not confirmed it. One that is long gone counts, but is not waited
+    /// for. A Raft member needs a read barrier instead.
+    pub async fn confirm_with_majority(&self, mut members: Vec<PeerId>) -> Result<Vec<PeerId>> {
         if self.is_raft() {
             return Ok(Vec::new());
         }
@@ -334,6 +335,7 @@ impl PinsetSync {
         let n_needed = n_members / 2 + 1;
         let minority_deadline = Instant::now() + MINORITY_TIMEOUT;
         let mut silent = members.clone();
+        members.retain(|peer| !self.membership.is_long_gone(peer));
         let mut confirmations = stream::iter(members)
             .map(|peer| async move { self.confirms(peer).await.then_some(peer) })
             .buffer_unordered(MAX_CONCURRENT)

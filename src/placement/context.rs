@@ -355,14 +355,12 @@ impl Context {
     /// Returns the time on the slowest clock among the members. Only a pin that has expired by then
     /// may be neglected.
     pub(super) fn slowest_clock(&self) -> Time {
-        let skews = self
-            .membership
-            .members()
-            .into_iter()
-            .filter_map(|peer| self.monitor.clock_skew(&peer));
-        let lag = skews.min().unwrap_or_default().min(Default::default());
+        let membership = &self.membership;
+        let mut others = membership.members();
+        others.retain(|peer| *peer != self.peer && !membership.is_missing(peer));
 
-        Time::now().add(lag)
+        let times = others.iter().map(|peer| membership.time_reached_by(peer));
+        times.fold(Time::now(), Time::min)
     }
 
     /// Returns how many replicas a member still keeps although their pins are allocated to other

@@ -561,17 +561,24 @@ impl Placement {
             .any(|peer| !context.network.speaks(peer, wire::tokens::PROTOCOL))
     }
 
-    /// Returns how far this peer's clock is behind those of more than half of the members.
-    pub fn clock_lag(&self) -> cluster_types::go::time::Duration {
-        let context = &self.context;
-        let mut members = context.membership.members();
-        members.retain(|peer| *peer != context.peer);
-        members.push(context.peer);
+    /// Returns the long-gone members that the cluster cannot do without, because the others are no
+    /// majority, or have only one daemon.
+    pub fn missed_members(&self) -> Vec<PeerId> {
+        let membership = &self.context.membership;
+        let is_drained = |peer: &PeerId| self.peers().is_drained(peer);
+        let mut long_gone = membership.long_gone_members();
+        if long_gone.is_empty() {
+            return long_gone;
+        }
 
-        let skew_of = |peer| context.monitor.clock_skew(peer).unwrap_or_default();
-        let mut skews: Vec<_> = members.iter().map(skew_of).collect();
-        skews.sort_unstable();
-        skews[(skews.len() - 1) / 2]
+        let mut present = membership.met_members();
+        present.retain(|peer| !membership.is_long_gone(peer));
+        if self.view().n_daemons(&present) > 1 && !membership.lacks_majority(is_drained) {
+            return Vec::new();
+        }
+
+        long_gone.retain(|peer| !is_drained(peer));
+        long_gone
     }
 
     /// Waits until the pinset covers what has been written so far to the members' MFS. Returns

@@ -13,6 +13,7 @@ use wire::members::MemberRecord;
 
 use super::Membership;
 use crate::member_state::Silence;
+use crate::registry::CONTACT_PRECISION_NANOS;
 use crate::{MemberState, Roster, SavedMember, internal_error};
 
 /// A peer that was away tries to reach the members for this many ping intervals, before it takes
@@ -220,11 +221,53 @@ impl Membership {
         members
     }
 
-    /// Returns the members that count: all that are not long gone, including this peer.
+    /// Returns the members that are worth waiting for: all that are not long gone, including this
+    /// peer. A report must account for the [others](Self::long_gone_members) too.
     pub fn members(&self) -> Vec<PeerId> {
         let mut members = self.listed();
         members.retain(|peer| !self.is_long_gone(peer));
         members
+    }
+
+    /// Returns the members that are long gone, and may have changes and content that this peer
+    /// lacks. An address that nobody has met is left out, unless this peer has met nobody.
+    pub fn long_gone_members(&self) -> Vec<PeerId> {
+        let mut members = self.met_members();
+        if members.iter().all(|peer| *peer == self.peer) {
+            members = self.listed();
+        }
+
+        members.retain(|peer| self.is_long_gone(peer));
+        members
+    }
+
+    /// Returns the other members that may have changes which this peer lacks, however long they
+    /// have been silent.
+    pub fn possible_writers(&self) -> Vec<PeerId> {
+        let mut members = self.long_gone_members();
+        members.retain(|peer| !self.is_follower(peer));
+        members.extend(self.other_writers());
+        members
+    }
+
+    /// Returns whether half or more of the members that can write are offline or long gone. Those
+    /// that are offline and `is_stopped` on purpose are not counted.
+    pub fn lacks_majority(&self, is_stopped: impl Fn(&PeerId) -> bool) -> bool {
+        let mut others = self.possible_writers();
+        others.retain(|peer| !self.is_missing(peer) || !is_stopped(peer));
+
+        let n_away = others.iter().filter(|peer| self.is_missing(peer)).count();
+        n_away * 2 > others.len()
+    }
+
+    /// Returns the latest time at which a long-gone member may have been online.
+    pub fn long_gone_until(&self) -> Option<Time> {
+        let members = self.long_gone_members();
+        let contacts = members.iter().filter_map(|peer| self.silent_since(peer));
+        let latest = contacts.max()?.unix_nanos();
+        Some(Time::from_unix_nanos(
+            latest.saturating_add(CONTACT_PRECISION_NANOS),
+        ))
     }
 
     /// Returns the members that a request to all asks, and those that it leaves out. A connected
@@ -252,7 +295,7 @@ impl Membership {
         Ok(roster)
     }
 
-    /// Returns the other members that count, and that may have changes which this peer lacks.
+    /// Returns the other members that can write, and are not long gone.
     pub fn other_writers(&self) -> Vec<PeerId> {
         let mut members = self.members();
         members.retain(|peer| *peer != self.peer && !self.is_follower(peer));

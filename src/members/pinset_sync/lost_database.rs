@@ -3,7 +3,7 @@
 //!
 //! Such a peer accepts requests like a new one, as in Go, so that pins can be restored through it.
 //! But it does not vouch for its pinset, and unpins nothing because that pinset lacks it. The
-//! doubt ends after a week.
+//! doubt ends after a week, unless a member that may have the pins is absent.
 //!
 //! A new or cleaned peer that finds no better pinset lacks the same pins, so it inherits the loss.
 
@@ -132,7 +132,8 @@ impl PinsetSync {
             if lost_at.is_none() {
                 lost_at = kv::write_async(&self.db, sync_state::date_loss).await.ok();
             }
-            if lost_at.is_some_and(is_long_past) && self.forget_loss().await.is_ok() {
+            let is_given_up = lost_at.is_some_and(is_long_past) && !self.misses_supplier();
+            if is_given_up && self.forget_loss().await.is_ok() {
                 warn!(target: "cluster", "the pins of the lost database are given up after a week");
                 return;
             }
@@ -142,6 +143,15 @@ impl PinsetSync {
             self.try_to_recover(Some(daemon)).await;
             pause = (began.elapsed() * IDLE_FACTOR).clamp(PAUSE, MAX_PAUSE);
         }
+    }
+
+    /// Returns whether a member that may have the pins of the lost database cannot be asked.
+    fn misses_supplier(&self) -> bool {
+        let mut absent = self.membership.possible_writers();
+        absent.retain(|peer| !self.rpc.is_connected(peer));
+
+        let suppliers = self.suppliers.lock();
+        absent.iter().any(|peer| suppliers.contains(peer))
     }
 
     /// Asks the connected members once for the pins of a lost database. A pinset that may be

@@ -160,10 +160,11 @@ impl Acknowledger {
         )))
     }
 
-    async fn has_other_member(&self) -> bool {
+    /// Returns whether the cluster has a second machine, however long that has been silent.
+    pub(crate) async fn has_other_member(&self) -> bool {
         let membership = self.placement.membership();
         let is_other = |peer: &PeerId| *peer != self.peer && self.consensus.is_trusted(peer);
-        if membership.members().iter().any(is_other) {
+        if membership.members().iter().any(is_other) || !membership.long_gone_members().is_empty() {
             return true;
         }
 

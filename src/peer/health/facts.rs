@@ -36,7 +36,8 @@ pub(super) struct Facts {
     pub(super) counts_untrusted: bool,
     /// The sharded pins whose shards are not known to contain their DAG.
     pub(super) broken_roots: Vec<Cid>,
-    /// The pending pins that a member may have stored before its database was lost.
+    /// The pending pins that a member may have stored before it lost its database, or before its
+    /// long silence.
     pub(super) maybe_forgotten: HashSet<Cid>,
     pub(super) repair: RepairState,
     pub(super) n_moves: u64,
@@ -53,6 +54,8 @@ pub(super) struct Member {
     pub(super) is_online: bool,
     /// The time of the last contact with a member that is long gone.
     pub(super) gone_since: Option<Time>,
+    /// Whether the member is long gone, and the cluster cannot do without it.
+    pub(super) is_missed: bool,
     /// Whether the member counts towards the Raft quorum, even if it is long gone.
     pub(super) is_in_quorum: bool,
     /// Whether the failure detector has found the member's IPFS daemon to be down.
@@ -113,7 +116,12 @@ impl Member {
     }
 
     fn counts(&self) -> bool {
-        self.is_trusted && !self.is_drained() && self.gone_since.is_none()
+        self.is_trusted && !self.is_drained() && !self.is_retired()
+    }
+
+    /// Returns whether the member is long gone, and the cluster continues without it.
+    pub(super) const fn is_retired(&self) -> bool {
+        self.gone_since.is_some() && !self.is_missed
     }
 
     /// Returns the first other member that uses the same daemon or lower cluster.

@@ -240,6 +240,7 @@ impl Health {
         let conditions = self.placement.conditions();
         let view = self.placement.view();
         let drains = self.placement.peers().drains();
+        let missed = self.placement.missed_members();
         let (counts, counts_age) = self.counter.counts();
 
         let member = |id: PeerId| {
@@ -261,6 +262,7 @@ impl Health {
                 name,
                 label,
                 gone_since: last_contact.filter(|_| membership.is_long_gone(&id)),
+                is_missed: missed.contains(&id),
                 is_in_quorum: self.consensus.can_remove(),
                 is_trusted: id == self.peer || self.consensus.is_trusted(&id),
                 is_online: id == self.peer || !membership.is_missing(&id),
@@ -311,7 +313,9 @@ impl Health {
 
     /// Returns [`Facts::maybe_forgotten`]. Performs blocking I/O.
     fn maybe_forgotten(&self, members: &[Member]) -> Result<HashSet<Cid>> {
-        let Some(lost_at) = self.placement.membership().database_lost_at() else {
+        let membership = self.placement.membership();
+        let gone_at = membership.long_gone_until().map(|at| at.unix());
+        let Some(lost_at) = membership.database_lost_at().max(gone_at) else {
             return Ok(HashSet::new());
         };
 

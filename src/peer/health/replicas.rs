@@ -242,7 +242,7 @@ impl DefaultHolders {
             };
             members.insert(member.id, holder);
 
-            let has_retired = member.gone_since.is_some() || member.is_drained() && !member.works();
+            let has_retired = member.is_retired() || member.is_drained() && !member.works();
             if member.is_trusted && !has_retired {
                 trusted.push(member.id);
             }

@@ -52,6 +52,7 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
         name: format!("n{n}"),
         label: format!("n{n}"),
         gone_since: None,
+        is_missed: false,
         is_in_quorum: false,
         is_trusted: true,
         is_online: true,

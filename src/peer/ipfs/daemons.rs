@@ -386,7 +386,9 @@ impl Daemons {
 
         let online = self.peers();
         let is_absent = |peer: &PeerId| !online.contains(peer) && self.consensus.is_trusted(peer);
-        let mut is_unknown = self.placement.membership().members().iter().any(is_absent);
+        let membership = self.placement.membership();
+        let mut is_unknown = membership.members().iter().any(is_absent)
+            || !membership.long_gone_members().is_empty();
 
         let mut responses: FuturesUnordered<_> = online.iter().copied().map(has_all).collect();
         while let Some(response) = responses.next().await {

@@ -207,9 +207,26 @@ impl MemberClient {
         cid: Cid,
         limit: Duration,
     ) -> Result<TrackerStatus, rpc::Error> {
+        Ok(self.status_row(peer, cid, limit).await?.status)
+    }
+
+    /// Asks a member for the time on its clock. The status of an unknown CID has it, even on a Go
+    /// peer.
+    pub(crate) async fn time_on(&self, peer: PeerId, limit: Duration) -> Option<Time> {
+        let unknown = wire::crdt_pb::node_cid(self.peer.to_bytes().as_slice());
+        let row = self.status_row(peer, unknown, limit).await.ok()?;
+        Some(row.timestamp).filter(|time| !time.is_zero())
+    }
+
+    async fn status_row(
+        &self,
+        peer: PeerId,
+        cid: Cid,
+        limit: Duration,
+    ) -> Result<PinInfoShort, rpc::Error> {
         let argument = wire::msgpack::Writer::one(|out| out.cid(&cid));
         let request = self.request(peer, Call::Status, &argument, Some(limit));
-        Ok(wire::status::decode(&request.await?, peer)?.short.status)
+        Ok(wire::status::decode(&request.await?, peer)?.short)
     }
 
     /// Returns the blocks and the bytes that a member has fetched, if it is fetching `cid`.

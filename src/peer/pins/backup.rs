@@ -121,10 +121,15 @@ impl Backups {
 
     /// Makes sure that this peer has every acknowledged write. All steps run even if one fails.
     async fn confirm_current(&self) -> Confirmation {
-        // A member in maintenance was stopped on purpose, after it had passed its changes on.
+        // A member that is retired or in maintenance was stopped on purpose, after it had passed
+        // its changes on.
         let view = self.placement.view();
-        let mut members = self.placement.membership().other_writers();
-        members.retain(|peer| !view.is_in_maintenance(peer));
+        let membership = self.placement.membership();
+        let is_retired = |peer: &PeerId| {
+            membership.is_long_gone(peer) && self.placement.peers().is_drained(peer)
+        };
+        let mut members = membership.possible_writers();
+        members.retain(|peer| !view.is_in_maintenance(peer) && !is_retired(peer));
         members.push(self.peer);
 
         let majority = self.sync.confirm_with_majority(members);

@@ -337,7 +337,8 @@ impl Auditor {
 
         let membership = self.placement.membership();
         let mut silent = membership.missing_peers();
-        silent.retain(|member| !membership.is_long_gone(&member.id));
+        let missed = self.placement.missed_members();
+        silent.retain(|member| !membership.is_long_gone(&member.id) || missed.contains(&member.id));
         for peer in self.members.roster().await?.absent {
             if silent.iter().all(|known| known.id != peer) {
                 silent.push(membership.as_missing(peer));

@@ -204,7 +204,10 @@ impl Syncer {
     /// `limit`, and how many have not.
     pub(super) async fn publish(&self, limit: Duration) -> (usize, usize) {
         let peers = self.partners(true);
-        let n_peers = peers.len();
+        let mut long_gone = self.membership.long_gone_members();
+        long_gone.retain(|peer| !peers.contains(peer));
+        let n_peers = peers.len() + long_gone.len();
+
         let exchanges = stream::iter(peers)
             .map(|peer| self.exchange_with(peer))
             .buffer_unordered(MAX_EXCHANGES);

@@ -24,7 +24,7 @@ use super::pending::PendingWrites;
 use super::protection::{Protection, Protector};
 use super::quota::{Write, WriteQuota};
 use super::request::{Change, Guests, Options, Request, Source};
-use super::slow_clock;
+use super::slow_clock::ClockCheck;
 use crate::acknowledgement::Acknowledger;
 use crate::handles::Handles;
 use crate::membership::members::MemberClient;
@@ -46,6 +46,7 @@ pub(crate) struct PinWriter {
     consensus: Arc<dyn Consensus>,
     tracker: Tracker,
     placement: Placement,
+    clock: ClockCheck,
     pending: Arc<PendingWrites>,
     connect_daemons: Arc<Notify>,
     coordinators: Coordinators,
@@ -73,6 +74,7 @@ impl PinWriter {
             consensus: Arc::clone(&handles.consensus),
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
+            clock: ClockCheck::new(handles, members),
             pending: Arc::clone(&handles.pending),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             coordinators: Coordinators::new(handles, members, acknowledger),
@@ -95,6 +97,7 @@ impl PinWriter {
     async fn run(&self, mut request: Request) -> Result<Pin> {
         refuse_follower(&self.config)?;
         self.authorise(&mut request)?;
+        self.clock.check(&request).await?;
 
         let cid = request.cid;
         let is_claim = request.wanted().is_some();
@@ -260,6 +263,7 @@ impl PinWriter {
     pub(crate) async fn check(&self, request: &mut Request) -> Result<Option<Pin>> {
         refuse_follower(&self.config)?;
         self.authorise(request)?;
+        self.clock.check(request).await?;
         let (read, pin, action) = self.plan(request).await?;
         if read.is_none() && matches!(action, Action::Allocate { .. }) {
             self.allocator.allocate_blocks(&pin.options, &[]).await?;
@@ -341,26 +345,13 @@ impl PinWriter {
 
         let (pin, action) = decide(request, facts)?;
         request.check_round_trip()?;
-        self.check_clock(request, facts.now)?;
         Ok((read, pin, action))
-    }
-
-    fn check_clock(&self, request: &Request, now: Time) -> Result<()> {
-        let expire_at = match &request.change {
-            Change::Claim(pin, _) => pin.options.expire_at,
-            Change::Edit(edit) => edit.expire_at.unwrap_or(Time::ZERO),
-            _ => return Ok(()),
-        };
-        if expire_at.is_zero() {
-            return Ok(());
-        }
-        slow_clock::check_expiry(expire_at, now, self.placement.clock_lag())
     }
 
     /// Returns whether a CRDT member may have written a pin without this peer's knowledge. One that
     /// seems to be online may have too, because a partition is noticed only after a while.
     fn may_miss_writes(&self, cid: &Cid) -> bool {
-        self.consensus.version_of(cid).is_some() && self.placement.membership().members().len() > 1
+        self.consensus.version_of(cid).is_some() && self.placement.membership().listed().len() > 1
     }
 
     /// Returns the tokens with the scope `own` that have a claim on a pin, because the claims that

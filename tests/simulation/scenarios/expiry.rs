@@ -1,4 +1,4 @@
-//! A peer that has missed the lifting of an expiry must not act on it, whatever it remembers.
+//! Neither an outdated pinset nor a wrong clock makes a pin expire early.
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::go::time::{Duration, Time};
@@ -6,7 +6,7 @@ use cluster_compat::types::{PinEdit, PinOptions};
 use store::{kv, members, sync_state};
 use tokio::time::sleep;
 
-use crate::harness::{Content, Sim, has_warned, mins, on, secs, simulate};
+use crate::harness::{Content, Sim, clocks, has_warned, mins, on, secs, simulate};
 
 const ALL: [usize; 5] = [0, 1, 2, 3, 4];
 
@@ -109,5 +109,61 @@ fn pins_expire_after_a_lost_database() {
 
         let has_expired = async || !is_held(&sim, &contents[0]);
         sim.until("the pin expires", mins(20), has_expired).await;
+    });
+}
+
+const YEAR_SECONDS: i64 = 365 * 24 * 3600;
+
+/// Returns whether a peer accepts a pin that lasts 30 days by its own clock.
+async fn accepts_expiry(sim: &Sim, via: usize) -> bool {
+    // The test reads the clock of the peer that it has called last.
+    sim.peer(via);
+    let options = PinOptions {
+        expire_at: Time::now().add(Duration::from_hours(30 * 24)),
+        ..PinOptions::default()
+    };
+    sim.pin(via, &Content::new(0), options).await.is_ok()
+}
+
+#[test]
+fn slow_clock_is_noticed_at_once_after_a_start_or_a_jump() {
+    for (n_machines, restarts) in [(3, true), (3, false), (2, true), (2, false)] {
+        simulate(0, async {
+            let mut sim = Sim::started(n_machines).await;
+            sleep(mins(2)).await;
+            if restarts {
+                sim.kill_peer(0).await;
+            }
+            clocks::set_skew(0, -YEAR_SECONDS);
+            sim.start_all(&[0]).await;
+
+            for _ in 0..10 {
+                assert!(!accepts_expiry(&sim, 0).await, "{n_machines} {restarts}");
+                assert!(accepts_expiry(&sim, 1).await);
+                sleep(secs(10)).await;
+            }
+
+            clocks::set_skew(0, 0);
+            assert!(accepts_expiry(&sim, 0).await);
+        });
+    }
+}
+
+#[test]
+fn right_clock_accepts_an_expiry_beside_any_one_failure() {
+    simulate(0, async {
+        let mut sim = Sim::started(3).await;
+        clocks::set_skew(2, YEAR_SECONDS);
+        sleep(secs(20)).await;
+        assert!(accepts_expiry(&sim, 0).await);
+
+        clocks::set_skew(2, 0);
+        sim.partition(&[0]);
+        sim.kill_peer(0).await;
+        sim.start(0);
+        for _ in 0..5 {
+            sleep(secs(10)).await;
+            assert!(accepts_expiry(&sim, 0).await);
+        }
     });
 }

@@ -154,3 +154,21 @@ fn loss_on_a_lone_peer_stops_no_collection_and_ends_after_a_week() {
         }
     });
 }
+
+#[test]
+fn loss_outlasts_the_week_while_an_absent_member_may_have_the_pins() {
+    simulate(0, async {
+        let mut sim = Sim::started(2).await;
+        sim.store(0, 0..1, on(&[0])).await;
+        sim.crash(1).await;
+        sim.lose_database(0).await;
+        sim.start(0);
+        for _ in 0..3 {
+            sleep(mins(6)).await;
+            sim.skip_days(8);
+        }
+
+        sleep(mins(6)).await;
+        assert_ne!(sim.peer(0).pinset_state().await, PinsetState::Known);
+    });
+}

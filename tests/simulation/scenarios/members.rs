@@ -2,7 +2,7 @@
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{HealthState, PinOptions, Severity};
+use cluster_compat::types::{HealthState, PinOptions};
 use futures::StreamExt as _;
 use tokio::time::sleep;
 
@@ -102,18 +102,6 @@ fn long_gone_member_holds_up_nothing_even_after_a_restart() {
         restart(&mut sim, 0).await;
         assert!(sim.can_collect(0).await);
         assert_eq!(sim.peer(0).omitted_members().await, [""; 0]);
-
-        let health = sim.health(0).await;
-        assert_eq!(health.state, HealthState::Healthy, "{health:#?}");
-        let [problem] = &health.problems[..] else {
-            panic!("{health:#?}");
-        };
-        assert_eq!(problem.severity, Severity::Info);
-        assert!(
-            problem
-                .command
-                .ends_with(&format!("peers rm {}", sim.ids[1]))
-        );
 
         let options = PinOptions {
             expire_at: Time::now().add(Duration::from_mins(1)),

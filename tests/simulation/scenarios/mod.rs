@@ -17,6 +17,7 @@ mod handover;
 mod hardware;
 mod incomplete_pins;
 mod lists;
+mod long_outages;
 mod lost_databases;
 mod members;
 mod moves;

@@ -169,5 +169,5 @@ fn restarted_when_the_others_are_long_gone() {
         sleep(secs(20)).await;
         sim.kill_peer(0).await;
     };
-    check(situation, &[]);
+    check(situation, &["healthy"]);
 }

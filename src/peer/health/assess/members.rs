@@ -66,7 +66,7 @@ fn outage_problem(
         return None;
     }
 
-    let is_retired = member.gone_since.is_some() && !member.is_in_quorum;
+    let is_retired = member.is_retired() && !member.is_in_quorum;
     let is_expected = member.is_in_maintenance || is_drained || is_retired;
     let severity = if is_expected {
         Severity::Info
@@ -76,9 +76,19 @@ fn outage_problem(
 
     if let Some(since) = member.gone_since {
         let since = since.truncate_to_secs();
-        let message =
-            format!("Peer {name} has been silent since {since}. Remove it if it is gone.");
-        let command = format!("peers rm {}", member.id);
+        let removal = format!("peers rm {}", member.id);
+        let mut message = format!("Peer {name} has been silent since {since}. ");
+        let command = if member.is_missed {
+            // This peer may be the one that is cut off.
+            message += &format!(
+                "Check that it runs, and that this machine can reach it. Use \"{removal}\" only if \
+                 it will never return."
+            );
+            "audit".to_owned()
+        } else {
+            message += "Remove it if it will not return.";
+            removal
+        };
         return Some(HealthProblem {
             pins,
             ..problem(ProblemKind::PeerOffline, severity, message, &command)
