@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cluster_types::backoff::{Backoff, Policy};
-use cluster_types::{Block, Cid, Pin};
+use cluster_types::{Block, Cid, PeerId, Pin};
 use parking_lot::{Mutex, MutexGuard};
 use store::{Kv, Table};
 use tokio::sync::Notify;
@@ -23,7 +23,8 @@ use super::{Client, Error, LocalContent};
 
 /// Key prefix in [`Table::Meta`], followed by the root of a temporary pin. The value lists the CIDs
 /// that the temporary pin waits for: cluster pins, or another temporary pin. If the list starts
-/// with the root itself, another peer submits those cluster pins.
+/// with the root itself, another peer submits those cluster pins. The ID of that peer follows, as a
+/// CID. Earlier releases omit it, and take it for a pin that never arrives.
 const KEY_PREFIX: &[u8] = store::meta::TEMP_PIN_PREFIX;
 
 /// How long submitted pins may take to appear in the pinset, whose writes can be batched.
@@ -63,8 +64,10 @@ struct TempPin {
     /// How long this temporary pin keeps waiting for its cluster pins to appear in the pinset, as a
     /// deadline.
     expected_until: Option<Instant>,
-    /// Whether it waits for the cluster pins of another peer, and has heard of none.
+    /// Whether it waits for cluster pins that only another peer may know.
     awaits_other_peer: bool,
+    /// That peer, if it is known.
+    sender: Option<PeerId>,
     /// When to check next whether this temporary pin can be removed.
     check_at: Instant,
     backoff: Backoff,
@@ -84,10 +87,18 @@ impl TempPin {
             state,
             expected_until,
             awaits_other_peer: is_remote,
+            sender: None,
             check_at: now,
             backoff: CHECK_BACKOFF.start(),
             is_unconfirmed: state == State::InUse,
             is_released: false,
+        }
+    }
+
+    fn in_use(pins: AwaitedPins<'_>) -> Self {
+        Self {
+            sender: pins.sender,
+            ..Self::new(pins.last().to_vec(), State::InUse, pins.sender.is_some())
         }
     }
 }
@@ -97,9 +108,9 @@ impl TempPin {
 pub struct AwaitedPins<'a> {
     /// The CIDs of the cluster pins that the temporary pin waits for.
     pub cids: &'a [Cid],
-    /// Whether another peer submits the cluster pins. If so, the temporary pin waits at least ten
-    /// minutes for them, even across a restart.
-    pub is_remote: bool,
+    /// The peer that submits the cluster pins, if it is another. The temporary pin then waits at
+    /// least ten minutes for them, even across a restart.
+    pub sender: Option<PeerId>,
 }
 
 impl AwaitedPins<'_> {
@@ -109,8 +120,9 @@ impl AwaitedPins<'_> {
 
     fn to_row(self, root: &Cid) -> Vec<u8> {
         let mut row = Vec::new();
-        if self.is_remote {
+        if let Some(sender) = self.sender {
             row.extend(root.to_bytes());
+            row.extend(Cid::new_v1(ipld::LIBP2P_KEY, sender.into()).to_bytes());
         }
         for cid in self.last() {
             row.extend(cid.to_bytes());
@@ -194,6 +206,8 @@ impl TempPins {
     pub(super) fn on_pinned(&self, pin: &Cid) {
         self.change(pin, |temp_pin| {
             temp_pin.pins.retain(|awaited| awaited != pin);
+            // The sender may be cut off between two roots of its upload.
+            temp_pin.awaits_other_peer &= temp_pin.sender.is_some() && !temp_pin.pins.is_empty();
         });
     }
 
@@ -205,7 +219,6 @@ impl TempPins {
 
         for temp_pin in waiting {
             change(temp_pin);
-            temp_pin.awaits_other_peer = false;
             if temp_pin.expected_until.is_some() {
                 temp_pin.expected_until = Some(Instant::now() + NEXT_PIN_TIMEOUT);
             }
@@ -268,6 +281,14 @@ fn decode_row(key: &[u8], mut pins: &[u8]) -> Result<(Cid, Vec<Cid>), cid::Error
     Ok((root, found))
 }
 
+/// Removes the ID of the sender from the start of a row's list, if it is there.
+fn take_sender(cids: &mut Vec<Cid>) -> Option<PeerId> {
+    let first = cids.first().filter(|cid| cid.codec() == ipld::LIBP2P_KEY)?;
+    let sender = PeerId::from_multihash(*first.hash()).ok()?;
+    cids.remove(0);
+    Some(sender)
+}
+
 impl Client {
     /// Loads the temporary pins that are recorded in `db`, and records new ones there. Call this
     /// once. Performs blocking I/O.
@@ -282,9 +303,11 @@ impl Client {
             let is_remote = pins.first() == Some(&root);
             pins.retain(|pin| *pin != root);
 
-            temp_pins
-                .lock()
-                .insert(root, TempPin::new(pins, State::Due, is_remote));
+            let mut temp_pin = TempPin::new(pins, State::Due, is_remote);
+            if is_remote {
+                temp_pin.sender = take_sender(&mut temp_pin.pins);
+            }
+            temp_pins.lock().insert(root, temp_pin);
         }
 
         let _ = temp_pins.db.set(db);
@@ -334,11 +357,17 @@ impl Client {
         due
     }
 
-    /// Returns whether a temporary pin has the blocks of another peer's upload, none of whose
-    /// cluster pins has been pinned or removed here.
+    /// Returns whether a temporary pin has the blocks of another peer's upload, and waits for
+    /// cluster pins that only that peer may know.
     pub fn awaits_other_peer(&self, root: &Cid) -> bool {
         let by_root = self.inner.temp_pins.lock();
         by_root.get(root).is_some_and(|it| it.awaits_other_peer)
+    }
+
+    /// Returns the peer that has sent the blocks of a temporary pin, if that is recorded.
+    #[doc(hidden)]
+    pub fn sender_of(&self, root: &Cid) -> Option<PeerId> {
+        self.inner.temp_pins.lock().get(root)?.sender
     }
 
     /// Returns whether `cid` is the root of a temporary pin.
@@ -373,7 +402,8 @@ impl Client {
     /// Triggers a check of the temporary pins that wait for `pin`, which was unpinned or refused.
     /// The check reads the pinset to decide whether they are still needed.
     pub fn on_unpinned(&self, pin: &Cid) {
-        self.inner.temp_pins.change(pin, |_| {});
+        let temp_pins = &self.inner.temp_pins;
+        temp_pins.change(pin, |temp_pin| temp_pin.awaits_other_peer = false);
     }
 
     /// Makes the temporary pins of one upload wait for its cluster pins. The last temporary pin
@@ -399,12 +429,11 @@ impl Client {
                 .entry(guard.root)
                 .and_modify(|temp_pin| temp_pin.pins = vec![last.root]);
         }
-        let assigned = TempPin::new(pins.last().to_vec(), State::InUse, pins.is_remote);
         by_root.insert(
             last.root,
             TempPin {
                 is_unconfirmed: false,
-                ..assigned
+                ..TempPin::in_use(pins)
             },
         );
         Ok(())
@@ -482,7 +511,7 @@ impl GcLock {
     ) -> Result<TempPinGuard, Error> {
         let pins = AwaitedPins {
             cids: pins,
-            is_remote: false,
+            sender: None,
         };
         self.pin_temporarily_for(nodes, pins, n_bytes).await
     }
@@ -502,10 +531,7 @@ impl GcLock {
         temp_pins
             .write(vec![(root, Some(pins.to_row(&root)))])
             .await?;
-        temp_pins.lock().insert(
-            root,
-            TempPin::new(pins.last().to_vec(), State::InUse, pins.is_remote),
-        );
+        temp_pins.lock().insert(root, TempPin::in_use(pins));
         let guard = TempPinGuard {
             client: client.clone(),
             root,

@@ -219,16 +219,14 @@ impl Handler for RpcHandler {
     }
 
     fn stream_for(&self, caller: PeerId, call: Call, arguments: Arguments) -> Outcomes {
-        if call != Call::Query {
-            return self.stream(call, arguments);
+        match call {
+            Call::Query => self.on_query(caller, arguments),
+            Call::BlockStream => {
+                let stored = self.clone().on_blocks(caller, arguments);
+                stored.into_stream().boxed()
+            }
+            _ => self.stream(call, arguments),
         }
-
-        let daemons = Arc::clone(&self.daemons);
-        let command = first_argument(arguments, wire::daemon::decode_bytes);
-        let output = command.map_ok(move |command| {
-            daemons.serve(caller, String::from_utf8_lossy(&command).into_owned())
-        });
-        output.try_flatten_stream().boxed()
     }
 
     fn stream(&self, call: Call, arguments: Arguments) -> Outcomes {
@@ -261,15 +259,6 @@ impl Handler for RpcHandler {
                 .on_fetch_and_pin(arguments)
                 .try_flatten_stream()
                 .boxed(),
-            Call::BlockStream => {
-                let stored = async move {
-                    let privacy = this.placement.privacy();
-                    privacy.check_own_daemon().await.map_err(method)?;
-                    store_blocks(&this.ipfs, &this.tasks, arguments).await?;
-                    Ok(RECEIPT.to_vec())
-                };
-                stored.into_stream().boxed()
-            }
             other => {
                 let text = format!("{} is no stream", other.method().name);
                 stream::iter([Err(Failure::Method(text))]).boxed()
@@ -279,6 +268,23 @@ impl Handler for RpcHandler {
 }
 
 impl RpcHandler {
+    fn on_query(&self, caller: PeerId, arguments: Arguments) -> Outcomes {
+        let daemons = Arc::clone(&self.daemons);
+        let command = first_argument(arguments, wire::daemon::decode_bytes);
+        let output = command.map_ok(move |command| {
+            daemons.serve(caller, String::from_utf8_lossy(&command).into_owned())
+        });
+        output.try_flatten_stream().boxed()
+    }
+
+    async fn on_blocks(self, sender: PeerId, arguments: Arguments) -> Outcome {
+        let privacy = self.placement.privacy();
+        privacy.check_own_daemon().await.map_err(method)?;
+
+        store_blocks(&self.ipfs, &self.tasks, sender, arguments).await?;
+        Ok(RECEIPT.to_vec())
+    }
+
     async fn on_status(&self, argument: &[u8]) -> Outcome {
         let tracker = &self.tracker;
         let page = match status_page::decode_request(argument) {

@@ -271,7 +271,7 @@ impl Components {
             &daemon_connector,
         );
 
-        let temp_pins = TempPinReleaser::new(&handles, &reader);
+        let temp_pins = TempPinReleaser::new(&handles, &members, &reader);
         let lifecycle = Lifecycle::new(
             &handles,
             &publisher,

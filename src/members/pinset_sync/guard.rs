@@ -2,6 +2,7 @@
 
 use cluster_api::{Error, Result};
 use cluster_types::{PeerId, PinsetState};
+use net::rpc;
 
 use super::lost_database::LOST;
 use super::{PinsetSync, name_peers};
@@ -50,6 +51,34 @@ impl PinsetSync {
             ..self.facts(others)
         };
         may_rely(purpose, &facts).map_err(|_| cause)
+    }
+
+    /// Fails unless this peer has all changes of some members, which must respond now. A peer that
+    /// has left the cluster is not asked, because its changes can only come from the others.
+    pub async fn require_changes_of(&self, peers: &[PeerId]) -> Result<()> {
+        let mut members = self.membership.listed();
+        members.retain(|member| peers.contains(member));
+        if self.is_raft() || members.is_empty() {
+            return Box::pin(self.require_among(PinsetUse::Release, &members)).await;
+        }
+
+        if let Err(doubt) = may_rely(PinsetUse::Release, &self.facts(&members)) {
+            self.waiting.lock().insert(PinsetUse::Release);
+            return Err(self.explain(doubt, &members));
+        }
+
+        for member in members {
+            let has_changes = match self.position_of(member).await {
+                Ok(position) => self.merge_in_time(member, &position.heads).await,
+                // A Go peer only announces its heads.
+                Err(rpc::Error::Server(_) | rpc::Error::Authorization(_)) => true,
+                Err(_) => false,
+            };
+            if !has_changes {
+                return Err(self.explain(Doubt::Behind, &[]));
+            }
+        }
+        Ok(())
     }
 
     /// Says which jobs have been refused and would be again, and why. The result is empty if none

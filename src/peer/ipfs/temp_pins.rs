@@ -1,5 +1,6 @@
 //! Releases the temporary pins in this peer's IPFS daemon when they are no longer needed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,9 +8,11 @@ use base::task::Tasks;
 use cluster_types::{PeerId, Pin, PinType};
 use kubo::DueTempPin;
 use members::{PinsetSync, PinsetUse};
+use placement::Placement;
 use tracker::Tracker;
 
 use crate::handles::Handles;
+use crate::membership::members::MemberClient;
 use crate::pins::reader::PinReader;
 use crate::writes::pending::PendingWrites;
 
@@ -23,18 +26,26 @@ pub(crate) struct TempPinReleaser {
     ipfs: kubo::Client,
     tracker: Tracker,
     sync: Arc<PinsetSync>,
+    placement: Placement,
+    members: Arc<MemberClient>,
     tasks: Tasks,
     reader: Arc<PinReader>,
     pending: Arc<PendingWrites>,
 }
 
 impl TempPinReleaser {
-    pub(crate) fn new(handles: &Handles, reader: &Arc<PinReader>) -> Arc<Self> {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        reader: &Arc<PinReader>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             sync: Arc::clone(&handles.sync),
+            placement: handles.placement.clone(),
+            members: Arc::clone(members),
             tasks: handles.tasks.clone(),
             reader: Arc::clone(reader),
             pending: Arc::clone(&handles.pending),
@@ -53,28 +64,31 @@ impl TempPinReleaser {
 
     async fn release_due(&self) {
         loop {
-            let mut overdue = Vec::new();
+            let mut overdue = BTreeMap::<Option<PeerId>, Vec<DueTempPin>>::new();
             for temp_pin in self.ipfs.take_due_temp_pins(false) {
                 if self.is_needed(&temp_pin).await {
                     continue;
                 }
                 if self.ipfs.awaits_other_peer(&temp_pin.root) {
-                    overdue.push(temp_pin);
+                    let sender = self.ipfs.sender_of(&temp_pin.root);
+                    overdue.entry(sender).or_default().push(temp_pin);
                 } else {
                     self.ipfs.release_temp_pin(&temp_pin.root).await;
                 }
             }
-            self.release_abandoned(overdue).await;
+            for (sender, temp_pins) in overdue {
+                self.release_abandoned(sender, temp_pins).await;
+            }
 
             tokio::time::sleep(MIN_PAUSE).await;
             self.ipfs.temp_pin_due().await;
         }
     }
 
-    /// Releases the blocks of other peers' uploads whose pins have not arrived in time. The client
+    /// Releases the blocks of another peer's uploads whose pins have not arrived in time. The client
     /// may have got its acknowledgement from a peer that is cut off, so waiting alone proves nothing.
-    async fn release_abandoned(&self, overdue: Vec<DueTempPin>) {
-        if overdue.is_empty() || self.sync.require(PinsetUse::Release).await.is_err() {
+    async fn release_abandoned(&self, sender: Option<PeerId>, overdue: Vec<DueTempPin>) {
+        if !self.has_pins_of(sender).await {
             return;
         }
 
@@ -83,6 +97,21 @@ impl TempPinReleaser {
                 self.ipfs.release_temp_pin(&temp_pin.root).await;
             }
         }
+    }
+
+    /// Returns whether this peer has all pins that a sender has made. An unknown sender may be any
+    /// member.
+    async fn has_pins_of(&self, sender: Option<PeerId>) -> bool {
+        let membership = self.placement.membership();
+        let senders = match sender {
+            // A Go peer cannot be asked, and would log each question.
+            Some(sender) if self.members.is_go_peer(&sender) => {
+                return !membership.is_missing(&sender);
+            }
+            Some(sender) => vec![sender],
+            None => membership.possible_writers(),
+        };
+        self.sync.require_changes_of(&senders).await.is_ok()
     }
 
     /// Whether a temporary pin is still needed, because one of the pins that it protects is not

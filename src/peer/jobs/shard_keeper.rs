@@ -369,6 +369,7 @@ impl ShardKeeper {
         let reader = &self.writer.reader;
         let now = self.placement.slowest_clock();
         let ended_at = self.roots_ended_at(unused).await?;
+        let mut has_all_roots = None;
 
         for cid in unused {
             let Some(part) = reader.get_local(cid)? else {
@@ -385,7 +386,10 @@ impl ShardKeeper {
                 let since = before.old_since.get(cid).copied();
                 let since = since.unwrap_or_else(Instant::now);
                 found.old_since.insert(*cid, since);
-                is_abandoned |= since.elapsed() >= CLOCK_CHECK_TIME;
+                if since.elapsed() >= CLOCK_CHECK_TIME && has_all_roots.is_none() {
+                    has_all_roots = Some(self.has_all_roots().await);
+                }
+                is_abandoned |= since.elapsed() >= CLOCK_CHECK_TIME && has_all_roots == Some(true);
             }
             is_abandoned |= ended_at.is_some_and(|at| at >= part.timestamp);
             if !is_abandoned {
@@ -405,6 +409,13 @@ impl ShardKeeper {
 
         let due = found.abandoned.intersection(&before.abandoned);
         self.remove_parts(due.copied().collect()).await
+    }
+
+    /// Returns whether no member has a root that this peer lacks. One that was cut off just before
+    /// the end of an upload may have acknowledged it.
+    async fn has_all_roots(&self) -> bool {
+        let writers = self.placement.membership().possible_writers();
+        self.sync.require_changes_of(&writers).await.is_ok()
     }
 
     /// Returns the uploads that claim a part and were killed before they ended.

@@ -257,7 +257,7 @@ impl LocalDestination {
 
         let pins = AwaitedPins {
             cids: roots,
-            is_remote: false,
+            sender: None,
         };
         self.ingest.keep_until(pins).await?.submitted();
         self.protect_later(roots);
@@ -334,7 +334,7 @@ impl adder::Hold for LocalDestination {
     async fn keep_until(&self, pin: Cid) -> Result<Box<dyn adder::Guard>, Error> {
         let pins = AwaitedPins {
             cids: &[pin],
-            is_remote: false,
+            sender: None,
         };
         let protected = match self.ingest.keep_until(pins).await {
             Ok(protected) => Some(protected),

@@ -254,7 +254,7 @@ impl Ingest {
                 Err(_) => {
                     let pins = AwaitedPins {
                         cids: roots,
-                        is_remote: false,
+                        sender: None,
                     };
                     self.keep_until(pins).await?.submitted();
                     return Ok(false);

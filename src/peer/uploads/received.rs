@@ -4,6 +4,7 @@
 //! until the cluster pins of their roots have arrived.
 
 use base::task::Tasks;
+use cluster_types::PeerId;
 use futures::StreamExt as _;
 use ipld::adder::RootFinder;
 use kubo::AwaitedPins;
@@ -23,6 +24,7 @@ pub(crate) const RECEIPT: &[u8] = b"\x80";
 pub(crate) async fn store_blocks(
     ipfs: &kubo::Client,
     tasks: &Tasks,
+    sender: PeerId,
     mut arguments: Arguments,
 ) -> Result<(), Failure> {
     let ingest = Ingest::new(ipfs.clone(), tasks.clone());
@@ -54,7 +56,7 @@ pub(crate) async fn store_blocks(
 
     let pins = AwaitedPins {
         cids: &root_finder.into_roots(),
-        is_remote: true,
+        sender: Some(sender),
     };
     ingest.keep_until(pins).await.map(drop).map_err(failed)
 }
