@@ -104,6 +104,17 @@ export function whenUnauthorized(question) {
   ask = question;
 }
 
+/** The response header of a write that no second machine has confirmed. */
+export const ONE_MACHINE = 'X-Cluster-One-Machine';
+
+/** Tells the user about such a write. Set by app.js. */
+let warn = () => {};
+
+/** @param {typeof warn} warning */
+export function whenOnOneMachine(warning) {
+  warn = warning;
+}
+
 /** @returns {Record<string, string>} */
 export function authorization() {
   const kept = sessionStorage.getItem(KEPT);
@@ -209,6 +220,7 @@ export async function request(method, path, signal, headers) {
   for (;;) {
     const sent = authorization();
     const response = await send(method, path, { ...headers, ...sent }, signal);
+    if (response.headers.has(ONE_MACHINE)) warn();
     if (response.ok) return response;
     if (response.status !== 401) throw await refusal(response);
     // Prompt only if no other request has signed in since this one was sent.

@@ -1,7 +1,7 @@
 // @ts-check
 // The application shell: routing between views, signing in, and the connection indicator.
 
-import { Refused, authorization, follow, get, signOut, whenUnauthorized } from './api.js';
+import { Refused, authorization, follow, get, signOut, whenOnOneMachine, whenUnauthorized } from './api.js';
 import { decode, el, errorText, note, set } from './dom.js';
 import { hasScope, isGuest, setAbout } from './about.js';
 import { activity, lastEventId, remember } from './activity.js';
@@ -96,6 +96,8 @@ function show(isFirst) {
   main.focus({ preventScroll: true });
   window.scrollTo(0, 0);
 }
+
+whenOnOneMachine(() => note('Only one machine has this change so far.'));
 
 whenUnauthorized((reason, wantsToken) => {
   const dialog = /** @type {HTMLDialogElement} */ (document.getElementById('login'));

@@ -48,7 +48,7 @@ export function acceptDrops(zone, { begin, includesHidden }, signal) {
 /**
  * Renders the progress and the outcomes of uploads. It is hidden while there are none.
  * @param {AbortSignal} signal
- * @param {boolean} [isBrief] Whether the view lists the new pins itself, so that only failures are listed here.
+ * @param {boolean} [isBrief] Whether the view lists the new pins itself, so that only failures and warnings are listed here.
  */
 export function uploadReport(signal, isBrief) {
   const bar = el('progress', { max: 1, 'aria-label': 'Sent' });
@@ -74,8 +74,9 @@ export function uploadReport(signal, isBrief) {
     fill(skippedNames, uploads.skipped.count > 0 && skippedText(uploads.skipped));
     bar.value = uploads.part ?? 0;
     if (status.textContent !== uploads.text) status.textContent = uploads.text;
-    fill(done, uploads.outcomes.filter(({ error }) => error || !isBrief).map(({ title, cid, error }) => el('li', {},
-      title && named(title), ' ', cid && cidLink(cid), error && el('span', { class: 'reason' }, error))));
+    const listed = uploads.outcomes.filter(({ error, warning }) => error || warning || !isBrief);
+    fill(done, listed.map(({ title, cid, error, warning }) => el('li', {},
+      title && named(title), ' ', cid && cidLink(cid), (error || warning) && el('span', { class: 'reason' }, error || warning))));
   };
   draw();
   watchUploads(draw, signal);

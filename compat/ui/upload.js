@@ -1,7 +1,7 @@
 // @ts-check
 // The upload queue. Uploads continue while the user switches views.
 
-import { Unreachable, address, authorization, isAbort, parse, request, signedIn, visibleText } from './api.js';
+import { ONE_MACHINE, Unreachable, address, authorization, isAbort, parse, request, signedIn, visibleText } from './api.js';
 import { errorText, note, number } from './dom.js';
 import { addSkipped, emptiedDirectories, hiddenEntry } from './hidden.js';
 import { size } from './values.js';
@@ -13,7 +13,7 @@ import { size } from './values.js';
 
 /** The files that become one pin. @typedef {{ title: string, isNamed: boolean, isWrapped: boolean, cidVersion: string, items: Item[], hidden: string[], bytes: number }} Job */
 
-/** @typedef {{ title: string, cid: string | null, error: string, hasFolder: boolean }} Outcome */
+/** @typedef {{ title: string, cid: string | null, error: string, warning: string, hasFolder: boolean }} Outcome */
 
 /** Maximum number of files per upload. The browser keeps a name and a handle for each. */
 export const MAX_FILES = 20000;
@@ -31,6 +31,8 @@ const ONLY_HIDDEN = 'Nothing was uploaded, because the folder has only hidden fi
 
 /** @type {import('./hidden.js').Skipped} */
 const NONE_SKIPPED = { count: 0, paths: [] };
+
+const ON_ONE_MACHINE = 'Only one machine has it so far. Keep your own copy until another has it too.';
 
 const MAY_BE_PINNED = 'Everything was sent, so it may be stored. Check the list of files.';
 
@@ -140,10 +142,10 @@ async function work() {
     const { bytes } = job;
     const title = visibleText(job.title);
     /** @type {Outcome} */
-    const outcome = { title, cid: null, error: '', hasFolder: job.items.some(({ path }) => path.includes('/')) };
+    const outcome = { title, cid: null, error: '', warning: '', hasFolder: job.items.some(({ path }) => path.includes('/')) };
     try {
       if (!job.items.length) throw new Error(ONLY_HIDDEN);
-      const added = await send(job, (now) => {
+      const { added, isOnOneMachine } = await send(job, (now) => {
         const all = Math.min(sent + Math.min(now, bytes), total);
         const more = waiting.length ? `, ${number(waiting.length)} more to come` : '';
         const how = now < bytes ? `${size(all)} of ${size(total)} sent` : 'sent; the peers are storing it';
@@ -152,6 +154,7 @@ async function work() {
       // The root is the last entry of the response.
       outcome.cid = added[added.length - 1]?.cid ?? null;
       if (!outcome.cid) throw new Error('The response has no CID, so it may not be stored.');
+      if (isOnOneMachine) outcome.warning = ON_ONE_MACHINE;
       n.added += 1;
     } catch (error) {
       outcome.error = isAbort(error) ? STOPPED : errorText(error);
@@ -196,7 +199,7 @@ function partsOf(items, hidden) {
  * Sends one upload. It uses XMLHttpRequest, because fetch does not report upload progress.
  * @param {Job} job
  * @param {(bytes: number) => void} onProgress
- * @returns {Promise<Added[]>}
+ * @returns {Promise<{ added: Added[], isOnOneMachine: boolean }>}
  */
 async function send({ title, isNamed, isWrapped, cidVersion, items, hidden }, onProgress) {
   const query = new URLSearchParams({ 'stream-channels': 'false', 'cid-version': cidVersion, 'raw-leaves': String(cidVersion === '1'), name: title });
@@ -211,7 +214,7 @@ async function send({ title, isNamed, isWrapped, cidVersion, items, hidden }, on
   // Check the credentials with a small request first, so that a large upload does not end in a 401.
   await request('GET', '/version', signal);
   for (;;) {
-    const { status, text } = await new Promise((resolve, reject) => {
+    const { status, text, isOnOneMachine } = await new Promise((resolve, reject) => {
       const sending = new XMLHttpRequest();
       // Once the peer has the whole request, it may pin the content even if the connection closes.
       let isSent = false;
@@ -219,7 +222,11 @@ async function send({ title, isNamed, isWrapped, cidVersion, items, hidden }, on
       sending.open('POST', address(`/add?${query}`));
       for (const [name, value] of Object.entries(authorization())) sending.setRequestHeader(name, value);
       sending.upload.addEventListener('progress', (event) => onProgress(event.loaded));
-      sending.addEventListener('load', () => resolve({ status: sending.status, text: sending.responseText }));
+      sending.addEventListener('load', () => resolve({
+        status: sending.status,
+        text: sending.responseText,
+        isOnOneMachine: sending.getResponseHeader(ONE_MACHINE) !== null,
+      }));
       sending.addEventListener('error', () => reject(new Error(isSent ? `The connection closed. ${MAY_BE_PINNED}` : 'The connection closed before the upload finished.')));
       sending.addEventListener('abort', () => reject(new Error(isSent ? `Stopped. ${MAY_BE_PINNED}` : STOPPED)));
       signal.addEventListener('abort', () => sending.abort(), { once: true });
@@ -229,7 +236,7 @@ async function send({ title, isNamed, isWrapped, cidVersion, items, hidden }, on
       await signedIn();
       continue;
     }
-    if (status < 400) return text ? parse(text) : [];
+    if (status < 400) return { added: text ? parse(text) : [], isOnOneMachine };
     let message = `The upload failed with status ${status}.`;
     try {
       message = parse(text).message || message;

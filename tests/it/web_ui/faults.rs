@@ -9,7 +9,8 @@ use cluster_compat::http::conn::Handler;
 use cluster_compat::http::respond;
 use cluster_compat::testing::cluster::{FakeCluster, PEER};
 use cluster_compat::types::{GlobalPinInfo, Pin, TrackerStatus};
-use http::StatusCode;
+use cluster_types::headers::ONE_MACHINE;
+use http::{HeaderValue, Method, StatusCode};
 use test_support::cid;
 
 use crate::drivers::browser::Browser;
@@ -215,6 +216,45 @@ async fn malformed_responses_are_reported_and_the_ui_keeps_working() {
     browser.wait_for("Drop files or folders here");
     browser.wait_for("The peer does not respond.");
     assert_eq!(browser.errors, Vec::<String>::new());
+}
+
+/// Middleware that says of every write that only one machine has it.
+fn on_one_machine(handler: Handler) -> Handler {
+    Arc::new(move |request, peer| {
+        let is_write = request.method() != Method::GET;
+        let handled = handler(request, peer);
+        Box::pin(async move {
+            let mut response = handled.await;
+            if is_write {
+                let value = HeaderValue::from_static("true");
+                response.headers_mut().insert(ONE_MACHINE, value);
+            }
+            response
+        })
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_that_only_one_machine_has_gets_a_warning() {
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("report.txt");
+    std::fs::write(&file, "report").unwrap();
+    let fake = FakeCluster::new();
+    let (address, _serving) = served_behind(&fake, HttpApi::rest(), on_one_machine).await;
+
+    browser.open(&format!("{address}/ui/#/files"));
+    browser.wait("document.querySelector('input[type=file]')");
+    browser.choose("input[type=file]:not([webkitdirectory])", &[file]);
+    browser.wait_for("Only one machine has it so far.");
+
+    let pin = format!("/pins/{}", cid(1));
+    browser.eval(&format!(
+        "import('./api.js').then((api) => api.request('POST', '{pin}')).then(() => true)"
+    ));
+    browser.wait_for("Only one machine has this change so far.");
 }
 
 #[tokio::test(flavor = "multi_thread")]
