@@ -44,6 +44,7 @@
 
 mod aborted;
 mod activity;
+mod awaited;
 mod block_loss;
 mod collection;
 mod completion_log;
@@ -204,6 +205,7 @@ struct Shared {
     /// Wakes a pin worker. One permit is enough, because a worker that leaves jobs in the queue
     /// wakes the next worker.
     pins_wait: Notify,
+    awaited_wait: Notify,
     unpins_wait: Notify,
     remotes_wait: Notify,
     /// Notified when the operation table is too full for a pin that is allocated to other peers.
@@ -426,6 +428,7 @@ impl Shared {
             }),
             n_held: AtomicUsize::new(0),
             pins_wait: Notify::new(),
+            awaited_wait: Notify::new(),
             unpins_wait: Notify::new(),
             remotes_wait: Notify::new(),
             remotes_spilled: Notify::new(),
@@ -510,6 +513,7 @@ impl Shared {
     fn waiters(&self, lane: Lane) -> &Notify {
         match lane {
             Lane::Pins => &self.pins_wait,
+            Lane::Awaited => &self.awaited_wait,
             Lane::Unpins => &self.unpins_wait,
             Lane::Remotes => &self.remotes_wait,
         }

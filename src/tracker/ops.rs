@@ -19,7 +19,7 @@ mod damage;
 mod tests;
 mod turns;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -31,12 +31,15 @@ pub(super) use self::turns::Activity;
 use super::QUEUE_FULL;
 use super::index::{Entry, Index};
 use super::operation::{Kind, OpId, Operation, Phase, Resumed, RetryState, abridge};
-use super::queue::{PartyKey, Priority, Queue};
+use super::queue::{PartyKey, Priority, Queue, Slot};
 use super::retry::{Cause, Failure, RetryPolicy};
 
 /// Maximum number of pins that are remembered as having finished during a status listing. If more
 /// finish, the listing may show a stale status for them.
 const MAX_FINISHED: usize = 100_000;
+
+/// Maximum number of pins that wait to be started ahead of their turn. A client waits for each.
+const MAX_AWAITED: usize = 1024;
 
 /// Lower and upper bound of the time slice: how long a pin may wait for its first block before it
 /// must give its worker to another pin. A pin's slice quadruples each time that happens, until it
@@ -55,6 +58,8 @@ const SMOOTHING_DIVISOR: i64 = 4;
 pub(super) enum Lane {
     /// The workers that run pin operations. The `concurrent_pins` setting gives their number.
     Pins,
+    /// The further workers for the queued pins that a client waits for.
+    Awaited,
     /// The single worker for CIDs that have left the pinset.
     Unpins,
     /// The workers for pins that are allocated to other peers.
@@ -140,6 +145,8 @@ pub(super) struct Ops {
     /// Moving average of the time until a pin receives its first block.
     mean_first_block_time: Duration,
     queue: Queue,
+    /// The pins for which a client waits. They stay in their queues too, and may have started since.
+    awaited: VecDeque<OpId>,
     index: Index,
     limits: Limits,
     /// Number of status listings in progress. While there are any, `finished` collects the pins
@@ -157,6 +164,7 @@ impl Ops {
             n_failures: 0,
             mean_first_block_time: Duration(TIME_SLICE_BOUNDS[1].0 / TIME_SLICE_FACTOR),
             queue: Queue::new(limits.n_queued_max),
+            awaited: VecDeque::new(),
             index: Index::default(),
             limits,
             n_lists: 0,
@@ -441,6 +449,7 @@ impl Ops {
             Lane::Pins => self
                 .queue
                 .pop_pin(|party| self.index.running_of(party).len()),
+            Lane::Awaited => self.pop_awaited(),
             Lane::Unpins => self.queue.pop(Priority::Unpins, PartyKey::CLUSTER),
             Lane::Remotes => self.queue.pop(Priority::Remotes, PartyKey::CLUSTER),
         }?;
@@ -467,10 +476,42 @@ impl Ops {
         })
     }
 
+    /// Offers a queued pin to the workers of [`Lane::Awaited`]. Returns whether there is one.
+    pub(super) fn expedite(&mut self, cid: &Cid) -> bool {
+        let Some(id) = self
+            .id(cid)
+            .filter(|id| self.slot_of_queued_pin(*id).is_some())
+        else {
+            return false;
+        };
+
+        if self.awaited.len() < MAX_AWAITED && !self.awaited.contains(&id) {
+            self.awaited.push_back(id);
+        }
+        true
+    }
+
+    fn pop_awaited(&mut self) -> Option<(OpId, Slot)> {
+        loop {
+            let id = self.awaited.pop_front()?;
+            if let Some(slot) = self.slot_of_queued_pin(id) {
+                self.queue.remove(slot);
+                return Some((id, slot));
+            }
+        }
+    }
+
+    fn slot_of_queued_pin(&self, id: OpId) -> Option<Slot> {
+        let operation = self.by_id.get(&id)?;
+        let is_queued_pin = operation.kind == Kind::Pin && operation.phase == Phase::Queued;
+        is_queued_pin.then_some(operation.slot)
+    }
+
     /// Returns whether a worker pool has queued jobs.
     pub(super) fn has_jobs(&self, lane: Lane) -> bool {
         let n_waiting = match lane {
             Lane::Pins => self.n_queued_pins(),
+            Lane::Awaited => self.awaited.len(),
             Lane::Unpins => self.queue.len(Priority::Unpins),
             Lane::Remotes => self.queue.len(Priority::Remotes),
         };

@@ -26,6 +26,9 @@ const N_REMOTE_WORKERS: usize = 3 * wire::replicas::MAX_ASKED;
 /// limit. This one keeps a burst of allocations from flooding the daemon.
 pub(super) const MAX_REMOTE_REQUESTS: usize = 10;
 
+/// Number of workers for the pins that a client waits for, in addition to `concurrent_pins`.
+const N_AWAITED_WORKERS: usize = 4;
+
 /// Number of concurrent unpins, as in the Go implementation.
 const N_UNPIN_WORKERS: usize = 1;
 
@@ -46,6 +49,7 @@ const PROGRESS_CHECK_EVERY: std::time::Duration = std::time::Duration::from_secs
 pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
     let lanes = [
         (Lane::Pins, n_pin_workers),
+        (Lane::Awaited, N_AWAITED_WORKERS),
         (Lane::Unpins, N_UNPIN_WORKERS),
         (Lane::Remotes, N_REMOTE_WORKERS),
     ];
@@ -141,7 +145,7 @@ struct Run {
 
 impl Run {
     fn of(lane: Lane, progress: Arc<kubo::Progress>) -> Self {
-        let is_seen = lane != Lane::Pins;
+        let is_seen = !matches!(lane, Lane::Pins | Lane::Awaited);
         progress.has_begun.store(is_seen, Ordering::Relaxed);
         Self {
             start: Instant::now(),
@@ -396,7 +400,8 @@ impl Worker {
     /// Resolves when the job must give up its worker to another pin.
     async fn has_to_yield(&self, job: &Job, run: &Run) {
         let shared = &self.shared;
-        if job.kind != Kind::Pin {
+        // A queued pin could not use the worker of an awaited one.
+        if self.lane != Lane::Pins {
             return std::future::pending().await;
         }
 
@@ -435,9 +440,18 @@ impl Worker {
         debug!(target: "pintracker", cid = %job.pin.cid, "making way for other pins");
         let mut state = self.shared.lock();
         state.running.remove(&job.id);
-        state.ops.yielded(job.id, Time::now());
+        self.requeue(&mut state, job);
         if let Some(operation) = state.ops.get(&job.pin.cid) {
             self.shared.report(operation);
+        }
+    }
+
+    fn requeue(&self, state: &mut State, job: &Job) {
+        state.ops.yielded(job.id, Time::now());
+
+        // This worker does not serve the queue to which the pin has returned.
+        if self.lane == Lane::Awaited {
+            self.shared.waiters(Lane::Pins).notify_one();
         }
     }
 
@@ -454,7 +468,7 @@ impl Worker {
         let mut state = shared.lock();
         state.running.remove(&job.id);
         if failure.is_none() && self.must_send_new_name(&state, job) {
-            return state.ops.yielded(job.id, Time::now());
+            return self.requeue(&mut state, job);
         }
 
         if job.kind == Kind::Remote {

@@ -16,6 +16,7 @@ const SIZES_PREFIX: &str = "custody/sizes?arg=";
 const FINISHED_PREFIX: &str = "custody/finished?after=";
 const FAILURES_PREFIX: &str = "custody/failures?after=";
 const LOST_PREFIX: &str = "custody/lost?arg=";
+const EXPEDITE_PREFIX: &str = "custody/expedite?arg=";
 const NEXT_ARGUMENT: &str = "&arg=";
 
 /// Maximum number of characters of a message that are sent.
@@ -51,6 +52,8 @@ pub enum Query {
     /// Says that the sender, which is no longer allocated, has lost its copy. The response is
     /// `null`.
     Lost(Cid),
+    /// Says that a client waits for the peer's replica. The response is whether the pin was queued.
+    Expedite(Cid),
 }
 
 impl Query {
@@ -63,6 +66,7 @@ impl Query {
             Self::Finished(after) => format!("{FINISHED_PREFIX}{after}"),
             Self::Verify(cid) => format!("{VERIFY_PREFIX}{cid}"),
             Self::Failures(after) => format!("{FAILURES_PREFIX}{after}"),
+            Self::Expedite(cid) => format!("{EXPEDITE_PREFIX}{cid}"),
             Self::Lost(cid) => format!("{LOST_PREFIX}{cid}"),
         }
     }
@@ -75,6 +79,10 @@ impl Query {
 
         if let Some(cid) = command.strip_prefix(LOST_PREFIX) {
             return parse_cid(cid).ok().map(Self::Lost);
+        }
+
+        if let Some(cid) = command.strip_prefix(EXPEDITE_PREFIX) {
+            return parse_cid(cid).ok().map(Self::Expedite);
         }
 
         if let Some(after) = command.strip_prefix(FAILURES_PREFIX) {

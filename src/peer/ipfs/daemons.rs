@@ -319,6 +319,7 @@ impl Daemons {
                 serde_json::to_string(&self.tracker.finished_after(after).await)
             }
             Query::Failures(after) => serde_json::to_string(&self.placement.own_failures(after)),
+            Query::Expedite(cid) => serde_json::to_string(&self.tracker.expedite(&cid)),
             Query::Lost(cid) => serde_json::to_string(&self.tracker.on_lost_elsewhere(&cid)),
         };
         json.map_err(internal_error)

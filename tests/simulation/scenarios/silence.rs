@@ -217,6 +217,8 @@ fn backup_names_a_peer_whose_changes_are_ignored() {
         sleep(mins(1)).await;
         assert!(backup_header(&sim).await["note"].is_null());
 
+        // The simulated consensus would merge the changes of an untrusted peer.
+        sim.set_lagging(&[ASKED]);
         let content = Content::new(0);
         sim.ipfs.put(1, &content);
         sim.pin(1, &content, on(&[1])).await.unwrap();
