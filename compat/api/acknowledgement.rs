@@ -13,9 +13,6 @@ use futures::future::BoxFuture;
 use http::HeaderValue;
 use tokio::time::Instant;
 
-/// The wait leaves this fraction of a request's timeout for the response.
-const MARGIN_DIVISOR: u32 = 5;
-
 tokio::task_local! {
     static CURRENT: Notice;
 }
@@ -28,13 +25,12 @@ pub struct Notice {
 }
 
 impl Notice {
-    /// Creates the notice of a request that fails at `deadline`. The wait for a second machine ends
-    /// somewhat earlier, so that the response still arrives.
+    /// Creates the notice of a request that fails at `deadline`, even while it waits for a second
+    /// machine.
     pub fn before(deadline: Option<Instant>) -> Self {
-        let margin = |at: Instant| at.saturating_duration_since(Instant::now()) / MARGIN_DIVISOR;
         Self {
             is_set: Arc::default(),
-            wait_until: deadline.map(|at| at - margin(at)),
+            wait_until: deadline,
         }
     }
 
@@ -48,7 +44,7 @@ impl Notice {
         CURRENT.scope(self.clone(), request)
     }
 
-    /// Returns when the wait for a second machine must end, if the request has a timeout.
+    /// Returns when the wait for a second machine fails, if the request has a timeout.
     pub const fn wait_until(&self) -> Option<Instant> {
         self.wait_until
     }

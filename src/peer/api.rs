@@ -64,9 +64,9 @@ impl Cluster {
 
         let acknowledger = &self.inner.writer.acknowledger;
         if has_content {
-            acknowledger.wait_for_content(&pin, true).await;
+            acknowledger.wait_for_content(&pin, true).await?;
         } else {
-            acknowledger.wait_for_record(pin.cid).await;
+            acknowledger.wait_for_record(pin.cid).await?;
         }
         Ok(pin)
     }
@@ -95,7 +95,7 @@ impl Cluster {
             self.inner.successors.on_replaced(cid);
         }
 
-        self.inner.writer.acknowledger.wait_for_record(cid).await;
+        self.inner.writer.acknowledger.wait_for_record(cid).await?;
         Ok(pin)
     }
 

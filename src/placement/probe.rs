@@ -194,8 +194,10 @@ fn is_about(info: &PinInfo, pin: &Pin) -> bool {
 /// Stands in for the response of a peer whose call has failed.
 fn no_response(cause: &rpc::Error) -> Evidence {
     let mut evidence = Evidence::unknown(cause);
-    if matches!(cause, rpc::Error::Authorization(_)) {
-        evidence.reason = Reason::NotAuthorized;
-    }
+    evidence.reason = match cause {
+        rpc::Error::Authorization(_) => Reason::NotAuthorized,
+        rpc::Error::Deadline(_) => Reason::TimedOut,
+        _ => Reason::Other,
+    };
     evidence
 }

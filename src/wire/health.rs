@@ -9,9 +9,9 @@ use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 use super::text::shorten;
 
-const KEYS: [&str; 23] = [
+const KEYS: [&str; 24] = [
     "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a", "r",
-    "o", "j", "y", "h",
+    "o", "j", "y", "h", "v",
 ];
 
 /// Maximum number of failing operations in a report.
@@ -59,6 +59,8 @@ pub struct Report {
     pub mfs_gaps: String,
     /// Why the root of the daemon's MFS could not be added to the pinset. Empty if it could.
     pub mfs_fault: String,
+    /// A pinned root with files that the daemon's MFS may have lost.
+    pub lost_mfs_root: Option<Cid>,
     /// The state of the embedded IPFS node's block store. It has the default value if the peer uses
     /// another daemon.
     pub store: StoreReport,
@@ -187,6 +189,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.bool("s", report.is_database_full);
         record.text("m", &report.mfs_gaps);
         record.text("o", &report.mfs_fault);
+        record.cid("v", report.lost_mfs_root.as_ref());
         record.text("w", &report.network_fault);
         record.text("i", &report.ipns_fault);
         record.text("h", &report.follow_fault);
@@ -233,6 +236,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "s" => report.is_database_full = r.bool()?,
             "m" => report.mfs_gaps = read_text(r)?,
             "o" => report.mfs_fault = read_fault_text(r)?,
+            "v" => report.lost_mfs_root = r.cid()?,
             "i" => report.ipns_fault = read_fault_text(r)?,
             "h" => report.follow_fault = read_fault_text(r)?,
             "l" => report.denylist_fault = read_fault_text(r)?,
@@ -466,6 +470,7 @@ mod tests {
             is_database_full: true,
             mfs_gaps: "/a".into(),
             mfs_fault: "not enough peers".into(),
+            lost_mfs_root: Some(crate::crdt_pb::node_cid(b"root")),
             denylist_fault: "a.deny:1".into(),
             adopted: Adopted {
                 n_pins: 2,

@@ -24,12 +24,13 @@ const REPLICAS: [Replica; 7] = [
 ];
 
 /// The reasons, by their number on the wire. New reasons go last.
-const REASONS: [Reason; 5] = [
+const REASONS: [Reason; 6] = [
     Reason::Other,
     Reason::LostBelow,
     Reason::Unobserved,
     Reason::BeingFetched,
     Reason::NotAuthorized,
+    Reason::TimedOut,
 ];
 
 // The messages by which released peers give a reason. These must never change.
@@ -52,6 +53,8 @@ pub enum Reason {
     BeingFetched,
     /// The peer does not trust the one that asks, and tells it only whether it holds a pin.
     NotAuthorized,
+    /// The peer has not responded in time. It may only be busy.
+    TimedOut,
 }
 
 impl Reason {

@@ -8,12 +8,11 @@ use cluster_api::acknowledgement::{self, Notice};
 use cluster_api::omissions::OmissionMarker;
 use cluster_api::rpc::commands;
 use cluster_api::rpc::signature::Signature;
-use cluster_api::{ClusterApi, MfsWrite, Requester, UNTRUSTED_HEADER};
+use cluster_api::{ClusterApi, Requester, UNTRUSTED_HEADER};
 use cluster_http::conn::{PeerAddr, Request, boxed};
 use cluster_http::mux::{self, Found, Mux, Route};
 use cluster_http::respond::Response;
 use cluster_http::{admission, long_query};
-use cluster_types::go::path::ContentPath;
 use cluster_types::go::query::Query;
 use cluster_types::headers::{CLUSTER_ID, MERGES_PINS};
 use cluster_types::rpc::Failure;
@@ -26,6 +25,7 @@ use parking_lot::Mutex;
 use tracing::{error, warn};
 
 use super::authorization::AccessRequest;
+use super::mfs;
 use super::put::{self, Put};
 use super::upper::{identity, requester};
 use super::{
@@ -207,7 +207,7 @@ impl Dispatcher {
             Handling::Version => boxed(reads::version(shared, request, peer)),
             Handling::WriteMfs => acknowledgement::around(
                 notice_of(&request),
-                boxed(write_mfs(shared, request, peer)),
+                boxed(mfs::write(shared, request, peer)),
             ),
             Handling::Forward => forward(shared, request, peer),
         };
@@ -405,40 +405,6 @@ fn with_extra_segment(path: &str) -> Option<Matched> {
 
 fn forward(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
     boxed(async move { shared.forward.send(request, &peer).await })
-}
-
-/// Forwards a command that changes MFS, and tells the cluster, which replicates the new root.
-async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Response {
-    let linked = if request.uri().path().starts_with("/api/v0/files/cp") {
-        let query = Query::parse(request.uri().query().unwrap_or_default());
-        let source = ContentPath::parse(query.get("arg"), parse_cid).ok();
-        source.and_then(|path| path.root)
-    } else {
-        None
-    };
-
-    let is_flush = request.uri().path().starts_with("/api/v0/files/flush");
-
-    shared.api.on_mfs_write(MfsWrite::Starting).await;
-    let response = shared.forward.send(request, &peer).await;
-
-    if response.status() == StatusCode::OK
-        && let Some(cid) = linked
-    {
-        shared.api.on_mfs_link(cid).await;
-    }
-    // A command that fails with status 500 may have changed MFS in part. With another error it has
-    // not run.
-    if matches!(
-        response.status(),
-        StatusCode::OK | StatusCode::INTERNAL_SERVER_ERROR
-    ) {
-        shared.api.on_mfs_write(MfsWrite::Finished).await;
-    }
-    if is_flush && response.status() == StatusCode::OK {
-        shared.api.on_mfs_flush().await;
-    }
-    response
 }
 
 /// Runs a command in the cluster if the daemon would allow it.

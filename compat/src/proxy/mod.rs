@@ -30,6 +30,7 @@ mod import_settings;
 mod kubo_mode;
 mod late_errors;
 mod lines;
+mod mfs;
 mod options;
 mod path;
 mod pin;

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_api::acknowledgement::Notice;
 use cluster_api::held_lines::spool_error;
 use cluster_api::rpc::lines::{lines, parse_line};
 use cluster_api::{self as api, ClusterApi, Items, PinRequest, Requester};
@@ -114,6 +115,8 @@ impl Put {
 /// Pins the CIDs in the output of one request.
 struct Pinner {
     api: Arc<dyn ClusterApi>,
+    /// The notice of the request, whose handler ends after the first line.
+    notice: Notice,
     put: Put,
     requester: Requester,
     is_kubo_mode: bool,
@@ -190,6 +193,7 @@ impl Pinner {
 
         Ok(Self {
             api,
+            notice: Notice::current(),
             put,
             requester,
             is_kubo_mode: shared.is_kubo_mode,
@@ -203,7 +207,7 @@ impl Pinner {
         if let Some(cid) = self.put.pinned_in(&line, self.is_text)? {
             let mut request = PinRequest::new(Pin::new(cid), self.requester);
             request.is_stored = true;
-            self.api.merge_pin(request).await?;
+            self.notice.scope(self.api.merge_pin(request)).await?;
             if self.is_kubo_mode {
                 kubo_mode::commit_batch(&*self.api, cid).await;
             }

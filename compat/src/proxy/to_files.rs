@@ -10,6 +10,7 @@ use cluster_types::go::quote::quote;
 use serde_json::Value;
 
 use super::dispatch::Context;
+use super::mfs;
 use super::probe::{CallError, OwnCalls};
 
 /// Timeout of one MFS command. The daemon may have to fetch directories from other peers.
@@ -26,8 +27,10 @@ pub(super) async fn link(
     context.api.on_mfs_write(MfsWrite::Starting).await;
     let linked = link_all(&context.shared.own_calls, path, roots).await;
     context.api.on_mfs_write(MfsWrite::Finished).await;
+    linked.map_err(|cause| format!("to-files: {cause}"))?;
 
-    linked.map_err(|cause| format!("to-files: {cause}"))
+    let flushed = mfs::wait_for_flush(&*context.api).await;
+    flushed.map_err(|timeout| timeout.to_string())
 }
 
 async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Result<(), String> {

@@ -9,11 +9,14 @@
 //! not wait.
 //!
 //! Invariants:
-//! - The wait for a second machine never fails a write. If it ends without a confirmation, it sets
-//!   the request's [`Notice`].
+//! - The wait lasts while a second machine is online and has not failed at this write. If it ends
+//!   without a confirmation, it sets the request's [`Notice`], and the write succeeds.
+//! - Only the request's own timeout makes the wait fail. The write then still takes effect.
 //! - A peer that is the only trusted member neither waits nor sets the notice.
 
 mod content;
+mod new_blocks;
+mod push;
 mod record;
 
 use std::sync::Arc;
@@ -22,6 +25,7 @@ use std::time::Duration;
 
 use cluster_api::acknowledgement::Notice;
 use cluster_api::{Error, Result};
+use cluster_types::rpc::Failure;
 use cluster_types::{Cid, PeerId, Pin, PinType};
 use placement::Placement;
 use state::consensus::Consensus;
@@ -32,13 +36,12 @@ use self::record::RecordSender;
 pub(super) use self::record::serve_merge;
 use crate::files::Exchange;
 use crate::handles::Handles;
+use crate::ipfs::daemons::Daemons;
 use crate::membership::members::MemberClient;
 
-/// How long a write waits for a second replica that makes no progress.
-const SECOND_REPLICA_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// How long an upload whose blocks nobody protects waits for its first replica.
-const FIRST_REPLICA_TIMEOUT: Duration = Duration::from_mins(10);
+/// How long a member that sends pings may take to learn of a write, or to respond at all. Then it has
+/// failed, like a daemon that gets no block for the default `pin_timeout`.
+const LAG_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A committed write of one pin.
 pub(crate) struct Write<'a> {
@@ -53,6 +56,19 @@ pub(crate) struct Write<'a> {
 pub(crate) struct Content<'a> {
     pub(crate) pin: &'a Pin,
     pub(crate) holders: Vec<PeerId>,
+    /// The root of an earlier version, whose blocks the request has not brought.
+    pub(crate) earlier: Option<Cid>,
+}
+
+impl<'a> Content<'a> {
+    /// Describes a pin whose earlier version is the one that it updates.
+    pub(crate) const fn new(pin: &'a Pin, holders: Vec<PeerId>) -> Self {
+        Self {
+            pin,
+            holders,
+            earlier: pin.options.pin_update,
+        }
+    }
 }
 
 impl Write<'_> {
@@ -80,6 +96,7 @@ impl Acknowledger {
     pub(crate) fn start(
         handles: &Handles,
         members: &Arc<MemberClient>,
+        daemons: &Arc<Daemons>,
         file_names: &Arc<Exchange>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -88,7 +105,7 @@ impl Acknowledger {
             placement: handles.placement.clone(),
             waits_for_second_machine: AtomicBool::new(false),
             records: RecordSender::start(handles, members, file_names),
-            content: ContentWatch::new(handles, members),
+            content: ContentWatch::new(handles, members, daemons),
         })
     }
 
@@ -103,35 +120,44 @@ impl Acknowledger {
     }
 
     /// Waits until a second machine has the record of a pin or of its removal.
-    pub(crate) async fn wait_for_record(&self, cid: Cid) {
-        self.wait(Write::of_record(cid), &Notice::current()).await;
+    pub(crate) async fn wait_for_record(&self, cid: Cid) -> Result<()> {
+        self.wait(Write::of_record(cid), &Notice::current()).await
     }
 
     /// Waits until two machines have a pin and its content. `is_here` says whether this peer's daemon
     /// is known to keep that content.
-    pub(crate) async fn wait_for_content(&self, pin: &Pin, is_here: bool) {
+    pub(crate) async fn wait_for_content(&self, pin: &Pin, is_here: bool) -> Result<()> {
         let holders = Vec::from_iter(is_here.then_some(self.peer));
         let write = Write {
-            content: Some(Content { pin, holders }),
+            content: Some(Content::new(pin, holders)),
             ..Write::of_record(pin.cid)
         };
-        self.wait(write, &Notice::current()).await;
+        self.wait(write, &Notice::current()).await
     }
 
-    /// Waits until a second machine has a write. Sets `notice` if none confirms it.
-    pub(crate) async fn wait(&self, write: Write<'_>, notice: &Notice) {
-        if !self.requires_second_machine() || !Box::pin(self.has_other_member()).await {
-            return;
+    /// Waits until a second machine has a write. Sets `notice` if none confirms it, and fails if the
+    /// timeout of the request comes first.
+    pub(crate) async fn wait(&self, write: Write<'_>, notice: &Notice) -> Result<()> {
+        if !self.requires_second_machine() {
+            return Ok(());
         }
 
-        let confirmed = Box::pin(self.is_confirmed(write));
-        let is_confirmed = match notice.wait_until() {
-            Some(deadline) => timeout_at(deadline, confirmed).await.unwrap_or(false),
+        let confirmed = Box::pin(self.confirm(write));
+        let is_safe = match notice.wait_until() {
+            Some(deadline) => timeout_at(deadline, confirmed)
+                .await
+                .map_err(|_elapsed| Error::internal(Failure::deadline().to_string()))?,
             None => confirmed.await,
         };
-        if !is_confirmed {
+        if !is_safe {
             notice.set();
         }
+        Ok(())
+    }
+
+    /// Waits for a second machine, if there is one. Returns whether the write needs no warning.
+    pub(crate) async fn confirm(&self, write: Write<'_>) -> bool {
+        !self.has_other_member().await || self.is_confirmed(write).await
     }
 
     /// Reports a write of the current request that this peer cannot have confirmed.
@@ -145,12 +171,8 @@ impl Acknowledger {
     /// returns its holders. Go peers do not protect blocks from garbage collection, and older peers
     /// do not say whether they do.
     pub(crate) async fn wait_for_first_replica(&self, pin: &Pin) -> Result<Vec<PeerId>> {
-        let mut holders = Vec::new();
-        let stored = self
-            .content
-            .wait_for_replicas(pin, &mut holders, 1, FIRST_REPLICA_TIMEOUT);
-        if Box::pin(stored).await {
-            return Ok(holders);
+        if let Some(holder) = Box::pin(self.content.first_holder(pin)).await {
+            return Ok(vec![holder]);
         }
 
         Err(Error::internal(format!(
@@ -177,19 +199,19 @@ impl Acknowledger {
         if !self.records.send(write.cid, write.has_file_names).await {
             return false;
         }
-        let Some(Content { pin, mut holders }) = write.content else {
+        let Some(mut content) = write.content else {
             return true;
         };
 
         // The root of a sharded pin has no blocks of its own.
+        let pin = content.pin;
         if pin.pin_type == PinType::Meta || pin.options.replication_factor_max == 1 {
             return true;
         }
 
         // Only this peer keeps blocks that are allocated elsewhere until they have arrived there.
-        holders.retain(|peer| *peer == self.peer || !pin.is_remote(peer));
-        self.content
-            .wait_for_replicas(pin, &mut holders, 2, SECOND_REPLICA_TIMEOUT)
-            .await
+        let is_kept = |peer: &PeerId| *peer == self.peer || !pin.is_remote(peer);
+        content.holders.retain(is_kept);
+        Box::pin(self.content.is_on_two_machines(content)).await
     }
 }

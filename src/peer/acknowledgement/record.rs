@@ -1,12 +1,11 @@
 //! Gets the records of writes onto the disk of a second trusted member.
 //!
 //! One task sends the writes in groups, as in a group commit. It asks one member, and hedges with
-//! the next if that one is slow. Raft has each record on a majority already, so only file names are
-//! sent there.
+//! the next if that one is slow. A member is asked again for as long as it is online and has not
+//! failed. Raft has each record on a majority already, so only file names are sent there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster_types::backoff::Policy;
@@ -24,16 +23,22 @@ use tracker::Tracker;
 use wire::files::MAX_RECORDS;
 use wire::merge::{self, MergeRequest};
 
+use super::LAG_TIMEOUT;
 use crate::files::Exchange;
 use crate::handles::Handles;
 use crate::membership::members::MemberClient;
 
-/// How long a write waits for a confirmation.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long one attempt waits for a confirmation.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The same after a timeout, until a member confirms again. A member that hangs must not slow every
-/// write.
-const SHORT_CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for a member that is offline or has failed before. It must not slow every write.
+const SHORT_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The timeout of each call, on both sides. It outlasts the attempt, so a slow member does not fail.
+const CALL_TIMEOUT: Duration = ATTEMPT_TIMEOUT.saturating_add(Duration::from_secs(1));
+
+/// The first attempt may fail only because its connection has just been closed.
+const MAX_FAILURES: usize = 2;
 
 /// How long a member may take before the next one is asked too.
 const HEDGE_AFTER: Duration = Duration::from_millis(250);
@@ -55,7 +60,6 @@ const REMOVED: TrackerStatus = TrackerStatus::UNPINNED
 pub(super) struct RecordSender {
     has_quorum_writes: bool,
     queue: mpsc::Sender<Waiter>,
-    has_timed_out: Arc<AtomicBool>,
 }
 
 /// A write that waits for its confirmation.
@@ -79,7 +83,9 @@ struct Worker {
     placement: Placement,
     members: Arc<MemberClient>,
     file_names: Arc<Exchange>,
-    has_timed_out: Arc<AtomicBool>,
+    /// The members that have let [`LAG_TIMEOUT`] pass, and have confirmed nothing since. The lock is
+    /// never held across an await.
+    lagging: Mutex<BTreeSet<PeerId>>,
     /// The members that lack the short form of `Cluster.Health`, and when that was seen. The lock
     /// is never held across an await.
     older_peers: Mutex<BTreeMap<PeerId, Instant>>,
@@ -92,14 +98,13 @@ impl RecordSender {
         file_names: &Arc<Exchange>,
     ) -> Self {
         let (queue, waiters) = mpsc::channel(MAX_RECORDS);
-        let has_timed_out = Arc::default();
         let worker = Worker {
             peer: handles.peer,
             consensus: Arc::clone(&handles.consensus),
             placement: handles.placement.clone(),
             members: Arc::clone(members),
             file_names: Arc::clone(file_names),
-            has_timed_out: Arc::clone(&has_timed_out),
+            lagging: Mutex::default(),
             older_peers: Mutex::default(),
         };
         handles
@@ -109,7 +114,6 @@ impl RecordSender {
         Self {
             has_quorum_writes: handles.consensus.dag_heads().is_none(),
             queue,
-            has_timed_out,
         }
     }
 
@@ -129,13 +133,7 @@ impl RecordSender {
             self.queue.send(waiter).await.ok()?;
             response.await.ok()
         };
-
-        let limit = if self.has_timed_out.load(Ordering::Relaxed) {
-            SHORT_CONFIRM_TIMEOUT
-        } else {
-            CONFIRM_TIMEOUT
-        };
-        timeout(limit, confirmed).await == Ok(Some(true)) || self.has_quorum_writes
+        confirmed.await == Some(true) || self.has_quorum_writes
     }
 }
 
@@ -144,10 +142,7 @@ impl Worker {
         let mut waiters = Vec::new();
         let mut last_witness = None;
         while queue.recv_many(&mut waiters, MAX_RECORDS).await > 0 {
-            let sent = timeout(CONFIRM_TIMEOUT, self.send(&waiters, last_witness)).await;
-            self.has_timed_out.store(sent.is_err(), Ordering::Relaxed);
-
-            last_witness = sent.ok().flatten();
+            last_witness = self.send(&waiters, last_witness).await;
             for waiter in waiters.drain(..) {
                 // The client may have left.
                 let _ = waiter.respond_to.send(last_witness.is_some());
@@ -157,7 +152,7 @@ impl Worker {
 
     /// Returns the member that has confirmed some writes, or `None` if all have failed.
     async fn send(&self, waiters: &[Waiter], preferred: Option<PeerId>) -> Option<PeerId> {
-        let group = self.commit(waiters).await?;
+        let group = timeout(LAG_TIMEOUT, self.commit(waiters)).await.ok()??;
         let mut candidates = self.candidates(preferred).into_iter();
 
         let mut asked = FuturesUnordered::new();
@@ -195,15 +190,18 @@ impl Worker {
     /// Returns the other trusted members that may be able to store a record, the quickest first.
     fn candidates(&self, preferred: Option<PeerId>) -> Vec<PeerId> {
         let membership = self.placement.membership();
-        let mut peers = membership.members();
+        let mut peers = membership.listed();
         peers.retain(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
         peers.retain(|peer| !membership.has_failed_disk(peer));
         // The pings of a connected member may be invalid only because of a wrong clock.
         peers.retain(|peer| !membership.is_missing(peer) || self.members.is_connected(peer));
 
         peers.sort_by_cached_key(|peer| {
-            let is_missing = membership.is_missing(peer);
-            (is_missing, self.is_older(peer), Some(*peer) != preferred)
+            (
+                self.has_failed(peer),
+                self.is_older(peer),
+                Some(*peer) != preferred,
+            )
         });
         peers
     }
@@ -214,20 +212,55 @@ impl Worker {
         older_peers.contains_key(peer) || self.members.is_go_peer(peer)
     }
 
+    fn has_failed(&self, peer: &PeerId) -> bool {
+        !self.placement.membership().can_work(peer) || self.lagging.lock().contains(peer)
+    }
+
     /// Returns `peer` once it has the writes of a group, or `None` if it fails.
     async fn ask(&self, peer: PeerId, group: &Group) -> Option<PeerId> {
-        // The first attempt may fail only because its connection has just been closed.
-        for _ in 0..2 {
-            let names = self.file_names.hand_over(peer, &group.with_file_names);
-            let (records, has_names) = tokio::join!(self.send_records(peer, group), names);
+        let began_at = Instant::now();
+        let mut n_failures = 0;
+        while n_failures < MAX_FAILURES {
+            let has_failed = self.has_failed(&peer);
+            let limit = if has_failed {
+                SHORT_ATTEMPT_TIMEOUT
+            } else {
+                ATTEMPT_TIMEOUT
+            };
 
-            match records {
-                Ok(()) if has_names || self.is_older(&peer) => return Some(peer),
-                Ok(()) => {}
-                Err(cause) => debug!(target: "cluster", "{peer} confirms no write: {cause}"),
+            match timeout(limit, self.attempt(peer, group)).await {
+                Ok(true) => {
+                    self.lagging.lock().remove(&peer);
+                    return Some(peer);
+                }
+                Ok(false) => n_failures += 1,
+                Err(_elapsed) if has_failed => break,
+                Err(_elapsed) if began_at.elapsed() >= LAG_TIMEOUT => {
+                    self.lagging.lock().insert(peer);
+                    break;
+                }
+                Err(_elapsed) => {}
             }
         }
         None
+    }
+
+    /// Returns whether a member has confirmed the writes. It does not return while the member is
+    /// merely slow.
+    async fn attempt(&self, peer: PeerId, group: &Group) -> bool {
+        let names = self
+            .file_names
+            .hand_over(peer, &group.with_file_names, CALL_TIMEOUT);
+        let (records, has_names) = tokio::join!(self.send_records(peer, group), names);
+
+        match records {
+            Ok(()) => has_names || self.is_older(&peer),
+            Err(rpc::Error::Deadline(_)) => std::future::pending().await,
+            Err(cause) => {
+                debug!(target: "cluster", "{peer} confirms no write: {cause}");
+                false
+            }
+        }
     }
 
     async fn send_records(&self, peer: PeerId, group: &Group) -> Result<(), rpc::Error> {
@@ -253,7 +286,7 @@ impl Worker {
         });
         let called = self
             .members
-            .request(peer, Call::Health, &argument, Some(CONFIRM_TIMEOUT));
+            .request(peer, Call::Health, &argument, Some(CALL_TIMEOUT));
 
         let is_confirmed = match called.await {
             Ok(reply) => merge::is_confirmation(&reply)?,
@@ -270,7 +303,7 @@ impl Worker {
     async fn wait_for_status(&self, peer: PeerId, cid: Cid) -> Result<(), rpc::Error> {
         let mut backoff = STATUS_POLL.start();
         loop {
-            let status = self.members.status_on(peer, cid, CONFIRM_TIMEOUT).await?;
+            let status = self.members.status_on(peer, cid, CALL_TIMEOUT).await?;
 
             let is_known = status != TrackerStatus::CLUSTER_ERROR;
             let is_removed_there = REMOVED.0 & status.0 != 0;
@@ -298,7 +331,7 @@ pub(crate) async fn serve_merge(
     }
 
     let merged = consensus.merge_heads(Some(request.source), &request.heads);
-    match timeout(CONFIRM_TIMEOUT, merged).await {
+    match timeout(CALL_TIMEOUT, merged).await {
         Ok(()) => Ok(merge::encode_confirmation()),
         Err(_elapsed) => Err(Failure::Method("its pinset lags behind".to_owned())),
     }

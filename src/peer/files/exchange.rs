@@ -118,7 +118,7 @@ impl Exchange {
         let argument = wire::files::encode(&known);
         let mut calls: FuturesUnordered<_> = peers
             .iter()
-            .map(|peer| self.call(*peer, &argument))
+            .map(|peer| self.call(*peer, &argument, CALL_TIMEOUT))
             .collect();
         let mut has_reply = false;
         while let Some(is_done) = calls.next().await {
@@ -129,7 +129,7 @@ impl Exchange {
 
     /// Stores the records of at most [`MAX_RECORDS`] CIDs on a member, including their queued
     /// updates. Returns whether it has them.
-    pub(crate) async fn hand_over(&self, peer: PeerId, cids: &[Cid]) -> bool {
+    pub(crate) async fn hand_over(&self, peer: PeerId, cids: &[Cid], limit: Duration) -> bool {
         if cids.is_empty() {
             return true;
         }
@@ -138,15 +138,15 @@ impl Exchange {
         }
 
         match self.records.get(cids.to_vec()).await {
-            Ok(known) => self.call(peer, &wire::files::encode(&known)).await,
+            Ok(known) => self.call(peer, &wire::files::encode(&known), limit).await,
             Err(_) => false,
         }
     }
 
-    async fn call(&self, peer: PeerId, argument: &[u8]) -> bool {
+    async fn call(&self, peer: PeerId, argument: &[u8], limit: Duration) -> bool {
         let reply = self
             .members
-            .request(peer, Call::Files, argument, Some(CALL_TIMEOUT))
+            .request(peer, Call::Files, argument, Some(limit))
             .await;
         let is_unsupported = reply.as_ref().is_err_and(rpc::Error::is_unknown_method);
 

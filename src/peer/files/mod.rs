@@ -149,7 +149,7 @@ impl FileInfoApi for Files {
             has_file_names: true,
             ..Write::of_record(cid)
         };
-        self.acknowledger.wait(write, &Notice::current()).await;
+        self.acknowledger.wait(write, &Notice::current()).await?;
         self.join_one(pin).await
     }
 

@@ -77,6 +77,7 @@ pub(crate) struct Health {
     sources: Arc<SourceWatch>,
     n_changes: AtomicU64,
     pub(super) shard_keeper: Arc<ShardKeeper>,
+    pub(super) mfs: Arc<MfsReplicator>,
 }
 
 impl Health {
@@ -102,6 +103,7 @@ impl Health {
             sources: SourceWatch::start(handles),
             n_changes: AtomicU64::new(0),
             shard_keeper: Arc::clone(shard_keeper),
+            mfs: Arc::clone(mfs),
         })
     }
 

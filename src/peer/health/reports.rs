@@ -229,6 +229,7 @@ impl Reports {
         }
         report.mfs_gaps = self.mfs.gaps();
         report.mfs_fault = self.mfs.fault();
+        report.lost_mfs_root = self.mfs.lost_root();
         report.ipns_fault = self.ipns.fault();
         report.follow_fault = self.followed.fault();
         report.unreachable = self.daemon_connector.unreachable();

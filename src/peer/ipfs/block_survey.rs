@@ -22,7 +22,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of reading a block from one daemon.
-pub(super) enum Reading {
+pub(crate) enum Reading {
     Intact(Bytes),
     Absent,
     /// The daemon may store the block, but it is corrupt or is withheld.
@@ -105,7 +105,7 @@ impl Daemons {
     }
 
     /// Reads a block, and compares it with its CID if this peer knows the hash function.
-    pub(super) async fn read_intact(&self, peer: PeerId, cid: &Cid) -> Result<Reading> {
+    pub(crate) async fn read_intact(&self, peer: PeerId, cid: &Cid) -> Result<Reading> {
         let command = format!("block/get?arg={cid}&offline=true");
         match self.output_in_time(peer, &command).await? {
             Ok(block) if matches!(ipld::hash::verify(cid, &block), Err(Some(_))) => {

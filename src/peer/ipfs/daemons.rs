@@ -367,6 +367,12 @@ impl Daemons {
         }
     }
 
+    /// Asks a peer to start a pin ahead of its queue. Fails if the peer runs an earlier release.
+    pub(crate) async fn expedite(&self, peer: PeerId, cid: Cid) -> Result<()> {
+        let command = Query::Expedite(cid).to_command();
+        self.short_output(peer, &command).await.map(drop)
+    }
+
     /// Returns whether some daemon has all blocks of a DAG, or with `is_direct` its root block.
     /// Nothing is fetched.
     pub(crate) async fn find_content(&self, cid: Cid, is_direct: bool) -> ContentState {

@@ -18,6 +18,7 @@ use crate::feed::Feed;
 use crate::files::Learner;
 use crate::handles::Handles;
 use crate::health::Health;
+use crate::ipfs::mfs::MfsReplicator;
 use crate::names::directory::NameDirectory;
 use crate::writes::pending::PendingWrites;
 use crate::writes::{Change, PinWriter, Request};
@@ -36,6 +37,7 @@ pub(crate) struct EventDispatcher {
     conflicts: Conflicts,
     health: Arc<Health>,
     shard_keeper: Arc<ShardKeeper>,
+    mfs: Arc<MfsReplicator>,
 }
 
 impl EventDispatcher {
@@ -61,6 +63,7 @@ impl EventDispatcher {
             conflicts,
             health: Arc::clone(health),
             shard_keeper: Arc::clone(&health.shard_keeper),
+            mfs: Arc::clone(&health.mfs),
         })
     }
 
@@ -111,6 +114,7 @@ impl EventDispatcher {
                 self.successors.on_pinned(Some(&pin));
                 self.shard_keeper.on_pinned(Some(&pin));
                 self.learner.on_pinned(Some(&pin));
+                self.mfs.on_pinned(Some(&pin));
                 self.names.on_change(pin.cid, Some(&pin));
 
                 let token = self.match_write(pin.cid, Some(&pin));
@@ -134,6 +138,7 @@ impl EventDispatcher {
                 self.successors.on_pinned(None);
                 self.shard_keeper.on_pinned(None);
                 self.learner.on_pinned(None);
+                self.mfs.on_pinned(None);
                 self.names.on_bulk_load();
                 self.health.on_change(None);
 

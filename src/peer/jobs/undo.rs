@@ -351,7 +351,7 @@ impl Undo {
             self.report_losses(cid, roots).await;
         }
 
-        self.writer.acknowledger.wait_for_record(cid).await;
+        self.writer.acknowledger.wait_for_record(cid).await?;
         Ok(RestoredPin::new(pin, content, was_expired))
     }
 

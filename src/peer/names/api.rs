@@ -88,7 +88,7 @@ impl NameApi for Cluster {
                     .writer
                     .acknowledger
                     .wait_for_record(pin.cid)
-                    .await;
+                    .await?;
                 draft
             }
             Publication::Upload(params, options, upload) => {
@@ -130,7 +130,7 @@ impl NameApi for Cluster {
             .writer
             .acknowledger
             .wait_for_record(version.cid)
-            .await;
+            .await?;
         Ok(version)
     }
 
@@ -157,7 +157,7 @@ impl NameApi for Cluster {
         let waits = removed
             .iter()
             .map(|version| acknowledger.wait_for_record(version.cid));
-        future::join_all(waits).await;
+        future::try_join_all(waits).await?;
         Ok(removed)
     }
 

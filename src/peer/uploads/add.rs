@@ -498,10 +498,9 @@ impl UploadHost {
         let write = Write {
             cid: pin.cid,
             has_file_names,
-            content: holders.map(|holders| Content { pin, holders }),
+            content: holders.map(|holders| Content::new(pin, holders)),
         };
-        acknowledger.wait(write, &self.notice).await;
-        Ok(())
+        Ok(acknowledger.wait(write, &self.notice).await?)
     }
 
     /// Writes a meta pin. Then ends the claims of this upload on its parts.

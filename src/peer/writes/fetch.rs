@@ -157,11 +157,10 @@ impl PinFetcher {
         let acknowledger = &self.writer.acknowledger;
         if request.party.upper_peer().is_some() {
             // An upper peer would take the wait for a second copy for a stalled download.
-            acknowledger.wait_for_record(written.cid).await;
+            acknowledger.wait_for_record(written.cid).await
         } else {
-            acknowledger.wait_for_content(&written, has_fetched).await;
+            acknowledger.wait_for_content(&written, has_fetched).await
         }
-        Ok(())
     }
 
     /// Applies the write in its own task, because a client that leaves now must not interrupt it.

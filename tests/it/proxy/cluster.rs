@@ -6,6 +6,7 @@ mod default_mode;
 mod kubo_mode;
 mod mfs;
 mod pinning_service;
+mod second_machine;
 
 use serde_json::{Value, json};
 use test_support::{Members, Peer, Reply, SECRET, eventually, tolerate_stalls, with_file};

@@ -519,7 +519,8 @@ impl<'a, W: World> History<'a, W> {
         (self.chosen.is_some() && !is_same_placement).then_some("peers: they differ at the end")
     }
 
-    /// Returns the options that the subject has set. The cluster names the pins of names and MFS.
+    /// Returns the options that the subject has set. The cluster names the pins of names and MFS,
+    /// and numbers the latter.
     fn own_text(&self, options: &PinOptions) -> String {
         let mut options = options.clone();
         options.clear_owners();
@@ -527,6 +528,9 @@ impl<'a, W: World> History<'a, W> {
         options.pin_update = None;
         if matches!(self.shared.kind, Kind::Name | Kind::Mfs) {
             options.name.clear();
+        }
+        if let Some(metadata) = &mut options.metadata {
+            metadata.remove("mfs-ordinal");
         }
         text_of(&options)
     }

@@ -11,7 +11,7 @@ use cluster_compat::config::Writes;
 use cluster_compat::testing::chance::Chance;
 use cluster_compat::types::{Pin, PinEdit, PinOptions};
 use futures::TryStreamExt as _;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::harness::{Content, DiskFault, Shape, Sim, mins, on, replicas, secs, simulate};
 
@@ -285,7 +285,7 @@ fn write_succeeds_with_a_notice_until_the_second_member_returns() {
         let sim = started(2).await;
         sim.set_lagging(&[1]);
         let (took, has_notice) = store_small(&sim, 0).await;
-        assert!(took < secs(12) && has_notice, "{took:?}");
+        assert!(took < mins(3) && has_notice, "{took:?}");
 
         sleep(secs(1)).await;
         let (took, has_notice) = store_small(&sim, 1).await;
@@ -304,7 +304,7 @@ fn write_succeeds_with_a_notice_until_the_second_member_returns() {
 }
 
 #[test]
-fn write_waits_for_a_long_copy_only_while_that_makes_progress() {
+fn write_waits_for_a_slow_member_until_that_fails() {
     simulate(0, async {
         let sim = started(2).await;
         let large = content_on(&sim, 0, 0, mins(3));
@@ -312,9 +312,93 @@ fn write_waits_for_a_long_copy_only_while_that_makes_progress() {
         assert!(took >= mins(2) && !has_notice, "{took:?}");
         assert_eq!(sim.ipfs.copies(&large), [0, 1]);
 
+        // On a busy line, each block takes long.
+        sim.ipfs.set_block_time(1, secs(40));
+        assert!(!store_small(&sim, 1).await.1);
+
         sim.ipfs.set_block_time(1, mins(60));
-        let (took, has_notice) = store_small(&sim, 1).await;
-        assert!(took < secs(30) && has_notice, "{took:?}");
+        let (took, has_notice) = store_small(&sim, 2).await;
+        assert!(took < mins(3) && has_notice, "{took:?}");
+    });
+}
+
+#[test]
+fn write_waits_for_a_member_whose_pinset_lags_for_a_while() {
+    simulate(0, async {
+        let sim = started(2).await;
+        sim.set_lagging(&[1]);
+        let catch_up = async {
+            sleep(secs(40)).await;
+            sim.set_lagging(&[]);
+        };
+
+        let ((took, has_notice), ()) = tokio::join!(store_small(&sim, 0), catch_up);
+        assert!(took >= secs(40) && !has_notice, "{took:?}");
+    });
+}
+
+#[test]
+fn write_goes_ahead_of_the_downloads_that_fill_the_queue() {
+    simulate(0, async {
+        let sim = started(2).await;
+        for n in 1..100 {
+            let video = content_on(&sim, 0, n, mins(1));
+            sim.pin(0, &video, replicas(2, 2)).await.unwrap();
+        }
+        sleep(secs(10)).await;
+
+        let (took, has_notice) = store_small(&sim, 0).await;
+        assert!(took < secs(2) && !has_notice, "{took:?}");
+    });
+}
+
+#[test]
+fn no_failure_of_the_second_machine_makes_the_wait_endless() {
+    let failures: [(&str, fn(&Sim)); 6] = [
+        ("cut off", |sim| sim.partition(&[1])),
+        ("stopped daemon", |sim| sim.ipfs.stop(1)),
+        ("hanging disk", |sim| {
+            sim.ipfs.fail_disk(1, DiskFault::Hangs)
+        }),
+        ("failed disk", |sim| {
+            sim.ipfs.fail_disk(1, DiskFault::Errors)
+        }),
+        ("failed database", |sim| sim.disk(1).set_failed(true)),
+        ("full daemon", |sim| {
+            sim.ipfs.set_refusal(1, Some("no space left on device"));
+        }),
+    ];
+
+    for (failure, cause) in failures {
+        simulate(0, async {
+            let sim = started(3).await;
+            let content = content_on(&sim, 0, 0, secs(5));
+            cause(&sim);
+
+            let stored = timeout(mins(3), store(&sim, &content, on(&[0, 1]))).await;
+            assert!(stored.is_ok_and(|(_, has_notice)| has_notice), "{failure}");
+        });
+    }
+}
+
+#[test]
+fn flushed_mfs_root_stays_pinned_until_a_second_machine_has_the_next() {
+    simulate(0, async {
+        let mut sim = machines(2, true);
+        sim.config(0).cluster.replication_factor_min = 1;
+        sim.config(0).cluster.replication_factor_max = 2;
+        sim.start_all(&[0, 1]).await;
+        let flushed = content_on(&sim, 0, 0, Duration::ZERO);
+        sim.write_mfs(0, &flushed).await;
+        sim.peer(0).on_mfs_flush().await;
+
+        sim.write_mfs(0, &content_on(&sim, 0, 1, mins(10))).await;
+        sleep(mins(5)).await;
+        assert_eq!(sim.ipfs.holders(&flushed), [0, 1]);
+
+        let is_released = async || sim.ipfs.holders(&flushed).is_empty();
+        sim.until("the old root is released", mins(10), is_released)
+            .await;
     });
 }
 
@@ -333,16 +417,20 @@ fn repeated_pin_waits_for_the_second_copy_again() {
 }
 
 #[test]
-fn wait_ends_before_the_timeout_of_the_request() {
+fn write_fails_at_the_timeout_of_its_request_and_still_takes_effect() {
     simulate(0, async {
         let sim = started(2).await;
         let content = content_on(&sim, 0, 0, mins(3));
         let deadline = Instant::now() + secs(5);
 
         let notice = Notice::before(Some(deadline));
-        let pinned = fetch_and_pin(&sim, 0, Pin::new(content.cid));
-        notice.scope(pinned).await;
-        assert!(notice.is_set() && Instant::now() < deadline);
+        let pinned = sim.peer(0).pin_stored_block(Pin::new(content.cid));
+        let failure = notice.scope(pinned).await.unwrap_err();
+        assert_eq!(failure.message, "context deadline exceeded");
+        assert!(Instant::now() < deadline + secs(1));
+
+        sleep(mins(5)).await;
+        assert_eq!(sim.ipfs.holders(&content), [0, 1]);
     });
 }
 

@@ -24,6 +24,7 @@ pub(super) fn member_problems(
         problems.extend(failing_problem(&name, report));
         problems.extend(mfs_problem(&name, report));
         problems.extend(unpinned_mfs_problem(&name, report));
+        problems.extend(lost_mfs_problem(&name, report));
         problems.extend(adoption_problem(&name, &report.adopted));
         problems.extend(store_problems(&name, &report.store));
         problems.extend(node_problems(&name, report));
@@ -245,6 +246,21 @@ fn unpinned_mfs_problem(name: &str, report: &Report) -> Option<HealthProblem> {
         message,
         "peers ls",
     ))
+}
+
+/// Returns a problem if the MFS of the member `name` lacks files that the cluster still has.
+fn lost_mfs_problem(name: &str, report: &Report) -> Option<HealthProblem> {
+    let root = report.lost_mfs_root?;
+    let message = format!(
+        "The MFS of {name} lacks files of its replicated root {root}, as after a return to a disk \
+         snapshot. Restore them on {name}, or remove that pin if they are not needed."
+    );
+
+    let command = format!("ipfs restore-mfs {root}");
+    Some(HealthProblem {
+        examples: vec![root],
+        ..problem(ProblemKind::Other, Severity::Warning, message, &command)
+    })
 }
 
 /// Returns the problems of the member `name` with the IPFS network, names and the denylists.

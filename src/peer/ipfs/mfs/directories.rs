@@ -23,10 +23,10 @@ const MAX_COMPLETE: usize = 200_000;
 /// A link in the output of `files/stat`, `files/ls` or `ls`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Entry {
+pub(super) struct Entry {
     #[serde(default)]
-    name: String,
-    hash: String,
+    pub(super) name: String,
+    pub(super) hash: String,
     #[serde(default)]
     size: u64,
 }
@@ -51,7 +51,17 @@ struct Stat {
     r#type: String,
 }
 
-async fn list(
+pub(super) async fn is_directory(
+    ipfs: &kubo::Client,
+    cid: Cid,
+    is_offline: bool,
+) -> Result<bool, kubo::Error> {
+    let command = format!("files/stat?arg=/ipfs/{cid}&offline={is_offline}");
+    let stat: Stat = ipfs.call(&command).await?;
+    Ok(stat.r#type == "directory")
+}
+
+pub(super) async fn list(
     ipfs: &kubo::Client,
     directory: Cid,
     is_offline: bool,
@@ -204,12 +214,7 @@ impl Pruner<'_> {
     async fn entries(&self, cid: Option<Cid>) -> Result<Option<Vec<Entry>>> {
         let Some(cid) = cid else { return Ok(None) };
         let listed = async {
-            let stat: Stat = self
-                .ipfs
-                .call(&format!("files/stat?arg=/ipfs/{cid}&offline=true"))
-                .await?;
-
-            if stat.r#type == "directory" {
+            if is_directory(self.ipfs, cid, true).await? {
                 list(self.ipfs, cid, true).await.map(Some)
             } else {
                 Ok(None)

@@ -17,6 +17,8 @@ pub(super) struct History {
     complete: Option<String>,
     /// Fingerprints of the recent roots, the current one last. An empty MFS is 0.
     seen: Vec<u32>,
+    /// The rivals up to this ordinal need no report.
+    settled: i64,
 }
 
 fn fingerprint(root: Option<Cid>) -> u32 {
@@ -61,6 +63,12 @@ impl History {
             .collect()
     }
 
+    /// Returns the pinned roots that were current before `root`.
+    pub(super) fn before(&self, root: Cid) -> Vec<Cid> {
+        let from_root = self.pinned().into_iter().skip_while(|other| *other != root);
+        from_root.skip(1).collect()
+    }
+
     /// Records a root as the newest that this peer has pinned.
     pub(super) fn add(&mut self, root: Cid) {
         self.remove(root);
@@ -75,6 +83,14 @@ impl History {
     pub(super) fn abandon(&mut self) {
         self.pinned = Vec::new();
         self.complete = None;
+    }
+
+    pub(super) const fn is_settled(&self, ordinal: i64) -> bool {
+        ordinal <= self.settled
+    }
+
+    pub(super) const fn settle(&mut self, ordinal: i64) {
+        self.settled = ordinal;
     }
 
     pub(super) fn complete(&self) -> Option<Cid> {

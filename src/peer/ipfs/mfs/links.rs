@@ -7,7 +7,6 @@
 //! does not protect a file on a Go peer or across several shards, which must be linked as
 //! `/ipfs/DIRECTORY/file`.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_api::{DaemonResponse, Result};
@@ -26,7 +25,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 impl MfsReplicator {
     /// Handles a client's link to `cid`.
     pub(crate) async fn on_link(&self, cid: Cid) {
-        if !self.is_started.load(Ordering::Relaxed) {
+        if !self.is_started() {
             return;
         }
 

@@ -2,13 +2,16 @@
 //! another peer.
 //!
 //! The previous root stays pinned until the new one is replicated, and for good if the new one may
-//! be older (`history`). While some entries are unavailable, a second root without them is pinned
-//! too (`directories`).
+//! be older (`history`, `rollback`). While some entries are unavailable, a second root without them
+//! is pinned too (`directories`). A client's flush waits for a second machine (`flush`).
 
 mod directories;
+mod flush;
 mod history;
 mod links;
+mod order;
 mod restore;
+mod rollback;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -20,7 +23,7 @@ use cluster_api::{Error, ErrorKind, MfsWrite, Result};
 use cluster_config as config;
 use cluster_types::api::phrases::MFS_GAPS_KEY;
 use cluster_types::backoff::Policy;
-use cluster_types::{CLAIM_PREFIX, Cid, Party, Pin, PinOptions};
+use cluster_types::{CLAIM_PREFIX, Cid, Party, PartyKind, PeerId, Pin, PinOptions};
 use custody::Intent;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
@@ -32,7 +35,10 @@ use tracing::{debug, warn};
 use tracker::Tracker;
 
 use self::directories::Pruner;
+use self::flush::Flushes;
 use self::history::History;
+use self::order::{ORDINAL_KEY, ordinal_after, ordinal_of};
+use self::rollback::Rival;
 use super::daemons::Daemons;
 use crate::handles::Handles;
 use crate::internal_error;
@@ -66,6 +72,7 @@ const MAX_NAMED_GAPS: usize = 3;
 
 /// Keeps the MFS root pinned in the cluster.
 pub(crate) struct MfsReplicator {
+    peer: PeerId,
     config: Arc<config::Cluster>,
     db: Arc<dyn Kv>,
     ipfs: kubo::Client,
@@ -85,6 +92,7 @@ pub(crate) struct MfsReplicator {
     turn: Semaphore,
     /// The lock is never held across an await.
     progress: Mutex<Progress>,
+    flushes: Flushes,
 }
 
 /// What one synchronisation leaves for the next.
@@ -105,7 +113,13 @@ struct Progress {
     /// Why the last attempt to pin a root has failed, until a synchronisation succeeds.
     fault: String,
     /// A pinned root of another history, which may have files that the current root lacks.
-    rival: Option<Cid>,
+    rival: Option<Rival>,
+    /// The rival that has been found to have such files.
+    reported: Option<Rival>,
+    /// The highest ordinal of the pinned roots.
+    last_ordinal: i64,
+    /// The newest root that a synchronisation has found to be replicated.
+    replicated: Option<Cid>,
     /// When a client's write last began or ended.
     written_at: Option<Instant>,
 }
@@ -151,6 +165,7 @@ impl MfsReplicator {
         writer: &Arc<PinWriter>,
     ) -> Arc<Self> {
         Arc::new(Self {
+            peer: handles.peer,
             config: Arc::clone(&handles.config),
             db,
             ipfs: handles.ipfs.clone(),
@@ -166,15 +181,29 @@ impl MfsReplicator {
             written: Notify::new(),
             turn: Semaphore::new(1),
             progress: Mutex::default(),
+            flushes: Flushes::new(),
         })
     }
 
     /// Returns whether the release rule lets a root take the place of older ones.
     async fn is_replicated(&self, pin: &Pin) -> bool {
-        self.writer
-            .replicas
-            .suffice(pin, Intent::Advance, None)
-            .await
+        // A second machine has confirmed the older roots, even if one replica is the minimum.
+        let n_allocated = pin.allocations.as_ref().map_or(0, Vec::len);
+        let needs_second = self.writer.acknowledger.requires_second_machine()
+            && n_allocated > 1
+            && pin.min_replicas() == Some(1);
+
+        let replicas = &self.writer.replicas;
+        let n_replicas = needs_second.then_some(2);
+        replicas.suffice(pin, Intent::Advance, n_replicas).await
+    }
+
+    fn is_started(&self) -> bool {
+        self.is_started.load(Ordering::Relaxed)
+    }
+
+    fn last_root(&self) -> Option<Cid> {
+        self.progress.lock().last_reading?.root
     }
 
     async fn is_stored(&self, pin: &Pin) -> bool {
@@ -230,6 +259,10 @@ impl MfsReplicator {
                 }
             };
 
+            if let Err(cause) = Box::pin(self.check_rival()).await {
+                warn!(target: "cluster", "cannot check MFS for lost files: {cause}");
+            }
+
             if timeout(pause, self.written.notified()).await.is_ok() {
                 let until = Instant::now() + MAX_DEBOUNCE;
                 while Instant::now() < until
@@ -242,7 +275,7 @@ impl MfsReplicator {
 
     /// Handles a client's write to MFS.
     pub(crate) async fn on_write(&self, write: MfsWrite) {
-        if !self.is_started.load(Ordering::Relaxed) {
+        if !self.is_started() {
             return;
         }
 
@@ -285,6 +318,19 @@ impl MfsReplicator {
         }
     }
 
+    /// Asks for a check soon if a pin may be a root that this MFS has forgotten. `None` means that any
+    /// pin may have changed.
+    pub(crate) fn on_pinned(&self, pin: Option<&Pin>) {
+        let is_unknown_root = |pin: &Pin| {
+            let mut owners = pin.options.mfs_owners();
+            owners.any(|(_, peername)| peername == self.config.peername)
+                && ordinal_of(pin) > self.progress.lock().last_ordinal
+        };
+        if pin.is_none_or(is_unknown_root) {
+            self.written.notify_one();
+        }
+    }
+
     /// Gives recent writes a moment to be replicated before a pin is removed, because MFS may link
     /// to its content.
     pub(crate) async fn before_unpin(&self) {
@@ -301,7 +347,7 @@ impl MfsReplicator {
     /// peers keep the rest.
     pub(crate) async fn flush(&self) {
         let until = Instant::now() + REPLICATION_TIMEOUT;
-        while self.is_started.load(Ordering::Relaxed) {
+        while self.is_started() {
             match self.sync().await {
                 Ok(Some(_)) if Instant::now() < until => sleep(PENDING_BACKOFF.first()).await,
                 Ok(_) => break,
@@ -318,66 +364,30 @@ impl MfsReplicator {
         }
     }
 
-    /// Waits until a second machine has the current root, if writes wait for one.
-    pub(crate) async fn acknowledge_flush(&self) {
-        let acknowledger = &self.writer.acknowledger;
-        if !acknowledger.requires_second_machine() || !self.is_started.load(Ordering::Relaxed) {
-            return;
-        }
-
-        match self.pin_current_root().await {
-            Ok(Some(pin)) => acknowledger.wait_for_content(&pin, true).await,
-            Ok(None) => {}
-            Err(_) => acknowledger.report_unconfirmed(),
-        }
-    }
-
-    /// Returns the pin that replicates the current root, or `None` if MFS is empty.
-    async fn pin_current_root(&self) -> Result<Option<Pin>> {
-        if let Some(pending) = self.sync().await? {
-            return Ok(Some(pending));
-        }
-
-        let last_reading = self.progress.lock().last_reading;
-        match last_reading.and_then(|reading| reading.root) {
-            Some(root) => self.writer.reader.get_local(&root),
-            None => Ok(None),
-        }
-    }
-
     /// Pins the current root and releases older ones. Returns the pin that is still waiting for
     /// replicas, if any. If some entries are unavailable, that is the root without them, even once
     /// it is replicated.
     async fn sync(&self) -> Result<Option<Pin>> {
         let _turn = self.turn.acquire().await;
+        self.sync_in_turn().await
+    }
+
+    async fn sync_in_turn(&self) -> Result<Option<Pin>> {
         // If the daemon is down, it may return without its data, so earlier writes no longer
         // explain a change.
         let has_writes = self.has_writes.swap(false, Ordering::Relaxed);
         let was_watching = std::mem::take(&mut self.progress.lock().is_watching);
-        let last_reading = self.progress.lock().last_reading;
 
         let (party, link_party) = self.parties().await?;
         // These links were made before the root is read, so the root includes them.
         let links = self.claimed_by(&link_party).await?;
-        let n_loss_signs = self.tracker.n_loss_signs();
-        let root = read_mfs_root(&self.ipfs).await?;
-        let has_unchecked_write = self.progress.lock().has_unchecked_write;
-        self.announce(root).await;
+        let reading = self.read_root().await?;
 
         let synced = async {
-            let continuity = match last_reading {
-                _ if has_unchecked_write => Continuity::Broken,
-                Some(last) if last.root != root && !self.has_kept_data(last).await? => {
-                    Continuity::Broken
-                }
-                _ if was_watching => Continuity::Watched,
-                _ => Continuity::Unwatched,
-            };
             let mut history = self
-                .update_history(&party, root, has_writes, continuity)
+                .update_history(&party, reading, has_writes, was_watching)
                 .await?;
-            self.progress.lock().on_read(Reading { root, n_loss_signs });
-            let (pending, is_complete) = self.replicate(&party, root, &mut history).await?;
+            let (pending, is_complete) = self.replicate(&party, reading.root, &mut history).await?;
 
             let is_covered = match &pending {
                 Some(pin) => !is_complete && self.is_replicated(pin).await,
@@ -400,6 +410,52 @@ impl MfsReplicator {
             self.has_writes.store(true, Ordering::Relaxed);
         }
         synced
+    }
+
+    /// Pins the current root, and leaves all that needs other peers to the next synchronisation.
+    /// Returns `None` if MFS is empty. The caller has the turn.
+    async fn pin_without_release(&self, party: &Party) -> Result<Option<Pin>> {
+        let has_writes = self.has_writes.load(Ordering::Relaxed);
+        let was_watching = std::mem::take(&mut self.progress.lock().is_watching);
+        let reading = self.read_root().await.inspect_err(|_| {
+            self.has_writes.store(false, Ordering::Relaxed);
+        })?;
+        self.update_history(party, reading, has_writes, was_watching)
+            .await?;
+        let Some(root) = reading.root else {
+            return Ok(None);
+        };
+
+        // The root before this one may not have reached every daemon, which would read all of MFS.
+        let replicated = self.progress.lock().replicated;
+        let base = match replicated {
+            Some(replicated) => self.writer.reader.get_local(&replicated)?,
+            None => None,
+        };
+        self.pin_root(party, root, base.as_ref()).await.map(Some)
+    }
+
+    async fn read_root(&self) -> Result<Reading> {
+        let n_loss_signs = self.tracker.n_loss_signs();
+        let root = read_mfs_root(&self.ipfs).await?;
+
+        self.announce(root).await;
+        Ok(Reading { root, n_loss_signs })
+    }
+
+    /// Returns what is known about the daemon between the last reading and a new one.
+    async fn continuity(&self, reading: Reading, was_watching: bool) -> Result<Continuity> {
+        let has_unchecked_write = self.progress.lock().has_unchecked_write;
+        let last_reading = self.progress.lock().last_reading;
+
+        Ok(match last_reading {
+            _ if has_unchecked_write => Continuity::Broken,
+            Some(last) if last.root != reading.root && !self.has_kept_data(last).await? => {
+                Continuity::Broken
+            }
+            _ if was_watching => Continuity::Watched,
+            _ => Continuity::Unwatched,
+        })
     }
 
     /// Returns whether the daemon still has what it had at a reading. It can be restored from an
@@ -432,12 +488,14 @@ impl MfsReplicator {
     async fn update_history(
         &self,
         party: &Party,
-        root: Option<Cid>,
+        reading: Reading,
         has_writes: bool,
-        continuity: Continuity,
+        was_watching: bool,
     ) -> Result<History> {
+        let root = reading.root;
+        let continuity = self.continuity(reading, was_watching).await?;
         let mut claimed = self.claimed_by(party).await?;
-        claimed.sort_by_key(|pin| pin.timestamp);
+        claimed.sort_by_cached_key(ordinal_of);
         let stored = self.history()?;
         let mut history = stored.clone().unwrap_or_default();
 
@@ -459,6 +517,12 @@ impl MfsReplicator {
             }
         }
 
+        for pinned in history.pinned() {
+            if self.writer.reader.get_submitted(&pinned).await?.is_none() {
+                history.remove(pinned);
+            }
+        }
+
         history.observe(root);
         if let Some(root) = root {
             history.add(root);
@@ -469,18 +533,16 @@ impl MfsReplicator {
 
         let own = history.pinned();
         let newest_other = claimed.iter().rfind(|pin| !own.contains(&pin.cid));
-        let rival = newest_other.map(|pin| pin.cid);
-        let reported = std::mem::replace(&mut self.progress.lock().rival, rival);
-        if let Some(other) = rival
-            && reported != rival
-        {
-            warn!(
-                target: "cluster",
-                "the daemon's MFS has become empty or may be older than its replicated root \
-                 {other}, which stays pinned; get the files back with `ipfs-cluster-ctl ipfs \
-                 restore-mfs {other}`, and then remove that pin"
-            );
-        }
+        let progress = &mut *self.progress.lock();
+        progress.rival = newest_other.map(|pin| Rival {
+            root: pin.cid,
+            ordinal: ordinal_of(pin),
+        });
+        progress.last_ordinal = claimed
+            .iter()
+            .map(ordinal_of)
+            .fold(progress.last_ordinal, i64::max);
+        progress.on_read(reading);
 
         Ok(history)
     }
@@ -494,17 +556,20 @@ impl MfsReplicator {
         history: &mut History,
     ) -> Result<(Option<Pin>, bool)> {
         let before = history.clone();
-        let older = self.older_roots(root, history).await?;
+        let older = self.older_roots(root, history)?;
         let fallback = self.newest_with_replica(&older).await;
-        let mut pending = match root {
-            Some(root) => self.pin_root(party, root, fallback).await?,
-            None => None,
-        };
+        let mut pending = None;
+        if let Some(root) = root {
+            let pin = self.pin_root(party, root, fallback).await?;
+            if !self.is_replicated(&pin).await {
+                pending = Some(pin);
+            }
+        }
 
-        let mut kept = Vec::new();
+        let mut kept = Vec::from_iter(self.flushes.awaited());
         let mut pruned_root = None;
         if let Some(pin) = &pending {
-            kept = self.roots_to_keep(&older, fallback, history).await;
+            kept.extend(self.roots_to_keep(&older, fallback, history).await);
             if let Some((pruned, gaps)) = self.prune(pin, fallback).await? {
                 history.add(pruned);
                 self.save(history).await?;
@@ -520,7 +585,9 @@ impl MfsReplicator {
             }
         } else {
             history.set_complete(root);
-            self.progress.lock().forget_stall();
+            let progress = &mut *self.progress.lock();
+            progress.replicated = root;
+            progress.forget_stall();
         }
 
         let is_complete = pruned_root.is_none();
@@ -541,42 +608,25 @@ impl MfsReplicator {
         Ok((pending, is_complete))
     }
 
-    /// Returns the pins of the roots in `history` other than `root`, the newest first. Roots that
-    /// are no longer pinned are removed from `history`.
-    async fn older_roots(&self, root: Option<Cid>, history: &mut History) -> Result<Vec<Pin>> {
+    /// Returns the pins of the roots in `history` other than `root`, the newest first.
+    fn older_roots(&self, root: Option<Cid>, history: &History) -> Result<Vec<Pin>> {
         let mut older = Vec::new();
         for cid in history.pinned() {
-            if Some(cid) == root {
-                continue;
-            }
-            match self.writer.reader.get_submitted(&cid).await? {
-                Some(pin) => older.push(pin),
-                None => history.remove(cid),
+            if Some(cid) != root {
+                older.extend(self.writer.reader.get_local(&cid)?);
             }
         }
         Ok(older)
     }
 
-    /// Pins the current root, if possible as an update of the older root `fallback`. Returns the
-    /// pin if it does not have enough replicas yet.
-    async fn pin_root(
-        &self,
-        party: &Party,
-        root: Cid,
-        fallback: Option<&Pin>,
-    ) -> Result<Option<Pin>> {
+    /// Pins the current root, if possible as an update of the older root `base`.
+    async fn pin_root(&self, party: &Party, root: Cid, base: Option<&Pin>) -> Result<Pin> {
+        let base = base.filter(|pin| pin.is_only_mfs_root() && pin.cid != root);
         let options = PinOptions {
-            pin_update: fallback
-                .filter(|pin| pin.is_only_mfs_root())
-                .map(|pin| pin.cid),
+            pin_update: base.map(|pin| pin.cid),
             ..PinOptions::default()
         };
-        let pin = self.pin(party, root, options, Source::Network).await?;
-
-        if self.is_replicated(&pin).await {
-            return Ok(None);
-        }
-        Ok(Some(pin))
+        self.pin(party, root, options, Source::Network).await
     }
 
     /// Chooses the `older` roots that stay pinned while the current one is not replicated.
@@ -596,6 +646,7 @@ impl MfsReplicator {
         for pin in older {
             if self.is_replicated(pin).await {
                 kept.push(pin.cid);
+                self.progress.lock().replicated = Some(pin.cid);
                 break;
             }
         }
@@ -604,6 +655,7 @@ impl MfsReplicator {
         }
 
         kept.extend(history.complete());
+        kept.extend(self.flushes.confirmed());
         kept
     }
 
@@ -661,9 +713,15 @@ impl MfsReplicator {
             return Ok(pin);
         }
 
-        if let Some(rival) = self.progress.lock().rival {
+        if party.kind() == PartyKind::Mfs {
+            let progress = &mut *self.progress.lock();
+            progress.last_ordinal = ordinal_after(progress.last_ordinal);
+
             let metadata = options.metadata.get_or_insert_default();
-            metadata.insert(RIVAL_KEY.to_owned(), rival.to_string());
+            metadata.insert(ORDINAL_KEY.to_owned(), progress.last_ordinal.to_string());
+            if let Some(rival) = progress.rival {
+                metadata.insert(RIVAL_KEY.to_owned(), rival.root.to_string());
+            }
         }
 
         let request = Request::claim(

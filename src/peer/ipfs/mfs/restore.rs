@@ -6,6 +6,7 @@ use cluster_api::{Error, MfsWrite, Result};
 use cluster_types::{Claim, PartyKind, Pin, PinQuery};
 use placement::has_mfs_gaps;
 
+use super::order::ordinal_of;
 use super::{MfsReplicator, RIVAL_KEY, directories};
 
 impl MfsReplicator {
@@ -50,24 +51,36 @@ impl MfsReplicator {
 
         self.connect_daemons.notify_one();
         self.on_write(MfsWrite::Starting).await;
-        let copied = directories::copy(&self.ipfs, pin.cid).await;
+        let is_own = pin.claims().iter().any(|claim| claim.party == own);
+        let is_rival = is_own && !current.contains(&pin.cid);
+        let copied = if is_rival {
+            Box::pin(self.merge(pin.cid)).await
+        } else {
+            directories::copy(&self.ipfs, pin.cid).await
+        };
         self.on_write(MfsWrite::Finished).await;
-        copied.map(|()| pin.clone())
+        copied?;
+
+        if is_rival {
+            let restored = latest.iter().map(ordinal_of).max();
+            self.settle(restored.unwrap_or_default()).await?;
+        }
+        Ok(pin.clone())
     }
 }
 
 /// Sorts the roots of a peer, and returns how many at the front have its latest writes. Those are
 /// the newest whole root, and then the roots without its unavailable entries.
 fn sort_by_preference(roots: &mut [Pin]) -> usize {
-    // Timestamps have whole seconds. Within one, a root with gaps is pinned after the whole one,
-    // and an update after its source.
+    // The ordinals of earlier releases have whole seconds. Within one, a root with gaps is pinned
+    // after the whole one, and an update after its source.
     let updated: Vec<_> = roots
         .iter()
         .filter_map(|root| root.options.pin_update)
         .collect();
-    roots.sort_by_key(|root| {
+    roots.sort_by_cached_key(|root| {
         let is_updated = updated.contains(&root.cid);
-        (Reverse(root.timestamp), is_updated, !has_mfs_gaps(root))
+        (Reverse(ordinal_of(root)), is_updated, !has_mfs_gaps(root))
     });
 
     let whole = roots.iter().position(|root| !has_mfs_gaps(root));

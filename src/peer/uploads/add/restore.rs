@@ -38,7 +38,7 @@ impl Uploads {
                 pin.allocations = Some(self.allocator.allocate_blocks(&options, &[]).await?);
             }
             let written = host.write_pin(pin, Vec::new()).await?;
-            self.writer.acknowledger.wait_for_record(cid).await;
+            self.writer.acknowledger.wait_for_record(cid).await?;
             return Ok(written);
         };
 

@@ -163,17 +163,16 @@ async fn mfs_is_restored_on_another_peer_and_after_the_loss_of_the_repository() 
         refusal.contains(&root) && refusal.contains(&fresh),
         "{refusal}"
     );
-    assert!(
-        peer.rest("POST", restore)
-            .await
-            .text()
-            .contains("/docs exists in MFS with other content")
-    );
     succeed(peer, "files/rm?arg=/docs", None).await;
     wait_for_pins(&members, 1, &[(&root, "mfs/peer0")]).await;
 
     members.peers[0].kill();
     let replacement = &members.peers[1];
+    write(replacement, "/docs", b"in the way").await;
+    let refusal = replacement.rest("POST", restore).await.text();
+    assert!(refusal.contains("/docs exists in MFS with other content"));
+    succeed(replacement, "files/rm?arg=/docs", None).await;
+
     assert_eq!(
         replacement
             .rest("POST", "/ipfs/mfs/restore?peer=nobody")
