@@ -142,7 +142,8 @@ pub const TRACKER_INHERITED_PREFIX: &[u8] = b"inherited/";
 pub const TRACKER_LOST_ELSEWHERE_PREFIX: &[u8] = b"lost-elsewhere/";
 /// Kubo client: key prefix, followed by the CID of a temporary pin, which protects uploaded blocks
 /// from garbage collection. Value: the concatenated CIDs of the pins that must exist before it is
-/// removed. If the list starts with the temporary pin's own CID, another peer submits those pins.
+/// removed. If the list starts with the temporary pin's own CID, another peer submits those pins,
+/// whose ID may follow as a CID.
 pub const TEMP_PIN_PREFIX: &[u8] = b"keeper/";
 
 // The following keys belong to the CRDT.
