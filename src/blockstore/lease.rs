@@ -238,7 +238,7 @@ impl Leases {
     }
 
     /// Returns whether a garbage collection is running.
-    pub(crate) fn is_collecting(&self) -> bool {
+    pub fn is_collecting(&self) -> bool {
         self.inner.state.lock().collection.is_some()
     }
 

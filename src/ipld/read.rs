@@ -20,6 +20,7 @@ pub mod tar;
 mod tests;
 pub mod tree;
 pub mod unixfs;
+pub mod versions;
 pub mod walk;
 
 use cluster_types::Cid;

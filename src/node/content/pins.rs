@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesUnordered};
 use futures::{StreamExt as _, TryStreamExt as _};
 use ipld::pb::PbLink;
+use ipld::read::versions::reusable_blocks;
 use ipld::read::walk::{Distinct, Fingerprint, LinkList, MAX_PIN_LINK_BYTES, MAX_VISITED, Visited};
 
 use super::source::{Source, compute};
@@ -101,12 +102,24 @@ pub(crate) async fn walk(
     source: &Source,
     root: Cid,
     leaves: Leaves,
+    max_wants: usize,
+    progress: &Progress,
+) -> Result<(), Error> {
+    let seen = Visited::with_limit(MAX_VISITED);
+    walk_unseen(source, root, seen, leaves, max_wants, progress).await
+}
+
+/// Like [`walk`], but follows no link to a block of `seen`.
+async fn walk_unseen(
+    source: &Source,
+    root: Cid,
+    mut seen: Visited,
+    leaves: Leaves,
     mut max_wants: usize,
     progress: &Progress,
 ) -> Result<(), Error> {
     source.set_root(root);
 
-    let mut seen = Visited::with_limit(MAX_VISITED);
     let mut todo = LinkList::with_limit(MAX_PIN_LINK_BYTES);
     seen.insert(Fingerprint::of(&root), ())?;
     todo.push_cid(&root, ())?;
@@ -292,6 +305,7 @@ pub(crate) async fn fetch_and_pin(
 /// Pins `to` recursively, using the same pin name as `from`. If `unpins` is set, also unpins
 /// `from`.
 pub(crate) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
+    let _leases = source.repo().leases().protect_dags(vec![from, to]);
     let repo = source.repo().clone();
     let (from_pin, to_pin) =
         blocking(move || Ok((repo.pins().get(&from)?, repo.pins().get(&to)?))).await?;
@@ -307,10 +321,30 @@ pub(crate) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
         return Err(Error::UpdateTo);
     }
 
-    let _lease = source.repo().leases().protect_dag(to);
-    walk(source, to, Leaves::Trust, FIRST_WANTS, &Progress::default()).await?;
+    let seen = complete_parts(source, from, to).await?;
+    let progress = Progress::default();
+    walk_unseen(source, to, seen, Leaves::Trust, FIRST_WANTS, &progress).await?;
+
     let repo = source.repo().clone();
     blocking(move || Ok(repo.pins().update(from, to, unpins)?)).await
+}
+
+/// Returns parts of the leased pin `from` that a traversal of `to` can skip.
+async fn complete_parts(source: &Source, from: Cid, to: Cid) -> Result<Visited, Error> {
+    let mut parts = Visited::with_limit(MAX_VISITED);
+
+    // A collection that began before the lease may miss both pins, and a loss may lie below `from`.
+    let repo = source.repo();
+    if repo.leases().is_collecting() || repo.blocks().health.needs_pin_check() {
+        return Ok(parts);
+    }
+
+    source.set_root(to);
+    for cid in reusable_blocks(&source.reader(), from, to).await? {
+        parts.insert(Fingerprint::of(&cid), ())?;
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(parts)
 }
 
 /// Streams all pins, reading one page at a time.

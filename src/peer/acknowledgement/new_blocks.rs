@@ -4,13 +4,14 @@
 //! and of other pins. Downloads begin with the first link. This walk begins with the last, so that
 //! few blocks are sent twice.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use cluster_api::{Error, Result};
 use cluster_types::{Block, Cid, PeerId, Pin};
 use futures::future::try_join_all;
 use ipld::pb::PbLink;
+use ipld::read::versions::changed_links;
 use kubo::Frontier;
 use state::Pinset;
 
@@ -106,25 +107,14 @@ impl NewBlocks {
             Some(cid) if !links.is_empty() => self.earlier_links(cid).await,
             _ => Vec::new(),
         };
-        let unchanged: HashSet<Cid> = earlier.iter().map(|link| link.cid).collect();
-        let by_name: HashMap<&[u8], Cid> = earlier
-            .iter()
-            .map(|link| (link.name.as_slice(), link.cid))
-            .collect();
 
         let mut last_first = Vec::new();
-        for (position, link) in links.iter().enumerate().rev() {
-            if unchanged.contains(&link.cid) || self.is_pinned(&link.cid)? {
+        for (link, replaced) in changed_links(&links, &earlier).into_iter().rev() {
+            if self.is_pinned(&link.cid)? {
                 continue;
             }
 
-            // The parts of a file have no names.
-            let counterpart = if link.name.is_empty() {
-                earlier.get(position).map(|link| link.cid)
-            } else {
-                by_name.get(link.name.as_slice()).copied()
-            };
-            self.earlier.extend(counterpart.map(|cid| (link.cid, cid)));
+            self.earlier.extend(replaced.map(|cid| (link.cid, cid)));
             last_first.push(link.cid.to_bytes().into());
         }
 

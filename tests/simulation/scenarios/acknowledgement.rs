@@ -354,14 +354,16 @@ fn write_goes_ahead_of_the_downloads_that_fill_the_queue() {
 
 #[test]
 fn no_failure_of_the_second_machine_makes_the_wait_endless() {
-    let failures: [(&str, fn(&Sim)); 6] = [
+    type Failure = fn(&Sim);
+
+    let failures: [(&str, Failure); 6] = [
         ("cut off", |sim| sim.partition(&[1])),
         ("stopped daemon", |sim| sim.ipfs.stop(1)),
         ("hanging disk", |sim| {
-            sim.ipfs.fail_disk(1, DiskFault::Hangs)
+            sim.ipfs.fail_disk(1, DiskFault::Hangs);
         }),
         ("failed disk", |sim| {
-            sim.ipfs.fail_disk(1, DiskFault::Errors)
+            sim.ipfs.fail_disk(1, DiskFault::Errors);
         }),
         ("failed database", |sim| sim.disk(1).set_failed(true)),
         ("full daemon", |sim| {

@@ -148,7 +148,7 @@ impl MfsReplicator {
         };
 
         let confirmed = self.writer.acknowledger.confirm(write);
-        let (is_confirmed, released) = tokio::join!(confirmed, self.release_flushed(&party));
+        let (is_confirmed, released) = tokio::join!(confirmed, self.release_flushed(&party, &pin));
         if let Err(cause) = released {
             debug!(target: "cluster", "older MFS roots stay pinned for now: {cause}");
         }
@@ -190,8 +190,9 @@ impl MfsReplicator {
     }
 
     /// Releases the roots before the last confirmed one, if that is replicated. Otherwise each flush
-    /// of a series would leave its root until the next synchronisation.
-    async fn release_flushed(&self, party: &Party) -> Result<()> {
+    /// of a series would leave its root until the next synchronisation. The base of `current` stays,
+    /// because the daemons are updating its pin.
+    async fn release_flushed(&self, party: &Party, current: &Pin) -> Result<()> {
         let Some(confirmed) = self.flushes.confirmed() else {
             return Ok(());
         };
@@ -202,10 +203,18 @@ impl MfsReplicator {
 
         let _turn = self.turn.acquire().await;
         let history = self.history()?.unwrap_or_default();
-        let kept = [history.complete(), self.progress.lock().replicated];
+        let older = history.before(confirmed);
+        let replicated = {
+            let replicated = &mut self.progress.lock().replicated;
+            if replicated.is_none_or(|root| older.contains(&root)) {
+                *replicated = Some(confirmed);
+            }
+            *replicated
+        };
+        let kept = [history.complete(), replicated, current.options.pin_update];
 
         // The next reading removes them from the history.
-        for root in history.before(confirmed) {
+        for root in older {
             if !kept.contains(&Some(root)) {
                 self.apply(root, party, Change::Release).await?;
             }

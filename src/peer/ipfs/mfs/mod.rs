@@ -118,7 +118,7 @@ struct Progress {
     reported: Option<Rival>,
     /// The highest ordinal of the pinned roots.
     last_ordinal: i64,
-    /// The newest root that a synchronisation has found to be replicated.
+    /// The newest root that has been found to be replicated.
     replicated: Option<Cid>,
     /// When a client's write last began or ended.
     written_at: Option<Instant>,
