@@ -28,8 +28,8 @@ runs:
         init-shell: none
         post-cleanup: none
     # .ci/run also needs current package lists to download Caddy, and only root can update them.
-    - name: Install the network tools, libfaketime and shells
+    - name: Install the network tools and shells
       shell: bash
       run: |
         sudo apt-get update -qq
-        sudo apt-get install -qq -y --no-install-recommends iproute2 libfaketime nftables zsh fish
+        sudo apt-get install -qq -y --no-install-recommends iproute2 nftables zsh fish

@@ -135,7 +135,8 @@ impl<'a> Client<'a> {
         let upload = with_file(via.rest("POST", &target), text.as_bytes());
         let receipt = send_write(upload).await?;
         let cid = receipt.field("/cid")?;
-        self.acknowledge(cid, receipt.confirmation, via, &target, Some(text));
+        let confirmation = self.cluster.judge_response(via, &receipt, &cid).await;
+        self.acknowledge(cid, confirmation, via, &target, Some(text));
         Ok(())
     }
 
@@ -160,7 +161,8 @@ impl<'a> Client<'a> {
         let upload = with_file(via.proxy(&format!("add?{CHUNKER}")), text.as_bytes());
         let receipt = send_write(upload).await?;
         let cid = receipt.field("/Hash")?;
-        self.acknowledge(cid, receipt.confirmation, via, "proxy add", Some(text));
+        let confirmation = self.cluster.judge_response(via, &receipt, &cid).await;
+        self.acknowledge(cid, confirmation, via, "proxy add", Some(text));
         Ok(())
     }
 
@@ -171,7 +173,8 @@ impl<'a> Client<'a> {
         let cid = receipt.field("/cid")?;
 
         self.note_guest_claim(&cid, via);
-        self.acknowledge(cid, receipt.confirmation, via, "guest's add", Some(text));
+        let confirmation = self.cluster.judge_response(via, &receipt, &cid).await;
+        self.acknowledge(cid, confirmation, via, "guest's add", Some(text));
         Ok(())
     }
 
@@ -180,7 +183,8 @@ impl<'a> Client<'a> {
         let target = format!("/add?recursive=true&{}", self.factors());
         let receipt = send_write(multipart::attach(via.rest("POST", &target), &parts)).await?;
         let cid = receipt.field("/cid")?;
-        self.acknowledge(cid, receipt.confirmation, via, &target, None);
+        let confirmation = self.cluster.judge_response(via, &receipt, &cid).await;
+        self.acknowledge(cid, confirmation, via, &target, None);
         Ok(())
     }
 
@@ -193,7 +197,8 @@ impl<'a> Client<'a> {
 
         let receipt = send_write(with_file(via.proxy(command), content.as_bytes())).await?;
         let cid = receipt.field(pointer)?;
-        self.acknowledge(cid, receipt.confirmation, via, command, None);
+        let confirmation = self.cluster.judge_response(via, &receipt, &cid).await;
+        self.acknowledge(cid, confirmation, via, command, None);
         Ok(())
     }
 
@@ -215,11 +220,12 @@ impl<'a> Client<'a> {
             _ => (via.pinsvc("POST", "/pins").body(body), "pinning service"),
         };
         let receipt = send_write(request).await?;
+        let confirmation = self.cluster.judge_response(via, &receipt, &cid).await;
         drop(no_collection);
 
         // The other APIs respond before the content is fetched.
         let confirmation = match how {
-            "proxy pin" => receipt.confirmation,
+            "proxy pin" => confirmation,
             _ => Confirmation::OneMachine,
         };
 
@@ -241,12 +247,13 @@ impl<'a> Client<'a> {
         let text = self.text();
         let path = format!("/{}/{}", &text[..1], &text[1..16]);
         let write = via.proxy(&format!("files/write?arg={path}&create=true&parents=true"));
-        fetch(with_file(write, text.as_bytes())).await?;
+        let receipt = send_write(with_file(write, text.as_bytes())).await?;
+        let confirmation = self.cluster.judge_response(via, &receipt, &path).await;
 
         let cid = field(via.proxy(&format!("files/stat?arg={path}")), "/Hash").await?;
         let event = format!("MFS file {path} on {}", via.name);
         let ledger = &self.cluster.ledger;
-        ledger.acknowledge(&cid, Fate::InMfs, Confirmation::OneMachine, &event);
+        ledger.acknowledge(&cid, Fate::InMfs, confirmation, &event);
         Ok(())
     }
 
@@ -327,7 +334,8 @@ impl<'a> Client<'a> {
             1 if !entry.has_guest_claim => via.pinsvc("DELETE", &format!("/pins/{cid}")),
             _ => via.rest("DELETE", &format!("/pins/{cid}")),
         };
-        let confirmation = promised_by(via, send_write(request).await?.confirmation);
+        let receipt = send_write(request).await?;
+        let confirmation = self.cluster.judge_response(via, &receipt, &cid).await;
 
         // A Go peer acknowledges a write before it is on disk.
         if !entry.was_repinned && !entry.has_guest_claim && via.build() != Build::Go {
@@ -345,7 +353,7 @@ impl<'a> Client<'a> {
         text: Option<String>,
     ) {
         let ledger = &self.cluster.ledger;
-        ledger.acknowledge(&cid, Fate::Pinned, promised_by(via, confirmation), request);
+        ledger.acknowledge(&cid, Fate::Pinned, confirmation, request);
         ledger.record(&cid, &format!("through {}", via.name), |entry| {
             entry.allows_one_replica = allows_one_replica(request);
             entry.text = text;
@@ -398,14 +406,6 @@ pub(super) fn directory(chance: &mut Chance) -> Vec<Part> {
         });
     }
     parts
-}
-
-/// The promise of a second machine is for current peers.
-fn promised_by(via: &Machine, confirmation: Confirmation) -> Confirmation {
-    match via.build() {
-        Build::Tested => confirmation,
-        Build::Released | Build::Go => Confirmation::OneMachine,
-    }
 }
 
 fn allows_one_replica(request: &str) -> bool {

@@ -1,4 +1,4 @@
-//! The machines of a run and their networks, with the records that all parts of the run share.
+//! The machines of a run, with the records that all parts of the run share.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -6,48 +6,44 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use test_support::hosts::{Host, Lab};
-use tokio::process::Command;
+use test_support::hosts::Lab;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::journal::Journal;
 use super::ledger::Ledger;
 use super::machine::Machine;
+use super::network;
 use super::plan::{Plan, Software};
 use super::requests::{Receipt, fetch, run_program};
-
-/// At this rate, a copy of a gigabyte takes a minute and a half.
-const LIMIT_LINK: &str = "tc qdisc add dev eth0 root tbf rate 100mbit burst 256kb latency 50ms";
-
-/// Creates one network for the peers and daemons, and one for clients. Returns the clients' host.
-pub(super) fn create_networks(lab: &Lab) -> Host {
-    lab.bridge("peers");
-    lab.bridge("clients");
-    lab.host("clients", "10.2.0.254/24")
-}
+use super::warnings::CalmWrites;
 
 pub(super) struct Cluster {
     pub(super) plan: Plan,
     pub(super) journal: Journal,
     pub(super) ledger: Ledger,
     pub(super) end_of_work: CancellationToken,
+    pub(super) calm_writes: CalmWrites,
     machines: RefCell<Vec<Rc<Machine>>>,
     n_installed: Cell<usize>,
     is_partitioned: Cell<bool>,
+    /// When a partition has last ended, or a machine was last erased.
+    disturbed_at: Cell<Instant>,
     lab: Lab,
 }
 
 impl Cluster {
     pub(super) fn new(lab: Lab, plan: Plan) -> Self {
         Self {
-            journal: Journal::new(plan.seed),
+            journal: Journal::new("chaos", plan.seed),
             plan,
             ledger: Ledger::default(),
             end_of_work: CancellationToken::new(),
+            calm_writes: CalmWrites::default(),
             machines: RefCell::default(),
             n_installed: Cell::new(0),
             is_partitioned: Cell::new(false),
+            disturbed_at: Cell::new(Instant::now()),
             lab,
         }
     }
@@ -67,16 +63,6 @@ impl Cluster {
         self.lab.dir()
     }
 
-    /// Returns a host on both networks, and its address for clients.
-    pub(super) fn create_host(&self, number: usize) -> (Host, String) {
-        let host = self.lab.host("peers", &format!("10.1.0.{number}/24"));
-        host.run(LIMIT_LINK);
-
-        let api_ip = format!("10.2.0.{number}");
-        host.add_interface("eth1", "clients", &format!("{api_ip}/24"));
-        (host, api_ip)
-    }
-
     pub(super) async fn form(&self, machines: &[Software]) -> Result<(), String> {
         for software in machines {
             self.join(software.clone()).await?;
@@ -87,7 +73,11 @@ impl Cluster {
     /// Adds a machine, and waits until the first one can allocate pins to it.
     pub(super) async fn join(&self, software: Software) -> Result<Rc<Machine>, String> {
         self.n_installed.update(|n| n + 1);
-        let machine = Rc::new(Machine::install(self, self.n_installed.get(), software).await);
+        let number = self.n_installed.get();
+        let mut machine = Machine::new(&self.lab, &self.journal, number, software).await;
+        machine.initialize(self).await;
+
+        let machine = Rc::new(machine);
         self.journal.note(format_args!(
             "{} joins as {} ({:?}, Kubo: {})",
             machine.name,
@@ -119,6 +109,7 @@ impl Cluster {
         self.machines
             .borrow_mut()
             .retain(|other| other.id != machine.id);
+        self.disturbed_at.set(Instant::now());
         machine.host.unplug();
         machine.kill().await;
     }
@@ -126,25 +117,22 @@ impl Cluster {
     /// Drops all packets between `side` and the other machines.
     pub(super) fn partition(&self, side: &[Rc<Machine>]) {
         self.is_partitioned.set(true);
-        let ips: Vec<&str> = side.iter().map(|machine| machine.host.ip()).collect();
-        let ips = ips.join(", ");
-        for machine in side {
-            drop_packets(machine, &format!("ip saddr != {{ {ips} }}"));
-        }
-        for other in self.machines() {
-            if side.iter().all(|machine| machine.id != other.id) {
-                drop_packets(&other, &format!("ip saddr {{ {ips} }}"));
-            }
-        }
+        network::partition(side, &self.machines());
     }
 
     pub(super) fn end_partition(&self) {
-        if !self.is_partitioned.replace(false) {
-            return;
+        if self.is_partitioned.replace(false) {
+            network::end_partition(&self.machines());
+            self.disturbed_at.set(Instant::now());
         }
-        for machine in self.machines() {
-            machine.host.run("nft flush ruleset");
-        }
+    }
+
+    /// Returns whether the run has made any machine unreachable or unusable since that time.
+    pub(super) fn had_fault_since(&self, time: Instant) -> bool {
+        let machines = self.machines();
+        self.is_partitioned.get()
+            || self.disturbed_at.get() > time
+            || machines.iter().any(|machine| machine.had_fault_since(time))
     }
 
     pub(super) async fn supervise(&self) -> Infallible {
@@ -163,13 +151,7 @@ impl Cluster {
 
     /// Like [`Self::ctl`], for a command that writes.
     pub(super) async fn ctl_with_receipt(&self, arguments: &str) -> Result<Receipt, String> {
-        let service = std::path::absolute(test_support::program()).unwrap();
-        let mut command = Command::new(service.with_file_name("ipfs-cluster-ctl"));
-        command.current_dir(self.work_dir());
-        command.env_clear().env("HOME", self.work_dir());
-        command.args(["--host", &format!("/ip4/{}/tcp/9094", self.first().api_ip)]);
-        command.args(arguments.split(' '));
-
+        let mut command = self.first().ctl(self.work_dir(), arguments);
         let result = timeout(self.plan.timeout, run_program(&mut command)).await;
         let result = result.unwrap_or_else(|_elapsed| Err("it does not end".to_owned()));
         result.map_err(|cause| format!("ctl {arguments}: {cause}"))
@@ -220,12 +202,4 @@ impl Cluster {
     pub(super) async fn continues_after(&self, pause: Duration) -> bool {
         timeout(pause, self.end_of_work.cancelled()).await.is_err()
     }
-}
-
-/// Drops packets as they arrive, so that their sender gets no error.
-fn drop_packets(machine: &Machine, condition: &str) {
-    machine.host.run(&format!(
-        "nft 'add table ip cut; add chain ip cut in {{ type filter hook input priority 0; }}; \
-         add rule ip cut in iifname eth0 {condition} drop'"
-    ));
 }

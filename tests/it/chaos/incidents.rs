@@ -25,7 +25,7 @@ use super::writes::{Write, Writer};
 const N_DAMAGED_REPLICAS: usize = 20;
 
 /// By how many seconds a wrong clock is off: an hour, two days, or more than a year.
-const CLOCK_ERRORS: [i64; 3] = [3600, 2 * 86_400, 400 * 86_400];
+pub(super) const CLOCK_ERRORS: [i64; 3] = [3600, 2 * 86_400, 400 * 86_400];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Incident {
@@ -260,8 +260,9 @@ impl<'a, 'j> Incidents<'a, 'j> {
             let request = with_file(source.rest("POST", &add), text.as_bytes());
             let receipt = send_write(request).await?;
             let cid = receipt.field("/cid")?;
+            let confirmation = cluster.judge_response(source, &receipt, &cid).await;
             let ledger = &cluster.ledger;
-            ledger.acknowledge(&cid, Fate::Pinned, receipt.confirmation, &add);
+            ledger.acknowledge(&cid, Fate::Pinned, confirmation, &add);
 
             // A peer whose daemon has not responded yet gets no pins.
             let pin = fetch(source.rest("GET", &format!("/allocations/{cid}"))).await?;
@@ -282,26 +283,26 @@ impl<'a, 'j> Incidents<'a, 'j> {
 
     async fn shift_clock(&mut self, victim: &Machine) -> Result<(), String> {
         let cluster = self.cluster;
-        let Some(clock) = Clock::new(cluster.work_dir()) else {
-            return Ok(());
-        };
+        let clock = Clock::new(cluster.work_dir()).await;
         let error = self.chance.pick(&CLOCK_ERRORS) * self.chance.pick(&[1, -1]);
 
-        clock.set_offset(error);
+        clock.set_error(error);
         victim.kill_peer().await;
         victim.clock.replace(Some(clock.clone()));
         victim.resume();
+        victim.begin_fault();
         wait_for_clock_warning(cluster).await?;
 
         for offset in [error, -error] {
             let note = format_args!("the clock is off by {offset} s");
             cluster.journal.note(note);
-            clock.set_offset(offset);
+            clock.set_error(offset);
             sleep(cluster.plan.max_outage / 2).await;
         }
 
-        clock.set_offset(0);
+        clock.set_error(0);
         victim.clock.take();
+        victim.resume();
         Ok(())
     }
 
@@ -488,7 +489,9 @@ impl<'a, 'j> Incidents<'a, 'j> {
     }
 
     async fn restore_disk(&mut self, victim: &Machine) -> Result<(), String> {
+        victim.begin_fault();
         victim.disk.take_snapshot().await;
+        victim.resume();
         sleep(self.cluster.plan.max_outage / 2).await;
 
         let survey = self.judge.check_losses().await?;

@@ -92,8 +92,9 @@ async fn replace_file(
     let added = added?;
     let line = added.text.lines().find(|line| line.ends_with(&name));
     let cid = line.unwrap().split(' ').nth(1).unwrap();
+    let confirmation = cluster.judge_response(&cluster.first(), &added, cid).await;
     let ledger = &cluster.ledger;
-    ledger.acknowledge(cid, Fate::Pinned, added.confirmation, &add);
+    ledger.acknowledge(cid, Fate::Pinned, confirmation, &add);
 
     if let Some(cid) = previous.replace(cid.to_owned()) {
         ledger.set_fate(&cid, Fate::Unknown, "pin rm");
@@ -118,8 +119,11 @@ async fn publish(cluster: &Cluster, current: &mut Option<String>) -> Result<(), 
     let published = cluster.ctl_with_receipt(&publish).await?;
     let version: Value = serde_json::from_str(&published.text).unwrap();
     let cid = current.insert(version["cid"].as_str().unwrap().to_owned());
+    let confirmation = cluster
+        .judge_response(&cluster.first(), &published, cid)
+        .await;
     let ledger = &cluster.ledger;
-    ledger.acknowledge(cid, Fate::Pinned, published.confirmation, "publish");
+    ledger.acknowledge(cid, Fate::Pinned, confirmation, "publish");
 
     let served = fetch(cluster.first().site()).await?;
     if served != page {

@@ -17,6 +17,8 @@ struct Tally {
 }
 
 pub(super) struct Journal {
+    /// The name of the test, such as `chaos`.
+    test: &'static str,
     seed: u64,
     started_at: Instant,
     /// The directory of the logs. It is removed only if the run passes.
@@ -26,10 +28,12 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    pub(super) fn new(seed: u64) -> Self {
-        let dir = tempfile::TempDir::with_prefix("chaos-").unwrap().keep();
+    pub(super) fn new(test: &'static str, seed: u64) -> Self {
+        let dir = tempfile::TempDir::with_prefix(format!("{test}-"));
+        let dir = dir.unwrap().keep();
         eprintln!("seed {seed}, logs in {}", dir.display());
         Self {
+            test,
             seed,
             started_at: Instant::now(),
             dir,
@@ -90,7 +94,8 @@ impl Journal {
         let violations = self.violations.borrow();
         if let Some(first) = violations.first() {
             panic!(
-                "CHAOS_SEED={} has {} violations, and its logs are in {}. The first is: {first}",
+                "{}_SEED={} has {} violations, and its logs are in {}. The first is: {first}",
+                self.test.to_uppercase(),
                 self.seed,
                 violations.len(),
                 self.dir.display()

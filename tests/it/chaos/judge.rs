@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 use serde_json::Value;
 use tokio::time::Instant;
 
-pub(super) use self::health::{wait_for_clock_warning, watch_outage};
+pub(super) use self::health::{describe, wait_for_clock_warning, watch_outage};
 use self::losses::Risk;
 pub(super) use self::promises::{Claim, Promise};
 use super::cluster::Cluster;
@@ -47,7 +47,7 @@ impl<'a> Judge<'a> {
     }
 }
 
-async fn read_pinset(machine: &Machine) -> Result<Pinset, String> {
+pub(super) async fn read_pinset(machine: &Machine) -> Result<Pinset, String> {
     let pins = documents(machine.rest("GET", "/allocations?filter=all")).await?;
     let with_cid = |pin: Value| (pin["cid"].as_str().unwrap().to_owned(), pin);
     Ok(pins.into_iter().map(with_cid).collect())

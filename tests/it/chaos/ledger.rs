@@ -24,7 +24,7 @@ pub(super) enum Fate {
 pub(super) struct Entry {
     pub(super) fate: Fate,
     pub(super) changed_at: Instant,
-    /// When the fate was acknowledged with only one machine, unless two have confirmed it.
+    /// When the fate was acknowledged, if the cluster then had to have it on only one machine.
     pub(super) unconfirmed_at: Option<Instant>,
     /// Whether a client has ever been content with one replica.
     pub(super) allows_one_replica: bool,
@@ -96,6 +96,11 @@ impl Ledger {
     /// Returns the CIDs whose content the cluster must have.
     pub(super) fn kept(&self) -> Vec<String> {
         self.select(Entry::is_kept)
+    }
+
+    pub(super) fn fate(&self, cid: &str) -> Fate {
+        let entries = self.0.borrow();
+        entries.get(cid).map_or(Fate::Unknown, |entry| entry.fate)
     }
 
     pub(super) fn is_kept(&self, cid: &str) -> bool {

@@ -1,22 +1,26 @@
 //! One machine: its peer, its IPFS daemon and the addresses of their APIs.
 
-mod configuration;
+pub(super) mod configuration;
 
 use std::cell::{Cell, RefCell};
 use std::ffi::OsStr;
 use std::fs::File;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use reqwest::RequestBuilder;
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::hosts::Host;
+use test_support::hosts::{Host, Lab};
 use tokio::process::{Child, Command};
 use tokio::sync::{Mutex, RwLock};
+use tokio::time::Instant;
 
 use super::clock::Clock;
 use super::cluster::Cluster;
 use super::disk::Disk;
+use super::journal::Journal;
+use super::network;
 use super::plan::{Build, Software};
 use super::requests::fetch;
 
@@ -52,7 +56,7 @@ impl Service {
         }
     }
 
-    fn signal(&self, signal: Signal) {
+    pub(super) fn signal(&self, signal: Signal) {
         if let Some(pid) = self.pid() {
             kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();
         }
@@ -93,23 +97,34 @@ pub(super) struct Machine {
     /// Counts the faults of the machine's programs and disk.
     n_faults: Cell<u64>,
     is_faulty: Cell<bool>,
-    bootstrap: Option<String>,
+    /// When the machine was set up, or its last fault has ended.
+    works_since: Cell<Instant>,
+    /// The command with which the peer is started, and its flags.
+    pub(super) arguments: Vec<String>,
+    /// The environment variables of the machine's programs.
+    pub(super) environment: Vec<(&'static str, String)>,
+    /// A Go peer that was killed during a merge never finishes it, unless it is marked as dirty.
+    is_marked_dirty: bool,
     http: reqwest::Client,
 }
 
 impl Machine {
-    /// Sets up a machine, but does not start its programs.
-    pub(super) async fn install(cluster: &Cluster, number: usize, software: Software) -> Self {
+    /// Returns a machine with an empty disk. Its peer has no id yet.
+    pub(super) async fn new(
+        lab: &Lab,
+        journal: &Journal,
+        number: usize,
+        software: Software,
+    ) -> Self {
         let name = format!("n{number}");
-        let (host, api_ip) = cluster.create_host(number);
-        let bootstrap = cluster.machines().first().map(|first| first.address());
+        let (host, api_ip) = network::create_host(lab, number);
         let http = reqwest::Client::builder().tls_certs_only([]).no_proxy();
 
-        let mut machine = Self {
+        Self {
             id: String::new(),
             software: software.into(),
-            peer: Service::new(cluster.journal.open_log(&name)),
-            kubo: Service::new(cluster.journal.open_log(&format!("{name}-kubo"))),
+            peer: Service::new(journal.open_log(&name)),
+            kubo: Service::new(journal.open_log(&format!("{name}-kubo"))),
             name,
             host,
             disk: Disk::new().await.unwrap(),
@@ -119,11 +134,27 @@ impl Machine {
             clock: RefCell::default(),
             n_faults: Cell::new(0),
             is_faulty: Cell::new(false),
-            bootstrap,
+            works_since: Cell::new(Instant::now()),
+            arguments: Vec::new(),
+            environment: Vec::new(),
+            is_marked_dirty: false,
             http: http.timeout(REQUEST_TIMEOUT).build().unwrap(),
-        };
-        machine.id = configuration::initialize(&machine, &cluster.plan).await;
-        machine
+        }
+    }
+
+    /// Configures the machine for the chaos test, but does not start its programs.
+    pub(super) async fn initialize(&mut self, cluster: &Cluster) {
+        configuration::initialize(self, &cluster.plan).await;
+        self.id = configuration::read_id(self);
+        self.is_marked_dirty = self.build() == Build::Go;
+
+        let levels = std::env::var("CHAOS_LOG_LEVEL").unwrap_or("info".to_owned());
+        let levels = format!("{levels},service:debug");
+        self.arguments = vec!["--loglevel".into(), levels, "daemon".into()];
+        if let Some(first) = cluster.machines().first() {
+            self.arguments.push("--bootstrap".into());
+            self.arguments.push(first.address());
+        }
     }
 
     pub(super) fn build(&self) -> Build {
@@ -145,11 +176,7 @@ impl Machine {
 
         if self.peer.needs_start() {
             let mut command = self.service_command(&software);
-            let levels = std::env::var("CHAOS_LOG_LEVEL").unwrap_or("info".to_owned());
-            command.args(["--loglevel", &format!("{levels},service:debug"), "daemon"]);
-            if let Some(address) = &self.bootstrap {
-                command.args(["--bootstrap", address]);
-            }
+            command.args(&self.arguments);
             if let Some(clock) = &*self.clock.borrow() {
                 clock.attach(&mut command);
             }
@@ -163,6 +190,10 @@ impl Machine {
             return None;
         }
         Some(self.n_faults.get())
+    }
+
+    pub(super) fn had_fault_since(&self, time: Instant) -> bool {
+        self.is_faulty.get() || self.works_since.get() > time
     }
 
     pub(super) fn begin_fault(&self) {
@@ -200,6 +231,7 @@ impl Machine {
     /// Lets the programs that were stopped or frozen run again.
     pub(super) fn resume(&self) {
         self.is_faulty.set(false);
+        self.works_since.set(Instant::now());
         self.peer.signal(Signal::CONT);
         self.kubo.signal(Signal::CONT);
         self.peer.is_enabled.set(true);
@@ -211,6 +243,22 @@ impl Machine {
         let _lock = self.gc_lock.lock().await;
         fetch(self.daemon("repo/gc").timeout(timeout)).await?;
         Ok(())
+    }
+
+    /// Returns a command that runs ctl in `dir` against this machine, and with its clock.
+    /// The arguments are separated by spaces.
+    pub(super) fn ctl(&self, dir: &Path, arguments: &str) -> Command {
+        let service = std::path::absolute(test_support::program()).unwrap();
+        let mut command = Command::new(service.with_file_name("ipfs-cluster-ctl"));
+        command.current_dir(dir);
+        command.env_clear().env("HOME", dir);
+        if let Some(clock) = &*self.clock.borrow() {
+            clock.attach(&mut command);
+        }
+
+        command.args(["--host", &format!("/ip4/{}/tcp/9094", self.api_ip)]);
+        command.args(arguments.split(' '));
+        command
     }
 
     pub(super) fn rest(&self, method: &str, target: &str) -> RequestBuilder {
@@ -245,13 +293,12 @@ impl Machine {
         self.http.request(method.parse().unwrap(), url)
     }
 
-    fn address(&self) -> String {
+    pub(super) fn address(&self) -> String {
         format!("/ip4/{}/tcp/9096/p2p/{}", self.host.ip(), self.id)
     }
 
-    /// A Go peer that was killed during a merge never finishes it, unless it is marked as dirty.
     fn service_command(&self, software: &Software) -> Command {
-        if software.build != Build::Go {
+        if !self.is_marked_dirty {
             return self.command(&software.service);
         }
 
@@ -261,13 +308,15 @@ impl Machine {
         command
     }
 
-    fn command(&self, program: impl AsRef<OsStr>) -> Command {
+    /// Returns a command that runs on this machine.
+    pub(super) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         // Entering a mount namespace changes the working directory.
         let program = std::path::absolute(program.as_ref()).unwrap();
         let mut command = self.disk.attach(&self.host.command(program));
         command.env("IPFS_CLUSTER_PATH", self.disk.path("peer"));
         command.env("IPFS_PATH", self.disk.path("kubo"));
         command.env("IPFS_TELEMETRY", "off");
+        command.envs(self.environment.iter().cloned());
         command
     }
 }

@@ -7,6 +7,7 @@
 //! By default the run is short, with small content and short timers. `CHAOS_MINUTES` asks for the
 //! long run, which `docs/design/chaos.md` describes. `CHAOS_SEED` determines the random choices,
 //! but not the timing.
+//!
 
 mod clients;
 mod clock;
@@ -18,11 +19,13 @@ mod journal;
 mod judge;
 mod ledger;
 mod machine;
+mod network;
 mod operator;
 mod plan;
 mod requests;
 mod resources;
 mod survey;
+mod warnings;
 mod writes;
 
 use std::sync::{Mutex, PoisonError};
@@ -43,28 +46,32 @@ static TURN: Mutex<()> = Mutex::new(());
 
 #[test]
 fn crdt_cluster_keeps_its_promises() {
-    run_in_lab(Consensus::Crdt);
+    run_with(Consensus::Crdt);
 }
 
 #[test]
 fn raft_cluster_keeps_its_promises() {
-    run_in_lab(Consensus::Raft);
+    run_with(Consensus::Raft);
 }
 
-fn run_in_lab(consensus: Consensus) {
+fn run_with(consensus: Consensus) {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let Some(lab) = Lab::new() else { return };
     let Some(plan) = Plan::from_environment(consensus) else {
         return;
     };
+    run_in_lab(async |lab| run(&Cluster::new(lab, plan)).await);
+}
 
-    // The thread, and every program that it starts, can reach only the machines of the lab.
-    cluster::create_networks(&lab).enter(|| {
+/// Runs a test on a thread that, like every program that it starts, can reach only the lab.
+fn run_in_lab(test: impl AsyncFnOnce(Lab) + Send) {
+    let Some(lab) = Lab::new() else { return };
+
+    network::create(&lab).enter(|| {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().unwrap();
         runtime.block_on(async {
             if Disk::is_supported().await {
-                Box::pin(run(&Cluster::new(lab, plan))).await;
+                Box::pin(test(lab)).await;
             }
         });
     });
@@ -78,6 +85,7 @@ async fn run(cluster: &Cluster) {
     if let Err(violation) = result {
         cluster.journal.violation(violation);
     }
+    cluster.report_warnings_without_fault();
     cluster.journal.conclude();
 }
 

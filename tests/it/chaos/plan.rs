@@ -64,6 +64,8 @@ pub(super) struct Plan {
     pub(super) n_faults_in_storm: usize,
     /// The longest outage, beyond the time that the cluster takes to notice it.
     pub(super) max_outage: Duration,
+    /// How long after the end of a fault the members may still be unable to confirm a write.
+    pub(super) fault_lingers: Duration,
     /// How long the cluster may take to reach a state that the run waits for.
     pub(super) timeout: Duration,
     pub(super) poll_every: Duration,
@@ -127,6 +129,7 @@ impl Plan {
             duration: Duration::ZERO,
             n_faults_in_storm: 3,
             max_outage: Duration::from_secs(8),
+            fault_lingers: Duration::from_secs(8),
             timeout: Duration::from_secs(240),
             poll_every: Duration::from_millis(500),
             n_clients: 2,
@@ -168,6 +171,7 @@ impl Plan {
             duration: Duration::from_secs(60 * minutes),
             n_faults_in_storm: 5,
             max_outage: Duration::from_secs(180),
+            fault_lingers: Duration::from_secs(60),
             timeout: Duration::from_secs(900),
             poll_every: Duration::from_secs(5),
             n_clients: 8,

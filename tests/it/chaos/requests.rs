@@ -9,6 +9,7 @@ use http_body_util::BodyExt as _;
 use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
 use tokio::process::Command;
+use tokio::time::Instant;
 
 /// How many machines have a write, by its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +34,7 @@ pub(super) struct Receipt {
     /// The body of the response, or the standard output of the program.
     pub(super) text: String,
     pub(super) confirmation: Confirmation,
+    pub(super) sent_at: Instant,
 }
 
 impl Receipt {
@@ -46,12 +48,17 @@ impl Receipt {
 
 /// Sends a request that changes the cluster.
 pub(super) async fn send_write(request: RequestBuilder) -> Result<Receipt, String> {
+    let sent_at = Instant::now();
     let response = request.send().await.map_err(|cause| format!("{cause:?}"))?;
     let has_header = response.headers().contains_key(ONE_MACHINE);
 
     let text = String::from_utf8_lossy(&body_of(response).await?).into_owned();
     let confirmation = Confirmation::unless_warned(has_header || text.contains(ON_ONE_MACHINE));
-    Ok(Receipt { text, confirmation })
+    Ok(Receipt {
+        text,
+        confirmation,
+        sent_at,
+    })
 }
 
 /// Returns the body of a successful response.
@@ -114,6 +121,7 @@ pub(super) async fn output(command: &mut Command) -> Result<String, String> {
 
 /// Runs a program that must exit with 0, and that may change the cluster.
 pub(super) async fn run_program(command: &mut Command) -> Result<Receipt, String> {
+    let sent_at = Instant::now();
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
     let output = output.await.map_err(|cause| cause.to_string())?;
 
@@ -126,5 +134,6 @@ pub(super) async fn run_program(command: &mut Command) -> Result<Receipt, String
     Ok(Receipt {
         text: stdout.trim().to_owned(),
         confirmation: Confirmation::unless_warned(stderr.contains(ON_ONE_MACHINE)),
+        sent_at,
     })
 }

@@ -111,7 +111,7 @@ fn measure(pid: u32, log: &str) -> Option<[(Resource, usize); 6]> {
     ])
 }
 
-fn number_after(label: &str, text: &str) -> Option<usize> {
+pub(super) fn number_after(label: &str, text: &str) -> Option<usize> {
     let (_, rest) = text.split_once(label)?;
     rest.split_whitespace().next()?.parse().ok()
 }

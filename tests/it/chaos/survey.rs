@@ -35,6 +35,8 @@ struct PbNode {
 struct PbLink {
     #[prost(bytes = "vec", tag = "1")]
     hash: Vec<u8>,
+    #[prost(string, tag = "2")]
+    name: String,
 }
 
 /// What one daemon lists. A block is named by the raw CID of its hash, as in `refs/local`.
@@ -66,7 +68,7 @@ impl Inventory {
 /// Reads and checks blocks, and remembers the results.
 #[derive(Default)]
 pub(super) struct Reader {
-    /// The blocks below each root.
+    /// The blocks of each DAG, with its root first.
     dags: RefCell<HashMap<String, Rc<[String]>>>,
     /// The intact blocks of each machine, by its name.
     intact: RefCell<HashMap<String, HashSet<String>>>,
@@ -96,6 +98,21 @@ impl Reader {
         });
         let found: Vec<_> = checks.buffer_unordered(MAX_CONCURRENT).collect().await;
         found.into_iter().flatten().collect()
+    }
+
+    /// Returns the names in a directory that is not sharded, or `None` if its DAG is incomplete.
+    pub(super) async fn names_in_whole_dag(
+        &self,
+        root: &str,
+        daemons: &[Inventory],
+    ) -> Option<Vec<String>> {
+        if !self.is_whole(root, daemons).await {
+            return None;
+        }
+
+        let block = self.known_blocks(root)?[0].clone();
+        let node = PbNode::decode(self.read(&block, daemons).await?).unwrap();
+        Some(node.links.into_iter().map(|link| link.name).collect())
     }
 
     async fn is_whole(&self, root: &str, daemons: &[Inventory]) -> bool {

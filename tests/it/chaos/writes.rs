@@ -25,6 +25,11 @@ pub(super) enum Write {
     AddDirectory,
     BlockPut,
     DagPut,
+    CreateInMfs,
+    MkdirInMfs,
+    CopyInMfs,
+    MoveInMfs,
+    RemoveFromMfs,
     FlushMfs,
     ProxyPin,
     RestPin,
@@ -37,7 +42,7 @@ pub(super) enum Write {
 }
 
 impl Write {
-    pub(super) const ALL: [Self; 16] = [
+    pub(super) const ALL: [Self; 21] = [
         Self::RestAdd,
         Self::LocalAdd,
         Self::ProxyAdd,
@@ -45,6 +50,11 @@ impl Write {
         Self::AddDirectory,
         Self::BlockPut,
         Self::DagPut,
+        Self::CreateInMfs,
+        Self::MkdirInMfs,
+        Self::CopyInMfs,
+        Self::MoveInMfs,
+        Self::RemoveFromMfs,
         Self::FlushMfs,
         Self::ProxyPin,
         Self::RestPin,
@@ -86,9 +96,11 @@ impl Writer<'_> {
         let via = self.via;
         let text = random_text(self.chance);
         let add = format!("/add?{CHUNKER}");
+        let name = &text[..16];
+        let parts = directory(self.chance);
         let upload = async |request, pointer| {
             let request = with_file(request, json!(text).to_string().as_bytes());
-            Ok(Claim::Stored.about(confirmed_field(request, pointer).await?))
+            Ok(Claim::Stored.about(self.confirmed(request).await?.field(pointer)?))
         };
 
         match write {
@@ -101,12 +113,38 @@ impl Writer<'_> {
             }
             Write::AddDirectory => {
                 let request = via.rest("POST", "/add?recursive=true");
-                let request = multipart::attach(request, &directory(self.chance));
-                Ok(Claim::Stored.about(confirmed_field(request, "/cid").await?))
+                let request = multipart::attach(request, &parts);
+                Ok(Claim::Stored.about(self.confirmed(request).await?.field("/cid")?))
             }
             Write::BlockPut => upload(via.proxy("block/put?pin=true"), "/Key").await,
             Write::DagPut => upload(via.proxy("dag/put?pin=true"), "/Cid/~1").await,
-            Write::FlushMfs => self.flush_mfs(&text).await,
+            Write::CreateInMfs => {
+                let write = via.proxy(&format!("files/write?arg=/{name}&create=true"));
+                self.change_mfs(None, with_file(write, text.as_bytes()))
+                    .await?;
+                Ok(Claim::InMfs.about(name.to_owned()))
+            }
+            Write::MkdirInMfs => {
+                let mkdir = via.proxy(&format!("files/mkdir?arg=/{name}"));
+                self.change_mfs(None, mkdir).await?;
+                Ok(Claim::InMfs.about(name.to_owned()))
+            }
+            Write::CopyInMfs => {
+                let copy = via.proxy(&format!("files/cp?arg=/{name}&arg=/{name}.copy"));
+                self.change_mfs(Some((name, &text)), copy).await?;
+                Ok(Claim::InMfs.about(format!("{name}.copy")))
+            }
+            Write::MoveInMfs => {
+                let rename = via.proxy(&format!("files/mv?arg=/{name}&arg=/{name}.moved"));
+                self.change_mfs(Some((name, &text)), rename).await?;
+                Ok(Claim::InMfs.about(format!("{name}.moved")))
+            }
+            Write::RemoveFromMfs => {
+                let remove = via.proxy(&format!("files/rm?arg=/{name}"));
+                self.change_mfs(Some((name, &text)), remove).await?;
+                Ok(Claim::NotInMfs.about(name.to_owned()))
+            }
+            Write::FlushMfs => self.flush_mfs(name, &text).await,
             Write::ProxyPin => {
                 let pin = |cid: &str| via.proxy(&format!("pin/add?arg={cid}"));
                 Ok(Claim::Stored.about(self.pin_local_content(&text, pin).await?))
@@ -142,16 +180,32 @@ impl Writer<'_> {
         }
     }
 
-    async fn flush_mfs(&self, text: &str) -> Result<Promise, String> {
+    /// Sends a command that flushes. Before that, it writes the file with this name and text.
+    async fn change_mfs(
+        &self,
+        file: Option<(&str, &str)>,
+        command: RequestBuilder,
+    ) -> Result<(), String> {
+        // Kubo's own collection can damage the write.
+        let _no_collection = self.via.gc_lock.lock().await;
+        if let Some((name, text)) = file {
+            let write = format!("files/write?arg=/{name}&create=true");
+            fetch(with_file(self.via.proxy(&write), text.as_bytes())).await?;
+        }
+
+        self.confirmed(command).await.map(drop)
+    }
+
+    async fn flush_mfs(&self, name: &str, text: &str) -> Result<Promise, String> {
         let via = self.via;
         // Another client would replace the root, and Kubo's own collection can damage the write.
         let _no_requests = via.takes_requests.write().await;
         let _no_collection = via.gc_lock.lock().await;
 
-        let write = via.proxy(&format!("files/write?arg=/{}&create=true", &text[..16]));
+        let write = via.proxy(&format!("files/write?arg=/{name}&create=true&flush=false"));
         fetch(with_file(write, text.as_bytes())).await?;
-        let root = confirmed_field(via.proxy("files/flush?arg=/"), "/Cid").await?;
-        Ok(Claim::MfsRoot.about(root))
+        let receipt = self.confirmed(via.proxy("files/flush?arg=/")).await?;
+        Ok(Claim::MfsRoot.about(receipt.field("/Cid")?))
     }
 
     /// Adds a file to the machine's daemon alone, and pins it. Returns its CID.
@@ -164,7 +218,7 @@ impl Writer<'_> {
         let add = self.via.daemon(&format!("add?{CHUNKER}&pin=false"));
         let cid = field(with_file(add, text.as_bytes()), "/Hash").await?;
 
-        confirmed(pin(&cid)).await?;
+        self.confirmed(pin(&cid)).await?;
         Ok(cid)
     }
 
@@ -183,25 +237,26 @@ impl Writer<'_> {
             self.cluster.retry("the pin arrives", lookup).await?;
         }
 
-        confirmed(change(&cid)).await?;
+        self.confirmed(change(&cid)).await?;
         Ok(cid)
+    }
+
+    /// Sends a write, and fails if the response says that only one machine has it.
+    async fn confirmed(&self, request: RequestBuilder) -> Result<Receipt, String> {
+        let receipt = send_write(request).await?;
+        let subject = "a write before a halt";
+        self.cluster
+            .judge_response(self.via, &receipt, subject)
+            .await;
+
+        match receipt.confirmation {
+            Confirmation::OneMachine => Err(ON_ONE_MACHINE.to_owned()),
+            Confirmation::TwoMachines => Ok(receipt),
+        }
     }
 }
 
 fn service_pin(via: &Machine, cid: &str) -> RequestBuilder {
     let body = json!({ "cid": cid }).to_string();
     via.pinsvc("POST", "/pins").body(body)
-}
-
-/// Sends a write, and fails if the response says that only one machine has it.
-async fn confirmed(request: RequestBuilder) -> Result<Receipt, String> {
-    let receipt = send_write(request).await?;
-    match receipt.confirmation {
-        Confirmation::OneMachine => Err(ON_ONE_MACHINE.to_owned()),
-        Confirmation::TwoMachines => Ok(receipt),
-    }
-}
-
-async fn confirmed_field(request: RequestBuilder, pointer: &str) -> Result<String, String> {
-    confirmed(request).await?.field(pointer)
 }

@@ -188,7 +188,7 @@ fn says_healthy(summary: &Value) -> bool {
     summary["state"] == "healthy"
 }
 
-fn describe(summary: &Value) -> String {
+pub(in crate::chaos) fn describe(summary: &Value) -> String {
     format!(
         "the health is {}: {} {}",
         summary["state"], summary["notes"], summary["problems"]

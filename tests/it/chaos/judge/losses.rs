@@ -21,7 +21,7 @@ pub(super) enum Risk {
     NewOnlyReplica,
     /// The other replica may have a changed bit, which nobody has noticed yet.
     DamagedReplica,
-    /// The pin is new, and its response did not promise a second machine.
+    /// The pin is new. Its response did not promise a second machine, or warned of another fault.
     Unconfirmed,
 }
 

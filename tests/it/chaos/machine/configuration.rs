@@ -11,19 +11,16 @@ use crate::chaos::jobs::SITE_NAME;
 use crate::chaos::plan::{Build, Plan};
 use crate::chaos::requests::output;
 
-pub(super) const SITE_HOST: &str = "site.test";
+pub(in crate::chaos) const SITE_HOST: &str = "site.test";
 
 /// An embedded node needs a token to serve its API to other hosts. Kubo ignores it.
-pub(super) const NODE_TOKEN: &str = "token-of-the-embedded-node";
+pub(in crate::chaos) const NODE_TOKEN: &str = "token-of-the-embedded-node";
 
-/// Initialises the peer and its Kubo, and returns the peer's id.
-pub(super) async fn initialize(machine: &Machine, plan: &Plan) -> String {
+/// Initialises the peer and its Kubo.
+pub(super) async fn initialize(machine: &Machine, plan: &Plan) {
     let software = machine.software.borrow().clone();
     if let Some(kubo) = &software.kubo {
-        output(machine.command(kubo).arg("init")).await.unwrap();
-        edit(&machine.disk.outside_path("kubo/config"), |config| {
-            configure_kubo(machine, config);
-        });
+        initialize_kubo(machine, kubo).await;
     }
 
     let mut init = machine.command(&software.service);
@@ -43,7 +40,17 @@ pub(super) async fn initialize(machine: &Machine, plan: &Plan) -> String {
 
     let disk = fs::File::open(machine.disk.outside_path("")).unwrap();
     rustix::fs::syncfs(disk).unwrap();
+}
 
+pub(in crate::chaos) async fn initialize_kubo(machine: &Machine, kubo: &Path) {
+    output(machine.command(kubo).arg("init")).await.unwrap();
+    edit(&machine.disk.outside_path("kubo/config"), |config| {
+        configure_kubo(machine, config);
+    });
+}
+
+/// Returns the id of a peer that has been initialised.
+pub(in crate::chaos) fn read_id(machine: &Machine) -> String {
     let identity = read(&machine.disk.outside_path("peer/identity.json"));
     identity["id"].as_str().unwrap().to_owned()
 }
