@@ -1,5 +1,5 @@
 # Runs the tests that need the Go implementation, Kubo, Helia or the last release, and compares the interfaces with that
-# release. Two further jobs run the long chaos test. A skipped test is a failure here.
+# release. Further jobs run the long chaos test and the long year. A skipped test is a failure here.
 name: Compatibility
 
 on:
@@ -25,7 +25,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [all, "chaos::crdt_cluster", "chaos::raft_cluster"]
+        suite:
+          - all
+          - chaos::crdt_cluster
+          - chaos::raft_cluster
+          - chaos::year::cluster_made_with_up
+          - chaos::year::cluster_swapped_from_go
+          - chaos::year::raft_cluster
     steps:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/test-machine
@@ -80,23 +86,31 @@ jobs:
         if: ${{ !cancelled() && steps.tests.outcome != 'skipped' }}
         run: sudo tests/transcript/replay "$RUNNER_TEMP/release/bin" target/debug
       # The disks of the machines need the space of /mnt. Naming the shell turns on pipefail.
-      - name: Run the chaos test for an hour
+      - name: Run the chaos test for an hour, or the year for 400 days
         if: matrix.suite != 'all'
         shell: bash
         run: |
           cargo build --release --locked
           sudo -E env "PATH=$PATH" "HOME=$HOME" TMPDIR=/mnt CHAOS_MINUTES=60 "CHAOS_SEED=$SRANDOM" \
+            YEAR_DAYS=400 "YEAR_SEED=$SRANDOM" "YEAR_CHART=$RUNNER_TEMP/growth.svg" \
             "IPFS_CLUSTER_GO=$RUNNER_TEMP/go/ipfs-cluster-service" "KUBO_BIN=$RUNNER_TEMP/go/ipfs" \
             "IPFS_CLUSTER_RELEASED=$RUNNER_TEMP/release/bin/ipfs-cluster-service" \
             "IPFS_CLUSTER_SERVICE=$PWD/target/release/ipfs-cluster-service" \
             cargo test --workspace --locked --test it "${{ matrix.suite }}" -- --nocapture 2>&1 | tee "$RUNNER_TEMP/chaos.log"
           # A skipped run has no table.
           grep '^| ' "$RUNNER_TEMP/chaos.log" >>"$GITHUB_STEP_SUMMARY"
-      - name: Make the logs of the chaos test readable
+      - uses: actions/upload-artifact@v7
+        if: ${{ !cancelled() && startsWith(matrix.suite, 'chaos::year') }}
+        with:
+          name: growth-${{ strategy.job-index }}
+          path: ${{ runner.temp }}/growth.svg
+      - name: Make the logs readable
         if: failure() && matrix.suite != 'all'
-        run: sudo chmod -R a+rX /mnt/chaos-*
+        run: sudo find /mnt -maxdepth 1 '(' -name 'chaos-*' -o -name 'year-*' ')' -exec chmod -R a+rX {} +
       - uses: actions/upload-artifact@v7
         if: failure() && matrix.suite != 'all'
         with:
           name: logs-${{ strategy.job-index }}
-          path: /mnt/chaos-*
+          path: |
+            /mnt/chaos-*
+            /mnt/year-*

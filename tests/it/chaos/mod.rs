@@ -8,6 +8,7 @@
 //! long run, which `docs/design/chaos.md` describes. `CHAOS_SEED` determines the random choices,
 //! but not the timing.
 //!
+//! The module `year` uses the same machines for a test that lets months pass.
 
 mod clients;
 mod clock;
@@ -27,6 +28,7 @@ mod resources;
 mod survey;
 mod warnings;
 mod writes;
+mod year;
 
 use std::sync::{Mutex, PoisonError};
 

@@ -1,0 +1,208 @@
+//! Measures each month what must not grow while the live content stays the same.
+
+mod chart;
+mod newcomer;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::findings::Finding;
+use super::judge::ARCHIVE;
+use super::world::World;
+use crate::chaos::resources::number_after;
+
+/// Four weeks, so that each measurement follows a garbage collection.
+const DAYS_PER_MONTH: u32 = 28;
+
+/// Until then the content grows, and machines are added.
+const DAYS_OF_WARMING_UP: u32 = 60;
+
+/// The number of later measurements that a verdict needs.
+const MIN_MEASUREMENTS: usize = 5;
+
+/// A quantity may rise by this share, plus its noise, without counting as growth.
+const TOLERANCE: f64 = 0.2;
+
+/// The sizes on disk are those of the first machine, as are the memory and the files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Quantity {
+    /// The writes that the cluster must keep. If this grows, the test is at fault.
+    LiveWrites,
+    /// The pins of the cluster, which include versions and the roots of MFS.
+    Pins,
+    DatabaseKib,
+    /// The directory of the embedded node, or Kubo's repository.
+    BlockStoreKib,
+    /// The other files of the peer.
+    OtherFilesKib,
+    ArchiveKib,
+    MemoryKib,
+    OpenFiles,
+    Threads,
+    StartMilliseconds,
+    /// What a new member receives from the other peers, without content, until it has the pinset.
+    NewMemberKib,
+}
+
+impl Quantity {
+    fn noise(self) -> f64 {
+        match self {
+            Self::LiveWrites | Self::Pins | Self::OpenFiles | Self::Threads => 15.0,
+            Self::OtherFilesKib | Self::NewMemberKib => 64.0,
+            Self::DatabaseKib | Self::ArchiveKib => 512.0,
+            Self::BlockStoreKib | Self::StartMilliseconds => 2048.0,
+            Self::MemoryKib => 8192.0,
+        }
+    }
+}
+
+/// A quantity on each day of a measurement.
+type Series = Vec<(u32, u64)>;
+
+#[derive(Default)]
+pub(super) struct Growth {
+    series: BTreeMap<Quantity, Series>,
+    n_months: u32,
+    start_time: Duration,
+}
+
+impl Growth {
+    pub(super) fn note_start_time(&mut self, time: Duration) {
+        self.start_time = time;
+    }
+
+    /// Measures on the first weekend of each month that has no fault.
+    pub(super) async fn measure_if_due(&mut self, world: &World) -> Result<(), String> {
+        let month = world.day() / DAYS_PER_MONTH;
+        if month <= self.n_months || !world.is_weekend() || world.fault().is_some() {
+            return Ok(());
+        }
+        self.n_months = month;
+
+        let mut values = measure_first_machine(world).await?;
+        let start_time = self.start_time.as_millis().try_into().unwrap();
+        values.push((Quantity::StartMilliseconds, start_time));
+        values.push((Quantity::NewMemberKib, newcomer::kib_to_join(world).await?));
+
+        for (quantity, value) in values {
+            let series = self.series.entry(quantity).or_default();
+            series.push((world.day(), value));
+        }
+        Ok(())
+    }
+
+    /// Prints the table, draws the chart, and reports what grows.
+    pub(super) fn conclude(&self, world: &World) {
+        let Some(days) = self.series.values().next() else {
+            return;
+        };
+        let days: String = days.iter().map(|(day, _)| format!(" {day} |")).collect();
+        eprintln!("\n| on day |{days} in 30 days |");
+        eprintln!("|{}", " --- |".repeat(days.matches('|').count() + 2));
+
+        let mut violations = Vec::new();
+        for (quantity, series) in &self.series {
+            let values: String = series.iter().map(|(_, n)| format!(" {n} |")).collect();
+            let Some(trend) = Trend::of(series) else {
+                eprintln!("| {quantity:?} |{values} unknown |");
+                continue;
+            };
+
+            let rate = format!("{:+.1}", 30.0 * trend.per_day);
+            eprintln!("| {quantity:?} |{values} {rate} |");
+            if trend.rise > TOLERANCE * trend.level + quantity.noise() {
+                let detail = format!("{rate} in 30 days");
+                violations.push(Finding::Growth(*quantity).because(detail));
+            }
+        }
+        for violation in violations {
+            world.report(violation);
+        }
+
+        if let Some(path) = std::env::var_os("YEAR_CHART") {
+            fs::write(path, chart::draw(&self.series)).unwrap();
+        }
+    }
+}
+
+/// The course of a quantity after the warming up.
+struct Trend {
+    /// The median of the slopes between all pairs of measurements, which ignores outliers.
+    per_day: f64,
+    /// What that slope adds between the first measurement and the last.
+    rise: f64,
+    /// The lowest value.
+    level: f64,
+}
+
+impl Trend {
+    fn of(series: &Series) -> Option<Self> {
+        let later = series.iter().filter(|(day, _)| *day > DAYS_OF_WARMING_UP);
+        let points: Vec<_> = later.map(|(day, n)| (f64::from(*day), *n as f64)).collect();
+        if points.len() < MIN_MEASUREMENTS {
+            return None;
+        }
+
+        let mut slopes = Vec::new();
+        for (i, (day, value)) in points.iter().enumerate() {
+            for (later_day, later_value) in &points[i + 1..] {
+                slopes.push((later_value - value) / (later_day - day));
+            }
+        }
+        slopes.sort_by(f64::total_cmp);
+
+        let per_day = slopes[slopes.len() / 2];
+        Some(Self {
+            per_day,
+            rise: per_day * (points[points.len() - 1].0 - points[0].0),
+            level: points.iter().map(|(_, n)| *n).reduce(f64::min)?,
+        })
+    }
+}
+
+async fn measure_first_machine(world: &World) -> Result<Vec<(Quantity, u64)>, String> {
+    let first = world.first();
+    let kib = |name| disk_usage(&first.disk.outside_path(name)) / 1024;
+    let database = kib("peer/lmdb") + kib("peer/raft");
+    let embedded_node = kib("peer/ipfs");
+    let archive = disk_usage(&world.work_dir().join(ARCHIVE)) / 1024;
+
+    let process = PathBuf::from(format!("/proc/{}", first.peer.pid().unwrap()));
+    let status = fs::read_to_string(process.join("status")).unwrap();
+    let in_status = |label| number_after(label, &status).unwrap() as u64;
+    let n_files = fs::read_dir(process.join("fd")).unwrap().count();
+    let n_pins = crate::chaos::judge::read_pinset(&first).await?.len();
+
+    Ok(vec![
+        (Quantity::LiveWrites, world.ledger.kept().len() as u64),
+        (Quantity::Pins, n_pins as u64),
+        (Quantity::DatabaseKib, database),
+        (Quantity::BlockStoreKib, embedded_node + kib("kubo")),
+        (
+            Quantity::OtherFilesKib,
+            kib("peer").saturating_sub(database + embedded_node),
+        ),
+        (Quantity::ArchiveKib, archive),
+        (Quantity::MemoryKib, in_status("RssAnon:")),
+        (Quantity::OpenFiles, n_files as u64),
+        (Quantity::Threads, in_status("Threads:")),
+    ])
+}
+
+/// Returns the bytes that a file or a directory takes on its disk, or 0 if it does not exist.
+fn disk_usage(path: &Path) -> u64 {
+    let Ok(metadata) = path.symlink_metadata() else {
+        return 0;
+    };
+
+    let mut n_bytes = metadata.blocks() * 512;
+    if metadata.is_dir() {
+        for entry in fs::read_dir(path).into_iter().flatten().flatten() {
+            n_bytes += disk_usage(&entry.path());
+        }
+    }
+    n_bytes
+}

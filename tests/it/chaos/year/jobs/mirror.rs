@@ -1,0 +1,93 @@
+//! A followed source that changes, and sometimes goes back. The mirror shows what it points to.
+
+use super::dns::DnsServer;
+use super::sites::current_cid;
+use super::unique_text;
+use super::uploads::add_to_daemon;
+use crate::chaos::network::CLIENTS_IP;
+use crate::chaos::year::findings::Finding;
+use crate::chaos::year::world::World;
+
+const NAME: &str = "mirror";
+const DOMAIN: &str = "source.example.org";
+
+/// The publisher takes one in this many releases back.
+const RELEASES_PER_WITHDRAWAL: u32 = 9;
+
+struct Release {
+    cid: String,
+    day: u32,
+    is_return: bool,
+}
+
+pub(super) struct Mirror {
+    dns: DnsServer,
+    /// The CID of the release before the current one.
+    previous: Option<String>,
+    current: Option<Release>,
+}
+
+pub(super) fn settings() -> Vec<(&'static str, String)> {
+    vec![("CLUSTER_NAMES_FOLLOW", format!("{NAME}:/ipns/{DOMAIN}"))]
+}
+
+impl Mirror {
+    pub(super) fn new(world: &World) -> Self {
+        let resolver = format!("nameserver {CLIENTS_IP}\n");
+        world.lab().set_resolv_conf(&resolver);
+        Self {
+            dns: DnsServer::start(DOMAIN),
+            previous: None,
+            current: None,
+        }
+    }
+
+    /// Changes the source. The follower looks at it every hour, and so during the next night.
+    pub(super) async fn release(&mut self, world: &World) {
+        let is_withdrawal = (world.day() + 1).is_multiple_of(RELEASES_PER_WITHDRAWAL);
+        let withdrawn_to = self.previous.take().filter(|_| is_withdrawal);
+        let is_return = withdrawn_to.is_some();
+
+        // The first machine's daemon stands in for the publisher's.
+        let first = world.first();
+        let text = unique_text(world);
+        let add = async || add_to_daemon(&first, text.as_bytes()).await;
+        let cid = match withdrawn_to {
+            Some(cid) => Some(cid),
+            None => world.perform(&first, add).await,
+        };
+        let Some(cid) = cid else { return };
+
+        self.dns.point_to(&cid);
+        let release = Release {
+            cid,
+            day: world.day(),
+            is_return,
+        };
+        self.previous = self.current.replace(release).map(|old| old.cid);
+    }
+
+    pub(super) async fn check(&self, world: &World) {
+        let Some(release) = &self.current else { return };
+        let finding = if release.is_return {
+            Finding::MirrorKeepsWithdrawnVersion
+        } else {
+            Finding::MirrorIsOutdated
+        };
+
+        let via = world.any_working();
+        let check = async || {
+            let shown = current_cid(&via, NAME).await.unwrap_or_else(|cause| cause);
+            if shown == release.cid {
+                return Ok(());
+            }
+            Err(finding.because(format!(
+                "since day {}, the source is {}, but {} shows {shown}",
+                release.day, release.cid, via.name
+            )))
+        };
+        if world.expect(check).await.is_some() {
+            world.journal.count("mirrored release", &Ok(()));
+        }
+    }
+}

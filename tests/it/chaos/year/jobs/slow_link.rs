@@ -1,0 +1,73 @@
+//! Large files that the other machines fetch over a slow link, while small uploads continue.
+
+use std::time::Duration;
+
+use rand::Rng as _;
+use tokio::time::sleep;
+
+use super::uploads::{Api, Removal, Uploads, add_to_daemon, remove};
+use crate::chaos::ledger::Fate;
+use crate::chaos::network::{LINK_RATE, limit_link};
+use crate::chaos::requests::send_write;
+use crate::chaos::year::judge::wait_for_copies;
+use crate::chaos::year::world::World;
+
+const FIRST_DAY: u32 = 20;
+
+const N_VIDEOS: usize = 3;
+const VIDEO_BYTES: usize = 1 << 20;
+const SLOW_RATE: &str = "1mbit";
+
+/// The link is slow for at most this long in real time. Steps of the clocks would slow it further.
+const MAX_SLOW_TIME: Duration = Duration::from_secs(20);
+
+/// Runs once a month, on a day without a fault.
+#[derive(Default)]
+pub(super) struct SlowLink {
+    n_months: u32,
+}
+
+impl SlowLink {
+    pub(super) async fn work(&mut self, world: &World, uploads: &mut Uploads) {
+        if world.day() < 30 * self.n_months + FIRST_DAY || world.fault().is_some() {
+            return;
+        }
+        self.n_months += 1;
+
+        let via = world.any_working();
+        limit_link(&via.host, SLOW_RATE);
+        let mut videos = Vec::new();
+        for _ in 0..N_VIDEOS {
+            let mut video = vec![0; VIDEO_BYTES];
+            rand::rng().fill_bytes(&mut video);
+            let pin = async || {
+                let cid = add_to_daemon(&via, &video).await?;
+                let receipt = send_write(via.rest("POST", &format!("/pins/{cid}"))).await?;
+                Ok((cid, receipt))
+            };
+            if let Some((cid, receipt)) = world.perform(&via, pin).await {
+                world
+                    .acknowledge(&via, "video", &cid, Fate::Pinned, receipt.into())
+                    .await;
+                videos.push(cid);
+            }
+        }
+
+        let apis = Api::with_content(world);
+        let api = apis[apis.len() - 1 - (self.n_months as usize - 1) % apis.len()];
+        let speed_up_later = async {
+            sleep(MAX_SLOW_TIME).await;
+            limit_link(&via.host, LINK_RATE);
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = uploads.add(world, &via, api) => limit_link(&via.host, LINK_RATE),
+            () = speed_up_later => {}
+        }
+
+        wait_for_copies(world).await;
+        for cid in videos {
+            remove(world, &cid, Removal::Rest).await;
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The violations of faults that are known and not yet fixed. They do not fail the run.
+//!
+//! The fix of a fault removes its row. A release needs an empty list.
+
+use super::findings::Finding;
+
+pub(super) const KNOWN_VIOLATIONS: &[(Finding, &str)] = &[
+    (
+        Finding::StrangerCountsAsMember,
+        "Every address in the peerstore of a Go peer becomes a member, even that of another cluster.",
+    ),
+    (
+        Finding::MirrorKeepsWithdrawnVersion,
+        "A mirror does not follow its source back to an earlier version.",
+    ),
+    (
+        Finding::LinkEndsWithItsVersion,
+        "A link into a published name ends when newer versions push its version out.",
+    ),
+    (
+        Finding::EndedLinkWorksAgain,
+        "A link that a removal has ended works again once somebody stores the same file.",
+    ),
+];
