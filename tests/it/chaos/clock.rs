@@ -54,6 +54,11 @@ impl Clock {
         self.wall_error.set(seconds * 1_000_000_000);
     }
 
+    /// Returns how far the wall clock is ahead, which is zero if it is behind.
+    pub(super) fn lead(&self) -> Duration {
+        Duration::from_nanos(self.wall_error.nanoseconds.get().max(0).cast_unsigned())
+    }
+
     /// Advances the wall clocks and the monotonic clocks of all machines at the same instant.
     /// A sleeping program notices that when it gets `SIGURG`.
     pub(super) fn skip(&self, time: Duration) {

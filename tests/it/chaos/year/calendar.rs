@@ -20,7 +20,7 @@ pub(super) enum Failure {
     FullDisk,
     /// The machine returns to a snapshot of that morning.
     RestoredDisk,
-    /// The machine starts with a clock that is ahead or behind, and that then jumps the other way.
+    /// The machine starts with a clock that is behind, and that then jumps to another wrong time.
     WrongClock,
     /// All machines stop at once, and their disks lose what was not synced.
     PowerCut,
@@ -28,28 +28,38 @@ pub(super) enum Failure {
     DaemonCrash,
 }
 
-/// Each failure with the days that it lasts. After 0 days, it ends on the same evening.
-/// The first four fit into the short run.
-const FAILURES: [(Failure, RangeInclusive<u32>); 13] = [
-    (Failure::CutOff, 10..=11),
+/// A failure, and the days that it lasts. After 0 days, it ends on the same evening.
+type Card = (Failure, RangeInclusive<u32>);
+
+/// With the first outage, these fit into the short run.
+const EARLY_FAILURES: [Card; 3] = [
     (Failure::RestoredDisk, 0..=0),
     (Failure::WrongClock, 0..=0),
     (Failure::Destroyed, 9..=11),
+];
+
+/// These are shuffled again and again, until the run ends.
+const LATER_FAILURES: [Card; 10] = [
     (Failure::CutOff, 0..=2),
-    (Failure::CutOff, 30..=60),
+    (Failure::CutOff, 15..=60),
     (Failure::Crash, 0..=0),
     (Failure::Crash, 2..=20),
     (Failure::Destroyed, 20..=40),
     (Failure::FailedDisk, 0..=3),
     (Failure::FullDisk, 0..=3),
+    (Failure::RestoredDisk, 0..=0),
     (Failure::WrongClock, 1..=3),
     (Failure::PowerCut, 0..=0),
 ];
-const N_EARLY_FAILURES: usize = 4;
 
 /// The days without a fault before each early failure, and before each later one.
 const EARLY_PAUSE: RangeInclusive<u32> = 3..=4;
 const LATER_PAUSE: RangeInclusive<u32> = 10..=30;
+
+/// The first outage comes before or after the early failures. Its eighth day is a weekend, with a
+/// garbage collection.
+const STARTS_OF_FIRST_OUTAGE: [u32; 2] = [6, 27];
+const DAYS_OF_FIRST_OUTAGE: u32 = 10;
 
 /// A fourth machine is added on the first day without a fault from this one on.
 const DAY_OF_GROWTH: u32 = 45;
@@ -70,37 +80,35 @@ pub(super) struct Calendar {
 impl Calendar {
     pub(super) fn new(plan: &Plan) -> Self {
         let mut chance = plan.chance(0);
-        let mut early = FAILURES[..N_EARLY_FAILURES].to_vec();
-        let mut later = Vec::new();
+        let mut calendar = Self {
+            incidents: Vec::new(),
+        };
 
-        let mut incidents = Vec::new();
-        let mut day = 0;
-        while day < plan.n_days {
-            if later.is_empty() {
-                later = FAILURES[N_EARLY_FAILURES..].to_vec();
-                if plan.origin == Origin::Go {
-                    later.push((Failure::DaemonCrash, 0..=3));
-                }
-            }
+        let first_day = chance.pick(&STARTS_OF_FIRST_OUTAGE);
+        let outage = Incident {
+            failure: Failure::CutOff,
+            first_day,
+            last_day: first_day + DAYS_OF_FIRST_OUTAGE,
+        };
+        if first_day == STARTS_OF_FIRST_OUTAGE[0] {
+            calendar.incidents.push(outage);
+            calendar.append(&mut chance, EARLY_FAILURES.to_vec(), &EARLY_PAUSE);
+        } else {
+            calendar.append(&mut chance, EARLY_FAILURES.to_vec(), &EARLY_PAUSE);
+            calendar.incidents.push(outage);
+        }
 
-            let (deck, pause) = if early.is_empty() {
-                (&mut later, LATER_PAUSE)
-            } else {
-                (&mut early, EARLY_PAUSE)
-            };
-            let (failure, n_days) = deck.remove(chance.below(deck.len()));
-            let first_day = day + within(&mut chance, &pause);
-            day = first_day + within(&mut chance, &n_days);
-            incidents.push(Incident {
-                failure,
-                first_day,
-                last_day: day,
-            });
+        let mut deck = LATER_FAILURES.to_vec();
+        if plan.origin == Origin::Go {
+            deck.push((Failure::DaemonCrash, 0..=3));
+        }
+        while calendar.last_day() < plan.n_days {
+            calendar.append(&mut chance, deck.clone(), &LATER_PAUSE);
         }
 
         // The judge sees all that was written only once a failure has ended.
-        incidents.retain(|incident| incident.last_day <= plan.n_days);
-        Self { incidents }
+        calendar.incidents.retain(|it| it.last_day <= plan.n_days);
+        calendar
     }
 
     pub(super) fn incident_beginning_on(&self, day: u32) -> Option<Incident> {
@@ -110,6 +118,23 @@ impl Calendar {
 
     pub(super) fn adds_machine_on(&self, day: u32) -> bool {
         (DAY_OF_GROWTH..).find(|day| self.is_calm(*day)) == Some(day)
+    }
+
+    /// Schedules the failures of a deck in a random order, each after a pause.
+    fn append(&mut self, chance: &mut Chance, mut deck: Vec<Card>, pause: &RangeInclusive<u32>) {
+        while !deck.is_empty() {
+            let (failure, n_days) = deck.remove(chance.below(deck.len()));
+            let first_day = self.last_day() + within(chance, pause);
+            self.incidents.push(Incident {
+                failure,
+                first_day,
+                last_day: first_day + within(chance, &n_days),
+            });
+        }
+    }
+
+    fn last_day(&self) -> u32 {
+        self.incidents.last().map_or(0, |it| it.last_day)
     }
 
     fn is_calm(&self, day: u32) -> bool {

@@ -16,6 +16,9 @@ use crate::chaos::incidents::CLOCK_ERRORS;
 use crate::chaos::machine::Machine;
 use crate::chaos::network;
 
+/// With an empty battery, a clock starts this many seconds off.
+const ERROR_AT_BOOT: i64 = -365 * 86_400;
+
 /// Ends the fault if its time is over, and prepares the failure of this evening.
 pub(super) async fn begin_day(
     world: &World,
@@ -99,13 +102,13 @@ async fn begin(world: &World, fault: &Fault, jobs: &mut Jobs) -> Result<(), Stri
         Failure::FullDisk => victim.disk.fill().await,
         Failure::WrongClock => {
             victim.kill_peer().await;
-            let error = world.pick(&CLOCK_ERRORS) * world.pick(&[1, -1]);
-            set_clock_error(world, victim, error);
+            set_clock_error(world, victim, ERROR_AT_BOOT);
             victim.resume();
             founding::wait_until_ready(world, victim).await?;
 
             jobs.work_on_victim(world, victim).await;
-            set_clock_error(world, victim, -error);
+            let error = world.pick(&CLOCK_ERRORS) * world.pick(&[1, -1]);
+            set_clock_error(world, victim, error);
         }
         Failure::PowerCut => cut_power(world).await,
         Failure::DaemonCrash => victim.kubo.stop(Signal::KILL).await,

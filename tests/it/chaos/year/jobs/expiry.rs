@@ -31,7 +31,10 @@ impl Expiry {
             world
                 .acknowledge(via, "RestWithExpiry", &cid, Fate::Pinned, upload)
                 .await;
-            self.0.push((cid, world.now() + lifetime));
+
+            // A clock that is ahead states a later date. That loses nothing, so the date counts.
+            let lead = via.clock.borrow().as_ref().unwrap().lead();
+            self.0.push((cid, world.now() + lead + lifetime));
         }
     }
 

@@ -1,6 +1,6 @@
 //! An upload that is under way when the line of its machine fails.
 //!
-//! The line fails once the content has arrived. It is slow, so the pin is usually still on its way.
+//! The line fails once the machine has made the pin. It is slow, so the pin is usually on its way.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,12 +18,12 @@ use crate::chaos::network::{self, LINK_RATE};
 use crate::chaos::requests::fetch;
 use crate::chaos::year::world::World;
 
-const SLOW_DOWN: &str = "tc qdisc replace dev eth0 root tbf rate 32kbit burst 1600 limit 100k";
+const SLOW_DOWN: &str = "tc qdisc replace dev eth0 root tbf rate 16kbit burst 1600 limit 100k";
 
 /// Also drops the packets that are queued.
 const STOP_SENDING: &str = "tc qdisc replace dev eth0 root pfifo limit 0";
 
-/// If the content does not arrive, the line fails after this long.
+/// If the pin is not made, the line fails after this long.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// Cuts a machine off while it uploads a file for two others.
@@ -40,7 +40,7 @@ pub(super) async fn upload_and_cut_off(world: &World, via: &Rc<Machine>, uploads
     let mut upload = Box::pin(world.upload(via, request));
     let early_result = tokio::select! {
         result = &mut upload => Some(result),
-        _ = timeout(MAX_WAIT, wait_for_block(holders, &cid)) => None,
+        _ = timeout(MAX_WAIT, wait_for_pin(via, &cid)) => None,
     };
 
     via.host.run(STOP_SENDING);
@@ -60,11 +60,9 @@ pub(super) async fn upload_and_cut_off(world: &World, via: &Rc<Machine>, uploads
     }
 }
 
-async fn wait_for_block(machines: &[Rc<Machine>], cid: &str) {
-    let command = format!("block/stat?arg={cid}&offline=true");
-    for machine in machines {
-        while fetch(machine.daemon(&command)).await.is_err() {
-            sleep(Duration::from_millis(10)).await;
-        }
+async fn wait_for_pin(machine: &Machine, cid: &str) {
+    let target = format!("/allocations/{cid}");
+    while fetch(machine.rest("GET", &target)).await.is_err() {
+        sleep(Duration::from_millis(10)).await;
     }
 }

@@ -24,15 +24,17 @@ const MAX_SLOW_TIME: Duration = Duration::from_secs(20);
 /// Runs once a month, on a day without a fault.
 #[derive(Default)]
 pub(super) struct SlowLink {
-    n_months: u32,
+    next_day: u32,
+    n_runs: usize,
 }
 
 impl SlowLink {
     pub(super) async fn work(&mut self, world: &World, uploads: &mut Uploads) {
-        if world.day() < 30 * self.n_months + FIRST_DAY || world.fault().is_some() {
+        if world.day() < self.next_day.max(FIRST_DAY) || world.fault().is_some() {
             return;
         }
-        self.n_months += 1;
+        self.next_day = world.day() + 30;
+        self.n_runs += 1;
 
         let via = world.any_working();
         limit_link(&via.host, SLOW_RATE);
@@ -53,8 +55,8 @@ impl SlowLink {
             }
         }
 
-        let apis = Api::with_content(world);
-        let api = apis[apis.len() - 1 - (self.n_months as usize - 1) % apis.len()];
+        let apis = Api::with_content(world).iter().rev();
+        let api = *apis.cycle().nth(self.n_runs - 1).unwrap();
         let speed_up_later = async {
             sleep(MAX_SLOW_TIME).await;
             limit_link(&via.host, LINK_RATE);

@@ -15,6 +15,9 @@ pub(in crate::chaos::year) const ARCHIVE: &str = "./archive";
 /// The archive of a machine that is cut off.
 const OFFSITE_ARCHIVE: &str = "./offsite";
 
+/// Such a run is slow, so it is made only every few days, and on the last day of the fault.
+const DAYS_PER_OFFSITE_RUN: u32 = 4;
+
 pub(super) async fn run(world: &World) {
     let via = world.any_working();
     let archive = format!("archive create {ARCHIVE}");
@@ -35,6 +38,7 @@ pub(super) async fn run(world: &World) {
 
     if let Some(fault) = world.fault()
         && fault.incident.failure == Failure::CutOff
+        && (fault.incident.last_day - world.day()) % DAYS_PER_OFFSITE_RUN == 1
     {
         archive_while_cut_off(world, &fault.victim).await;
     }
