@@ -146,3 +146,22 @@ impl Calendar {
 fn within(chance: &mut Chance, range: &RangeInclusive<u32>) -> u32 {
     chance.pick(&Vec::from_iter(range.clone()))
 }
+
+#[test]
+fn every_short_run_has_the_early_failures_one_after_another() {
+    for seed in 0..200 {
+        let calendar = Calendar::new(&Plan {
+            origin: Origin::Up,
+            consensus: crate::chaos::plan::Consensus::Crdt,
+            seed,
+            n_days: 40,
+            first_software: crate::chaos::plan::Software::tested(None),
+        });
+
+        let incidents = &calendar.incidents;
+        assert_eq!(incidents.len(), 1 + EARLY_FAILURES.len(), "{incidents:?}");
+        for pair in incidents.windows(2) {
+            assert!(pair[0].last_day < pair[1].first_day, "{incidents:?}");
+        }
+    }
+}

@@ -12,10 +12,14 @@ use std::time::Duration;
 use super::findings::Finding;
 use super::judge::ARCHIVE;
 use super::world::World;
+use crate::chaos::judge::read_pinset;
 use crate::chaos::resources::number_after;
 
 /// Four weeks, so that each measurement follows a garbage collection.
 const DAYS_PER_MONTH: u32 = 28;
+
+/// The first measurement is early enough for the short run.
+const FIRST_DAY: u32 = 21;
 
 /// Until then the content grows, and machines are added.
 const DAYS_OF_WARMING_UP: u32 = 60;
@@ -76,7 +80,7 @@ impl Growth {
 
     /// Measures on the first weekend of each month that has no fault.
     pub(super) async fn measure_if_due(&mut self, world: &World) -> Result<(), String> {
-        let month = world.day() / DAYS_PER_MONTH;
+        let month = (world.day() + DAYS_PER_MONTH - FIRST_DAY) / DAYS_PER_MONTH;
         if month <= self.n_months || !world.is_weekend() || world.fault().is_some() {
             return Ok(());
         }
@@ -113,7 +117,7 @@ impl Growth {
 
             let rate = format!("{:+.1}", 30.0 * trend.per_day);
             eprintln!("| {quantity:?} |{values} {rate} |");
-            if trend.rise > TOLERANCE * trend.level + quantity.noise() {
+            if trend.is_growth(*quantity) {
                 let detail = format!("{rate} in 30 days");
                 violations.push(Finding::Growth(*quantity).because(detail));
             }
@@ -139,6 +143,10 @@ struct Trend {
 }
 
 impl Trend {
+    fn is_growth(&self, quantity: Quantity) -> bool {
+        self.rise > TOLERANCE * self.level + quantity.noise()
+    }
+
     fn of(series: &Series) -> Option<Self> {
         let later = series.iter().filter(|(day, _)| *day > DAYS_OF_WARMING_UP);
         let points: Vec<_> = later.map(|(day, n)| (f64::from(*day), *n as f64)).collect();
@@ -174,7 +182,7 @@ async fn measure_first_machine(world: &World) -> Result<Vec<(Quantity, u64)>, St
     let status = fs::read_to_string(process.join("status")).unwrap();
     let in_status = |label| number_after(label, &status).unwrap() as u64;
     let n_files = fs::read_dir(process.join("fd")).unwrap().count();
-    let n_pins = crate::chaos::judge::read_pinset(&first).await?.len();
+    let n_pins = read_pinset(&first).await?.len();
 
     Ok(vec![
         (Quantity::LiveWrites, world.ledger.kept().len() as u64),
@@ -205,4 +213,18 @@ fn disk_usage(path: &Path) -> u64 {
         }
     }
     n_bytes
+}
+
+#[test]
+fn steady_rise_is_growth_but_warming_up_and_outliers_are_not() {
+    let grows = |values: &[u64]| {
+        let days = (1..).map(|month| 30 * month);
+        let trend = Trend::of(&days.zip(values.iter().copied()).collect());
+        trend.map(|trend| trend.is_growth(Quantity::OpenFiles))
+    };
+
+    assert_eq!(grows(&[40, 40, 40, 50, 60, 70, 80]), Some(true));
+    assert_eq!(grows(&[5, 20, 80, 80, 81, 79, 80]), Some(false));
+    assert_eq!(grows(&[40, 40, 40, 41, 40, 39, 400]), Some(false));
+    assert_eq!(grows(&[40, 80, 120, 160]), None);
 }
