@@ -160,6 +160,7 @@ fn set_clock_error(world: &World, machine: &Machine, seconds: i64) {
 }
 
 async fn cut_power(world: &World) {
+    world.starts_of_first.borrow_mut().push(world.day());
     let machines = world.machines();
     for machine in &machines {
         machine.halt();

@@ -21,7 +21,7 @@ const DAYS_PER_MONTH: u32 = 28;
 /// The first measurement is early enough for the short run.
 const FIRST_DAY: u32 = 21;
 
-/// Until then the content grows, and machines are added.
+/// At first the content grows, and machines are added. After a restart, the caches fill again.
 const DAYS_OF_WARMING_UP: u32 = 60;
 
 /// The number of later measurements that a verdict needs.
@@ -110,7 +110,12 @@ impl Growth {
         let mut violations = Vec::new();
         for (quantity, series) in &self.series {
             let values: String = series.iter().map(|(_, n)| format!(" {n} |")).collect();
-            let Some(trend) = Trend::of(series) else {
+            let restarts = world.starts_of_first.borrow().clone();
+            let starts = match quantity {
+                Quantity::MemoryKib => restarts.as_slice(),
+                _ => &[0],
+            };
+            let Some(trend) = Trend::of(series, starts) else {
                 eprintln!("| {quantity:?} |{values} unknown |");
                 continue;
             };
@@ -147,8 +152,13 @@ impl Trend {
         self.rise > TOLERANCE * self.level + quantity.noise()
     }
 
-    fn of(series: &Series) -> Option<Self> {
-        let later = series.iter().filter(|(day, _)| *day > DAYS_OF_WARMING_UP);
+    /// `starts` are the days on which a warming up has begun.
+    fn of(series: &Series, starts: &[u32]) -> Option<Self> {
+        let is_cold = |day: &u32| {
+            let mut starts = starts.iter();
+            starts.any(|start| (*start..=start + DAYS_OF_WARMING_UP).contains(day))
+        };
+        let later = series.iter().filter(|(day, _)| !is_cold(day));
         let points: Vec<_> = later.map(|(day, n)| (f64::from(*day), *n as f64)).collect();
         if points.len() < MIN_MEASUREMENTS {
             return None;
@@ -219,7 +229,7 @@ fn disk_usage(path: &Path) -> u64 {
 fn steady_rise_is_growth_but_warming_up_and_outliers_are_not() {
     let grows = |values: &[u64]| {
         let days = (1..).map(|month| 30 * month);
-        let trend = Trend::of(&days.zip(values.iter().copied()).collect());
+        let trend = Trend::of(&days.zip(values.iter().copied()).collect(), &[0]);
         trend.map(|trend| trend.is_growth(Quantity::OpenFiles))
     };
 

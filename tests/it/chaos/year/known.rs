@@ -3,6 +3,7 @@
 //! The fix of a fault removes its row. A release needs an empty list.
 
 use super::findings::Finding;
+use super::growth::Quantity;
 
 pub(super) const KNOWN_VIOLATIONS: &[(Finding, &str)] = &[
     (
@@ -20,5 +21,13 @@ pub(super) const KNOWN_VIOLATIONS: &[(Finding, &str)] = &[
     (
         Finding::EndedLinkWorksAgain,
         "A link that a removal has ended works again once somebody stores the same file.",
+    ),
+    (
+        Finding::Growth(Quantity::DatabaseKib),
+        "The database keeps the history of all changes until that is very large.",
+    ),
+    (
+        Finding::Growth(Quantity::NewMemberKib),
+        "A new member fetches the history of all changes, and not only the pins.",
     ),
 ];

@@ -53,12 +53,17 @@ impl World {
         self.day().is_multiple_of(7)
     }
 
-    /// Jumps to the beginning of a day. To the programs, this is like a suspension of all machines.
+    /// Jumps to the beginning of a day.
     pub(super) async fn sleep_until(&self, day: u32) {
+        self.suspend(DAY * day - self.now()).await;
+    }
+
+    /// Skips time in one jump. To the programs, this is like a suspension of all machines.
+    pub(super) async fn suspend(&self, time: Duration) {
         let machines = self.machines();
         let machines = Vec::from_iter(machines.iter().map(Rc::as_ref));
         wait_until_idle(&machines).await;
-        self.jump(&machines, DAY * day - self.now()).await;
+        self.jump(&machines, time).await;
     }
 
     /// Lets time pass, with all the pings and timers that it contains.

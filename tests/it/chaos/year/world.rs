@@ -63,6 +63,8 @@ pub(super) struct World {
     pub(super) stranded: RefCell<BTreeSet<String>>,
     /// The id of a peer that has been in the same network, but never in the cluster.
     pub(super) stranger: RefCell<Option<String>>,
+    /// The days on which the first machine has started.
+    pub(super) starts_of_first: RefCell<Vec<u32>>,
     chance: RefCell<Chance>,
     n_installed: Cell<usize>,
     lab: Lab,
@@ -81,6 +83,7 @@ impl World {
             fault: RefCell::default(),
             stranded: RefCell::default(),
             stranger: RefCell::default(),
+            starts_of_first: vec![0].into(),
             chance: plan.chance(1).into(),
             n_installed: Cell::new(0),
             plan,

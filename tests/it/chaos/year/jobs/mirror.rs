@@ -1,15 +1,22 @@
 //! A followed source that changes, and sometimes goes back. The mirror shows what it points to.
 
+use std::time::Duration;
+
 use super::dns::DnsServer;
 use super::sites::current_cid;
 use super::unique_text;
 use super::uploads::add_to_daemon;
 use crate::chaos::network::CLIENTS_IP;
 use crate::chaos::year::findings::Finding;
+use crate::chaos::year::judge::wait_for_health;
+use crate::chaos::year::time::MINUTE;
 use crate::chaos::year::world::World;
 
 const NAME: &str = "mirror";
 const DOMAIN: &str = "source.example.org";
+
+/// The default of `follow_interval`.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The publisher takes one in this many releases back.
 const RELEASES_PER_WITHDRAWAL: u32 = 9;
@@ -76,7 +83,15 @@ impl Mirror {
         };
 
         let via = world.any_working();
+        let began_at = world.now();
         let check = async || {
+            // The night's look at the source can fail, and the next one comes after an hour.
+            let waited = world.now() - began_at;
+            if waited > MINUTE && waited < FOLLOW_INTERVAL {
+                world.suspend(FOLLOW_INTERVAL).await;
+                wait_for_health(world).await;
+            }
+
             let shown = current_cid(&via, NAME).await.unwrap_or_else(|cause| cause);
             if shown == release.cid {
                 return Ok(());

@@ -16,10 +16,17 @@ const FIRST_DAY: u32 = 20;
 
 const N_VIDEOS: usize = 3;
 const VIDEO_BYTES: usize = 1 << 20;
-const SLOW_RATE: &str = "1mbit";
 
-/// The link is slow for at most this long in real time. Steps of the clocks would slow it further.
-const MAX_SLOW_TIME: Duration = Duration::from_secs(20);
+/// Meanwhile the clocks run up to four times as fast, so the peers see 1 Mbit/s.
+const SLOW_RATE: &str = "4mbit";
+const REAL_TIME_PER_STEP: Duration = Duration::from_millis(100);
+const STEP: Duration = Duration::from_millis(300);
+
+/// The small upload comes this long after the large files.
+const TIME_TO_FILL_QUEUES: Duration = Duration::from_secs(4);
+
+/// The link is slow until the upload ends, but at most this long.
+const MAX_SLOW_TIME: Duration = Duration::from_secs(30);
 
 /// Runs once a month, on a day without a fault.
 #[derive(Default)]
@@ -55,10 +62,11 @@ impl SlowLink {
             }
         }
 
+        pass_slowly(world, TIME_TO_FILL_QUEUES).await;
         let apis = Api::with_content(world).iter().rev();
         let api = *apis.cycle().nth(self.n_runs - 1).unwrap();
         let speed_up_later = async {
-            sleep(MAX_SLOW_TIME).await;
+            pass_slowly(world, MAX_SLOW_TIME).await;
             limit_link(&via.host, LINK_RATE);
             std::future::pending::<()>().await;
         };
@@ -71,5 +79,13 @@ impl SlowLink {
         for cid in videos {
             remove(world, &cid, Removal::Rest).await;
         }
+    }
+}
+
+async fn pass_slowly(world: &World, time: Duration) {
+    let ends_at = world.now() + time;
+    while world.now() < ends_at {
+        sleep(REAL_TIME_PER_STEP).await;
+        world.step(STEP).await;
     }
 }
