@@ -8,7 +8,9 @@ use super::jobs::ARCHIVE;
 use super::judge::Judge;
 use super::machine::Machine;
 use super::plan::{Build, Software};
-use super::requests::{documents, last_document};
+use super::requests::{documents, last_document, output};
+
+pub(super) const RESTORE_MFS: &str = "ipfs restore-mfs";
 
 pub(super) async fn create_guest_token(cluster: &Cluster) -> Result<String, String> {
     insist(cluster, "token create guest --scope own").await
@@ -75,6 +77,30 @@ pub(super) async fn replace(
 pub(super) async fn remove(cluster: &Cluster, machine: &Machine) -> Result<(), String> {
     insist(cluster, &format!("peers rm {}", machine.id)).await?;
     Ok(())
+}
+
+/// Returns the arguments of ctl that a health summary names, if they start with `prefix`.
+/// Each comes with the id of the peer that it concerns.
+pub(super) fn named_commands<'a>(summary: &'a Value, prefix: &str) -> Vec<(&'a str, &'a str)> {
+    let mut commands = Vec::new();
+    for problem in summary["problems"].as_array().into_iter().flatten() {
+        let command = problem["command"].as_str().unwrap();
+        let arguments = command.trim_start_matches("ipfs-cluster-ctl ");
+        if arguments.starts_with(prefix) {
+            commands.push((arguments, problem["peer"].as_str().unwrap_or_default()));
+        }
+    }
+    commands
+}
+
+/// Brings back the MFS files that a machine has lost with its disk, if the summary asks for that.
+pub(super) async fn restore_mfs_if_asked(cluster: &Cluster, summary: &Value) {
+    for (arguments, peer) in named_commands(summary, RESTORE_MFS) {
+        for machine in cluster.machines().iter().filter(|it| it.id == peer) {
+            let result = output(&mut machine.ctl(cluster.work_dir(), arguments)).await;
+            cluster.journal.count(RESTORE_MFS, &result);
+        }
+    }
 }
 
 /// Ends all drains and moves.

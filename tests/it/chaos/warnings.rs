@@ -1,5 +1,5 @@
 //! Judges the warning that only one machine has a write. The product cannot excuse itself: the
-//! warning counts only if the run has caused a fault that can keep a second machine from confirming.
+//! warning counts only if the run has caused a fault that keeps others from confirming.
 
 use std::cell::{Cell, RefCell};
 

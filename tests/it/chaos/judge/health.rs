@@ -12,6 +12,7 @@ use super::losses::{Risk, Survey};
 use crate::chaos::cluster::Cluster;
 use crate::chaos::ledger::Fate;
 use crate::chaos::machine::Machine;
+use crate::chaos::operator::restore_mfs_if_asked;
 use crate::chaos::plan::Build;
 use crate::chaos::requests::{fetch, last_document};
 
@@ -102,6 +103,7 @@ impl Judge<'_> {
         if !says_healthy(&summary) {
             hidden_since.clear();
             recover_go_peers(cluster).await;
+            restore_mfs_if_asked(cluster, &summary).await;
             return Err(describe(&summary));
         }
 

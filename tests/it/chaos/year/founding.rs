@@ -45,7 +45,16 @@ pub(super) async fn replace_old_programs(world: &World) -> Result<(), String> {
 
         world.note(format_args!("{} gets the tested build", machine.name));
         machine.peer.stop(Signal::TERM).await;
-        machine.software.replace(tested_software(world));
+        let software = tested_software(world);
+
+        // The manual's page on upgrades asks for this, because `up` did not always set it.
+        if world.plan.has_settings_of_up() {
+            let mut set = machine.command(&software.service);
+            set.args(["config", "set", "pin_tracker.writes.acknowledgement"]);
+            output(set.arg("two_machines")).await?;
+        }
+
+        machine.software.replace(software);
         machine.resume();
         wait_until_ready(world, &machine).await?;
     }

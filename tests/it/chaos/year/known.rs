@@ -8,7 +8,7 @@ use super::growth::Quantity;
 pub(super) const KNOWN_VIOLATIONS: &[(Finding, &str)] = &[
     (
         Finding::StrangerCountsAsMember,
-        "Every address in the peerstore of a Go peer becomes a member, even that of another cluster.",
+        "Every address in Go's peerstore becomes a member, even that of another cluster.",
     ),
     (
         Finding::MirrorKeepsWithdrawnVersion,

@@ -1,4 +1,4 @@
-//! A year in the life of a cluster: real programs with their default timers, under clocks that skip.
+//! A year in the life of a cluster: real programs with default timers, under clocks that skip.
 //!
 //! A day is some real work, the judge's checks, and a night in which all clocks jump to the next
 //! morning. `calendar` says when machines fail, `jobs` is the ordinary work, and `judge` has the

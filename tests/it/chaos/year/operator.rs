@@ -9,6 +9,7 @@ use super::judge::{self, ARCHIVE, summary};
 use super::time::MINUTE;
 use super::world::World;
 use crate::chaos::machine::Machine;
+use crate::chaos::operator::{RESTORE_MFS, named_commands};
 
 /// Lets the slow timers run, collects garbage, prunes the archive and reboots a machine.
 pub(super) async fn keep_house(world: &World, growth: &mut Growth) -> Result<(), String> {
@@ -45,9 +46,12 @@ pub(super) async fn keep_house(world: &World, growth: &mut Growth) -> Result<(),
 pub(super) async fn remove_destroyed(world: &World, dead: &Machine) -> Result<(), String> {
     let first = world.first();
     let find_remedy = async || {
-        let commands = named_commands(&first, "peers rm").await?;
-        let command = commands.into_iter().find(|it| it.contains(&dead.id));
-        command.ok_or(Finding::HealthNamesNoRemedy.because(format!("{} is gone", dead.name)))
+        let summary = summary(&first).await?;
+        let commands = named_commands(&summary, "peers rm");
+        match commands.into_iter().find(|(_, peer)| *peer == dead.id) {
+            Some((arguments, _)) => Ok(arguments.to_owned()),
+            None => Err(Finding::HealthNamesNoRemedy.because(format!("{} is gone", dead.name))),
+        }
     };
     let command = world.expect(find_remedy).await;
     let command = command.ok_or("nothing removes the destroyed machine")?;
@@ -61,8 +65,9 @@ pub(super) async fn remove_destroyed(world: &World, dead: &Machine) -> Result<()
 
 /// Brings back the MFS of a machine that has returned to a snapshot, if health asks for that.
 pub(super) async fn restore_mfs_if_asked(world: &World, machine: &Machine) -> Result<(), String> {
-    for command in named_commands(machine, "ipfs restore-mfs").await? {
-        world.ctl(machine, &command).await?;
+    let summary = summary(machine).await?;
+    for (arguments, _) in named_commands(&summary, RESTORE_MFS) {
+        world.ctl(machine, arguments).await?;
         world.journal.count("chore: ipfs restore-mfs", &Ok(()));
     }
     Ok(())
@@ -80,19 +85,4 @@ async fn collect_garbage(world: &World) {
     if world.expect(collect).await.is_some() {
         world.journal.count("gc", &Ok(()));
     }
-}
-
-/// Returns the arguments of ctl that a machine's health names, if they start with `prefix`.
-async fn named_commands(machine: &Machine, prefix: &str) -> Result<Vec<String>, String> {
-    let summary = summary(machine).await?;
-
-    let mut commands = Vec::new();
-    for problem in summary["problems"].as_array().into_iter().flatten() {
-        let command = problem["command"].as_str().unwrap();
-        let arguments = command.trim_start_matches("ipfs-cluster-ctl ");
-        if arguments.starts_with(prefix) {
-            commands.push(arguments.to_owned());
-        }
-    }
-    Ok(commands)
 }

@@ -23,13 +23,14 @@ const RELEASES_PER_WITHDRAWAL: u32 = 9;
 
 struct Release {
     cid: String,
+    text: String,
     day: u32,
     is_return: bool,
 }
 
 pub(super) struct Mirror {
     dns: DnsServer,
-    /// The CID of the release before the current one.
+    /// The content of the release before the current one.
     previous: Option<String>,
     current: Option<Release>,
 }
@@ -57,21 +58,20 @@ impl Mirror {
 
         // The first machine's daemon stands in for the publisher's.
         let first = world.first();
-        let text = unique_text(world);
+        let text = withdrawn_to.unwrap_or_else(|| unique_text(world));
         let add = async || add_to_daemon(&first, text.as_bytes()).await;
-        let cid = match withdrawn_to {
-            Some(cid) => Some(cid),
-            None => world.perform(&first, add).await,
+        let Some(cid) = world.perform(&first, add).await else {
+            return;
         };
-        let Some(cid) = cid else { return };
 
         self.dns.point_to(&cid);
         let release = Release {
             cid,
+            text,
             day: world.day(),
             is_return,
         };
-        self.previous = self.current.replace(release).map(|old| old.cid);
+        self.previous = self.current.replace(release).map(|old| old.text);
     }
 
     pub(super) async fn check(&self, world: &World) {
@@ -96,6 +96,9 @@ impl Mirror {
             if shown == release.cid {
                 return Ok(());
             }
+
+            // A garbage collection may have removed what the publisher would still offer.
+            add_to_daemon(&world.first(), release.text.as_bytes()).await?;
             Err(finding.because(format!(
                 "since day {}, the source is {}, but {} shows {shown}",
                 release.day, release.cid, via.name
