@@ -17,10 +17,10 @@ const FIRST_DAY: u32 = 20;
 const N_VIDEOS: usize = 3;
 const VIDEO_BYTES: usize = 1 << 20;
 
-/// Meanwhile the clocks run up to four times as fast, so the peers see 1 Mbit/s.
-const SLOW_RATE: &str = "4mbit";
+/// Meanwhile the clocks run up to twice as fast, so the peers see half of this rate.
+const SLOW_RATE: &str = "1mbit";
 const REAL_TIME_PER_STEP: Duration = Duration::from_millis(100);
-const STEP: Duration = Duration::from_millis(300);
+const STEP: Duration = Duration::from_millis(100);
 
 /// The small upload comes this long after the large files.
 const TIME_TO_FILL_QUEUES: Duration = Duration::from_secs(4);
@@ -68,7 +68,9 @@ impl SlowLink {
         let speed_up_later = async {
             pass_slowly(world, MAX_SLOW_TIME).await;
             limit_link(&via.host, LINK_RATE);
-            std::future::pending::<()>().await;
+            loop {
+                pass_slowly(world, MAX_SLOW_TIME).await;
+            }
         };
         tokio::select! {
             () = uploads.add(world, &via, api) => limit_link(&via.host, LINK_RATE),
