@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use cluster_compat::testing::chance::Chance;
 use futures::future::join_all;
 use rustix::process::Signal;
 
@@ -74,8 +75,12 @@ pub(super) async fn end_day(
 }
 
 fn victim_of(world: &World, incident: Incident) -> Rc<Machine> {
-    let mut chance = world.plan.chance(2 + u64::from(incident.first_day));
-    chance.pick(&world.machines()[1..])
+    chance_of(world, incident).pick(&world.machines()[1..])
+}
+
+/// Returns random numbers that do not depend on the timing of the run.
+fn chance_of(world: &World, incident: Incident) -> Chance {
+    world.plan.chance(2 + u64::from(incident.first_day))
 }
 
 async fn begin(world: &World, fault: &Fault, jobs: &mut Jobs) -> Result<(), String> {
@@ -107,7 +112,8 @@ async fn begin(world: &World, fault: &Fault, jobs: &mut Jobs) -> Result<(), Stri
             founding::wait_until_ready(world, victim).await?;
 
             jobs.work_on_victim(world, victim).await;
-            let error = world.pick(&CLOCK_ERRORS) * world.pick(&[1, -1]);
+            let mut chance = chance_of(world, fault.incident);
+            let error = chance.pick(&CLOCK_ERRORS) * chance.pick(&[1, -1]);
             set_clock_error(world, victim, error);
         }
         Failure::PowerCut => cut_power(world).await,
