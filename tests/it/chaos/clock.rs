@@ -59,6 +59,11 @@ impl Clock {
         Duration::from_nanos(self.wall_error.nanoseconds.get().max(0).cast_unsigned())
     }
 
+    /// Returns how far the wall clock is behind, which is zero if it is ahead.
+    pub(super) fn lag(&self) -> Duration {
+        Duration::from_nanos(self.wall_error.nanoseconds.get().min(0).unsigned_abs())
+    }
+
     /// Advances the wall clocks and the monotonic clocks of all machines at the same instant.
     /// A sleeping program notices that when it gets `SIGURG`.
     pub(super) fn skip(&self, time: Duration) {

@@ -33,8 +33,12 @@ impl Expiry {
                 .await;
 
             // A clock that is ahead states a later date. That loses nothing, so the date counts.
-            let lead = via.clock.borrow().as_ref().unwrap().lead();
-            self.0.push((cid, world.now() + lead + lifetime));
+            // One that is behind may cost a tenth of the lifetime, as the manual says.
+            let clock = via.clock.borrow();
+            let clock = clock.as_ref().unwrap();
+            let lost = clock.lag().min(lifetime / 10);
+            let date = world.now() + clock.lead() + lifetime - lost;
+            self.0.push((cid, date));
         }
     }
 
