@@ -45,6 +45,11 @@ const CHECK_ADDRS_EVERY: Duration = Duration::from_secs(3);
 /// can change often.
 const ADDR_ROUND_EVERY: Duration = Duration::from_secs(60 * 60);
 
+/// The pause after the blocks of new DAGs is this many times their duration, up to a limit. Each
+/// flush of MFS makes a new DAG of nearly the same blocks, and those of one pause are listed once.
+const DAG_PAUSE_FACTOR: u32 = 9;
+const MAX_DAG_PAUSE: Duration = Duration::from_secs(10);
+
 /// Delay before keys are listed again after a disk error.
 const DISK_RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
 
@@ -286,10 +291,15 @@ impl<D: Dht> Provider<D> {
             let roots = self.state.lock().new_dags.take();
             if roots.is_empty() {
                 self.dags_added.notified().await;
-            } else {
-                self.sweep(Listing::Below(roots), Phase::default(), &self.of_new)
-                    .await;
+                continue;
             }
+
+            let began_at = Instant::now();
+            self.sweep(Listing::Below(roots), Phase::default(), &self.of_new)
+                .await;
+
+            self.state.lock().new_dags.n_running = 0;
+            sleep(MAX_DAG_PAUSE.min(began_at.elapsed() * DAG_PAUSE_FACTOR)).await;
         }
     }
 
