@@ -28,6 +28,7 @@ use wire::daemon::FetchRequest;
 use wire::moves::MovesRequest;
 use wire::orphan::Wanted;
 
+use super::acknowledgement::Brought;
 use super::membership::removal::LastBlocks;
 use super::memory::charging_large_pins;
 use super::uploads::add::Client;
@@ -59,12 +60,16 @@ impl Cluster {
 
     /// Applies a request, and returns when it may be acknowledged.
     async fn write(&self, request: Request) -> Result<Pin> {
+        self.write_with(request, Brought::NewBlocks).await
+    }
+
+    async fn write_with(&self, request: Request, brought: Brought) -> Result<Pin> {
         let has_content = request.source == Source::LocalBlock;
         let pin = self.apply(request).await?;
 
         let acknowledger = &self.inner.writer.acknowledger;
         if has_content {
-            acknowledger.wait_for_content(&pin, true).await?;
+            acknowledger.wait_for_content(&pin, true, brought).await?;
         } else {
             acknowledger.wait_for_record(pin.cid).await?;
         }
@@ -199,15 +204,15 @@ impl ClusterApi for Cluster {
         } else {
             Source::Network
         };
-        self.write(Request {
-            source,
-            ..Request::claim(
-                self.party_of(request.requester),
-                request.pin,
-                Options::Merge,
-            )
-        })
-        .await
+        let brought = if request.is_imported {
+            Brought::AnyBlock
+        } else {
+            Brought::NewBlocks
+        };
+
+        let party = self.party_of(request.requester);
+        let claim = Request::claim(party, request.pin, Options::Merge);
+        self.write_with(Request { source, ..claim }, brought).await
     }
 
     fn fetch_and_pin(&self, request: PinRequest, limits: FetchLimits) -> Items<FetchProgress> {

@@ -202,7 +202,8 @@ impl Components {
         let shards = ShardedPins::new(&handles, &daemons);
         let (records, file_exchange, learner) =
             files::start(&handles, args.db.clone(), &members, &daemons);
-        let acknowledger = Acknowledger::start(&handles, &members, &daemons, &file_exchange);
+        let acknowledger =
+            Acknowledger::start(&handles, &members, &allocator, &daemons, &file_exchange);
         let writer = PinWriter::new(
             &handles,
             &members,

@@ -207,6 +207,7 @@ impl Pinner {
         if let Some(cid) = self.put.pinned_in(&line, self.is_text)? {
             let mut request = PinRequest::new(Pin::new(cid), self.requester);
             request.is_stored = true;
+            request.is_imported = self.put == Put::Import;
             self.notice.scope(self.api.merge_pin(request)).await?;
             if self.is_kubo_mode {
                 kubo_mode::commit_batch(&*self.api, cid).await;

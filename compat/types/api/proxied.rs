@@ -29,6 +29,8 @@ pub struct PinRequest {
     /// Whether the client has just stored the root block in this peer's daemon. The request then
     /// fails if it is gone.
     pub is_stored: bool,
+    /// Whether the client has stored the blocks below the root too.
+    pub is_imported: bool,
 }
 
 impl PinRequest {
@@ -38,6 +40,7 @@ impl PinRequest {
             pin,
             requester,
             is_stored: false,
+            is_imported: false,
         }
     }
 }

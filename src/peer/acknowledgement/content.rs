@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::backoff::Policy;
-use cluster_types::{Cid, PeerId, Pin, TrackerStatus};
+use cluster_types::{Cid, PeerId, Pin, PinOptions, TrackerStatus};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use placement::Placement;
@@ -23,6 +23,7 @@ use super::{Content, LAG_TIMEOUT};
 use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;
 use crate::membership::members::MemberClient;
+use crate::pins::allocate::PinAllocator;
 
 /// Maximum number of peers that one write watches.
 const MAX_WATCHED: usize = 8;
@@ -79,6 +80,7 @@ pub(super) struct ContentWatch {
     consensus: Arc<dyn Consensus>,
     placement: Placement,
     members: Arc<MemberClient>,
+    allocator: Arc<PinAllocator>,
     daemons: Arc<Daemons>,
     pusher: BlockPusher,
 }
@@ -87,6 +89,7 @@ impl ContentWatch {
     pub(super) fn new(
         handles: &Handles,
         members: &Arc<MemberClient>,
+        allocator: &Arc<PinAllocator>,
         daemons: &Arc<Daemons>,
     ) -> Self {
         Self {
@@ -94,6 +97,7 @@ impl ContentWatch {
             consensus: Arc::clone(&handles.consensus),
             placement: handles.placement.clone(),
             members: Arc::clone(members),
+            allocator: Arc::clone(allocator),
             daemons: Arc::clone(daemons),
             pusher: BlockPusher::new(handles),
         }
@@ -107,27 +111,24 @@ impl ContentWatch {
     }
 
     /// Returns whether two daemons have some content, or `false` once each other peer has failed.
-    pub(super) async fn is_on_two_machines(&self, content: Content<'_>) -> bool {
-        let Content {
-            pin,
-            mut holders,
-            earlier,
-        } = content;
-        if holders.is_empty() {
+    pub(super) async fn is_on_two_machines(&self, mut content: Content<'_>) -> bool {
+        let pin = content.pin;
+        if content.holders.is_empty() {
             let candidates = self.candidates(pin, &[]);
-            holders.extend(self.first_of(&candidates, pin, LAG_TIMEOUT).await);
+            let first = self.first_of(&candidates, pin, LAG_TIMEOUT).await;
+            content.holders.extend(first);
         }
-        if self.n_daemons(&holders) >= 2 {
+        if self.n_daemons(&content.holders) >= 2 {
             return true;
         }
-        let Some(&holder) = holders.first() else {
+        let Some(&holder) = content.holders.first() else {
             return false;
         };
 
-        let candidates = self.candidates(pin, &holders);
+        let candidates = self.candidates(pin, &content.holders);
         let has_replica = self.first_of(&candidates, pin, LAG_TIMEOUT);
         let mut has_replica = pin!(has_replica.map(|found| found.is_some()));
-        let mut has_blocks = pin!(self.push_to_one(&candidates, holder, pin, earlier));
+        let mut has_blocks = pin!(self.push_to_one(&candidates, holder, &content));
         tokio::select! {
             biased;
             is_confirmed = &mut has_replica => is_confirmed || has_blocks.await,
@@ -214,34 +215,72 @@ impl ContentWatch {
         }
     }
 
-    /// Sends the new blocks from the daemon of `holder` to one of `peers` after the other. Returns
-    /// whether one has confirmed them.
-    async fn push_to_one(
-        &self,
-        peers: &[PeerId],
-        holder: PeerId,
-        pin: &Pin,
-        earlier: Option<Cid>,
-    ) -> bool {
+    /// Sends the new blocks from the daemon of `holder` to one of `peers` after the other, and
+    /// then to a stand-in. Returns whether one has confirmed them.
+    async fn push_to_one(&self, peers: &[PeerId], holder: PeerId, content: &Content<'_>) -> bool {
         if !peers.is_empty() {
             sleep(PUSH_AFTER).await;
         }
 
         for &peer in peers.iter().filter(|peer| **peer != self.peer) {
-            let pinset = self.consensus.pinset();
-            let blocks = NewBlocks::new(&self.daemons, pinset, holder, pin, earlier);
-            let pushed = tokio::select! {
-                biased;
-                () = self.until_offline(&peer) => continue,
-                pushed = Box::pin(self.pusher.push(peer, blocks)) => pushed,
-            };
-
-            match pushed {
-                Ok(()) => return true,
-                Err(cause) => debug!(target: "cluster", "sending {} to {peer}: {cause}", pin.cid),
+            if self.push(peer, holder, content).await {
+                return true;
             }
         }
-        false
+
+        // These give no receipt, so they have not failed.
+        let may_download = |peer: &PeerId| *peer == self.peer || self.members.is_go_peer(peer);
+        if peers.iter().any(may_download) {
+            return false;
+        }
+        match self.stand_in(content).await {
+            Some(peer) => self.push(peer, holder, content).await,
+            None => false,
+        }
+    }
+
+    /// Chooses a peer that keeps the second copy until the pin's own peers have it, or are replaced.
+    async fn stand_in(&self, content: &Content<'_>) -> Option<PeerId> {
+        let pin = content.pin;
+        let allocated = pin.allocations.as_deref().unwrap_or_default();
+        if allocated.len() < 2 {
+            return None;
+        }
+
+        let view = self.placement.view();
+        let mut excluded = self.placement.membership().members();
+        excluded.retain(|peer| {
+            *peer == self.peer
+                || allocated.contains(peer)
+                || view.has_twin_among(peer, &content.holders)
+                || !self.consensus.is_trusted(peer)
+                || self.members.is_go_peer(peer)
+        });
+
+        let options = PinOptions {
+            replication_factor_min: 1,
+            replication_factor_max: 1,
+            user_allocations: None,
+            ..pin.options.clone()
+        };
+        let chosen = Box::pin(self.allocator.allocate_blocks(&options, &excluded)).await;
+        chosen.ok()?.first().copied()
+    }
+
+    /// Returns whether `peer` has confirmed the new blocks before it has gone offline.
+    async fn push(&self, peer: PeerId, holder: PeerId, content: &Content<'_>) -> bool {
+        let pinset = self.consensus.pinset();
+        let blocks = NewBlocks::new(&self.daemons, pinset, &self.placement, holder, content);
+        let pushed = tokio::select! {
+            biased;
+            () = self.until_offline(&peer) => return false,
+            pushed = Box::pin(self.pusher.push(peer, blocks)) => pushed,
+        };
+
+        if let Err(cause) = &pushed {
+            debug!(target: "cluster", "sending {} to {peer}: {cause}", content.pin.cid);
+        }
+        pushed.is_ok()
     }
 
     async fn until_offline(&self, peer: &PeerId) {

@@ -38,6 +38,7 @@ use crate::files::Exchange;
 use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;
 use crate::membership::members::MemberClient;
+use crate::pins::allocate::PinAllocator;
 
 /// How long a member that sends pings may take to learn of a write, or to respond at all. Then it has
 /// failed, like a daemon that gets no block for the default `pin_timeout`.
@@ -58,15 +59,26 @@ pub(crate) struct Content<'a> {
     pub(crate) holders: Vec<PeerId>,
     /// The root of an earlier version, whose blocks the request has not brought.
     pub(crate) earlier: Option<Cid>,
+    pub(crate) brought: Brought,
+}
+
+/// What a request can have brought of its DAG.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Brought {
+    /// Any block, even the content of another pin.
+    AnyBlock,
+    /// Only new blocks. It merely links to the content of other pins.
+    NewBlocks,
 }
 
 impl<'a> Content<'a> {
     /// Describes a pin whose earlier version is the one that it updates.
-    pub(crate) const fn new(pin: &'a Pin, holders: Vec<PeerId>) -> Self {
+    pub(crate) const fn new(pin: &'a Pin, holders: Vec<PeerId>, brought: Brought) -> Self {
         Self {
             pin,
             holders,
             earlier: pin.options.pin_update,
+            brought,
         }
     }
 }
@@ -96,6 +108,7 @@ impl Acknowledger {
     pub(crate) fn start(
         handles: &Handles,
         members: &Arc<MemberClient>,
+        allocator: &Arc<PinAllocator>,
         daemons: &Arc<Daemons>,
         file_names: &Arc<Exchange>,
     ) -> Arc<Self> {
@@ -105,7 +118,7 @@ impl Acknowledger {
             placement: handles.placement.clone(),
             waits_for_second_machine: AtomicBool::new(false),
             records: RecordSender::start(handles, members, file_names),
-            content: ContentWatch::new(handles, members, daemons),
+            content: ContentWatch::new(handles, members, allocator, daemons),
         })
     }
 
@@ -126,10 +139,15 @@ impl Acknowledger {
 
     /// Waits until two machines have a pin and its content. `is_here` says whether this peer's daemon
     /// is known to keep that content.
-    pub(crate) async fn wait_for_content(&self, pin: &Pin, is_here: bool) -> Result<()> {
+    pub(crate) async fn wait_for_content(
+        &self,
+        pin: &Pin,
+        is_here: bool,
+        brought: Brought,
+    ) -> Result<()> {
         let holders = Vec::from_iter(is_here.then_some(self.peer));
         let write = Write {
-            content: Some(Content::new(pin, holders)),
+            content: Some(Content::new(pin, holders, brought)),
             ..Write::of_record(pin.cid)
         };
         self.wait(write, &Notice::current()).await

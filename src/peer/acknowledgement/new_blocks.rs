@@ -1,20 +1,22 @@
 //! Lists the blocks that a write has brought into the cluster.
 //!
-//! They are the blocks of its DAG that one daemon has, without those of the version that it replaces
-//! and of other pins. Downloads begin with the first link. This walk begins with the last, so that
-//! few blocks are sent twice.
+//! They are the blocks of its DAG that one daemon has, without those of the version that it
+//! replaces and of other pins, unless the request may have brought their first copy. Downloads
+//! begin with the first link. This walk begins with the last, so that few blocks are sent twice.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use cluster_api::{Error, Result};
-use cluster_types::{Block, Cid, PeerId, Pin};
+use cluster_types::{Block, Cid, PeerId};
 use futures::future::try_join_all;
 use ipld::pb::PbLink;
 use ipld::read::versions::changed_links;
 use kubo::Frontier;
+use placement::Placement;
 use state::Pinset;
 
+use super::{Brought, Content};
 use crate::internal_error;
 use crate::ipfs::block_survey::Reading;
 use crate::ipfs::daemons::Daemons;
@@ -26,6 +28,8 @@ const MAX_CONCURRENT_BLOCKS: usize = 4;
 pub(super) struct NewBlocks {
     daemons: Arc<Daemons>,
     pinset: Pinset,
+    placement: Placement,
+    brought: Brought,
     holder: PeerId,
     root: Cid,
     is_recursive: bool,
@@ -35,22 +39,25 @@ pub(super) struct NewBlocks {
 }
 
 impl NewBlocks {
-    /// Begins at the root of a pin, on the daemon of `holder`. `earlier` is the root that it replaces.
+    /// Begins at the root of some content, on the daemon of `holder`.
     pub(super) fn new(
         daemons: &Arc<Daemons>,
         pinset: Pinset,
+        placement: &Placement,
         holder: PeerId,
-        pin: &Pin,
-        earlier: Option<Cid>,
+        content: &Content<'_>,
     ) -> Self {
+        let pin = content.pin;
         Self {
             daemons: Arc::clone(daemons),
             pinset,
+            placement: placement.clone(),
+            brought: content.brought,
             holder,
             root: pin.cid,
             is_recursive: pin.max_depth != 0,
             frontier: Frontier::starting_at(pin.cid.to_bytes().into()),
-            earlier: HashMap::from_iter(earlier.map(|earlier| (pin.cid, earlier))),
+            earlier: HashMap::from_iter(content.earlier.map(|earlier| (pin.cid, earlier))),
         }
     }
 
@@ -110,7 +117,7 @@ impl NewBlocks {
 
         let mut last_first = Vec::new();
         for (link, replaced) in changed_links(&links, &earlier).into_iter().rev() {
-            if self.is_pinned(&link.cid)? {
+            if self.is_of_other_pin(&link.cid).await? {
                 continue;
             }
 
@@ -132,9 +139,29 @@ impl NewBlocks {
         }
     }
 
-    fn is_pinned(&self, cid: &Cid) -> Result<bool> {
+    /// Returns whether a DAG is the content of another pin, and has not come with this request.
+    async fn is_of_other_pin(&self, cid: &Cid) -> Result<bool> {
         let pin = self.pinset.get(cid).map_err(internal_error)?;
-        Ok(pin.is_some_and(|pin| pin.max_depth != 0 && !pin.is_internal()))
+        let Some(pin) = pin.filter(|pin| pin.max_depth != 0 && !pin.is_internal()) else {
+            return Ok(false);
+        };
+        if self.brought == Brought::NewBlocks {
+            return Ok(true);
+        }
+
+        // The pin may have been waiting for this very content.
+        let mut others = if pin.is_pin_everywhere() {
+            self.placement.membership().members()
+        } else {
+            pin.allocations.clone().unwrap_or_default()
+        };
+        let view = self.placement.view();
+        others.retain(|peer| *peer != self.holder && !view.has_twin_among(peer, &[self.holder]));
+
+        let evidence = self.placement.evidence_of(*cid, &others).await;
+        Ok(evidence
+            .into_iter()
+            .any(|(_, evidence)| evidence.about(&pin).replica.counts()))
     }
 }
 

@@ -1,11 +1,12 @@
 //! Releases the temporary pins in this peer's IPFS daemon when they are no longer needed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_types::{PeerId, Pin, PinType};
+use custody::Intent;
 use kubo::DueTempPin;
 use members::{PinsetSync, PinsetUse};
 use placement::Placement;
@@ -117,10 +118,12 @@ impl TempPinReleaser {
     /// Whether a temporary pin is still needed, because one of the pins that it protects is not
     /// safely stored yet.
     async fn is_needed(&self, temp_pin: &DueTempPin) -> bool {
+        let is_received = self.ipfs.sender_of(&temp_pin.root).is_some();
         let mut has_absent_pins = false;
         for cid in &temp_pin.pins {
             match self.reader.get_local(cid) {
                 _ if self.pending.is_expected(cid) => return true,
+                Ok(Some(pin)) if is_received && self.is_second_copy(&pin).await => return true,
                 Ok(Some(pin)) if !self.needs_protection(&pin).await => {}
                 Ok(None) if !self.ipfs.is_temp_pin(cid) => has_absent_pins = true,
                 _ => return true,
@@ -130,6 +133,22 @@ impl TempPinReleaser {
         // A peer that does not know the pinset cannot tell an abandoned upload from a pin that it
         // has yet to hear of.
         has_absent_pins && (temp_pin.is_submitted || self.sync.check(PinsetUse::Vouch).is_err())
+    }
+
+    /// Returns whether this peer stands in for the second of a pin's peers, which a minimum of one
+    /// would not wait for.
+    async fn is_second_copy(&self, pin: &Pin) -> bool {
+        let n_allocated = pin.allocations.as_ref().map_or(0, Vec::len);
+        if !pin.is_remote(&self.peer) || n_allocated < 2 || pin.min_replicas() != Some(1) {
+            return false;
+        }
+
+        let pins = std::slice::from_ref(pin);
+        let verified = &mut HashSet::new();
+        let has_two = self
+            .placement
+            .replicas_suffice(pins, Intent::Observe, Some(2), verified);
+        !has_two.await
     }
 
     async fn needs_protection(&self, pin: &Pin) -> bool {

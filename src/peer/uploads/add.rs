@@ -34,7 +34,7 @@ use super::holders::Holders;
 use super::ingest::Ingest;
 use super::running::RunningUploads;
 use super::warning;
-use crate::acknowledgement::{Content, Write};
+use crate::acknowledgement::{Brought, Content, Write};
 use crate::files::Records;
 use crate::handles::Handles;
 use crate::membership::members::MemberClient;
@@ -498,7 +498,7 @@ impl UploadHost {
         let write = Write {
             cid: pin.cid,
             has_file_names,
-            content: holders.map(|holders| Content::new(pin, holders)),
+            content: holders.map(|holders| Content::new(pin, holders, Brought::AnyBlock)),
         };
         Ok(acknowledger.wait(write, &self.notice).await?)
     }

@@ -27,6 +27,7 @@ use wire::daemon::FetchRequest;
 
 use super::protection::Protection;
 use super::{Options, PinWriter, Request, Source};
+use crate::acknowledgement::Brought;
 use crate::handles::Handles;
 use crate::internal_error;
 use crate::ipfs::daemons::{Daemons, daemon_error, peer_error};
@@ -159,7 +160,9 @@ impl PinFetcher {
             // An upper peer would take the wait for a second copy for a stalled download.
             acknowledger.wait_for_record(written.cid).await
         } else {
-            acknowledger.wait_for_content(&written, has_fetched).await
+            acknowledger
+                .wait_for_content(&written, has_fetched, Brought::AnyBlock)
+                .await
         }
     }
 

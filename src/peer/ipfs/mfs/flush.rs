@@ -3,16 +3,23 @@
 //! The flushes are confirmed in rounds, as in a group commit. A round covers every command that has
 //! ended before it began, and sends only what has changed since the round before.
 
+use std::time::Duration;
+
 use cluster_api::Result;
 use cluster_types::{Cid, Party, Pin};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::sleep;
 use tracing::debug;
 
 use super::MfsReplicator;
 use super::order::ordinal_of;
-use crate::acknowledgement::{Content, Write};
+use crate::acknowledgement::{Brought, Content, Write};
 use crate::writes::Change;
+
+/// For this long after its start, a peer may lack the metrics with which it allocates a root.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// The rounds of flushes.
 pub(super) struct Flushes {
@@ -117,7 +124,13 @@ impl MfsReplicator {
             state.n_begun
         };
 
-        let is_confirmed = self.confirm_root().await.unwrap_or_else(|cause| {
+        let mut confirmed = self.confirm_root().await;
+        while confirmed.is_err() && self.placement.membership().uptime() < METRICS_TIMEOUT {
+            sleep(RETRY_AFTER).await;
+            confirmed = self.confirm_root().await;
+        }
+
+        let is_confirmed = confirmed.unwrap_or_else(|cause| {
             debug!(target: "cluster", "cannot pin the flushed MFS root: {cause}");
             false
         });
@@ -141,6 +154,7 @@ impl MfsReplicator {
             pin: &pin,
             holders: vec![self.peer],
             earlier: self.flushes.earlier_than(pin.cid).or(replicated),
+            brought: Brought::NewBlocks,
         };
         let write = Write {
             content: Some(content),

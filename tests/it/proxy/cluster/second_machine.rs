@@ -12,7 +12,11 @@ use super::{UNAVAILABLE, command, has_block, succeed, use_embedded_node};
 /// Starts two members whose writes wait for each other. Unless their nodes `can_connect`, neither
 /// can download anything, as behind a blocked port or a full line.
 async fn start(can_connect: bool) -> Members {
-    let mut members = Members::init(2, |at, daemon| {
+    start_with(2, can_connect, |_| {}).await
+}
+
+async fn start_with(n_members: usize, can_connect: bool, change: fn(&mut Value)) -> Members {
+    let mut members = Members::init(n_members, |at, daemon| {
         Peer::init_member(daemon, SECRET, |config| {
             use_embedded_node(config);
             tolerate_stalls(config);
@@ -22,12 +26,15 @@ async fn start(can_connect: bool) -> Members {
             if !can_connect {
                 config["ipfs_connector"]["embedded"]["swarm_listen_multiaddress"] = json!([]);
             }
+            change(config);
         })
     })
     .await;
 
     members.exchange_addresses();
-    members.start_and_wait_for_metrics(&[0, 1]).await;
+    members
+        .start_and_wait_for_metrics(&Vec::from_iter(0..n_members))
+        .await;
     members.wait_until_connected().await;
     members
 }
@@ -107,6 +114,55 @@ async fn content_reaches_a_node_that_cannot_download_it() {
         stored(second, &format!("{root}/added")).await,
         "linked by add"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_waits_for_content_whose_pin_was_waiting_for_it() {
+    let members = start(false).await;
+    let [first, second] = &members.peers[..] else {
+        unreachable!()
+    };
+
+    let add = "add?pin=false&chunker=size-4";
+    let file = on_node(first, add, b"pinned before it came", "Hash").await;
+    let node = json!({ "file": { "/": file } }).to_string();
+    let put = command(first, "node-socket", "dag/put", Some(node.as_bytes())).await;
+    let root = put.documents()[0]["Cid"]["/"].as_str().unwrap().to_owned();
+    let export = format!("dag/export?arg={root}");
+    let car = command(first, "node-socket", &export, None).await.body;
+    succeed(first, "repo/gc", None).await;
+
+    let pinned = first.rest("POST", &format!("/pins/{file}")).await;
+    assert_eq!(pinned.status, 200);
+    confirm(first, "dag/import", &car).await;
+    assert_eq!(stored(second, &file).await, "pinned before it came");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn third_member_stands_in_for_a_second_that_has_just_died() {
+    let mut members = start_with(3, false, |config| {
+        config["cluster"]["replication_factor_min"] = 1.into();
+        config["cluster"]["replication_factor_max"] = 2.into();
+    })
+    .await;
+    write(&members.peers[0], "/before", "written before").await;
+
+    // Later roots keep the peers of the first.
+    let root = mfs_root(&members.peers[0]).await;
+    let pin = members.peers[0]
+        .rest("GET", &format!("/allocations/{root}"))
+        .await;
+    let allocated = pin.text();
+    let dead = (1..3).find(|at| allocated.contains(&members.peers[*at].id()));
+    let dead = dead.unwrap();
+    members.peers[dead].kill();
+
+    let (first, third) = (&members.peers[0], &members.peers[3 - dead]);
+    write(first, "/after", "written after").await;
+    let collected = command(third, "node-socket", "repo/gc", None).await;
+    assert_eq!(collected.status, 200);
+    let path = format!("{}/after", mfs_root(first).await);
+    assert_eq!(stored(third, &path).await, "written after");
 }
 
 #[tokio::test(flavor = "multi_thread")]
