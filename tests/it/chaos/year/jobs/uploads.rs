@@ -157,7 +157,8 @@ impl Uploads {
             return;
         };
 
-        let via = world.any_working();
+        // A member remembers only the removals since it has joined.
+        let via = world.machines().remove(0);
         let command = format!("pin restore {}", file.cid);
         let restore = async || world.ctl(&via, &command).await;
         if let Some(receipt) = world.perform(&via, restore).await {
