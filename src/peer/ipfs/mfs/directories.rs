@@ -113,6 +113,8 @@ pub(super) async fn copy(ipfs: &kubo::Client, root: Cid) -> Result<()> {
 pub(super) struct Pruner<'a> {
     pub(super) ipfs: &'a kubo::Client,
     pub(super) daemons: &'a Daemons,
+    /// Whether the root is another daemon's, so that its directories must be fetched.
+    pub(super) is_foreign: bool,
     /// The DAGs that earlier runs have found to be complete.
     pub(super) complete: HashSet<Cid>,
     /// The paths of the entries that were left out.
@@ -209,13 +211,15 @@ impl Pruner<'_> {
         Ok(root)
     }
 
-    /// Lists a directory. Returns `None` if it is not one, or if the local daemon cannot list it
-    /// without fetching.
+    /// Lists a directory. Returns `None` if it is not one, or if its block is unavailable.
     async fn entries(&self, cid: Option<Cid>) -> Result<Option<Vec<Entry>>> {
         let Some(cid) = cid else { return Ok(None) };
+        let is_offline =
+            !self.is_foreign || self.daemons.find_content(cid, true).await != ContentState::Present;
+
         let listed = async {
-            if is_directory(self.ipfs, cid, true).await? {
-                list(self.ipfs, cid, true).await.map(Some)
+            if is_directory(self.ipfs, cid, is_offline).await? {
+                list(self.ipfs, cid, is_offline).await.map(Some)
             } else {
                 Ok(None)
             }

@@ -682,6 +682,7 @@ impl MfsReplicator {
         let mut pruner = Pruner {
             ipfs: &self.ipfs,
             daemons: &self.daemons,
+            is_foreign: false,
             complete,
             gaps: Vec::new(),
         };

@@ -1,13 +1,16 @@
 //! Copies a replicated root into this peer's MFS.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 
 use cluster_api::{Error, MfsWrite, Result};
-use cluster_types::{Claim, PartyKind, Pin, PinQuery};
+use cluster_types::api::phrases::MFS_GAPS_KEY;
+use cluster_types::{Cid, Claim, PartyKind, Pin, PinQuery};
 use placement::has_mfs_gaps;
 
+use super::directories::Pruner;
 use super::order::ordinal_of;
-use super::{MfsReplicator, RIVAL_KEY, directories};
+use super::{MfsReplicator, RIVAL_KEY, describe_gaps, directories};
 
 impl MfsReplicator {
     /// Copies the entries of a replicated root into the local MFS, and returns the pin of that
@@ -44,28 +47,56 @@ impl MfsReplicator {
         refuse_ambiguous(newest, &pins, peer)?;
 
         let (latest, older) = pins.split_at(n_current);
-        let Some(pin) = self.newest_with_replica(latest).await else {
-            let available = self.newest_with_replica(older).await;
-            return Err(unavailable(newest, available, peer));
+        self.connect_daemons.notify_one();
+        let (pin, root) = match self.newest_with_replica(latest).await {
+            Some(pin) => (pin.clone(), pin.cid),
+            None if newest.cid.to_string() == peer => {
+                let part = Box::pin(self.available_part(newest)).await?;
+                part.ok_or_else(|| Error::internal(incomplete(newest, peer)))?
+            }
+            None => {
+                let available = self.newest_with_replica(older).await;
+                return Err(unavailable(newest, available, peer));
+            }
         };
 
-        self.connect_daemons.notify_one();
         self.on_write(MfsWrite::Starting).await;
         let is_own = pin.claims().iter().any(|claim| claim.party == own);
         let is_rival = is_own && !current.contains(&pin.cid);
         let copied = if is_rival {
-            Box::pin(self.merge(pin.cid)).await
+            Box::pin(self.merge(root)).await
         } else {
-            directories::copy(&self.ipfs, pin.cid).await
+            directories::copy(&self.ipfs, root).await
         };
         self.on_write(MfsWrite::Finished).await;
         copied?;
 
-        if is_rival {
+        // The files that were left out may return with their peers.
+        if is_rival && root == pin.cid {
             let restored = latest.iter().map(ordinal_of).max();
             self.settle(restored.unwrap_or_default()).await?;
         }
-        Ok(pin.clone())
+        Ok(pin)
+    }
+
+    /// Builds a root of those entries that the online daemons have. Returns it after a copy of the
+    /// pin that names the others. A flush is confirmed although content that it links to is not.
+    async fn available_part(&self, pin: &Pin) -> Result<Option<(Pin, Cid)>> {
+        let mut pruner = Pruner {
+            ipfs: &self.ipfs,
+            daemons: &self.daemons,
+            is_foreign: true,
+            complete: HashSet::new(),
+            gaps: Vec::new(),
+        };
+        let root = pruner.prune(pin.cid, None, String::new()).await?;
+
+        let mut pin = pin.clone();
+        if !pruner.gaps.is_empty() {
+            let metadata = pin.options.metadata.get_or_insert_default();
+            metadata.insert(MFS_GAPS_KEY.to_owned(), describe_gaps(&pruner.gaps));
+        }
+        Ok(root.map(|root| (pin, root)))
     }
 }
 
@@ -91,21 +122,24 @@ fn sort_by_preference(roots: &mut [Pin]) -> usize {
     whole + 1
 }
 
-/// An `older` root is only offered, because its files would be in the way of the newest ones.
-fn unavailable(newest: &Pin, older: Option<&Pin>, peer: &str) -> Error {
-    let cause = format!(
+fn incomplete(root: &Pin, peer: &str) -> String {
+    format!(
         "no online peer has all of {}, the MFS root of {peer:?}",
-        newest.cid
-    );
-    let Some(older) = older else {
-        return Error::internal(cause);
-    };
+        root.cid
+    )
+}
 
-    Error::internal(format!(
-        "{cause}; start the peers that have it, or give the CID {} to restore the version of {}, \
-         which lacks the later changes",
-        older.cid, older.timestamp
-    ))
+/// A part or an `older` root is only offered, because it would be in the way of the whole.
+fn unavailable(newest: &Pin, older: Option<&Pin>, peer: &str) -> Error {
+    let mut message = incomplete(newest, peer);
+    message += "; start the peers that have it, or give its CID to restore the files that are left";
+    if let Some(older) = older {
+        message += &format!(
+            ", or give the CID {} to restore the version of {}, which lacks the later changes",
+            older.cid, older.timestamp
+        );
+    }
+    Error::internal(message)
 }
 
 /// Fails if the `newest` root of a peer may be a rollback from another of its `roots`.
@@ -128,7 +162,6 @@ fn refuse_ambiguous(newest: &Pin, roots: &[Pin], peer: &str) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_types::api::phrases::MFS_GAPS_KEY;
     use cluster_types::go::time::Time;
 
     use super::*;

@@ -270,6 +270,34 @@ async fn last_of_many_flushed_roots_is_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn flushed_file_is_restored_beside_a_link_to_lost_content() {
+    let mut members = start(false).await;
+    let first = &members.peers[0];
+    let video = on_node(first, "add?pin=false", b"never copied", "Hash").await;
+    let pinned = first.rest("POST", &format!("/pins/{video}")).await;
+    assert_eq!(pinned.status, 200);
+    succeed(
+        first,
+        &format!("files/cp?arg=/ipfs/{video}&arg=/video"),
+        None,
+    )
+    .await;
+    write(first, "/notes/today", "acknowledged").await;
+    let root = mfs_root(first).await;
+    members.peers[0].kill();
+
+    let second = &members.peers[1];
+    let refused = second.rest("POST", "/ipfs/mfs/restore?peer=peer0").await;
+    assert!(refused.text().contains(&root), "{}", refused.text());
+
+    let target = format!("/ipfs/mfs/restore?peer={root}");
+    let restored = second.rest("POST", &target).await;
+    assert_eq!(restored.status, 200, "{}", restored.text());
+    assert!(restored.text().contains("/video"), "{}", restored.text());
+    assert_eq!(read(second, "/notes/today").await, "acknowledged");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn health_names_the_command_that_undoes_a_return_to_a_snapshot() {
     let mut members = start(true).await;
     let directory = members.peers[0].path("");
