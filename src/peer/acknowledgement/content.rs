@@ -218,7 +218,8 @@ impl ContentWatch {
     /// Sends the new blocks from the daemon of `holder` to one of `peers` after the other, and
     /// then to a stand-in. Returns whether one has confirmed them.
     async fn push_to_one(&self, peers: &[PeerId], holder: PeerId, content: &Content<'_>) -> bool {
-        if !peers.is_empty() {
+        // A new version has few new blocks, but a daemon that pins it may walk the whole DAG.
+        if !peers.is_empty() && content.earlier.is_none() {
             sleep(PUSH_AFTER).await;
         }
 
