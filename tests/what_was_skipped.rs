@@ -1,6 +1,6 @@
 //! Prints the tests that were skipped during a test run, with the reasons. This target runs last
 //! because Cargo runs the root package last and orders its test targets by name. After
-//! nextest, `.ci/run` starts it.
+//! nextest, `tests/run` starts it.
 
 fn main() -> std::io::Result<()> {
     // nextest asks every target for its tests, and this one has none.
