@@ -41,14 +41,11 @@ impl Format {
     /// in `Accept`.
     pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Option<Self>, GatewayError> {
         let wanted = query.get("format");
-        if !wanted.is_empty() {
-            let found = ALL
-                .iter()
-                .find(|(_, query_value, _)| *query_value == wanted);
-            let Some((format, ..)) = found else {
-                let message = format!("unsupported format {wanted:?}");
-                return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
-            };
+        let named = ALL
+            .iter()
+            .find(|(_, query_value, _)| *query_value == wanted);
+        // Any other value belongs to the site, as in `photo.png?format=webp`.
+        if let Some((format, ..)) = named {
             return Ok(Some(*format));
         }
 
@@ -133,7 +130,8 @@ mod tests {
         );
         assert_eq!(of("", "application/json"), Ok(Some(Format::Json)));
         assert_eq!(of("", "application/vnd.ipld.nothing"), Err(400));
-        assert_eq!(of("format=zip", "*/*"), Err(400));
+        assert_eq!(of("format=zip", "*/*"), Ok(None));
+        assert_eq!(of("format=zip", "application/json"), Ok(Some(Format::Json)));
         for (format, query_value, kind) in ALL {
             assert_eq!(
                 (of(&format!("format={query_value}"), "*/*"), of("", kind)),
