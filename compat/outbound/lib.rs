@@ -14,9 +14,17 @@ pub fn client_builder() -> ClientBuilder {
     let rules = ProxyRules::from_env(&|name| std::env::var(name).ok());
     let proxy = Proxy::custom(move |url| {
         let target = url.as_str().parse().ok()?;
-        rules.proxy_for(&target).map(str::to_owned)
+        rules.proxy_for(&target).map(with_remote_lookup)
     });
     Client::builder().proxy(proxy)
+}
+
+/// Lets a SOCKS 5 proxy resolve the names, as Go does. Desktops write `socks://` for such a proxy.
+fn with_remote_lookup(proxy: &str) -> String {
+    match proxy.split_once("://") {
+        Some(("socks" | "socks5", rest)) => format!("socks5h://{rest}"),
+        _ => proxy.to_owned(),
+    }
 }
 
 /// The values of the proxy variables. They may contain passwords.

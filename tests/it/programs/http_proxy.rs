@@ -5,6 +5,7 @@ use std::process::Stdio;
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::testing::wait::within;
 use test_support::Peer;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
@@ -68,4 +69,59 @@ async fn ctl_reaches_its_peer_without_the_proxy() {
 
     // This address leads to this machine, but is not a loopback address.
     assert!(!uses_proxy(&peer, "--host URL id", "0.0.0.0").await);
+}
+
+/// Accepts one SOCKS 5 request, plays the web server itself, and returns the requested host name.
+async fn serve_socks(listener: &TcpListener) -> String {
+    const DOMAIN_NAME: u8 = 3;
+    let mut client = BufReader::new(listener.accept().await.unwrap().0);
+
+    let [_version, n_methods] = client.read_u16().await.unwrap().to_be_bytes();
+    let mut methods = vec![0; n_methods.into()];
+    client.read_exact(&mut methods).await.unwrap();
+    client.write_all(&[5, 0]).await.unwrap();
+
+    let [.., address_type] = client.read_u32().await.unwrap().to_be_bytes();
+    assert_eq!(address_type, DOMAIN_NAME);
+    let mut host = vec![0; client.read_u8().await.unwrap().into()];
+    client.read_exact(&mut host).await.unwrap();
+    let _port = client.read_u16().await.unwrap();
+    let granted = [5, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    client.write_all(&granted).await.unwrap();
+
+    let mut request = String::new();
+    while !request.ends_with("\r\n\r\n") {
+        assert!(client.read_line(&mut request).await.unwrap() > 0);
+    }
+    let response = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
+    client.write_all(response).await.unwrap();
+    String::from_utf8(host).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn url_is_added_through_a_socks_proxy() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+
+    for (variable, scheme) in [
+        ("HTTP_PROXY", "socks5"),
+        ("ALL_PROXY", "socks5h"),
+        ("all_proxy", "socks"),
+    ] {
+        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = proxy.local_addr().unwrap();
+        let added = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"))
+            .arg(format!("--host=/unix{}", peer.path("rest").display()))
+            .args(["add", "http://server.invalid/page"])
+            .env_clear()
+            .env(variable, format!("{scheme}://{address}"))
+            .stdin(Stdio::null())
+            .kill_on_drop(true)
+            .output();
+
+        let (host, added) = tokio::join!(within(variable, serve_socks(&proxy)), added);
+        assert_eq!(host, "server.invalid");
+        assert!(added.as_ref().unwrap().status.success(), "{added:?}");
+    }
 }
