@@ -37,7 +37,7 @@ const COMMANDS: [(Scope, &str); 4] = [
     (
         Scope::Admin,
         "block/rm bootstrap bootstrap/add bootstrap/list bootstrap/rm bootstrap/rm/all config \
-         config/replace config/show key/gen key/import key/list key/ls key/rename key/rm \
+         config/replace config/show diag/sys key/gen key/import key/list key/ls key/rename key/rm \
          log/level log/ls log/tail name/put pin/remote/add pin/remote/ls pin/remote/rm \
          pin/remote/service/add pin/remote/service/ls pin/remote/service/rm ping provide/clear \
          refs/local repo/gc repo/ls repo/verify routing/put routing/reprovide shutdown \

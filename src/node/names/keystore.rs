@@ -8,6 +8,8 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use aws_lc_rs::encoding::AsDer as _;
+use aws_lc_rs::rsa::{KeyPair as RsaKeyPair, KeySize};
 use base::protobuf::{Fields, Value as Field, put_bytes, put_number};
 use cluster_types::file::sync_parent;
 use libp2p::identity::{KeyType, Keypair, secp256k1};
@@ -82,6 +84,25 @@ impl PrivateKey {
             .to_protobuf_encoding()
             .map_err(|cause| Error::message(cause.to_string()))?;
         Ok(Self { keypair, protobuf })
+    }
+
+    /// Generates an RSA key. This can take seconds.
+    pub(in super::super) fn generate_rsa(n_bits: i64) -> Result<Self, Error> {
+        let size = match n_bits {
+            2048 => KeySize::Rsa2048,
+            3072 => KeySize::Rsa3072,
+            4096 => KeySize::Rsa4096,
+            _ => {
+                return Err(Error::message(format!(
+                    "invalid key size {n_bits}: rsa keys have 2048, 3072 or 4096 bits"
+                )));
+            }
+        };
+
+        let pkcs8 = RsaKeyPair::generate(size).and_then(|key| key.as_der());
+        let protobuf = pkcs8.ok().and_then(|der| pkcs8_to_protobuf(der.as_ref()));
+        let protobuf = protobuf.ok_or_else(|| Error::message("cannot generate an RSA key"))?;
+        Self::decode(&protobuf, KeyFormat::Protobuf)
     }
 
     /// Decodes a key file.
@@ -235,8 +256,11 @@ fn split_der(tag: u8, bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 fn pem_to_protobuf(file: &[u8]) -> Option<Vec<u8>> {
-    let bytes = from_pem(file)?;
-    let (info, _) = split_der(SEQUENCE, &bytes)?;
+    pkcs8_to_protobuf(&from_pem(file)?)
+}
+
+fn pkcs8_to_protobuf(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (info, _) = split_der(SEQUENCE, bytes)?;
     let (_version, rest) = split_der(INTEGER, info)?;
     let (algorithm, rest) = split_der(SEQUENCE, rest)?;
     let (key, _) = split_der(OCTET_STRING, rest)?;

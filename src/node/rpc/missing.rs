@@ -8,7 +8,7 @@ use http::StatusCode;
 /// The paths of the commands, separated by spaces.
 pub(super) const COMMANDS: &str = "bitswap/ledger bitswap/reprovide cid/base32 cid/bases \
     cid/codecs cid/format cid/hashes cid/inspect config/profile/apply dht/query diag/cmds \
-    diag/cmds/clear diag/cmds/set-time diag/profile diag/sys filestore/dups filestore/ls \
+    diag/cmds/clear diag/cmds/set-time diag/profile filestore/dups filestore/ls \
     filestore/verify key/sign key/verify mount multibase/decode multibase/encode multibase/list \
     multibase/transcode name/pubsub/cancel name/pubsub/subs p2p/close p2p/forward p2p/listen \
     p2p/ls p2p/stream/close p2p/stream/ls provide/once pubsub/ls pubsub/peers pubsub/pub \

@@ -13,6 +13,7 @@ mod block;
 pub(super) mod car;
 mod config;
 mod dag;
+mod diag;
 mod diff;
 mod files;
 mod host;

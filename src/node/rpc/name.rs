@@ -22,6 +22,9 @@ use crate::Core;
 use crate::names::keystore::{KeyFormat, MAX_KEY_BYTES, PrivateKey};
 use crate::names::{self, Names, PublishArgs, SELF, ipns};
 
+/// The size of an RSA key if the request names none, as in Kubo.
+const DEFAULT_RSA_BITS: i64 = 2048;
+
 #[derive(Serialize)]
 struct Key {
     #[serde(rename = "Name")]
@@ -87,27 +90,25 @@ pub(super) async fn generate(core: Arc<Core>, call: Call) -> Result<Reply, Failu
     // The `ipns-base` option is validated before the key is stored.
     encode_name(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
 
-    let key = match call.text("type") {
-        "ed25519" => Keypair::generate_ed25519(),
-        "secp256k1" => Keypair::generate_secp256k1(),
-        "rsa" => {
-            return Err(Failure::new(
-                "this node makes no RSA keys; use ed25519, or import the key",
-            ));
+    let size = call.number("size").filter(|size| *size != -1);
+    let key = match (call.text("type"), size) {
+        ("rsa", size) => {
+            let n_bits = size.unwrap_or(DEFAULT_RSA_BITS);
+            crate::blocking(move || PrivateKey::generate_rsa(n_bits)).await?
         }
-        other => return Err(Failure::new(format!("unrecognized key type: {other}"))),
+        ("ed25519", None | Some(256)) => PrivateKey::of(Keypair::generate_ed25519())?,
+        ("secp256k1", None | Some(256)) => PrivateKey::of(Keypair::generate_secp256k1())?,
+        (kind @ ("ed25519" | "secp256k1"), Some(size)) => {
+            return Err(Failure::new(format!(
+                "invalid key size {size}: {kind} keys are always 256 bits"
+            )));
+        }
+        (other, _) => return Err(Failure::new(format!("unrecognized key type: {other}"))),
     };
-    if let Some(size) = call.number("size").filter(|size| !matches!(size, -1 | 256)) {
-        let kind = call.text("type");
-        return Err(Failure::new(format!(
-            "invalid key size {size}: {kind} keys are always 256 bits"
-        )));
-    }
 
-    core.names
-        .store(&name, PrivateKey::of(key.clone())?)
-        .await?;
-    Ok(Reply::one(&key_row(&call, name, &key)?))
+    let row = key_row(&call, name.clone(), &key.keypair)?;
+    core.names.store(&name, key).await?;
+    Ok(Reply::one(&row))
 }
 
 /// Handles the `key/list` endpoint.

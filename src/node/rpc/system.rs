@@ -21,6 +21,9 @@ use crate::Core;
 /// The Kubo repository version that the node reports to clients.
 pub(super) const REPO_VERSION: &str = "18";
 
+/// Stands where Kubo reports its Go version.
+pub(super) const RUNTIME_VERSION: &str = concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION"));
+
 #[derive(Serialize)]
 struct Version {
     #[serde(rename = "Version")]
@@ -35,20 +38,23 @@ struct Version {
     golang: String,
 }
 
-/// Handles the `version` endpoint.
-pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let arch = match std::env::consts::ARCH {
+/// Returns the name that Go has for this machine's architecture.
+pub(super) fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,
-    };
+    }
+}
+
+/// Handles the `version` endpoint.
+pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let version = Version {
         version: KUBO_VERSION,
         commit: "",
         repo: REPO_VERSION,
-        system: format!("{arch}/{}", std::env::consts::OS),
-        // Kubo reports its Go version in this field.
-        golang: format!("ipfs-cluster-rs/{}", env!("CARGO_PKG_VERSION")),
+        system: format!("{}/{}", architecture(), std::env::consts::OS),
+        golang: RUNTIME_VERSION.to_owned(),
     };
 
     Ok(match call.text("encoding") {
@@ -151,24 +157,6 @@ pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
 pub(super) async fn shutdown(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
     core.request_stop()?;
     Ok(Reply::Text("text/plain", String::new()))
-}
-
-/// Handles `diag/healthy`, the health check of containers. It ignores the network and the cluster,
-/// because one offline peer must not get the others restarted.
-pub(super) async fn healthy(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
-    if core.stop_requested.is_cancelled() {
-        return Err(Failure::new("daemon is shutting down"));
-    }
-
-    let repo = core.repo.clone();
-    crate::blocking(move || {
-        repo.get(&blockstore::gc::empty_directory())?;
-        // A read alone does not notice that the disk of the blocks is gone.
-        repo.probe()
-            .map_err(|fault| crate::error::Error::message(fault.text))
-    })
-    .await?;
-    Ok(Reply::one("ok"))
 }
 
 #[derive(Serialize, Default)]

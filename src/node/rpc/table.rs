@@ -15,7 +15,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::{
-    add, bitswap, block, car, config, dag, diff, files, log, mfs, name, object, peers, pin,
+    add, bitswap, block, car, config, dag, diag, diff, files, log, mfs, name, object, peers, pin,
     provide, record, refs, remote_pins, repo, routing, swarm, system,
 };
 use crate::Core;
@@ -194,7 +194,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [default_true(&["progress", "p"])],
         dag::stat
     ),
-    endpoint!("diag/healthy", [], [], system::healthy),
+    endpoint!("diag/healthy", [], [], diag::healthy),
+    endpoint!("diag/sys", [], [], diag::system),
     endpoint!(
         "get",
         [arg_or_body("ipfs-path")],

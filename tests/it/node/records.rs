@@ -43,6 +43,36 @@ async fn record_moves_to_another_node_unless_that_has_a_later_one() {
 }
 
 #[tokio::test]
+async fn generated_rsa_key_signs_records() {
+    let node = LocalNode::start().await;
+    let key = [("arg", "mirror"), ("type", "rsa")];
+    let created = node.rpc.call("key/gen", &key).await;
+
+    let empty = "/ipfs/QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
+    let args = [("arg", empty), ("key", "mirror"), ("allow-offline", "true")];
+    let published = node.rpc.call("name/publish", &args).await;
+    assert_eq!(published["Name"], created["Id"]);
+
+    let args = [("arg", created["Id"].as_str().unwrap()), OFFLINE[0]];
+    assert_eq!(node.rpc.call("name/resolve", &args).await["Path"], empty);
+
+    let weak = [("arg", "weak"), ("type", "rsa"), ("size", "1024")];
+    let refusal = node.rpc.call_raw("key/gen", &weak).await.unwrap_err();
+    assert!(refusal.contains("invalid key size 1024"), "{refusal}");
+}
+
+#[tokio::test]
+async fn system_diagnosis_describes_the_disk_and_the_network() {
+    let node = LocalNode::start().await;
+    let system = node.rpc.call("diag/sys", &[]).await;
+
+    let space = |key: &str| system["diskinfo"][key].as_u64().unwrap();
+    assert!((1..=space("total_space")).contains(&space("free_space")));
+    let addresses = system["net"]["interface_addresses"].as_array().unwrap();
+    assert!(addresses.contains(&"/ip4/127.0.0.1".into()), "{system}");
+}
+
+#[tokio::test]
 async fn health_check_fails_once_the_shutdown_has_begun() {
     let node = LocalNode::start().await;
     assert_eq!(node.rpc.call("diag/healthy", &[]).await, "ok");
