@@ -16,9 +16,13 @@ use super::{ApiUrl, basic_authorization};
 
 /// Opens a stream to an address that contains a peer ID, for HTTP over libp2p.
 #[derive(Clone)]
-pub struct Dialer(Arc<Dial>);
+pub struct Dialer {
+    dial: Arc<Dial>,
+    resolve: Option<Arc<Resolve>>,
+}
 
 type Dial = dyn Fn(Multiaddr) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>> + Send + Sync;
+type Resolve = dyn Fn(Multiaddr) -> BoxFuture<'static, Vec<Multiaddr>> + Send + Sync;
 
 impl Dialer {
     /// Creates a dialer from a function. The function's error text appears after the URL in the
@@ -29,7 +33,22 @@ impl Dialer {
         + Sync
         + 'static,
     ) -> Self {
-        Self(Arc::new(dial))
+        Self {
+            dial: Arc::new(dial),
+            resolve: None,
+        }
+    }
+
+    /// Adds a function that returns the addresses for which a `/dnsaddr` name stands.
+    #[must_use]
+    pub fn with_resolver(
+        self,
+        resolve: impl Fn(Multiaddr) -> BoxFuture<'static, Vec<Multiaddr>> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            resolve: Some(Arc::new(resolve)),
+            ..self
+        }
     }
 }
 
@@ -111,14 +130,38 @@ impl Endpoint {
         })
     }
 
-    /// Resolves a multiaddress to endpoints.
+    /// Resolves a multiaddress to endpoints. A `/dnsaddr` name without a peer ID stands for all
+    /// addresses in its records.
     pub(super) async fn resolve(
         address: &Multiaddr,
         transports: &Transports,
     ) -> Result<Vec<Self>, String> {
+        let is_name = matches!(address.iter().next(), Some(Protocol::Dnsaddr(_)))
+            && multiaddr_peer(address).is_none();
+        let dialer = transports.dialer.as_ref().filter(|_| is_name);
+        let Some(resolve) = dialer.and_then(|dialer| dialer.resolve.as_ref()) else {
+            return Ok(vec![Self::of_address(address, transports).await?]);
+        };
+
+        let mut endpoints = Vec::new();
+        let mut failure = format!("resolving {address} returned 0 results");
+        for listed in resolve(address.clone()).await {
+            match Self::of_address(&listed, transports).await {
+                Ok(endpoint) => endpoints.push(endpoint),
+                Err(cause) => failure = cause,
+            }
+        }
+
+        if endpoints.is_empty() {
+            return Err(failure);
+        }
+        Ok(endpoints)
+    }
+
+    async fn of_address(address: &Multiaddr, transports: &Transports) -> Result<Self, String> {
         if let (Some(peer), Some(dialer)) = (multiaddr_peer(address), &transports.dialer) {
             let target = Target::Given(address.clone(), dialer.clone());
-            return Ok(vec![Self::new("libp2p", peer.to_base58(), target)]);
+            return Ok(Self::new("libp2p", peer.to_base58(), target));
         }
 
         let (scheme, port) = if transports.tls.is_some() {
@@ -163,7 +206,7 @@ impl Endpoint {
             }
         };
 
-        Ok(vec![Self::new(scheme, authority, target)])
+        Ok(Self::new(scheme, authority, target))
     }
 
     /// Returns the endpoint of an in-process peer that is reached through `dialer`.
@@ -199,7 +242,7 @@ impl Endpoint {
         let connected = match &self.target {
             Target::Socket(endpoint) => dial::connect(endpoint).await,
             Target::Ips(addresses) => dial::any(addresses).await.map(Stream::Tcp),
-            Target::Given(address, Dialer(dial)) => {
+            Target::Given(address, Dialer { dial, .. }) => {
                 return dial(address.clone())
                     .await
                     .map(|stream| Stream::Given(Given(stream)));
@@ -258,6 +301,37 @@ mod tests {
         let peer = "12D3KooWPAmxfHiW2QAwYnRdJAEKLbXm6Re1mDcfdKsdZYCXj12r";
         let over_libp2p = format!("/ip4/127.0.0.1/tcp/9096/p2p/{peer}");
         assert_eq!(url(&over_libp2p, true).await, format!("libp2p://{peer}/id"));
+    }
+
+    #[tokio::test]
+    async fn dnsaddr_name_stands_for_all_of_its_records() {
+        const PEER: &str = "12D3KooWPAmxfHiW2QAwYnRdJAEKLbXm6Re1mDcfdKsdZYCXj12r";
+        let resolve = async |records: Vec<String>| {
+            let records: Vec<_> = records.iter().map(|text| text.parse().unwrap()).collect();
+            let dialer = Dialer::new(|_| Box::pin(async { Err("nobody".into()) }))
+                .with_resolver(move |_| Box::pin(std::future::ready(records.clone())));
+            let transports = Transports {
+                tls: None,
+                dialer: Some(dialer),
+            };
+
+            let name = parse_multiaddr("/dnsaddr/cluster.test").unwrap();
+            let found = Endpoint::resolve(&name, &transports).await?;
+            Ok::<_, String>(Vec::from_iter(found.iter().map(|found| found.url(""))))
+        };
+
+        let records = vec![
+            format!("/ip4/10.0.0.1/tcp/9096/p2p/{PEER}"),
+            "/ip4/10.0.0.2/tcp/9094".to_owned(),
+        ];
+        assert_eq!(
+            resolve(records).await.unwrap(),
+            [&format!("libp2p://{PEER}"), "http://10.0.0.2:9094"]
+        );
+        assert_eq!(
+            resolve(Vec::new()).await.unwrap_err(),
+            "resolving /dnsaddr/cluster.test returned 0 results"
+        );
     }
 
     #[tokio::test]

@@ -430,7 +430,7 @@ paths:
       summary: Ends the claim of one party
       description: Needs the scope `write`. The pin stays if another party needs it. The response is 404 if the party has no claim.
       parameters:
-        - { name: party, in: query, required: true, description: "`token/NAME`, `secret/NAME` or `cluster/ID`", schema: { type: string }, example: token/eva }
+        - { name: party, in: query, required: true, description: "`user`, `token/NAME`, `secret/NAME` or `cluster/ID`", schema: { type: string }, example: token/eva }
       responses:
         "200": { description: The pin as it was, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
         "400": { $ref: "#/components/responses/Refused" }

@@ -110,9 +110,9 @@ pub(super) async fn claims(call: Call) -> Answer {
 pub(super) async fn end_claim(call: Call) -> Answer {
     let cid = cid(&call)?;
     let party = Party::from(call.query.get("party").to_owned());
-    if !party.can_leave() {
+    if !party.can_leave() && party != Party::users() {
         return Err(Failure::bad_request(format!(
-            "invalid party {:?}: it must be token/NAME, secret/NAME or cluster/ID",
+            "invalid party {:?}: it must be user, token/NAME, secret/NAME or cluster/ID",
             excerpt(&party.to_string())
         )));
     }

@@ -155,7 +155,7 @@ async fn resolve_host(addr: Multiaddr) -> Vec<Multiaddr> {
 /// returned as it is.
 ///
 /// The future is boxed, or every crate that awaits it would compile the resolver again.
-fn expand(name: &Multiaddr) -> BoxFuture<'_, Vec<Multiaddr>> {
+pub fn expand(name: &Multiaddr) -> BoxFuture<'_, Vec<Multiaddr>> {
     Box::pin(expand_with_system_resolver(name))
 }
 

@@ -97,7 +97,7 @@ use self::contacts::Contacts;
 pub use self::contacts::{Connection, Contact, Identity};
 pub use self::dht::Scope;
 pub use self::dht::records::Judge;
-pub use self::dnsaddr::resolve;
+pub use self::dnsaddr::{expand, resolve};
 pub use self::error::Error;
 pub use self::filter::{AddressFilter, Exemptions, Filtered};
 pub use self::foreign::ForeignPeers;

@@ -286,7 +286,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
                 "pin",
                 "add" | "rm" | "update" | "edit" | "move" | "restore" | "forget"
             ]
-            | ["pin", "import" | "release"]
+            | ["pin", "import" | "release" | "hand-over"]
             | ["orphans", "rm"]
             | ["recover"]
             | [
@@ -323,11 +323,11 @@ pub(crate) fn removes(run: &Run) -> bool {
 /// `errors retry` writes.
 pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
     // `rebalance` has its own `--dry-run` flag, which the peer implements.
-    // So have `pin import`, `pin release` and `archive prune`. The other `archive` commands send too
-    // many requests to print.
+    // So have `pin import`, `pin release`, `pin hand-over` and `archive prune`. The other `archive`
+    // commands send too many requests to print.
     let is_excepted = matches!(
         path,
-        ["rebalance"] | ["pin", "import" | "release"] | ["archive", ..]
+        ["rebalance"] | ["pin", "import" | "release" | "hand-over"] | ["archive", ..]
     );
     (writes(path) && !is_excepted) || path == ["errors"]
 }

@@ -558,7 +558,7 @@ mod tests {
             ("stat", "status"),
             (
                 "pin ",
-                "pin add rm update ls edit move removed restore forget import release",
+                "pin add rm update ls edit move removed restore forget import release hand-over",
             ),
             ("status; pee", "status; peers"),
             ("status --fil", "status --filter"),
@@ -634,7 +634,7 @@ mod tests {
         assert_eq!(hint("why ", &app).as_deref(), Some("CID"));
         assert_eq!(
             hint("pin", &app).as_deref(),
-            Some(" add|rm|update|ls|edit|move|removed|restore|forget|import|release")
+            Some(" add|rm|update|ls|edit|move|removed|restore|forget|import|release|hand-over")
         );
         assert_eq!(hint("wh", &app), None);
         assert_eq!(hint("why x", &app), None);

@@ -27,6 +27,7 @@ pub(in crate::cli) fn dialer(secret: Option<[u8; 32]>) -> Dialer {
             dial(host.map_err(|error| error.to_string())?, &address).await
         })
     })
+    .with_resolver(|name| Box::pin(async move { net::expand(&name).await }))
 }
 
 async fn start(secret: Option<[u8; 32]>, tasks: Tasks) -> Result<Host, Error> {

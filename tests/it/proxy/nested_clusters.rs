@@ -482,3 +482,40 @@ async fn go_peer_that_finds_a_pin_below_gets_a_claim_on_it() {
     from_above(&peer, &format!("pin/rm?arg={cid}")).await;
     assert!(peer.pins().await.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_pins_are_freed_from_above_once_they_are_handed_over() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+    let [old, named, local] = [1, 2, 3].map(|n| cid(n).to_string());
+    for target in [&old, &format!("{named}?name=mine"), &local] {
+        let pinned = peer.rest("POST", &format!("/pins/{target}")).await;
+        assert_eq!(pinned.status, 200);
+    }
+    for cid in [&old, &named] {
+        from_above(&peer, &format!("pin/add?arg={cid}")).await;
+    }
+
+    let hand_over = |flags: &[&str]| {
+        let output = std::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"))
+            .arg(format!("--host=/unix{}", peer.path("rest").display()))
+            .args(["pin", "hand-over"])
+            .args(flags)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let expected = format!("{old} | cluster/{}\n", peer.id());
+    assert_eq!(hand_over(&["--dry-run"]), expected);
+    assert_eq!(hand_over(&[]), expected);
+    assert_eq!(hand_over(&[]), "");
+    assert_eq!(peer.pins().await.len(), 3);
+
+    for cid in [&old, &named] {
+        from_above(&peer, &format!("pin/rm?arg={cid}")).await;
+    }
+    let left = BTreeSet::from_iter(peer.pins().await.into_keys());
+    assert_eq!(left, BTreeSet::from([named, local]));
+}

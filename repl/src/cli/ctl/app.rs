@@ -78,6 +78,7 @@ pub fn app() -> App {
                     removed::pin_subcommands(),
                     super::import::pin_subcommands(),
                     super::pinset::owners::pin_subcommands(),
+                    super::pinset::hand_over::pin_subcommands(),
                 ]
                 .concat(),
             ),

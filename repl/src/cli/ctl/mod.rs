@@ -68,7 +68,7 @@ use self::cluster::{activity, events, health, mfs, peers, summary, tokens};
 use self::lookup::{names, peer_names};
 use self::output::{Failure, Output};
 pub(crate) use self::pinset::unpin::takedown_question;
-use self::pinset::{backup, file_info, owners, pin, removed, status, unpin, why};
+use self::pinset::{backup, file_info, hand_over, owners, pin, removed, status, unpin, why};
 use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
 use self::upload::{add, publish};
@@ -168,6 +168,7 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
         ["pin", "removed"] => removed::ls(&request, output).await,
         ["pin", "restore"] => removed::restore(&request, output).await,
         ["pin", "forget"] => removed::forget(&request, output).await,
+        ["pin", "hand-over"] => hand_over::run(&request, output).await,
         ["pin", "release"] => owners::release(&request, output).await,
         ["status"] => status::status(&request, output).await,
         ["recover"] => status::recover(&request, output).await,
@@ -410,11 +411,7 @@ fn libp2p_endpoint_error(host: &Multiaddr, secret_len: usize) -> Option<String> 
         return None;
     }
 
-    if multiaddr_peer(host).is_none() {
-        Some(format!(
-            "{host}: a /dnsaddr has to end in /p2p/ and a peer id"
-        ))
-    } else if text.matches('/').count() == 2 {
+    if matches!(text.split('/').collect::<Vec<_>>()[..], ["", "p2p", _]) {
         Some("APIAddr only includes a Peer ID".into())
     } else if secret_len != 0 && secret_len != 32 {
         Some("length of ProtectorKey should be 32".into())

@@ -7,6 +7,7 @@
 //! | [`status`], [`empty_list`] | `status`, `recover`, `sync` |
 //! | [`why`], [`backup`] | `why`, `backup` |
 //! | [`owners`] | the owners in `ls`, `pin release` |
+//! | [`hand_over`] | `pin hand-over` |
 //! | [`file_info`] | the file details of `pin ls`, `health capacity` |
 //!
 //! [`query`] and [`wait`] implement flags that several commands share.
@@ -14,6 +15,7 @@
 pub(super) mod backup;
 mod empty_list;
 pub(super) mod file_info;
+pub(super) mod hand_over;
 pub(crate) mod owners;
 pub(super) mod pin;
 pub(crate) mod private;
