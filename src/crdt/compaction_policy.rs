@@ -60,6 +60,8 @@ pub(super) struct CompactionPolicy {
     /// Returns the online cluster members: the peers whose last ping has not expired.
     pub(super) members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
     pub(super) long_gone: watch::Receiver<Vec<PeerId>>,
+    /// Whether this peer has addresses and has met nobody. They may be Go peers.
+    pub(super) is_isolated: watch::Receiver<bool>,
     pub(super) commands: mpsc::Sender<Cmd>,
     pub(super) config: Compaction,
     pub(super) trust: Arc<Trust>,
@@ -165,6 +167,11 @@ impl CompactionPolicy {
 
     async fn run_round(&self, round: &mut RoundState) -> Result<(), core::Error> {
         let confirmed = round.confirmed.take();
+        if *self.is_isolated.borrow() {
+            round.rust_only_since = None;
+            return Ok(());
+        }
+
         let members = self.classify_members(round)?;
         let (is_compacted, needs_checkpoint) = kv::read(&self.db, |view| {
             Ok::<_, store::Error>((core::is_compacted(view)?, core::needs_checkpoint(view)?))

@@ -144,6 +144,7 @@ pub struct Crdt {
     heads: watch::Receiver<Vec<Cid>>,
     members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
     long_gone: watch::Sender<Vec<PeerId>>,
+    is_isolated: watch::Sender<bool>,
     trust: Arc<Trust>,
     unfetched: Arc<UnfetchedHeads>,
     network: Option<Network>,
@@ -238,6 +239,7 @@ impl Crdt {
             heads: worker.heads(),
             members,
             long_gone: watch::Sender::default(),
+            is_isolated: watch::Sender::default(),
             trust,
             unfetched,
             network: network.clone(),
@@ -336,6 +338,7 @@ impl Crdt {
             db: self.db.clone(),
             members: Arc::clone(&self.members),
             long_gone: self.long_gone.subscribe(),
+            is_isolated: self.is_isolated.subscribe(),
             commands: self.commands.clone(),
             config: config.compaction.clone(),
             trust: Arc::clone(&self.trust),
@@ -590,6 +593,10 @@ impl Consensus for Crdt {
 
     fn set_long_gone(&self, members: &[PeerId]) {
         self.long_gone.send_replace(members.to_vec());
+    }
+
+    fn set_isolated(&self, is_isolated: bool) {
+        self.is_isolated.send_replace(is_isolated);
     }
 
     async fn differing(&self, peer: PeerId) -> Result<Option<Vec<Cid>>, Error> {

@@ -107,7 +107,7 @@ impl LostDatabases {
     /// Notes the members that have joined, and those that have been removed. `is_cleared` says
     /// whether the drain of a member has ended with a clearance.
     pub fn update_members(&self, membership: &Membership, is_cleared: impl Fn(&PeerId) -> bool) {
-        let mut members = membership.met_members();
+        let mut members = membership.listed();
         members.retain(|peer| !membership.is_removed(peer));
 
         let mut record = self.current.lock();

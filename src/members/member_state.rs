@@ -13,7 +13,7 @@ const SHORT_ID_CHARS: usize = 6;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MemberState {
-    /// An address names the peer, but no member has heard from it.
+    /// An address or an allocation names the peer, but no member has heard from it.
     NotMet,
     Online,
     Offline,

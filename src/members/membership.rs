@@ -1,6 +1,7 @@
 //! Tracks which peers are members, which of them are online, and their names.
 
 mod roll;
+mod unmet;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use tracing::{error, info, warn};
 use wire::members::MemberRecord;
 
 use self::roll::Roll;
+use self::unmet::Unmet;
 use super::failure_detector::FailureDetector;
 use super::lost_databases::LostDatabases;
 use super::registry::{self, CONTACT_PRECISION_NANOS, MemberRegistry};
@@ -112,6 +114,8 @@ pub struct Membership {
     detector: Mutex<FailureDetector>,
     /// The detector is never locked while this is.
     roll: Mutex<Roll>,
+    /// Nothing else is locked while this is.
+    unmet: Mutex<Unmet>,
     /// The members that the log calls offline.
     logged_offline: Mutex<BTreeSet<PeerId>>,
     registry: MemberRegistry,
@@ -156,6 +160,7 @@ impl Membership {
             named: ids.into_iter().flatten().filter(|id| *id != peer).collect(),
             detector: Mutex::new(detector),
             roll: Mutex::default(),
+            unmet: Mutex::default(),
             registry,
             databases: LostDatabases::load(args.db),
         };
@@ -199,10 +204,10 @@ impl Membership {
         Some(self.uptime().saturating_sub(since))
     }
 
-    /// Returns whether a member is offline, or has never been heard from. Only such a CRDT member
-    /// can be removed.
+    /// Returns whether a peer is offline, or has never been heard from. Only such a CRDT peer can
+    /// be removed.
     pub fn is_absent(&self, peer: &PeerId) -> bool {
-        self.is_missing(peer) || !self.is_met(peer)
+        self.is_missing(peer) || self.is_unmet(peer)
     }
 
     /// Returns whether a member is online and its latest ping is valid. A ping's expiry time comes
@@ -246,7 +251,6 @@ impl Membership {
         let detector = self.detector();
         let mut members = detector.live_members();
         members.retain(|peer| *peer == self.peer || !detector.has_failed_disk(peer));
-        members.retain(|peer| self.is_met(peer));
         members
     }
 

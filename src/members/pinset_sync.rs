@@ -152,6 +152,9 @@ impl PinsetSync {
                 false
             }),
         };
+        if is_synced {
+            membership.on_pinset_known();
+        }
 
         Arc::new(Self {
             peer,
@@ -206,7 +209,7 @@ impl PinsetSync {
             membership.state_of(peer),
             MemberState::LongGone | MemberState::Removed | MemberState::Foreign
         );
-        *peer != self.peer && !has_left && !is_absent_follower
+        *peer != self.peer && !has_left && !is_absent_follower && !membership.has_given_up_on(peer)
     }
 
     fn awaited(&self) -> Vec<PeerId> {
@@ -240,6 +243,8 @@ impl PinsetSync {
         warn!(target: "cluster", "an operator has declared the pinset of this peer complete");
         self.mark_synced().await?;
         self.forget_loss().await?;
+        self.membership.dismiss_addresses();
+        self.membership.update_roll();
         *self.freshness.lock() = Freshness::Assumed;
         Ok(())
     }
@@ -250,6 +255,7 @@ impl PinsetSync {
         }
 
         self.is_synced.send_replace(true);
+        self.membership.on_pinset_known();
         Ok(())
     }
 

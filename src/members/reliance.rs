@@ -9,8 +9,10 @@ pub enum PinsetUse {
     Upload,
     /// To show pins, or to decide from those that are there.
     Read,
-    /// To tell others that a pin is absent, as a backup does.
+    /// To tell others that a pin is absent.
     Vouch,
+    /// To call a backup complete.
+    Confirm,
     /// To complete or end pins that depend on others, such as shards and successors.
     Maintain,
     /// To say that content is not needed, as an audit, a drain and `orphans rm` do.
@@ -31,6 +33,8 @@ pub(crate) enum Doubt {
     /// The peer is new or was cleaned, and no member has supplied the pinset.
     NotReceived,
     LostDatabase,
+    /// The peer has addresses and has met nobody, so it may be cut off.
+    Isolated,
     /// The peer may be on the small side of a partition, or have a wrong clock.
     NoMajority,
     /// The database may have come back from a backup.
@@ -60,6 +64,7 @@ pub(crate) struct Facts {
     pub(crate) has_met_member: bool,
     pub(crate) is_received: bool,
     pub(crate) has_loss: bool,
+    pub(crate) is_isolated: bool,
     pub(crate) freshness: Freshness,
     /// Number of other members that can write, and are not long gone.
     pub(crate) n_others: usize,
@@ -68,6 +73,7 @@ pub(crate) struct Facts {
     /// Number of those that are online, with a clock that agrees with this peer's.
     pub(crate) n_agreeing: usize,
     /// Whether this peer has just started, and a member that was online before may still appear.
+    /// For an isolated peer, any member counts.
     pub(crate) expects_member: bool,
     /// Whether an attempt to catch up has just failed.
     pub(crate) is_behind: bool,
@@ -75,17 +81,20 @@ pub(crate) struct Facts {
 
 /// Returns the first doubt that applies and that matters for the purpose.
 pub(crate) fn may_rely(purpose: PinsetUse, facts: &Facts) -> Result<(), Doubt> {
-    use Doubt::{Behind, LostDatabase, MemberOffline, NoMajority, NotCompared, NotReceived};
+    use Doubt::{
+        Behind, Isolated, LostDatabase, MemberOffline, NoMajority, NotCompared, NotReceived,
+    };
 
     let doubts: &[Doubt] = match purpose {
         PinsetUse::Upload => &[Doubt::NotMet],
         PinsetUse::Read => &[NotReceived],
         PinsetUse::Vouch => &[NotReceived, LostDatabase],
+        PinsetUse::Confirm => &[NotReceived, LostDatabase, Isolated],
         PinsetUse::Maintain => &[NotReceived, LostDatabase, Behind],
-        PinsetUse::Judge => &[NotReceived, LostDatabase, NotCompared, Behind],
+        PinsetUse::Judge => &[NotReceived, LostDatabase, Isolated, NotCompared, Behind],
         // The daemon keeps the pins of a lost database.
         PinsetUse::Collect => &[NotReceived, NotCompared, Behind],
-        PinsetUse::Expire => &[NotReceived, NoMajority, NotCompared, Behind],
+        PinsetUse::Expire => &[NotReceived, Isolated, NoMajority, NotCompared, Behind],
         PinsetUse::Release => &[NotReceived, MemberOffline, Behind],
     };
 
@@ -98,6 +107,9 @@ pub(crate) fn may_rely(purpose: PinsetUse, facts: &Facts) -> Result<(), Doubt> {
         // Nobody can bring a lost pin back to a peer that runs alone.
         LostDatabase if purpose == PinsetUse::Maintain && facts.n_others == 0 => false,
         LostDatabase => facts.has_loss,
+        // Pins expire as in Go, once the addresses have had their chance.
+        Isolated if purpose == PinsetUse::Expire && !facts.expects_member => false,
+        Isolated => facts.is_isolated,
         NoMajority => (facts.n_agreeing + 1) * 2 <= facts.n_others + 1,
         // A restored disk beside an outage of all other members is a second failure.
         NotCompared if purpose == PinsetUse::Collect && !facts.expects_member => false,
@@ -121,7 +133,12 @@ impl PinsetUse {
             Self::Collect => Some("garbage collection"),
             Self::Expire => Some("the expiry of pins"),
             Self::Release => Some("the release of abandoned uploads"),
-            Self::Upload | Self::Read | Self::Vouch | Self::Maintain | Self::Judge => None,
+            Self::Upload
+            | Self::Read
+            | Self::Vouch
+            | Self::Confirm
+            | Self::Maintain
+            | Self::Judge => None,
         }
     }
 }
@@ -132,6 +149,7 @@ impl fmt::Display for Doubt {
             Self::NotMet => "the peer has not reached another member yet",
             Self::NotReceived => "the peer has not received the pinset",
             Self::LostDatabase => "the pinset may lack the pins of a lost database",
+            Self::Isolated => "the peer has met none of the peers whose addresses it has",
             Self::NoMajority => "no majority of the members is online with an agreeing clock",
             Self::NotCompared => "the peer has not compared its pinset since it started",
             Self::MemberOffline => "an offline member may know more pins",
@@ -144,10 +162,11 @@ impl fmt::Display for Doubt {
 mod tests {
     use super::*;
 
-    const PURPOSES: [PinsetUse; 8] = [
+    const PURPOSES: [PinsetUse; 9] = [
         PinsetUse::Upload,
         PinsetUse::Read,
         PinsetUse::Vouch,
+        PinsetUse::Confirm,
         PinsetUse::Maintain,
         PinsetUse::Judge,
         PinsetUse::Collect,
@@ -161,6 +180,7 @@ mod tests {
         has_met_member: true,
         is_received: true,
         has_loss: false,
+        is_isolated: false,
         freshness: Freshness::Compared,
         n_others: 2,
         n_offline: 0,
@@ -175,24 +195,27 @@ mod tests {
     fn each_situation_allows_its_purposes() {
         let cut_off = Facts { n_offline: 2, n_agreeing: 0, ..WELL };
         let restarted = Facts { freshness: Freshness::Unknown, ..cut_off };
+        let isolated = Facts { is_isolated: true, n_others: 0, n_offline: 0, ..restarted };
         let behind = Facts { is_behind: true, ..WELL };
         let rows = [
-            ("all is well", WELL, "URVMJCER"),
-            ("one of three is offline", Facts { n_offline: 1, n_agreeing: 1, ..WELL }, "URVMJCE-"),
-            ("one of two is offline", Facts { n_others: 1, n_offline: 1, ..cut_off }, "URVMJC--"),
-            ("cut off", cut_off, "URVMJC--"),
-            ("wrong clock", Facts { n_agreeing: 0, ..WELL }, "URVMJC-R"),
-            ("restarted or restored, and cut off", restarted, "URVM----"),
-            ("restarted beside a retired member", Facts { expects_member: false, ..restarted }, "URVM-C--"),
-            ("the others are long gone", Facts { n_others: 0, n_offline: 0, ..restarted }, "URVMJCER"),
-            ("new", Facts { is_received: false, has_met_member: false, ..restarted }, "--------"),
-            ("cleaned", Facts { is_received: false, ..restarted }, "U-------"),
-            ("lost database", Facts { has_loss: true, ..WELL }, "UR---CER"),
-            ("lost database, alone", Facts { has_loss: true, n_others: 0, n_agreeing: 0, ..WELL }, "UR-M-CER"),
-            ("lagging", behind, "URV-----"),
-            ("lagging, assumed", Facts { freshness: Freshness::Assumed, ..behind }, "URV-JC--"),
-            ("Raft, one offline", Facts { has_one_log: true, n_offline: 1, n_agreeing: 1, ..restarted }, "URVMJCER"),
-            ("Raft, no leader", Facts { has_one_log: true, is_behind: true, ..restarted }, "URV-----"),
+            ("all is well", WELL, "URVCMJCER"),
+            ("one of three is offline", Facts { n_offline: 1, n_agreeing: 1, ..WELL }, "URVCMJCE-"),
+            ("one of two is offline", Facts { n_others: 1, n_offline: 1, ..cut_off }, "URVCMJC--"),
+            ("cut off", cut_off, "URVCMJC--"),
+            ("wrong clock", Facts { n_agreeing: 0, ..WELL }, "URVCMJC-R"),
+            ("restarted or restored, and cut off", restarted, "URVCM----"),
+            ("restarted beside a retired member", Facts { expects_member: false, ..restarted }, "URVCM-C--"),
+            ("the others are long gone", Facts { n_others: 0, n_offline: 0, ..restarted }, "URVCMJCER"),
+            ("isolated, just started", isolated, "URV-M-C-R"),
+            ("isolated", Facts { expects_member: false, ..isolated }, "URV-M-CER"),
+            ("new", Facts { is_received: false, has_met_member: false, ..restarted }, "---------"),
+            ("cleaned", Facts { is_received: false, ..restarted }, "U--------"),
+            ("lost database", Facts { has_loss: true, ..WELL }, "UR----CER"),
+            ("lost database, alone", Facts { has_loss: true, n_others: 0, n_agreeing: 0, ..WELL }, "UR--M-CER"),
+            ("lagging", behind, "URVC-----"),
+            ("lagging, assumed", Facts { freshness: Freshness::Assumed, ..behind }, "URVC-JC--"),
+            ("Raft, one offline", Facts { has_one_log: true, n_offline: 1, n_agreeing: 1, ..restarted }, "URVCMJCER"),
+            ("Raft, no leader", Facts { has_one_log: true, is_behind: true, ..restarted }, "URVC-----"),
         ];
 
         for (situation, facts, expected) in rows {

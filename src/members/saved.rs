@@ -20,6 +20,9 @@ pub struct SavedMember {
     /// When a peer that no member has heard from was first listed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) listed_at: Option<Time>,
+    /// Whether such a peer is no longer taken for a sign that this one is cut off.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) dismissed: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     follower: bool,
     /// How often the member has returned after a removal.
@@ -38,6 +41,7 @@ impl SavedMember {
             name: String::new(),
             last_contact: None,
             listed_at: None,
+            dismissed: false,
             follower: false,
             returns: 0,
             topic: None,

@@ -48,7 +48,8 @@ impl PeerCommands {
     pub async fn known_member(&self, text: &str) -> Result<PeerId> {
         self.context.membership.refresh().await;
         let peer = self.context.membership.member_named(text).await?;
-        if self.context.fresh_view().peers.contains_key(&peer) {
+        let is_unmet = self.context.membership.is_unmet(&peer);
+        if is_unmet || self.context.fresh_view().peers.contains_key(&peer) {
             Ok(peer)
         } else {
             Err(Error::bad_request(format!(
@@ -149,11 +150,12 @@ impl PeerCommands {
 
         // Ending a drain that is unknown here is an error only if all members are online, because
         // an offline member may know of a drain that the others have missed.
-        let membership = &self.context.membership;
-        let is_any_offline = membership
-            .members()
-            .iter()
-            .any(|peer| membership.is_missing(peer));
+        let context = &self.context;
+        let is_offline = |peer: &PeerId| {
+            let is_unreachable = *peer != context.peer && !context.rpc.is_connected(peer);
+            is_unreachable || context.membership.is_missing(peer)
+        };
+        let is_any_offline = context.membership.members().iter().any(is_offline);
         if !self.is_drained(&peer) && !is_any_offline {
             return Err(Error {
                 message: format!("{peer} is not drained"),

@@ -278,7 +278,7 @@ impl Situation<'_> {
     }
 
     fn may_repair(&self) -> bool {
-        self.repairs && self.view.mass_failure.is_none()
+        self.repairs && !self.view.suspects_partition()
     }
 
     fn is(&self, peer: &PeerId, health: Health) -> bool {
@@ -308,7 +308,7 @@ impl Situation<'_> {
             let is_replaced = match (self.health)(peer) {
                 Health::Pinned | Health::Fetching => false,
                 Health::Unknown => {
-                    view.mass_failure.is_none() && (is_changing || self.repairs && is_lost())
+                    !view.suspects_partition() && (is_changing || self.repairs && is_lost())
                 }
                 // If no peer has the content, replacing a failed peer would only pass the pin from
                 // peer to peer.

@@ -258,7 +258,7 @@ impl MemberPrivacy {
             .collect();
 
         if self.was_private.load(Ordering::Relaxed) {
-            let mut silent = self.membership.met_members();
+            let mut silent = self.membership.listed();
             silent.retain(|peer| *peer != self.peer && self.pinged_by(peer).is_none());
             census.extend(silent.into_iter().map(|peer| (peer, Privacy::Private)));
         }

@@ -167,7 +167,7 @@ impl Scanner {
             if is_guarded != was_guarded && context.is_repair_enabled() {
                 log_guard(view.mass_failure.as_ref());
             }
-            if is_guarded {
+            if view.suspects_partition() {
                 // The scan request stays pending, so a scan runs as soon as a partition is no
                 // longer suspected.
                 self.request_scan();
@@ -254,7 +254,7 @@ impl Scanner {
             .flatten()
             .any(|at| at <= view.now);
 
-        view.mass_failure.is_some()
+        view.suspects_partition()
             || changed_at > began
             || urgency == Urgency::NoSource && has_deadline_passed
     }
@@ -463,7 +463,7 @@ impl Scanner {
         }
 
         let delay = self.context.membership.turn() * n_before.min(N_FAILURE_TURNS);
-        crew.view.mass_failure.is_none() && known_for >= delay && rank(cid, own, &crew.busy) == 0
+        !crew.view.suspects_partition() && known_for >= delay && rank(cid, own, &crew.busy) == 0
     }
 
     /// Returns whether another peer could take the place of `holder`. If that was added as a

@@ -450,7 +450,7 @@ impl Placement {
 
     /// Returns the ID that all members give to an upper cluster: the lowest of their own.
     pub fn cluster_id(&self) -> Option<PeerId> {
-        self.context.membership.met_members().into_iter().min()
+        self.context.membership.listed().into_iter().min()
     }
 
     /// Says why a pin keeps a peer from being drained, or from releasing the replica that it
@@ -571,7 +571,7 @@ impl Placement {
             return long_gone;
         }
 
-        let mut present = membership.met_members();
+        let mut present = membership.listed();
         present.retain(|peer| !membership.is_long_gone(peer));
         if self.view().n_daemons(&present) > 1 && !membership.lacks_majority(is_drained) {
             return Vec::new();
@@ -608,13 +608,13 @@ impl Placement {
         coverage::pins_at_risk(Arc::clone(&self.context), peer)
     }
 
-    /// Returns whether a peer or its IPFS daemon is known to be offline. A daemon that has only
-    /// just failed is noticed too.
+    /// Returns whether a peer or its IPFS daemon is known to be offline. One that has only just
+    /// stopped is noticed too.
     pub async fn is_down(&self, peer: PeerId) -> bool {
         !self.context.membership.is_online(&peer)
             || matches!(
                 self.context.repo_stat(peer).await,
-                Err(rpc::Error::Method(_))
+                Err(rpc::Error::Method(_) | rpc::Error::Dial(_) | rpc::Error::Unknown)
             )
     }
 

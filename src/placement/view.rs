@@ -65,6 +65,8 @@ pub struct ClusterView {
     pub(super) refill_at: Uptime,
     /// Set while so many members are offline that a network partition is suspected.
     pub(super) mass_failure: Option<MassFailure>,
+    /// Whether this peer has addresses and has met nobody, so that it may be cut off.
+    pub(super) is_isolated: bool,
     /// Whether other members are moving pins, so that a surplus replica may be the target of a
     /// move.
     pub(super) are_others_moving: bool,
@@ -77,6 +79,11 @@ pub struct ClusterView {
 impl ClusterView {
     pub(super) fn peer(&self, peer: &PeerId) -> &PeerView {
         self.peers.get(peer).unwrap_or(&self.unknown_peer)
+    }
+
+    /// Returns whether the offline peers may be working on the other side of a partition.
+    pub(super) const fn suspects_partition(&self) -> bool {
+        self.mass_failure.is_some() || self.is_isolated
     }
 
     /// Returns whether a peer is in maintenance.

@@ -24,6 +24,14 @@ pub const OTHER_CLUSTER_NAME: &str = "has another cluster_name";
 /// The start of the error of a peer that does not let its IPFS daemon collect garbage yet.
 pub const GC_REFUSED: &str = "collecting garbage is not safe yet";
 
+/// The starts of the errors in the row of a member that could not be reached.
+pub const UNREACHABLE: [&str; 4] = [
+    "failed to dial",
+    "failed to open stream",
+    "routing: not found",
+    "the peer neither answers nor pings",
+];
+
 /// The start of the error that ends a list of statuses if a member has not sent all of its own.
 pub const INCOMPLETE_LIST: &str = "the list is incomplete";
 

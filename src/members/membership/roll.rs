@@ -1,7 +1,7 @@
 //! Who is on the list of members, and in which state.
 //!
-//! A trusted peer enters the list by a ping, by the word of another member, or because an address
-//! names it. It leaves only by `peers rm`. With Raft, the log has the list instead.
+//! A trusted peer enters the list by a ping, or by the word of another member. It leaves only by
+//! `peers rm`. With Raft, the log has the list instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,19 +23,17 @@ const PINGS_TO_REACH: u32 = 20;
 /// What the registry and the failure detector do not know about the members.
 #[derive(Default)]
 pub(super) struct Roll {
-    /// The members that only an address names, with the time at which they were listed.
-    not_met: BTreeMap<PeerId, Time>,
     long_gone: BTreeSet<PeerId>,
-    /// The members that this peer had met, and that were not offline at the end of its last run.
+    /// The members that were not offline at the end of this peer's last run.
     online_before_start: BTreeSet<PeerId>,
     /// The members that were long gone to the member whose list came last.
     gone_for_others: BTreeSet<PeerId>,
-    /// The members whose addresses the network has been told to keep.
+    /// The peers whose addresses the network has been told to keep.
     kept: Vec<PeerId>,
 }
 
 impl Membership {
-    /// Completes the stored members with the saved list and the named peers. Performs blocking I/O.
+    /// Completes the stored members with the saved list. Performs blocking I/O.
     pub(super) fn restore(&self, saved: &[SavedMember]) {
         let saved: BTreeMap<PeerId, &SavedMember> = saved
             .iter()
@@ -57,21 +55,13 @@ impl Membership {
             record.is_removed || self.named.contains(peer) || self.registry.get(peer).is_some()
         });
         self.registry.restore(records);
+        self.restore_addresses(&saved);
 
-        let mut listed = self.registry.present();
-        for peer in &self.named {
-            if self.registry.get(peer).is_none() && !self.consensus.can_remove() {
-                let listed_at = saved.get(peer).and_then(|member| member.listed_at);
-                let listed_at = listed_at.unwrap_or_else(Time::now);
-                self.roll.lock().not_met.insert(*peer, listed_at);
-                listed.push(*peer);
-            }
-        }
-
+        let listed = self.registry.present();
         for peer in listed.iter().filter(|peer| self.consensus.is_trusted(peer)) {
             self.detector().add_member(*peer);
             let state = saved.get(peer).map(|member| member.state);
-            if self.is_met(peer) && matches!(state, None | Some(MemberState::Online)) {
+            if matches!(state, None | Some(MemberState::Online)) {
                 self.roll.lock().online_before_start.insert(*peer);
             }
             if state == Some(MemberState::LongGone) {
@@ -89,13 +79,7 @@ impl Membership {
             let state = self.state_of(&record.peer);
             saved.push(SavedMember::of_record(record, state));
         }
-
-        let not_met = self.roll.lock().not_met.clone();
-        for (peer, listed_at) in not_met {
-            let mut member = SavedMember::new(peer, self.state_of(&peer));
-            member.listed_at = Some(listed_at);
-            saved.push(member);
-        }
+        saved.extend(self.addresses_to_save());
 
         for (peer, topic) in self.network.foreign_peers().all() {
             let mut member = SavedMember::new(peer, MemberState::Foreign);
@@ -105,9 +89,12 @@ impl Membership {
         saved
     }
 
-    /// Finds the members that have been met or are long gone, and has all addresses kept.
-    pub(super) fn update_roll(&self) {
-        let listed = self.listed();
+    /// Finds the members that are long gone, and has all addresses kept.
+    pub(crate) fn update_roll(&self) {
+        let mut dialled = self.listed();
+        self.update_addresses(&dialled);
+        dialled.extend(self.unmet_addresses());
+
         let missing = self.detector().missing();
         let long_gone: Vec<PeerId> = missing
             .into_iter()
@@ -119,11 +106,9 @@ impl Membership {
 
         let mut roll = self.roll.lock();
         roll.long_gone = BTreeSet::from_iter(long_gone);
-        roll.not_met
-            .retain(|peer, _| listed.contains(peer) && self.registry.get(peer).is_none());
-        if roll.kept != listed {
-            self.network.keep_addrs_of(&listed);
-            roll.kept = listed;
+        if roll.kept != dialled {
+            self.network.keep_addrs_of(&dialled);
+            roll.kept = dialled;
         }
     }
 
@@ -167,12 +152,10 @@ impl Membership {
         self.ping_every * PINGS_TO_REACH
     }
 
-    /// Returns the stored time of the last contact with a member, or else the time of its listing.
+    /// Returns the stored time of the last contact with a member.
     pub fn silent_since(&self, peer: &PeerId) -> Option<Time> {
-        match self.registry.get(peer) {
-            Some(record) if record.seen_at > 0 => Some(Time::from_unix_nanos(record.seen_at)),
-            _ => self.roll.lock().not_met.get(peer).copied(),
-        }
+        let seen_at = self.registry.get(peer)?.seen_at;
+        (seen_at > 0).then(|| Time::from_unix_nanos(seen_at))
     }
 
     pub fn state_of(&self, peer: &PeerId) -> MemberState {
@@ -182,7 +165,7 @@ impl Membership {
             MemberState::Removed
         } else if self.is_long_gone(peer) {
             MemberState::LongGone
-        } else if !self.is_met(peer) {
+        } else if self.is_unmet(peer) {
             MemberState::NotMet
         } else if self.is_missing(peer) {
             MemberState::Offline
@@ -193,10 +176,6 @@ impl Membership {
 
     pub fn is_long_gone(&self, peer: &PeerId) -> bool {
         self.roll.lock().long_gone.contains(peer)
-    }
-
-    pub(super) fn is_met(&self, peer: &PeerId) -> bool {
-        !self.roll.lock().not_met.contains_key(peer)
     }
 
     /// Returns whether a peer has another `cluster_name`.
@@ -214,13 +193,6 @@ impl Membership {
         self.detector().members()
     }
 
-    /// Returns the listed members that some member has heard from. All members agree on these.
-    pub fn met_members(&self) -> Vec<PeerId> {
-        let mut members = self.listed();
-        members.retain(|peer| self.is_met(peer));
-        members
-    }
-
     /// Returns the members that are worth waiting for: all that are not long gone, including this
     /// peer. A report must account for the [others](Self::long_gone_members) too.
     pub fn members(&self) -> Vec<PeerId> {
@@ -230,13 +202,9 @@ impl Membership {
     }
 
     /// Returns the members that are long gone, and may have changes and content that this peer
-    /// lacks. An address that nobody has met is left out, unless this peer has met nobody.
+    /// lacks.
     pub fn long_gone_members(&self) -> Vec<PeerId> {
-        let mut members = self.met_members();
-        if members.iter().all(|peer| *peer == self.peer) {
-            members = self.listed();
-        }
-
+        let mut members = self.listed();
         members.retain(|peer| self.is_long_gone(peer));
         members
     }

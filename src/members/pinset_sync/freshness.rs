@@ -55,8 +55,9 @@ impl PinsetSync {
             let is_current = if self.is_raft() {
                 self.consensus.read_barrier().await.is_ok()
             } else {
-                self.membership.other_writers().is_empty()
-                    || self.compare_with_neighbours(&mut announcing_since).await
+                let is_alone =
+                    self.membership.other_writers().is_empty() && !self.membership.is_isolated();
+                is_alone || self.compare_with_neighbours(&mut announcing_since).await
             };
             if is_current {
                 return self.mark_compared();

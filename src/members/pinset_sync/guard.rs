@@ -114,6 +114,8 @@ impl PinsetSync {
     fn facts(&self, others: &[PeerId]) -> Facts {
         let membership = &self.membership;
         let is_received = self.is_synced();
+        let is_isolated = membership.is_isolated();
+        let awaits_first_ping = is_isolated && membership.uptime() < membership.turn();
         let offline = others.iter().filter(|peer| membership.is_missing(peer));
         let agreeing = others.iter().filter(|peer| membership.agrees_on_time(peer));
 
@@ -122,11 +124,12 @@ impl PinsetSync {
             has_met_member: is_received || self.has_met_member(),
             is_received,
             has_loss: self.database_loss().is_some(),
+            is_isolated,
             freshness: self.freshness(),
             n_others: others.len(),
             n_offline: offline.count(),
             n_agreeing: agreeing.count(),
-            expects_member: others.iter().any(|peer| self.expects(peer)),
+            expects_member: awaits_first_ping || others.iter().any(|peer| self.expects(peer)),
             is_behind: false,
         }
     }
@@ -139,13 +142,13 @@ impl PinsetSync {
     }
 
     fn has_met_member(&self) -> bool {
-        self.membership.met_members().len() > 1 || !self.trusted_neighbours().is_empty()
+        self.membership.listed().len() > 1 || !self.trusted_neighbours().is_empty()
     }
 
     /// Fetches the changes that a purpose must not miss.
     async fn catch_up_for(&self, purpose: PinsetUse) -> Result<()> {
         match purpose {
-            PinsetUse::Upload | PinsetUse::Read | PinsetUse::Vouch => Ok(()),
+            PinsetUse::Upload | PinsetUse::Read | PinsetUse::Vouch | PinsetUse::Confirm => Ok(()),
             PinsetUse::Maintain => self.require_announced_changes().await,
             PinsetUse::Release => self.require_latest_changes().await,
             PinsetUse::Judge | PinsetUse::Collect => {
@@ -213,6 +216,12 @@ impl PinsetSync {
                 name_peers(&self.unanswered.lock())
             ),
             Doubt::LostDatabase => format!("this peer cannot be relied on: {LOST}"),
+            Doubt::Isolated => format!(
+                "this peer has the address of {}, but has met no member, so it may be cut off \
+                 from its cluster. Start a member, or check the network. If this peer runs alone, \
+                 run `ipfs-cluster-ctl health assume-synced`",
+                name_peers(&self.membership.isolated_from().into_iter().collect())
+            ),
             Doubt::NoMajority => format!(
                 "only {} of {} members are online with a clock that agrees with this one; check \
                  the clocks, or {REMOVE}",

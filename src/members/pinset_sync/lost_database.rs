@@ -148,6 +148,7 @@ impl PinsetSync {
     /// Returns whether a member that may have the pins of the lost database cannot be asked.
     fn misses_supplier(&self) -> bool {
         let mut absent = self.membership.possible_writers();
+        absent.extend(self.membership.isolated_from());
         absent.retain(|peer| !self.rpc.is_connected(peer));
 
         let suppliers = self.suppliers.lock();

@@ -204,13 +204,13 @@ impl Acknowledger {
     pub(crate) async fn has_other_member(&self) -> bool {
         let membership = self.placement.membership();
         let is_other = |peer: &PeerId| *peer != self.peer && self.consensus.is_trusted(peer);
-        if membership.members().iter().any(is_other) || !membership.long_gone_members().is_empty() {
+        if membership.listed().iter().any(is_other) {
             return true;
         }
 
         // The second member may have just joined.
         membership.refresh().await;
-        membership.members().iter().any(is_other)
+        membership.listed().iter().any(is_other) || membership.is_isolated()
     }
 
     async fn is_confirmed(&self, write: Write<'_>) -> bool {

@@ -51,7 +51,7 @@ impl ArchiveApi for Cluster {
         state.state_created_at = archives.state_created_at().await?;
         state.cluster_created_at = oldest_other.into_iter().chain(state.state_created_at).min();
 
-        let members = archives.placement.membership().met_members();
+        let members = archives.placement.membership().listed();
         state.members = members.iter().map(ToString::to_string).collect();
         state.never_stored = self.inner.health.never_stored().await?;
         Ok(state)

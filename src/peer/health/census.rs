@@ -7,7 +7,7 @@
 //!
 //! This module performs no I/O and reads no clock.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
@@ -84,6 +84,19 @@ pub(super) struct Counts {
     pub(super) covers_pinset: bool,
     /// Number of pins that are in no group because there are too many groups.
     pub(super) n_unchecked: u64,
+}
+
+impl Counts {
+    /// Returns the peers that the allocations name.
+    pub(super) fn allocated_peers(&self) -> BTreeSet<PeerId> {
+        let mut allocated = BTreeSet::new();
+        for group in &self.groups {
+            if let Allocation::Peers { peers, .. } = &*group.allocation {
+                allocated.extend(peers);
+            }
+        }
+        allocated
+    }
 }
 
 /// The number of pins of each allocation.

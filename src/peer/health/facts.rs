@@ -27,6 +27,8 @@ pub(super) struct Facts {
     pub(super) not_ready: Option<&'static str>,
     /// Set if this peer does not know the pinset, to a sentence that says what to do.
     pub(super) never_synced: Option<String>,
+    /// The addresses of a peer that has met nobody.
+    pub(super) isolated_from: Vec<PeerId>,
     pub(super) lacks_leader: bool,
     /// The connected peers that would be members if they had the same `cluster_name`.
     pub(super) foreign: Vec<PeerId>,
@@ -52,6 +54,8 @@ pub(super) struct Member {
     pub(super) label: String,
     pub(super) is_trusted: bool,
     pub(super) is_online: bool,
+    /// Whether only allocations name the peer.
+    pub(super) is_unmet: bool,
     /// The time of the last contact with a member that is long gone.
     pub(super) gone_since: Option<Time>,
     /// Whether the member is long gone, and the cluster cannot do without it.
@@ -116,7 +120,7 @@ impl Member {
     }
 
     fn counts(&self) -> bool {
-        self.is_trusted && !self.is_drained() && !self.is_retired()
+        self.is_trusted && !self.is_unmet && !self.is_drained() && !self.is_retired()
     }
 
     /// Returns whether the member is long gone, and the cluster continues without it.

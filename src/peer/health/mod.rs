@@ -198,7 +198,8 @@ impl Health {
         self.reports.renew(&asked).await;
 
         let list = |facts: &Facts, spread: CouldSpread<'_>| {
-            if facts.members.iter().any(Member::is_unaccounted_for) {
+            let is_isolated = !facts.isolated_from.is_empty();
+            if is_isolated || facts.members.iter().any(Member::is_unaccounted_for) {
                 return Vec::new();
             }
             Replicas::of(facts, spread).first_downloads
@@ -245,6 +246,11 @@ impl Health {
         let missed = self.placement.missed_members();
         let (counts, counts_age) = self.counter.counts();
 
+        let mut unmet = BTreeSet::new();
+        if conditions.has_waited_for_pings {
+            unmet = membership.note_allocated(counts.allocated_peers());
+        }
+
         let member = |id: PeerId| {
             let report = self.report_of(&id, asked);
             let mut name = membership.name_of(&id);
@@ -258,6 +264,8 @@ impl Health {
             }
 
             let last_contact = membership.silent_since(&id);
+            let is_unmet = unmet.contains(&id);
+            let is_offline = is_unmet || membership.is_missing(&id);
 
             Member {
                 id,
@@ -265,10 +273,11 @@ impl Health {
                 label,
                 gone_since: last_contact.filter(|_| membership.is_long_gone(&id)),
                 is_missed: missed.contains(&id),
-                is_in_quorum: self.consensus.can_remove(),
+                is_in_quorum: self.consensus.can_remove() && !is_unmet,
                 is_trusted: id == self.peer || self.consensus.is_trusted(&id),
-                is_online: id == self.peer || !membership.is_missing(&id),
-                has_failed_daemon_check: !membership.is_online(&id) && !membership.is_missing(&id),
+                is_online: id == self.peer || !is_offline,
+                is_unmet,
+                has_failed_daemon_check: !membership.is_online(&id) && !is_offline,
                 has_failed_disk: membership.has_failed_disk(&id),
                 is_in_maintenance: conditions.is_in_maintenance(&id),
                 is_exposed: self.placement.privacy().is_exposed(&id),
@@ -282,6 +291,7 @@ impl Health {
         };
 
         let mut ids = conditions.peers.clone();
+        ids.extend(&unmet);
         if !ids.contains(&self.peer) {
             ids.push(self.peer);
         }
@@ -301,6 +311,7 @@ impl Health {
                 .check(PinsetUse::Read)
                 .err()
                 .map(|cause| cause.message),
+            isolated_from: membership.isolated_from(),
             lacks_leader,
             foreign: membership.foreign_neighbours(),
             has_foreign_bootstrap: membership.has_foreign_bootstrap(),

@@ -56,6 +56,7 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
         is_in_quorum: false,
         is_trusted: true,
         is_online: true,
+        is_unmet: false,
         has_failed_daemon_check: false,
         has_failed_disk: false,
         is_in_maintenance: false,

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,6 +44,8 @@ pub(crate) struct BlockSurvey {
     /// The peers that have not responded in time, and are not asked again. The lock is never held
     /// across an await.
     silent: Mutex<HashSet<PeerId>>,
+    /// Whether a question has failed at once, as it does beside a stopped peer or daemon.
+    has_failure: AtomicBool,
 }
 
 impl BlockSurvey {
@@ -51,6 +54,7 @@ impl BlockSurvey {
             daemons: Arc::clone(daemons),
             peers,
             silent: Mutex::default(),
+            has_failure: AtomicBool::new(false),
         }
     }
 
@@ -58,8 +62,14 @@ impl BlockSurvey {
         &self.daemons
     }
 
-    pub(super) fn have_all_responded(&self) -> bool {
-        self.silent.lock().is_empty()
+    pub(crate) fn have_all_responded(&self) -> bool {
+        self.silent.lock().is_empty() && !self.has_failure.load(Ordering::Relaxed)
+    }
+
+    fn on_failure(&self, peer: &PeerId) {
+        if !self.daemons.is_go_peer(peer) {
+            self.has_failure.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Returns the peers whose daemons say that they have a block.
@@ -68,11 +78,14 @@ impl BlockSurvey {
         peers.retain(|peer| !self.silent.lock().contains(peer));
 
         let lookups = peers.into_iter().map(async |peer| {
-            let size = timeout(LOOKUP_TIMEOUT, self.daemons.size_of_block(peer, cid)).await;
-            if size.is_err() {
-                self.silent.lock().insert(peer);
+            match timeout(LOOKUP_TIMEOUT, self.daemons.size_of_block(peer, cid)).await {
+                Ok(Ok(size)) => return size.map(|_| peer),
+                Ok(Err(_)) => self.on_failure(&peer),
+                Err(_elapsed) => {
+                    self.silent.lock().insert(peer);
+                }
             }
-            matches!(size, Ok(Ok(Some(_)))).then_some(peer)
+            None
         });
         join_all(lookups).await.into_iter().flatten().collect()
     }
@@ -80,8 +93,10 @@ impl BlockSurvey {
     /// Returns an intact copy of a block, and the peer whose daemon has it.
     pub(crate) async fn read(&self, cid: &Cid) -> Option<(PeerId, Bytes)> {
         for peer in self.holders_of(cid).await {
-            if let Ok(Reading::Intact(block)) = self.daemons.read_intact(peer, cid).await {
-                return Some((peer, block));
+            match self.daemons.read_intact(peer, cid).await {
+                Ok(Reading::Intact(block)) => return Some((peer, block)),
+                Ok(Reading::Absent | Reading::Unreadable) => {}
+                Err(_) => self.on_failure(&peer),
             }
         }
         None

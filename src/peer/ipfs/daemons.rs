@@ -140,6 +140,12 @@ impl Daemons {
         std::iter::once(self.peer).chain(others).collect()
     }
 
+    /// Returns whether a peer passes no commands on to its daemon, so that its refusal says nothing
+    /// about an outage.
+    pub(crate) fn is_go_peer(&self, peer: &PeerId) -> bool {
+        self.members.is_go_peer(peer)
+    }
+
     /// Makes sure in the background that the local daemon can fetch content from the other daemons:
     /// it connects to them, and gets the empty block, which they never send.
     pub(crate) fn prepare_read(self: &Arc<Self>) {
@@ -395,7 +401,8 @@ impl Daemons {
         let is_absent = |peer: &PeerId| !online.contains(peer) && self.consensus.is_trusted(peer);
         let membership = self.placement.membership();
         let mut is_unknown = membership.members().iter().any(is_absent)
-            || !membership.long_gone_members().is_empty();
+            || !membership.long_gone_members().is_empty()
+            || membership.is_isolated();
 
         let mut responses: FuturesUnordered<_> = online.iter().copied().map(has_all).collect();
         while let Some(response) = responses.next().await {

@@ -414,8 +414,9 @@ impl ShardKeeper {
     /// Returns whether no member has a root that this peer lacks. One that was cut off just before
     /// the end of an upload may have acknowledged it.
     async fn has_all_roots(&self) -> bool {
-        let writers = self.placement.membership().possible_writers();
-        self.sync.require_changes_of(&writers).await.is_ok()
+        let membership = self.placement.membership();
+        let writers = membership.possible_writers();
+        !membership.is_isolated() && self.sync.require_changes_of(&writers).await.is_ok()
     }
 
     /// Returns the uploads that claim a part and were killed before they ended.

@@ -188,7 +188,7 @@ impl Connector {
         }
     }
 
-    /// Returns the trusted members that this peer should connect to.
+    /// Returns the trusted peers that this peer should connect to.
     fn missing(&self, mut members: Vec<PeerId>, connected: &HashSet<PeerId>) -> Vec<PeerId> {
         if !self.consensus.can_remove() {
             // Without a quorum to keep, a large cluster need not be fully connected.
@@ -198,6 +198,7 @@ impl Connector {
 
             members = self.membership.listed();
             members.sort_by_cached_key(|peer| Reverse(self.membership.silent_since(peer)));
+            members.extend(self.membership.unmet_addresses());
         }
 
         members.retain(|peer| {
@@ -219,6 +220,7 @@ impl Connector {
             if let Err(cause) = self.network.dial(peer).await
                 && began.elapsed() >= WARN_AFTER
                 && !has_warned
+                && (self.membership.is_isolated() || !self.membership.is_unmet(&peer))
             {
                 has_warned = true;
                 let cause = cause.to_string().replace('\n', "");

@@ -63,7 +63,7 @@ impl LowerCluster {
     /// Returns the fields for the next ping.
     pub(super) async fn to_announce(&self) -> Announcement {
         let name = self.ipfs.lower_cluster_id().as_ref().map(PeerId::to_string);
-        let members = BTreeSet::from_iter(self.placement.membership().met_members());
+        let members = BTreeSet::from_iter(self.placement.membership().listed());
         if members.len() < 2 || !self.ipfs.is_cluster() {
             return Announcement {
                 name,

@@ -164,8 +164,11 @@ impl PeerRemoval {
                 let cid = row.cid;
                 // Unpinned blocks on the other daemons are no replica.
                 async move {
-                    this.daemons.may_have_pin(peer, &cid).await
-                        || !Box::pin(this.is_dispensable(peer, cid, &staying)).await
+                    if this.daemons.may_have_pin(peer, &cid).await {
+                        return true;
+                    }
+                    let compared = Box::pin(this.is_dispensable(peer, cid, &staying)).await;
+                    !compared.unwrap_or(false)
                 }
             });
             Ok(at_stake.boxed())
@@ -199,7 +202,14 @@ impl PeerRemoval {
             .await
             .map_err(|cause| refusal(cause.message))?
         {
-            if !Box::pin(self.is_dispensable(peer, pin.cid, &staying)).await {
+            let compared = Box::pin(self.is_dispensable(peer, pin.cid, &staying)).await;
+            let is_dispensable = compared.map_err(|cause| {
+                refusal(format!(
+                    "cannot check whether {peer} has the only replica of {}: {}",
+                    pin.cid, cause.message
+                ))
+            })?;
+            if !is_dispensable {
                 return Err(refusal(format!(
                     "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain \
                      {peer}` and remove the peer when no pin is left",
@@ -217,24 +227,20 @@ impl PeerRemoval {
         Arc::new(BlockSurvey::new(&self.daemons, peers))
     }
 
-    /// Returns whether `peer` is known to have no block of a pin that the others lack.
-    async fn is_dispensable(&self, peer: PeerId, cid: Cid, staying: &BlockSurvey) -> bool {
+    /// Returns whether `peer` has no block of a pin that the others lack.
+    async fn is_dispensable(&self, peer: PeerId, cid: Cid, staying: &BlockSurvey) -> Result<bool> {
         // The root of an MFS may be outdated, and is then not in the pinset.
-        let Ok(Some(pin)) = self.consensus.pinset().get(&cid) else {
-            return false;
+        let Some(pin) = self.consensus.pinset().get(&cid).map_err(internal_error)? else {
+            return Ok(false);
         };
         // The proxy of a lower cluster may show only one of its daemons.
         if pin.options.mfs_owners().next().is_some()
             || self.placement.view().has_lower_cluster(&peer)
         {
-            return false;
+            return Ok(false);
         }
 
-        let compared = have_all_blocks_of(peer, &pin, staying).await;
-        compared.unwrap_or_else(|cause| {
-            debug!(target: "cluster", %peer, %cid, "comparing blocks: {}", cause.message);
-            false
-        })
+        have_all_blocks_of(peer, &pin, staying).await
     }
 
     /// Logs how many `pins` may have their last replica on `peer`.
@@ -258,9 +264,16 @@ async fn have_all_blocks_of(peer: PeerId, pin: &Pin, staying: &BlockSurvey) -> R
     let mut walk = PartialWalk::new(peer, staying, pin);
     while let Some(blocks) = walk.next_blocks().await? {
         let copies = future::join_all(blocks.iter().map(|block| staying.read(&block.cid))).await;
-        if copies.iter().any(Option::is_none) {
+        if copies.iter().all(Option::is_some) {
+            continue;
+        }
+
+        if staying.have_all_responded() {
             return Ok(false);
         }
+        return Err(Error::internal(
+            "another member or its IPFS daemon does not respond",
+        ));
     }
     Ok(walk.unreadable_node().is_none())
 }

@@ -2,6 +2,7 @@
 //! `allocate.go`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_api::Result;
 use cluster_config as config;
@@ -22,11 +23,17 @@ use crate::{internal_error, refuse_follower};
 /// The number of bytes that an upload has sent to each peer.
 pub(crate) type SentBytes = std::collections::BTreeMap<PeerId, u64>;
 
-/// How long an upload waits for this peer's first metrics after startup.
-const OWN_METRICS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+/// How long a write waits for this peer's first metrics after startup.
+const OWN_METRICS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// For this long after the start, the metrics of the other members may still be on their way.
+const OTHER_METRICS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Interval at which a write looks whether those have arrived.
+const METRICS_POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// How long an upload waits for a connection to a destination that another peer could replace.
-const DIAL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Chooses the peers that a pin is allocated to.
 pub(crate) struct PinAllocator {
@@ -64,8 +71,15 @@ impl PinAllocator {
     ) -> Result<Vec<PeerId>> {
         let (Some(existing), Ok(max)) = (existing, usize::try_from(options.replication_factor_max))
         else {
-            return self.allocate(cid, &[], options, &[]);
+            let allocate = || self.allocate(cid, &[], options, &[]);
+            return Box::pin(self.with_first_metrics(allocate)).await;
         };
+
+        if self.placement.membership().uptime() < OTHER_METRICS_TIMEOUT {
+            // Without metrics, every allocated peer would seem to have failed.
+            let allocate = || self.allocate(&Cid::default(), &[], options, &[]);
+            let _ = Box::pin(self.with_first_metrics(allocate)).await;
+        }
 
         let was_everywhere = existing.is_pin_everywhere();
         let current = self.possible_holders(existing);
@@ -287,7 +301,38 @@ impl PinAllocator {
             return Ok(live);
         }
 
-        self.allocate_except(&pin.cid, &[], &pin.options, &[], excluded, sent)
+        let allocate = || self.allocate_except(&pin.cid, &[], &pin.options, &[], excluded, sent);
+        Box::pin(self.with_first_metrics(allocate)).await
+    }
+
+    /// Repeats an allocation that fails while the first metrics after the start are still arriving.
+    async fn with_first_metrics(
+        &self,
+        allocate: impl Fn() -> Result<Vec<PeerId>>,
+    ) -> Result<Vec<PeerId>> {
+        if let Ok(chosen) = allocate() {
+            return Ok(chosen);
+        }
+
+        self.wait_for_own_metrics().await;
+        let membership = self.placement.membership();
+        loop {
+            let chosen = allocate();
+            let may_get_more = membership.uptime() < OTHER_METRICS_TIMEOUT
+                && (membership.is_isolated() || !self.has_metrics_of(&membership.members()));
+            if chosen.is_ok() || !may_get_more {
+                return chosen;
+            }
+            tokio::time::sleep(METRICS_POLL_EVERY).await;
+        }
+    }
+
+    fn has_metrics_of(&self, peers: &[PeerId]) -> bool {
+        let mut names = std::iter::once(PING).chain(self.allocate_by.iter().map(String::as_str));
+        names.all(|name| {
+            let has_metric = |peer| self.monitor.latest_of(name, peer).is_some();
+            peers.iter().all(has_metric)
+        })
     }
 
     /// Replaces those destinations of an upload that cannot be reached, if other peers can take
@@ -339,15 +384,10 @@ impl PinAllocator {
         refuse_follower(&self.config).map(|()| self.peer)
     }
 
-    /// Waits up to [`OWN_METRICS_TIMEOUT`] for this peer's first metrics. Without them, an upload
+    /// Waits up to [`OWN_METRICS_TIMEOUT`] for this peer's first metrics. Without them, a write
     /// right after startup would find no peer to allocate.
     async fn wait_for_own_metrics(&self) {
-        let has_metrics = || {
-            std::iter::once(PING)
-                .chain(self.allocate_by.iter().map(String::as_str))
-                .all(|name| self.monitor.latest_of(name, &self.peer).is_some())
-        };
-
+        let has_metrics = || self.has_metrics_of(&[self.peer]);
         if has_metrics() {
             return;
         }

@@ -121,6 +121,9 @@ impl Backups {
 
     /// Makes sure that this peer has every acknowledged write. All steps run even if one fails.
     async fn confirm_current(&self) -> Confirmation {
+        self.placement.membership().refresh().await;
+        let may_confirm = self.sync.check(PinsetUse::Confirm);
+
         // A member that is retired or in maintenance was stopped on purpose, after it had passed
         // its changes on.
         let view = self.placement.view();
@@ -138,7 +141,8 @@ impl Backups {
         let prepared = self.consensus.prepare_backup().await;
 
         prepared.map_err(|cause| cause.to_string())?;
-        let silent = caught_up.and(confirmed).map_err(|cause| cause.message)?;
+        let silent = may_confirm.and(caught_up).and(confirmed);
+        let silent = silent.map_err(|cause| cause.message)?;
 
         let ignored = untrusted
             .into_iter()

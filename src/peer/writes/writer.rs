@@ -537,7 +537,7 @@ impl PinWriter {
     /// or full. They may have the only replica, which must not stay garbage. The placement
     /// controller removes them once the others have it.
     fn keep_former_holders(&self, pin: &mut Pin, removed: &Pin) {
-        let members = self.placement.membership().met_members();
+        let members = self.placement.membership().listed();
         let peers = pin.allocations.get_or_insert_default();
         for peer in removed.allocations.iter().flatten() {
             if members.contains(peer) && !peers.contains(peer) {

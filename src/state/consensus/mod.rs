@@ -232,6 +232,11 @@ pub trait Consensus: Send + Sync + 'static {
         let _ = members;
     }
 
+    /// Says whether this peer has addresses and has met nobody, so that its members are unknown.
+    fn set_isolated(&self, is_isolated: bool) {
+        let _ = is_isolated;
+    }
+
     /// Returns the CIDs on which another member's pinset differs from the local one, or `None` if
     /// they are unknown or too many. The default is an empty list, because replicas of one log
     /// differ only transiently.

@@ -22,7 +22,7 @@ fn is_held(sim: &Sim, content: &Content) -> bool {
     !sim.ipfs.holders(content).is_empty()
 }
 
-/// Restarts a minority that has missed an edit. Like a migrated peer, it has no record of members.
+/// Restarts a minority that has missed an edit.
 async fn restart_minority(n_outdated: usize) {
     let mut sim = Sim::new(ALL.len());
     for at in ALL {
@@ -35,8 +35,6 @@ async fn restart_minority(n_outdated: usize) {
     let (minority, majority) = ALL.split_at(n_outdated);
     for at in minority {
         sim.kill_peer(*at).await;
-        kv::write(sim.disk(*at), members::clean).unwrap();
-        sim.delete_members_file(*at);
     }
 
     let mut lifted = sim.disk(4).pinset().get(&contents[0].cid).unwrap().unwrap();
@@ -59,7 +57,31 @@ async fn restart_minority(n_outdated: usize) {
 }
 
 #[test]
-fn minority_expires_nothing_even_without_a_record_of_the_members() {
+fn migrated_peer_asks_the_others_before_it_expires_a_pin() {
+    simulate(0, async {
+        let mut sim = Sim::started(ALL.len()).await;
+        let contents = store_expiring(&sim).await;
+        sleep(secs(5)).await;
+        sim.kill_peer(0).await;
+        kv::write(sim.disk(0), members::clean).unwrap();
+        sim.delete_members_file(0);
+
+        let mut lifted = sim.disk(4).pinset().get(&contents[0].cid).unwrap().unwrap();
+        lifted.options.expire_at = PinOptions::default().expire_at;
+        sim.write_to_pinset(4, lifted).await;
+        sleep(mins(12)).await;
+
+        sim.partition(&[0]);
+        sim.start(0);
+        sleep(secs(10)).await;
+        sim.partition(&[]);
+        sleep(mins(12)).await;
+        assert!(is_held(&sim, &contents[0]));
+    });
+}
+
+#[test]
+fn minority_expires_nothing() {
     for n_outdated in [1, 2] {
         simulate(0, restart_minority(n_outdated));
     }

@@ -6,7 +6,7 @@ use cluster_compat::types::{HealthState, PinOptions};
 use futures::StreamExt as _;
 use tokio::time::sleep;
 
-use crate::harness::{ADDRESS_TTL, Content, Removal, Sim, mins, on, secs, simulate};
+use crate::harness::{ADDRESS_TTL, Content, Removal, Sim, mins, on, replicas, secs, simulate};
 
 async fn offline_names(sim: &Sim, via: usize) -> Vec<String> {
     let missing = sim.peer(via).missing_peers().await.unwrap();
@@ -221,29 +221,6 @@ fn list_survives_a_lost_database() {
 }
 
 #[test]
-fn address_in_an_old_peerstore_is_a_member_until_it_is_removed() {
-    simulate(0, async {
-        let mut sim = Sim::new(2);
-        sim.tell(0, &[]);
-        sim.start_all(&[0]).await;
-        sim.kill_peer(0).await;
-
-        sim.tell(0, &[1]);
-        sim.start(0);
-        sleep(mins(1)).await;
-        assert_eq!(sim.health(0).await.state, HealthState::Degraded);
-
-        assert_ne!(sim.remove_peer(0, 1).await, Removal::Refused);
-        sim.kill_peer(0).await;
-        sim.tell(0, &[1]);
-        sim.start(0);
-        sleep(mins(1)).await;
-        assert_eq!(sim.health(0).await.state, HealthState::Healthy);
-        assert!(sim.can_collect(0).await);
-    });
-}
-
-#[test]
 fn trusted_follower_holds_up_nothing() {
     simulate(0, async {
         let mut sim = Sim::started_with(2, |n, config| config.cluster.follower_mode = n == 1).await;
@@ -309,5 +286,46 @@ fn peers_with_another_cluster_name_share_nothing() {
         restart(&mut sim, 0).await;
         sleep(mins(1)).await;
         assert_eq!(messages(&sim, 0).await, [""; 0]);
+    });
+}
+
+#[test]
+fn refused_removal_of_a_running_crdt_member_moves_no_pin() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        let contents = sim.store(1, 0..1, on(&[1])).await;
+
+        assert_eq!(sim.remove_peer(0, 1).await, Removal::Refused);
+        sleep(mins(5)).await;
+        assert_eq!(sim.allocations(0, &contents[0]), [1]);
+    });
+}
+
+#[test]
+fn raft_member_is_removed_right_after_its_stop() {
+    simulate(0, async {
+        let mut sim = Sim::new(3);
+        sim.list_members();
+        sim.start_all(&[0, 1, 2]).await;
+        sleep(mins(1)).await;
+        let unavailable = Content::new(0);
+        sim.pin(0, &unavailable, replicas(-1, -1)).await.unwrap();
+        sleep(mins(1)).await;
+
+        sim.kill_peer(2).await;
+        sim.peer(0).peer_rm(sim.ids[2]).await.unwrap();
+    });
+}
+
+#[test]
+fn pin_right_after_a_restart_waits_for_the_first_metrics() {
+    simulate(0, async {
+        let mut sim = Sim::started(2).await;
+        sim.kill_peer(0).await;
+        sim.start(0);
+
+        let content = Content::new(0);
+        sim.ipfs.put(0, &content);
+        sim.pin(0, &content, replicas(2, 2)).await.unwrap();
     });
 }

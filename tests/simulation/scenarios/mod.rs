@@ -1,6 +1,7 @@
 //! Scripted situations, each with the result that an operator expects.
 
 mod acknowledgement;
+mod addresses;
 mod claims;
 mod coordinators;
 mod custody;

@@ -120,8 +120,7 @@ fn migrated_and_alone() {
         kv::write(sim.disk(0), members::clean).unwrap();
         sim.delete_members_file(0);
     };
-    let refused = ["healthy", "audit", "stop", "orphans", "expiry"];
-    check(situation, &refused);
+    check(situation, &["healthy", "audit", "stop", "orphans"]);
 }
 
 #[test]

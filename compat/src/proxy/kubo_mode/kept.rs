@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use cluster_api::{ClusterApi, Result};
+use cluster_api::{ClusterApi, Error, Result};
 use cluster_types::go::time::{Duration as GoDuration, Time};
-use cluster_types::{Party, Pin, PinType, Purpose};
+use cluster_types::{Party, Pin, PinType, Purpose, ReplicaCount, TrackerStatus};
 use tokio::time::sleep;
 
 use super::super::holders::Daemons;
@@ -43,11 +43,24 @@ pub(super) async fn is_kept(
             return Ok(true);
         }
         if count.n_trying() == 0 || Time::now() > until {
+            check_responses(count)?;
             break;
         }
         sleep(POLL_EVERY).await;
     }
     Ok(false)
+}
+
+/// Fails if a pin has no confirmed replica, and a peer that may have one has not responded.
+fn check_responses(count: &ReplicaCount) -> Result<()> {
+    if count.n_pinned() > 0 || !count.has_status(TrackerStatus::CLUSTER_ERROR) {
+        return Ok(());
+    }
+
+    Err(Error::internal(format!(
+        "cannot tell whether {} is stored, because a peer that should have it does not respond",
+        count.cid
+    )))
 }
 
 /// Returns whether a daemon keeps the content until the allocated peers have it.

@@ -24,6 +24,7 @@ pub(super) fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<Health
         ));
     }
 
+    problems.extend(isolation_problem(facts));
     problems.extend(repair_problem(facts, replicas));
     problems.extend(twin_problems(facts));
     problems.extend(foreign_problem(facts));
@@ -42,6 +43,33 @@ pub(super) fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<Health
         });
     }
     problems
+}
+
+/// Returns a problem if this peer has a pinset and addresses, but has met nobody.
+fn isolation_problem(facts: &Facts) -> Option<HealthProblem> {
+    let first = *facts.isolated_from.first()?;
+    if !facts.has_waited_for_pings || facts.never_synced.is_some() {
+        return None;
+    }
+
+    let ids: Vec<String> = facts.isolated_from.iter().map(PeerId::to_string).collect();
+    let message = format!(
+        "This peer has the address of {}, but has met no member. It may be cut off, so it repairs \
+         nothing and confirms no backup. Start a member, or check the network. Use \"health \
+         assume-synced\" only if this peer runs alone.",
+        enumerate(&ids)
+    );
+
+    let command = "health assume-synced";
+    Some(HealthProblem {
+        peer: Some(first),
+        ..problem(
+            ProblemKind::PeerOffline,
+            Severity::Warning,
+            message,
+            command,
+        )
+    })
 }
 
 /// Returns a problem if peers of another cluster are connected. That can be intended, unless

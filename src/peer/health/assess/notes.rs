@@ -41,10 +41,13 @@ pub(super) fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> 
     }
 
     let is_unknown = |peer: &PeerId| !facts.members.iter().any(|member| member.id == *peer);
-    if !facts.has_waited_for_pings && replicas.n_allocated.keys().any(is_unknown) {
-        notes.push(
-            "This peer has just started and has not heard from all allocated peers yet.".to_owned(),
-        );
+    if !facts.has_waited_for_pings {
+        if replicas.n_allocated.keys().any(is_unknown) {
+            let note = "This peer has just started and has not heard from all allocated peers yet.";
+            notes.push(note.to_owned());
+        } else if !facts.isolated_from.is_empty() {
+            notes.push("This peer has just started and has met no member yet.".to_owned());
+        }
     }
 
     if replicas.n_unconfirmed > 0 {

@@ -55,22 +55,24 @@ impl MfsReplicator {
 
     /// Returns whether another daemon may have blocks of a DAG that this peer's daemon lacks.
     async fn needs_other_daemons(&self, cid: Cid) -> bool {
-        let is_elsewhere = timeout(LOOKUP_TIMEOUT, self.has_root_elsewhere(cid)).await;
+        let is_elsewhere = timeout(LOOKUP_TIMEOUT, self.may_have_root_elsewhere(cid)).await;
         if is_elsewhere == Ok(false) {
             return false;
         }
         timeout(LOOKUP_TIMEOUT, self.ipfs.has_all(&cid, 0)).await != Ok(true)
     }
 
-    async fn has_root_elsewhere(&self, cid: Cid) -> bool {
+    async fn may_have_root_elsewhere(&self, cid: Cid) -> bool {
         let command = format!("block/stat?arg={cid}&offline=true");
         let mut lookups = FuturesUnordered::new();
         for peer in self.daemons.peers().into_iter().skip(1) {
-            lookups.push(self.daemons.query(peer, &command));
+            if !self.daemons.is_go_peer(&peer) {
+                lookups.push(self.daemons.query(peer, &command));
+            }
         }
 
         while let Some(response) = lookups.next().await {
-            if matches!(response, Ok(DaemonResponse::Output { .. })) {
+            if !matches!(response, Ok(DaemonResponse::Failure(_))) {
                 return true;
             }
         }

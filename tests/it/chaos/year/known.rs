@@ -7,10 +7,6 @@ use super::growth::Quantity;
 
 pub(super) const KNOWN_VIOLATIONS: &[(Finding, &str)] = &[
     (
-        Finding::StrangerCountsAsMember,
-        "Every address in Go's peerstore becomes a member, even that of another cluster.",
-    ),
-    (
         Finding::MirrorKeepsWithdrawnVersion,
         "A mirror does not follow its source back to an earlier version.",
     ),

@@ -617,7 +617,8 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
         "no such file or directory",
         "connect:",
     ]);
-    let is_content_unavailable = private::is_timeout(&peer.error);
+    let has_responded = peer.status != TrackerStatus::CLUSTER_ERROR;
+    let is_content_unavailable = has_responded && private::is_timeout(&peer.error);
 
     let next = match peer.next_try {
         Some(at) if at.unix() > view.now.unix() => {

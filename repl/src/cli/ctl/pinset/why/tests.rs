@@ -220,6 +220,10 @@ fn advice_depends_on_the_peer_status() {
             "b: the peer cannot be reached. Start it, or run peers replace if it is lost",
         ),
         (
+            format!(r#"{here}"status":"cluster_error","error":"context deadline exceeded""#),
+            "b: the peer does not respond; peers shows whether it is online",
+        ),
+        (
             r#""allocated":true,"status":"cluster_error","last_seen":"2026-05-03T09:00:00Z""#
                 .to_owned(),
             "b: the peer is offline, last seen 1 h ago. Start it, or run repin $_ in the shell to allocate the pin to another peer",
