@@ -404,12 +404,15 @@ impl Peer {
 
     /// Like [`Peer::start`], with extra arguments for the `daemon` subcommand.
     pub async fn start_with(&mut self, args: &[&str]) {
+        let n_earlier_bytes = self.log().len();
         self.spawn(args);
         let client = self.client("rest");
         // A Go peer crashes if it is queried before it is ready.
         let runs_tested_program = self.runs_tested_program();
         let up = async || {
-            (runs_tested_program || self.log().contains("IPFS Cluster is READY"))
+            let log = self.log();
+            let own_lines = log.get(n_earlier_bytes..).unwrap_or_default();
+            (runs_tested_program || own_lines.contains("IPFS Cluster is READY"))
                 && client.get("http://peer/id").send().await.is_ok()
         };
         eventually("the REST API responds", up)

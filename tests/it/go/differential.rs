@@ -8,6 +8,8 @@
 //! An *untidy* cluster has a past (`untidy.rs`). It is held only to the rule, and its garbage
 //! collections must free what the baseline's do.
 //!
+//! A *swapped* cluster starts from directories that Go has written (`swap.rs`).
+//!
 //! - `COMPARE_STEPS` sets the number of steps of each test, and `COMPARE_SEED` chooses them. With an
 //!   even seed, the default replication factor is 1.
 //! - `COMPARE_CONTROL=1` runs the baseline on both sides, which shows what differs by chance.
@@ -20,6 +22,7 @@ mod rule;
 mod side;
 mod state;
 mod steps;
+mod swap;
 mod untidy;
 
 use std::collections::BTreeSet;
@@ -67,6 +70,9 @@ enum Layout {
     /// Like [`Self::Plain`] after a forced `init`, with a retired member, an unavailable pin and a
     /// half-available one.
     Untidy,
+    /// Like [`Self::Plain`] on the directories of three Go peers that have run beside strangers.
+    /// The third is retired after the swap.
+    Swapped,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -87,8 +93,13 @@ struct Pair {
 
 impl Pair {
     async fn start(setup: Setup, programs: &Programs, mut identities: Identities) -> Self {
-        let baseline = Side::start(setup, programs, &programs.baseline, &mut identities).await;
-        let tested = Side::start(setup, programs, &programs.tested, &mut identities).await;
+        let mut baseline = Side::start(setup, programs, &programs.baseline, &mut identities).await;
+        let mut tested = Side::start(setup, programs, &programs.tested, &mut identities).await;
+        if setup.layout == Layout::Swapped {
+            let outcomes = tokio::join!(swap::operate(&mut baseline), swap::operate(&mut tested));
+            swap::compare(&outcomes.0, &outcomes.1);
+        }
+
         Self {
             baseline,
             tested,
@@ -163,7 +174,7 @@ async fn compare(baseline: Baseline, consensus: Consensus, layout: Layout) {
     let mut pair = Pair::start(setup, &programs, Identities::default()).await;
     let mut generator = Generator::new(own_seed, baseline, pair.baseline.vocabulary());
     let mut report = Report::new(setup, seed);
-    let mut before = State::default();
+    let mut before = pair.settled_states().await.0;
 
     for number in 1..=setting("COMPARE_STEPS").unwrap_or(DEFAULT_STEPS) {
         let step = generator.next_step();
@@ -187,7 +198,7 @@ async fn compare(baseline: Baseline, consensus: Consensus, layout: Layout) {
         } else {
             // Go leaves shards behind that no request can remove.
             pair = pair.restart(setup, &programs).await;
-            before = State::default();
+            before = pair.settled_states().await.0;
             report.count_restart();
         }
 
@@ -216,6 +227,16 @@ async fn untidy_crdt_cluster_acts_like_go() {
 #[tokio::test(flavor = "multi_thread")]
 async fn untidy_raft_cluster_acts_like_go() {
     compare(Baseline::Go, Consensus::Raft, Layout::Untidy).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn swapped_crdt_cluster_acts_like_go() {
+    compare(Baseline::Go, Consensus::Crdt, Layout::Swapped).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn swapped_raft_cluster_acts_like_go() {
+    compare(Baseline::Go, Consensus::Raft, Layout::Swapped).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

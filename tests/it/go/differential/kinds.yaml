@@ -134,6 +134,11 @@ Go:
     difference: ^state\.|\.(mode|max_depth|metadata|name|meta)
     exception: '^rule\.depth: bafyrei'
 
+  # ctl prints the name that Go has copied from the previous pin.
+  - row: the options that a pin omits
+    situation: '^Ctl Pin:.*; Raft'
+    difference: '^response\.body: \["\w+ \| \w+:.* => \["\w+:'
+
   - row: the options of a replacement pin
     situation: ^Pinsvc Update
     difference: ^state\.pinset\.\*\.(name|metadata|replication_factor|allocations|shard_size|pin_update|expire_at)|\.pin\.(meta|name)

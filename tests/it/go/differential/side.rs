@@ -19,7 +19,7 @@ use super::content::{self, UPLOADS};
 use super::state::{Holders, Pinset, State, allocated_to};
 use super::steps::{Api, Body, Request, Step, Vocabulary};
 use super::untidy::{self, Blocks};
-use super::{Baseline, Consensus, Layout, Setup};
+use super::{Baseline, Consensus, Layout, Setup, swap};
 use crate::drivers::multipart;
 
 const N_DAEMONS: usize = 2;
@@ -65,7 +65,7 @@ pub(super) struct Side {
     /// The blocks that exist of an untidy cluster's half-available pin.
     pub(super) half_available: BTreeSet<String>,
     /// The cluster that uses the daemons.
-    lower: Members,
+    pub(super) lower: Members,
     /// The peer above that cluster, if the layout is a stack.
     upper: Option<Members>,
 }
@@ -94,7 +94,8 @@ impl Side {
         let mut daemons = Vec::new();
         let mut cids = Vec::new();
         let is_untidy = setup.layout == Layout::Untidy;
-        for at in 0..N_DAEMONS + usize::from(is_untidy) {
+        let is_swapped = setup.layout == Layout::Swapped;
+        for at in 0..N_DAEMONS + usize::from(is_untidy || is_swapped) {
             let daemon = start_daemon(&programs.kubo, at, identities).await;
             cids = store_uploads(&programs.kubo, &daemon, files.path()).await;
             daemons.push(daemon);
@@ -111,7 +112,11 @@ impl Side {
         let is_stack = matches!(setup.layout, Layout::AboveGo | Layout::BelowGo);
         let plan = Plan {
             init_program: baseline,
-            program: program_unless(Layout::AboveGo),
+            program: if is_swapped {
+                baseline
+            } else {
+                program_unless(Layout::AboveGo)
+            },
             consensus: setup.consensus,
             daemons: daemons.iter().map(|daemon| daemon.rpc.addr()).collect(),
             first_identity: 0,
@@ -120,7 +125,7 @@ impl Side {
         let proxy_port = test_support::free_port();
         let proxy = format!("/ip4/127.0.0.1/tcp/{proxy_port}");
         let mut lower = start_cluster(&plan, identities, |at, config| {
-            if is_untidy {
+            if is_untidy || is_swapped {
                 untidy::configure(at, N_DAEMONS, config);
             }
             if setup.layout == Layout::ConnectorOnly {
@@ -142,6 +147,13 @@ impl Side {
             untidy::retire_last(&mut lower).await;
             daemons.pop();
             half_available = untidy::pin_incomplete_content(&lower, &daemons).await;
+        }
+
+        if is_swapped {
+            let old_pin = format!("/pins/{}?name=old&replication=-1", cids[0]);
+            assert_eq!(lower.peers[0].rest("POST", &old_pin).await.status, 200);
+            swap::meet_strangers(&mut lower, baseline).await;
+            swap::start_program(&mut lower, program).await;
         }
 
         let mut upper = None;
@@ -166,6 +178,14 @@ impl Side {
             half_available,
             lower,
             upper,
+        }
+    }
+
+    /// Stops the daemon of a retired member, and gives the others the uploads again.
+    pub(super) async fn reset_daemons(&mut self) {
+        self.daemons.truncate(self.lower.peers.len());
+        for daemon in &self.daemons {
+            store_uploads(&self.kubo, daemon, self.files.path()).await;
         }
     }
 
@@ -197,7 +217,7 @@ impl Side {
         response.unwrap_or_else(|_| panic!("no response to {step}\n{}", self.top().logs()))
     }
 
-    async fn run(&self, api: Api, args: &[String]) -> Value {
+    pub(super) async fn run(&self, api: Api, args: &[String]) -> Value {
         let name = if api == Api::Shell {
             "ipfs-cluster-repl"
         } else {

@@ -53,11 +53,15 @@ pub(super) async fn force_init(members: &mut Members) {
 pub(super) async fn retire_last(members: &mut Members) {
     let id = members.ids.pop().unwrap();
     assert!(members.peers.pop().unwrap().stop().await.success());
+    wait_until_silent(members, &id).await;
+}
 
+/// Waits until the metrics of a stopped peer have expired.
+pub(super) async fn wait_until_silent(members: &Members, id: &str) {
     for peer in &members.peers {
         for metric in ["ping", "freespace"] {
             let target = format!("/monitor/metrics/{metric}");
-            let is_silent = async || !peer.rest("GET", &target).await.text().contains(&id);
+            let is_silent = async || !peer.rest("GET", &target).await.text().contains(id);
             eventually("the metrics expire", is_silent).await.unwrap();
         }
     }
