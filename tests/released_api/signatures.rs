@@ -1,4 +1,4 @@
-//! Uses every public item of the release 309d647e with its signature.
+//! Uses every public item of the release 4c24e76d with its signature.
 //!
 //! `generator/generate.py` wrote this file. Do not edit it.
 
@@ -30,7 +30,7 @@ use cluster_compat::rpc::signature::{Arg, Kind, Opt, Signature};
 use cluster_compat::testing::golden::{Answer, Api, Apis, DaemonRequest, Data, Difference, Recording, Step};
 use cluster_compat::testing::golden::record::{Ports};
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
-use cluster_compat::types::{About, Activity, AddParams, AddedOutput, Alert, ArchiveState, AuditPeer, AuditRow, Bandwidths, Block, Capacity, Choice, Claim, ClusterSettings, ConnectGraph, ContentEntry, ContentFormat, ContentPath, ContentState, CreatedToken, DirectoryLimits, Document, Drain, Event, EventFilter, EventForm, EventKind, FetchPercentage, Fetching, FileInfo, FileKind, FileMetadata, FilePin, FileQuery, GlobalPinInfo, GlobalRepoGc, HealthPeer, HealthSummary, Id, ImportEvent, ImportOptions, Imported, IpfsId, IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, NameVersion, Orphan, Overruled, Page, Party, Pin, PinAtRisk, PinDepth, PinEdit, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions, PinQuery, PinSort, PinType, PinTypes, PinsetState, Privacy, ProblemKind, PublishedName, Purpose, RaftHealth, RemovedPin, Replica, ReplicaCount, RepoGc, RepoGcKey, RestoredPin, Retention, Revocation, Scope, Summary, Threshold, Token, TokenRequest, TrackerStatus, Version, VersionClaim, Why};
+use cluster_compat::types::{About, Activity, AddParams, AddedOutput, Alert, ArchiveState, AuditPeer, AuditRow, Bandwidths, Block, Capacity, Choice, Claim, ClusterSettings, ConnectGraph, ContentEntry, ContentFormat, ContentPath, ContentState, CreatedToken, DirectoryLimits, Document, Drain, Event, EventFilter, EventForm, EventKind, FetchPercentage, Fetching, FileInfo, FileKind, FileMetadata, FilePin, FileQuery, GcReport, GlobalPinInfo, GlobalRepoGc, Headline, HealthPeer, HealthSummary, Id, ImportEvent, ImportOptions, Imported, IpfsId, IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, NameVersion, Orphan, Overruled, Page, Party, Pin, PinAtRisk, PinDepth, PinEdit, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions, PinQuery, PinSort, PinType, PinTypes, PinsetState, Privacy, ProblemKind, PublishedName, Purpose, RaftHealth, RemovedPin, Replica, ReplicaCount, RepoGc, RepoGcKey, RestoredPin, Retention, Revocation, Scope, Severity, Summary, Threshold, Token, TokenRequest, TrackerStatus, Version, VersionClaim, Why};
 use cluster_repl::{Address};
 use cluster_repl::answer::{Cell, Wants};
 use cluster_repl::cli::complete::{Level};
@@ -42,7 +42,7 @@ use futures::stream::{BoxStream, Stream};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use hyper::body::{Body, Frame};
 use indicatif::{ProgressBar};
-use ipfs_cluster::adder::{Guard, Hold, Host};
+use ipfs_cluster::adder::{Guard, Host};
 use ipfs_cluster::allocator::{AllocateArgs};
 use ipfs_cluster::cluster::{End};
 use ipfs_cluster::consensus::{Overrides, PinsetEvent, Replacement};
@@ -54,7 +54,7 @@ use ipfs_cluster::daemon::{Ended, RunArgs};
 use ipfs_cluster::daemon::demo::{Doing};
 use ipfs_cluster::daemon::signals::{Signals};
 use ipfs_cluster::informer::{QueueSize};
-use ipfs_cluster::ipfs::{Cause, Client, DueKeeper, IpfsPinStatus, Kept, Progress, Verified};
+use ipfs_cluster::ipfs::{Cause, Client, DueKeeper, Hold, IpfsPinStatus, Kept, Progress, Verified};
 use ipfs_cluster::monitor::{MonitorArgs};
 use ipfs_cluster::net::{Blocks, Contact, Fetched, Members, Network, OpenArgs, Stats};
 use ipfs_cluster::net::host::{HostArgs};
@@ -83,6 +83,7 @@ use libp2p::multiaddr::{Multiaddr};
 use multihash::{Multihash};
 use openraft::{EmptyNode};
 use parking_lot::{Mutex};
+use reqwest::{Url};
 use serde::de::{DeserializeOwned};
 use serde::ser::{Serialize};
 use serde_json::{Value};
@@ -259,9 +260,11 @@ fn cluster_compat__api__ClusterApi() {
         fn peers(&self) -> Items<Id> { any() }
         async fn peer_add(&self, _: PeerId) -> cluster_compat::api::Result<Id> { any() }
         async fn peer_rm(&self, _: PeerId) -> cluster_compat::api::Result<()> { any() }
+        async fn force_peer_rm(&self, _: PeerId) -> cluster_compat::api::Result<()> { any() }
         async fn pin(&self, _: Pin) -> cluster_compat::api::Result<Pin> { any() }
         async fn unpin(&self, _: Cid) -> cluster_compat::api::Result<Pin> { any() }
         async fn unpin_sparing_guests(&self, _: Cid) -> cluster_compat::api::Result<Pin> { any() }
+        async fn end_claim(&self, _: Cid, _: Party) -> cluster_compat::api::Result<Pin> { any() }
         async fn pin_path(&self, _: &str, _: PinOptions) -> cluster_compat::api::Result<Pin> { any() }
         async fn pin_stored_block(&self, _: Pin) -> cluster_compat::api::Result<Pin> { any() }
         async fn merge_pin(&self, _: PinRequest) -> cluster_compat::api::Result<Pin> { any() }
@@ -294,6 +297,7 @@ fn cluster_compat__api__ClusterApi() {
         async fn recover(&self, _: Cid, _: bool) -> cluster_compat::api::Result<GlobalPinInfo> { any() }
         fn recover_all(&self, _: bool) -> Items<GlobalPinInfo> { any() }
         async fn repo_gc(&self, _: bool) -> cluster_compat::api::Result<GlobalRepoGc> { any() }
+        async fn collect_garbage(&self, _: bool) -> cluster_compat::api::Result<GcReport> { any() }
         async fn repo_stat(&self) -> cluster_compat::api::Result<IpfsRepoStat> { any() }
         async fn connect_graph(&self) -> cluster_compat::api::Result<ConnectGraph> { any() }
         async fn alerts(&self) -> cluster_compat::api::Result<Vec<Alert>> { any() }
@@ -341,6 +345,7 @@ fn cluster_compat__api__ClusterApi() {
         async fn content_tree(&self, _: &ContentPath, _: &[u32]) -> cluster_compat::api::Result<Items<Bytes>> { any() }
         fn on_read(&self) { any() }
         async fn on_mfs_write(&self, _: cluster_compat::api::MfsWrite) -> () { any() }
+        async fn on_mfs_flush(&self) -> () { any() }
         async fn on_mfs_link(&self, _: Cid) -> () { any() }
         async fn restore_mfs(&self, _: &str) -> cluster_compat::api::Result<Pin> { any() }
         fn names(&self) -> cluster_compat::api::Result<Arc<dyn NameApi>> { any() }
@@ -359,6 +364,7 @@ fn cluster_compat__api__ClusterApi() {
         fn merge_import(&self, _: AddParams, _: ImportOptions, _: cluster_compat::api::LocalBlocks, _: Box<dyn Upload>) -> Items<ImportEvent> { any() }
         fn import_keeping_options(&self, _: AddParams, _: ImportOptions, _: Box<dyn Upload>) -> Items<ImportEvent> { any() }
         fn admission(&self) -> Option<Arc<Admission>> { any() }
+        async fn admit_pins(&self, _: &[Cid]) -> usize { any() }
         fn import(&self, _: AddParams, _: ImportOptions, _: Box<dyn Upload>) -> Items<ImportEvent> { any() }
     }
 }
@@ -441,6 +447,7 @@ fn cluster_compat__api__FileInfoApi() {
     #[async_trait::async_trait]
     impl<T> This for Complete<T> where Self: Send + Sync {
         async fn find_files(&self, _: FileQuery) -> cluster_compat::api::Result<Page<FilePin>> { any() }
+        fn every_page(&self, _: &FileQuery) -> Option<Items<Vec<FilePin>>> { any() }
         async fn files_of(&self, _: Vec<Cid>) -> cluster_compat::api::Result<Vec<FilePin>> { any() }
         async fn file(&self, _: Cid) -> cluster_compat::api::Result<FilePin> { any() }
         async fn set_file_names(&self, _: Cid, _: &[&str]) -> cluster_compat::api::Result<FilePin> { any() }
@@ -561,6 +568,23 @@ fn cluster_compat__api__Upload() {
     }
 }
 
+fn cluster_compat__api__acknowledgement() {
+    use cluster_compat::api::acknowledgement as _;
+    let _: fn(cluster_compat::api::acknowledgement::Notice, BoxFuture<'static, Response>) -> BoxFuture<'static, Response> = cluster_compat::api::acknowledgement::around;
+}
+
+fn cluster_compat__api__acknowledgement__Notice() {
+    use cluster_compat::api::acknowledgement::Notice as This;
+    let _: fn(Option<Instant>) -> This = This::before;
+    let _: fn() -> This = This::current;
+    { fn scope<F: Future>(this: &This, request: F) -> impl Future<Output = F::Output> + use<F> { This::scope::<F>(this, request) } }
+    { fn scope<F: Future>(this: &This, request: F) where F: Send + Sync { require_send(This::scope::<F>(this, request)); } }
+    { const fn wait_until(this: &This) -> Option<Instant> { This::wait_until(this) } }
+    let _: fn(&This) = This::set;
+    let _: fn(&This) -> bool = This::is_set;
+    implements!(This: Clone + Debug + Default + Send + Sync + Unpin);
+}
+
 fn cluster_compat__backup() {
     use cluster_compat::backup as _;
     constant!(cluster_compat::backup::MAGIC: &[u8]);
@@ -679,13 +703,17 @@ fn cluster_compat__client__RestClient() {
     let _: fn(&This) -> cluster_compat::client::Items<Id> = This::peers;
     { async fn peer_add(this: &This, peer: PeerId) -> cluster_compat::client::Result<Id> { require_send(This::peer_add(this, peer)).await } }
     { async fn peer_rm(this: &This, peer: PeerId) -> cluster_compat::client::Result<()> { require_send(This::peer_rm(this, peer)).await } }
+    { async fn force_peer_rm(this: &This, peer: PeerId) -> cluster_compat::client::Result<()> { require_send(This::force_peer_rm(this, peer)).await } }
     { async fn pin(this: &This, cid: Cid, options: &PinOptions) -> cluster_compat::client::Result<Pin> { require_send(This::pin(this, cid, options)).await } }
     { async fn edit(this: &This, cid: Cid, edit: &PinEdit) -> cluster_compat::client::Result<Pin> { require_send(This::edit(this, cid, edit)).await } }
     { async fn unpin(this: &This, cid: Cid) -> cluster_compat::client::Result<Pin> { require_send(This::unpin(this, cid)).await } }
     { async fn pin_path(this: &This, path: &str, options: &PinOptions) -> cluster_compat::client::Result<Pin> { require_send(This::pin_path(this, path, options)).await } }
     { async fn unpin_path(this: &This, path: &str) -> cluster_compat::client::Result<Pin> { require_send(This::unpin_path(this, path)).await } }
     { async fn unpin_path_sparing_guests(this: &This, path: &str) -> cluster_compat::client::Result<Pin> { require_send(This::unpin_path_sparing_guests(this, path)).await } }
+    { async fn end_claim(this: &This, cid: Cid, party: &Party) -> cluster_compat::client::Result<Option<Pin>> { require_send(This::end_claim(this, cid, party)).await } }
     { async fn party(this: &This) -> cluster_compat::client::Result<Party> { require_send(This::party(this)).await } }
+    { async fn sees_only_own_pins(this: &This) -> cluster_compat::client::Result<bool> { require_send(This::sees_only_own_pins(this)).await } }
+    { async fn is_private(this: &This) -> cluster_compat::client::Result<bool> { require_send(This::is_private(this)).await } }
     let _: fn(&This, &str) -> cluster_compat::client::Items<Pin> = This::allocations;
     { async fn find_pins(this: &This, query: &PinQuery) -> cluster_compat::client::Result<Page<Pin>> { require_send(This::find_pins(this, query)).await } }
     let _: fn(&This, &PinQuery) -> cluster_compat::client::Items<Pin> = This::every_pin;
@@ -705,6 +733,7 @@ fn cluster_compat__client__RestClient() {
     { async fn recover(this: &This, cid: Cid, local: bool) -> cluster_compat::client::Result<GlobalPinInfo> { require_send(This::recover(this, cid, local)).await } }
     let _: fn(&This, bool) -> cluster_compat::client::Items<GlobalPinInfo> = This::recover_all;
     { async fn repo_gc(this: &This, local: bool) -> cluster_compat::client::Result<GlobalRepoGc> { require_send(This::repo_gc(this, local)).await } }
+    { async fn collect_garbage(this: &This, local: bool) -> cluster_compat::client::Result<GcReport> { require_send(This::collect_garbage(this, local)).await } }
     { async fn connect_graph(this: &This) -> cluster_compat::client::Result<ConnectGraph> { require_send(This::connect_graph(this)).await } }
     { async fn alerts(this: &This) -> cluster_compat::client::Result<Option<Vec<Alert>>> { require_send(This::alerts(this)).await } }
     { async fn bandwidth(this: &This) -> cluster_compat::client::Result<Option<Bandwidths>> { require_send(This::bandwidth(this)).await } }
@@ -753,10 +782,12 @@ fn cluster_compat__client__RestClient() {
     let _: fn(This, &str) -> Result<This, String> = This::with_token;
     let _: fn(This) -> This = This::for_console;
     let _: fn(&This) -> bool = This::has_untrusted_writes;
+    let _: fn(&This) -> bool = This::has_unconfirmed_writes;
     let _: fn(This) -> This = This::without_earlier_writes;
     let _: fn(&This) -> cluster_compat::types::Omissions = This::omissions;
     let _: fn(This) -> This = This::without_earlier_omissions;
     let _: fn(This, Option<std::time::Duration>) -> This = This::with_timeout;
+    { async fn create_link(this: &This, request: &cluster_compat::types::LinkRequest) -> cluster_compat::client::Result<cluster_compat::types::CreatedLink> { require_send(This::create_link(this, request)).await } }
     let _: fn(Arc<dyn ClusterApi>) -> Result<This, cluster_compat::client::Error> = This::over;
     { async fn published_names(this: &This) -> cluster_compat::client::Result<Vec<PublishedName>> { require_send(This::published_names(this)).await } }
     { async fn published_name(this: &This, name: &str) -> cluster_compat::client::Result<PublishedName> { require_send(This::published_name(this, name)).await } }
@@ -885,7 +916,7 @@ fn cluster_compat__config__Compaction() {
 
 fn cluster_compat__config__Config() {
     use cluster_compat::config::Config as This;
-    some_fields!(This, This { folder: PathBuf, source: Option<String>, cluster: Cluster, crdt: Section<Crdt>, raft: Section<Raft>, restapi: Section<HttpApi>, remote: Section<cluster_compat::config::RemoteApi>, pinsvcapi: Section<HttpApi>, ipfsproxy: Section<Proxy>, limits: Section<Limits>, embedded: Section<Embedded>, blockstore: Section<cluster_compat::config::Blockstore>, network: Section<cluster_compat::config::NodeNetwork>, import: Section<cluster_compat::config::Import>, names: Section<Names>, ipfshttp: Section<IpfsHttp>, stateless: Section<Stateless>, verify: Section<Verify>, undo: Section<cluster_compat::config::Undo>, pubsubmon: Section<Pubsubmon>, balanced: Section<cluster_compat::config::Balanced>, disk: Section<Disk>, tags: Section<Tags>, pinqueue: Section<PinQueue>, metrics: Section<cluster_compat::config::Metrics>, tracing: Section<cluster_compat::config::Tracing>, datastore: cluster_compat::config::Datastore });
+    some_fields!(This, This { folder: PathBuf, source: Option<String>, cluster: Cluster, crdt: Section<Crdt>, raft: Section<Raft>, restapi: Section<HttpApi>, remote: Section<cluster_compat::config::RemoteApi>, pinsvcapi: Section<HttpApi>, ipfsproxy: Section<Proxy>, limits: Section<Limits>, embedded: Section<Embedded>, blockstore: Section<cluster_compat::config::Blockstore>, network: Section<cluster_compat::config::NodeNetwork>, import: Section<cluster_compat::config::Import>, names: Section<Names>, ipfshttp: Section<IpfsHttp>, stateless: Section<Stateless>, verify: Section<Verify>, undo: Section<cluster_compat::config::Undo>, writes: Section<cluster_compat::config::Writes>, pubsubmon: Section<Pubsubmon>, balanced: Section<cluster_compat::config::Balanced>, disk: Section<Disk>, tags: Section<Tags>, pinqueue: Section<PinQueue>, log: Section<_>, metrics: Section<cluster_compat::config::Metrics>, tracing: Section<cluster_compat::config::Tracing>, datastore: cluster_compat::config::Datastore });
     { async fn load(path: &Path, env: &Env) -> Result<This, cluster_compat::config::Error> { require_send(This::load(path, env)).await } }
     let _: fn(&str, &Path, &Env) -> Result<This, cluster_compat::config::Error> = This::parse;
     let _: fn(Consensus, Engine, &Path, &Env) -> Result<This, cluster_compat::config::Error> = This::init;
@@ -946,7 +977,7 @@ fn cluster_compat__config__Embedded() {
     use cluster_compat::config::Embedded as This;
     all_fields!(This, This { folder: PathBuf, storage_max_bytes: u64, swarm_listen_multiaddress: Vec<Multiaddr>, announce_multiaddress: Vec<Multiaddr>, bootstrap: Vec<Multiaddr>, api_listen_multiaddress: Vec<Multiaddr>, api_token: String, gateway_listen_multiaddress: Vec<Multiaddr>, mdns: bool, delegated_routers: Vec<String>, http_retrieval: bool, provide_strategy: cluster_compat::config::ProvideStrategy, no_fetch: bool, no_dnslink: bool, public_gateways: cluster_compat::config::PublicGateways, dnslinks: BTreeMap<String, String> });
     let _: fn(&This, &Path) -> PathBuf = This::path;
-    let _: fn(&This) -> Result<Vec<reqwest::Url>, String> = This::router_urls;
+    let _: fn(&This) -> Result<Vec<Url>, String> = This::router_urls;
     let _: fn(&This) -> BTreeMap<String, PublicGateway> = This::known_gateways;
     implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
 }
@@ -1044,14 +1075,17 @@ fn cluster_compat__config__Metrics() {
 
 fn cluster_compat__config__Names() {
     use cluster_compat::config::Names as This;
-    some_fields!(This, This { hosts: BTreeMap<String, String>, listen_multiaddress: Vec<Multiaddr>, ipns_keys: BTreeMap<String, String>, ipns_ttl: Duration });
+    some_fields!(This, This { hosts: BTreeMap<String, String>, listen_multiaddress: Vec<Multiaddr>, ipns_keys: BTreeMap<String, String>, ipns_ttl: Duration, follow: BTreeMap<String, String>, follow_interval: Duration, follow_max_size: u64, follow_max_sizes: BTreeMap<String, String> });
+    let _: fn(&This, &str) -> u64 = This::follow_limit;
+    let _: fn(&This) -> Result<(), String> = This::check_followed_are_not_served;
     implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
 }
 
 fn cluster_compat__config__NodeNetwork() {
     use cluster_compat::config::NodeNetwork as This;
-    some_fields!(This, This { private: bool, address_filters: Vec<String>, append_announce_multiaddress: Vec<Multiaddr>, no_announce_multiaddress: Vec<Multiaddr>, port_mapping: bool, ssl_cert_file: String, ssl_key_file: String, cluster_only_gateway: bool, routing_api: bool, denylists: Vec<String>, gateway_allowed_origins: Vec<String>, gateway_allowed_hosts: Vec<String> });
+    some_fields!(This, This { private: bool, address_filters: Vec<String>, append_announce_multiaddress: Vec<Multiaddr>, no_announce_multiaddress: Vec<Multiaddr>, port_mapping: bool, ssl_cert_file: String, ssl_key_file: String, cluster_only_gateway: bool, routing_api: bool, denylists: Vec<String>, gateway_allowed_origins: Vec<String>, gateway_allowed_hosts: Vec<String>, dns_resolvers: BTreeMap<String, String> });
     let _: fn(&This) -> Result<Vec<Multiaddr>, String> = This::filtered_ranges;
+    let _: fn(&This, &Embedded) -> Result<BTreeMap<String, Option<Url>>, String> = This::resolver_urls;
     let _: fn(&This, &Path) -> Option<(PathBuf, PathBuf)> = This::tls_paths;
     implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
 }
@@ -1116,7 +1150,8 @@ fn cluster_compat__config__Raft() {
 
 fn cluster_compat__config__RemoteApi() {
     use cluster_compat::config::RemoteApi as This;
-    some_fields!(This, This { listen_multiaddress: Vec<Multiaddr> });
+    some_fields!(This, This { listen_multiaddress: Vec<Multiaddr>, ssl_cert_file: String, ssl_key_file: String });
+    let _: fn(&This, &Path) -> Option<(PathBuf, PathBuf)> = This::tls_paths;
     implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
 }
 
@@ -1192,6 +1227,14 @@ fn cluster_compat__config__Undo() {
 fn cluster_compat__config__Verify() {
     use cluster_compat::config::Verify as This;
     some_fields!(This, This { interval: Duration, daily_budget: Duration, trust_go_cluster: bool });
+    implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
+}
+
+fn cluster_compat__config__Writes() {
+    use cluster_compat::config::Writes as This;
+    some_fields!(This, This { acknowledgement: String });
+    let _: fn() -> This = This::with_two_machines;
+    let _: fn(&This) -> bool = This::waits_for_second_machine;
     implements!(This: Clone + Debug + Default + PartialEq + Send + Sync + Unpin);
 }
 
@@ -1398,6 +1441,7 @@ fn cluster_compat__http__admission() {
 fn cluster_compat__http__admission__Admission() {
     use cluster_compat::http::admission::Admission as This;
     let _: fn(Option<Pool>, Limits) -> This = This::new;
+    let _: fn(This, &Path) -> This = This::spilling_to;
     { fn admit(this: &This, principal: String, token: Option<&str>) { let _: Result<_, String> = This::admit(this, principal, token); } }
     implements!(This: Send + Sync + Unpin);
 }
@@ -1405,6 +1449,8 @@ fn cluster_compat__http__admission__Admission() {
 fn cluster_compat__http__admission__Pool() {
     use cluster_compat::http::admission::Pool as This;
     let _: fn(&'static str, u64) -> This = This::new;
+    let _: fn(&This) -> u64 = This::capacity;
+    { fn longest_wait(this: &This) { let _: Option<_> = This::longest_wait(this); } }
     { async fn take(this: &This, amount: u64) -> Share { require_send(This::take(this, amount)).await } }
     { async fn reserve(this: &This, amount: u64) -> Share { require_send(This::reserve(this, amount)).await } }
     implements!(This: Clone + Send + Sync + Unpin);
@@ -1415,6 +1461,7 @@ fn cluster_compat__http__admission__Share() {
     same!(This, ipfs_cluster::memory::Share);
     let _: fn(&This, u64) = This::resize;
     let _: fn(&This, u64) -> bool = This::grow_if_spare;
+    { async fn grow(this: &This, amount: u64) { require_send(This::grow(this, amount)).await } }
     implements!(This: Default + Send + Sync + Unpin);
 }
 
@@ -1662,6 +1709,7 @@ fn cluster_compat__http__face__Face() {
     same!(This, cluster_compat::http::server::Server);
     { fn new<E: Copy + Send + Sync>(config: &HttpApi, config_dir: &Path, site: Site<E>) -> Result<This, cluster_compat::pinsvc::Error> { This::new::<E>(config, config_dir, site) } }
     { fn with_permissions<E: Copy + Send + Sync>(config: &HttpApi, config_dir: &Path, site: Site<E>, cluster: Option<Arc<dyn ClusterApi>>, permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>) -> Result<This, cluster_compat::pinsvc::Error> { This::with_permissions::<E>(config, config_dir, site, cluster, permissions) } }
+    { fn with_links<E: Copy + Send + Sync>(config: &HttpApi, config_dir: &Path, site: Site<E>, cluster: Option<Arc<dyn ClusterApi>>, permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>, links: Option<Handler>) -> Result<This, cluster_compat::pinsvc::Error> { This::with_links::<E>(config, config_dir, site, cluster, permissions, links) } }
     let _: fn(This, Layer) -> This = This::layered;
     let _: fn(&This) -> Handler = This::handler;
     { async fn serve(this: This, listeners: Vec<Listener>, stop: CancellationToken) { require_send(This::serve(this, listeners, stop)).await } }
@@ -2051,6 +2099,11 @@ fn cluster_compat__rest__Rest() {
     let _: for<'this> fn(&'this This) -> &'this Face = This::face;
     { async fn serve(this: This, listeners: Vec<Listener>, stop: CancellationToken) { require_send(This::serve(this, listeners, stop)).await } }
     implements!(This: Clone + Send + Sync + Unpin);
+}
+
+fn cluster_compat__rest__links() {
+    use cluster_compat::rest::links as _;
+    let _: fn(Arc<dyn ClusterApi>) -> Handler = cluster_compat::rest::links::handler;
 }
 
 fn cluster_compat__rpc() {
@@ -2601,7 +2654,10 @@ fn cluster_compat__types() {
     use cluster_compat::types as _;
     constant!(cluster_compat::types::CLAIM_PREFIX: &str);
     constant!(cluster_compat::types::DEFAULT_KEEP: u32);
+    constant!(cluster_compat::types::DEFAULT_LINK_LIFETIME: Duration);
     constant!(cluster_compat::types::DEFAULT_SHARD_SIZE: u64);
+    constant!(cluster_compat::types::LINK_PREFIX: &str);
+    constant!(cluster_compat::types::LONG_GONE_AFTER: std::time::Duration);
     constant!(cluster_compat::types::MAX_BLOCKS_PER_REQUEST: usize);
     constant!(cluster_compat::types::MAX_COUNTED_PINS: usize);
     constant!(cluster_compat::types::MAX_FILE_NAMES: usize);
@@ -2629,16 +2685,20 @@ fn cluster_compat__types() {
     let _: fn(&Pin) -> bool = cluster_compat::types::expires;
     let _: fn(&[Claim], Vec<PeerId>, PinMode) -> Claim = cluster_compat::types::handover_claim;
     { const fn is_cut(sorted: &[u8]) -> bool { cluster_compat::types::is_cut(sorted) } }
+    let _: fn(&str) -> bool = cluster_compat::types::is_link_path;
     let _: fn(&str) -> bool = cluster_compat::types::is_mark;
     let _: fn(&str, &str) -> bool = cluster_compat::types::is_reserved;
     let _: fn((i64, i64), (i64, i64)) -> (i64, i64) = cluster_compat::types::larger_factors;
     let _: fn(Time, Time) -> Time = cluster_compat::types::later_expiry;
+    let _: fn(&[u8]) -> String = cluster_compat::types::link_segment;
     let _: fn(&Cid) -> usize = cluster_compat::types::max_block_bytes;
     let _: fn(&str) -> String = cluster_compat::types::mfs_pin_name;
     let _: fn(&Multiaddr) -> Option<PeerId> = cluster_compat::types::multiaddr_peer;
     let _: fn(&Multiaddr) -> String = cluster_compat::types::multiaddr_text;
     let _: fn(&str) -> Result<Cid, String> = cluster_compat::types::parse_cid;
     let _: fn(&[u8]) -> Result<Cid, String> = cluster_compat::types::parse_cid_bytes;
+    let _: fn(&str) -> Result<ContentPath, String> = cluster_compat::types::parse_content_path;
+    let _: fn(&str) -> Result<Option<Duration>, String> = cluster_compat::types::parse_lifetime;
     let _: fn(&str) -> Result<Multiaddr, String> = cluster_compat::types::parse_multiaddr;
     let _: fn(&str) -> Result<PeerId, String> = cluster_compat::types::parse_peer_id;
     let _: fn(&str) -> Option<Duration> = cluster_compat::types::parse_span;
@@ -2800,6 +2860,13 @@ fn cluster_compat__types__ContentState() {
     implements!(This: Clone + Copy + Debug + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
 }
 
+fn cluster_compat__types__CreatedLink() {
+    use cluster_compat::types::CreatedLink as This;
+    some_fields!(This, This { link: String, token: String, details: Token, warning: String });
+    { const fn new(link: String, token: String, details: Token, warning: String) -> This { This::new(link, token, details, warning) } }
+    implements!(This: Clone + DeserializeOwned + Send + Serialize + Sync + Unpin);
+}
+
 fn cluster_compat__types__CreatedToken() {
     use cluster_compat::types::CreatedToken as This;
     all_fields!(This, This { token: String, details: Token, warning: String });
@@ -2947,10 +3014,29 @@ fn cluster_compat__types__FileSort() {
     implements!(This: Clone + Copy + Debug + Eq + PartialEq + Send + Sync + Unpin);
 }
 
+fn cluster_compat__types__FollowState() {
+    use cluster_compat::types::FollowState as This;
+    variants!(This: This::Checking | This::UpToDate | This::Pending | This::Differs | This::Refused | This::Failed | _);
+    { const fn as_str(this: This) -> &'static str { This::as_str(this) } }
+    implements!(This: Clone + Copy + Debug + Default + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
+}
+
+fn cluster_compat__types__FollowStatus() {
+    use cluster_compat::types::FollowStatus as This;
+    some_fields!(This, This { source: String, checked_at: Option<Time>, state: cluster_compat::types::FollowState, detail: String });
+    implements!(This: Clone + Debug + Default + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
+}
+
 fn cluster_compat__types__Format() {
     use cluster_compat::types::Format as This;
     variants!(This: This::UnixFs | This::Car);
     implements!(This: Clone + Copy + Debug + Default + Eq + PartialEq + Send + Sync + Unpin);
+}
+
+fn cluster_compat__types__GcReport() {
+    use cluster_compat::types::GcReport as This;
+    some_fields!(This, This { peer_map: BTreeMap<String, RepoGc>, kept: BTreeMap<String, cluster_compat::types::KeptBlocks> });
+    implements!(This: Clone + Debug + Default + DeserializeOwned + From<GlobalRepoGc> + Send + Serialize + Sync + Unpin);
 }
 
 fn cluster_compat__types__GlobalPinInfo() {
@@ -2967,7 +3053,13 @@ fn cluster_compat__types__GlobalPinInfo() {
 fn cluster_compat__types__GlobalRepoGc() {
     use cluster_compat::types::GlobalRepoGc as This;
     all_fields!(This, This { peer_map: BTreeMap<String, RepoGc> });
-    implements!(This: Clone + Debug + Default + DeserializeOwned + Send + Serialize + Sync + Unpin);
+    implements!(This: Clone + Debug + Default + DeserializeOwned + From<GcReport> + Send + Serialize + Sync + Unpin);
+}
+
+fn cluster_compat__types__Headline() {
+    use cluster_compat::types::Headline as This;
+    some_fields!(This, This { kind: ProblemKind, severity: Severity, text: String, advice: String, peers: Vec<String>, examples: Vec<Cid>, command: String, details: Vec<String> });
+    implements!(This: Clone + Debug + Default + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
 }
 
 fn cluster_compat__types__HealthPeer() {
@@ -2978,13 +3070,13 @@ fn cluster_compat__types__HealthPeer() {
 
 fn cluster_compat__types__HealthProblem() {
     use cluster_compat::types::HealthProblem as This;
-    all_fields!(This, This { kind: ProblemKind, severity: cluster_compat::types::Severity, message: String, peer: Option<PeerId>, peer_name: Option<String>, pins: Option<u64>, examples: Vec<Cid>, command: String });
+    all_fields!(This, This { kind: ProblemKind, severity: Severity, message: String, peer: Option<PeerId>, peer_name: Option<String>, pins: Option<u64>, examples: Vec<Cid>, command: String });
     implements!(This: Clone + Debug + Default + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
 }
 
 fn cluster_compat__types__HealthReport() {
     use cluster_compat::types::HealthReport as This;
-    some_fields!(This, This { health: HealthSummary, archived_at: Option<Time> });
+    some_fields!(This, This { health: HealthSummary, headlines: Vec<Headline>, archived_at: Option<Time> });
     implements!(This: Clone + Debug + Default + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
 }
 
@@ -2999,6 +3091,7 @@ fn cluster_compat__types__HealthState() {
 fn cluster_compat__types__HealthSummary() {
     use cluster_compat::types::HealthSummary as This;
     all_fields!(This, This { state: cluster_compat::types::HealthState, problems: Vec<cluster_compat::types::HealthProblem>, peers: Vec<HealthPeer>, pins: Option<u64>, used_bytes: Option<u64>, total_bytes: Option<u64>, complete: bool, notes: Vec<String>, checked_at: Time });
+    let _: fn(&This) -> Vec<Headline> = This::headlines;
     let _: fn(&This, ProblemKind) -> u64 = This::n_pins_with;
     implements!(This: Clone + Debug + Default + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
 }
@@ -3054,15 +3147,28 @@ fn cluster_compat__types__IpnsStatus() {
     implements!(This: Clone + Debug + Default + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
 }
 
+fn cluster_compat__types__KeptBlocks() {
+    use cluster_compat::types::KeptBlocks as This;
+    some_fields!(This, This { pins: u64, blocks: u64, bytes: u64 });
+    implements!(This: Clone + Copy + Debug + Default + DeserializeOwned + Display + Eq + PartialEq + Send + Serialize + Sync + Unpin);
+}
+
 fn cluster_compat__types__Layout() {
     use cluster_compat::types::Layout as This;
     variants!(This: This::Balanced | This::Trickle);
     implements!(This: Clone + Copy + Debug + Default + Eq + PartialEq + Send + Sync + Unpin);
 }
 
+fn cluster_compat__types__LinkRequest() {
+    use cluster_compat::types::LinkRequest as This;
+    some_fields!(This, This { path: ContentPath, file_name: String, token_name: String, expire_in: Duration, address: String, reached_at: String });
+    { const fn new(path: ContentPath) -> This { This::new(path) } }
+    implements!(This: Clone + Debug + Eq + PartialEq + Send + Sync + Unpin);
+}
+
 fn cluster_compat__types__ListedToken() {
     use cluster_compat::types::ListedToken as This;
-    some_fields!(This, This { details: Token, created_by: String, publish: Vec<String>, own: bool });
+    some_fields!(This, This { details: Token, created_by: String, publish: Vec<String>, own: bool, share: String });
     let _: fn(Token, String) -> This = This::new;
     implements!(This: Clone + Debug + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
 }
@@ -3085,6 +3191,7 @@ fn cluster_compat__types__Metric() {
 fn cluster_compat__types__MissingPeer() {
     use cluster_compat::types::MissingPeer as This;
     all_fields!(This, This { id: PeerId, peername: String, missing_since: Time });
+    let _: fn(&This) -> bool = This::is_long_gone;
     implements!(This: Clone + Debug + DeserializeOwned + Send + Serialize + Sync + Unpin);
 }
 
@@ -3180,6 +3287,7 @@ fn cluster_compat__types__Party() {
     let _: fn(&This) -> Option<PeerId> = This::upper_peer;
     let _: fn(&This) -> bool = This::is_restricted;
     let _: fn(&This) -> bool = This::is_client;
+    let _: fn(&This) -> bool = This::can_leave;
     let _: fn(&This) -> bool = This::is_internal;
     let _: fn(&This, &This) -> bool = This::is_equivalent;
     implements!(This: Clone + Debug + DeserializeOwned + Display + Eq + From<String> + Hash + Ord + PartialEq + PartialOrd + Send + Serialize + Sync + Unpin);
@@ -3371,8 +3479,9 @@ fn cluster_compat__types__ProblemKind() {
 
 fn cluster_compat__types__PublishedName() {
     use cluster_compat::types::PublishedName as This;
-    some_fields!(This, This { name: String, keep: u32, current: Option<NameVersion>, versions: Vec<NameVersion>, ipns: Option<cluster_compat::types::IpnsStatus> });
+    some_fields!(This, This { name: String, keep: u32, current: Option<NameVersion>, versions: Vec<NameVersion>, ipns: Option<cluster_compat::types::IpnsStatus>, follows: Option<cluster_compat::types::FollowStatus> });
     let _: fn(&[Pin]) -> Vec<This> = This::from_pins;
+    let _: fn(&str) -> This = This::without_versions;
     let _: for<'this> fn(&'this This, &str) -> Result<&'this NameVersion, String> = This::version;
     let _: for<'this> fn(&'this This) -> Option<&'this NameVersion> = This::previous;
     implements!(This: Clone + Debug + DeserializeOwned + Eq + PartialEq + Send + Serialize + Sync + Unpin);
@@ -3849,6 +3958,7 @@ fn cluster_repl__cli__ctl__output__Output() {
     use cluster_repl::cli::ctl::output::Output as This;
     { fn new<'a>(is_json: bool, writer: &'a mut dyn Write) -> This<'a> { <This<'a>>::new(is_json, writer) } }
     { fn to<'a>(sink: &'a mut dyn cluster_repl::answer::Sink) -> This<'a> { <This<'a>>::to(sink) } }
+    { fn adapt_to<'a>(this: &mut This<'a>, run: &Run) { <This<'a>>::adapt_to(this, run) } }
     { fn raw<'a>(this: &mut This<'a>, text: &str) -> Result<(), cluster_repl::cli::ctl::output::Failure> { <This<'a>>::raw(this, text) } }
     { fn finish<'a>(this: &mut This<'a>, result: Result<(), cluster_repl::cli::ctl::output::Failure>) -> u8 { <This<'a>>::finish(this, result) } }
     implements!(['a] This<'a>: Unpin);
@@ -4095,7 +4205,7 @@ fn ipfs_cluster__adder__Host() {
     impl<T> This for Minimal<T> where Self: Send + Sync {
         fn local_peer(&self) -> PeerId { any() }
         async fn allocate(&self, _: &PinOptions) -> Result<Vec<PeerId>, ipfs_cluster::adder::Error> { any() }
-        async fn put_blocks(&self, _: &[PeerId], _: Option<Arc<dyn Hold>>, _: Receiver<ipfs_cluster::adder::Batch>) -> Result<(), ipfs_cluster::adder::Error> { any() }
+        async fn put_blocks(&self, _: &[PeerId], _: Option<Arc<dyn ipfs_cluster::adder::Hold>>, _: Receiver<ipfs_cluster::adder::Batch>) -> Result<(), ipfs_cluster::adder::Error> { any() }
         async fn pin(&self, _: Pin) -> Result<Pin, ipfs_cluster::adder::Error> { any() }
         async fn is_pinned(&self, _: &Cid) -> Result<bool, ipfs_cluster::adder::Error> { any() }
         fn take_back(&self, _: Vec<Cid>) -> tokio::sync::oneshot::Receiver<()> { any() }
@@ -4104,10 +4214,11 @@ fn ipfs_cluster__adder__Host() {
     impl<T> This for Complete<T> where Self: Send + Sync {
         fn local_peer(&self) -> PeerId { any() }
         async fn allocate(&self, _: &PinOptions) -> Result<Vec<PeerId>, ipfs_cluster::adder::Error> { any() }
-        async fn put_blocks(&self, _: &[PeerId], _: Option<Arc<dyn Hold>>, _: Receiver<ipfs_cluster::adder::Batch>) -> Result<(), ipfs_cluster::adder::Error> { any() }
-        fn hold(&self, _: &[PeerId]) -> Option<Arc<dyn Hold>> { any() }
+        async fn put_blocks(&self, _: &[PeerId], _: Option<Arc<dyn ipfs_cluster::adder::Hold>>, _: Receiver<ipfs_cluster::adder::Batch>) -> Result<(), ipfs_cluster::adder::Error> { any() }
+        fn hold(&self, _: &[PeerId]) -> Option<Arc<dyn ipfs_cluster::adder::Hold>> { any() }
         fn let_go(&self, _: Vec<Cid>) { any() }
         fn isolates_shards(&self) -> bool { any() }
+        fn limits_memory(&self) -> bool { any() }
         fn check_roots(&self, _: &[Cid]) -> Result<(), ipfs_cluster::adder::Error> { any() }
         fn describe(&self, _: Cid, _: FileInfo) { any() }
         async fn pin(&self, _: Pin) -> Result<Pin, ipfs_cluster::adder::Error> { any() }
@@ -4196,6 +4307,7 @@ fn ipfs_cluster__cluster__Cluster() {
     use ipfs_cluster::cluster::Cluster as This;
     let _: fn(ipfs_cluster::cluster::ClusterArgs) -> This = This::start;
     let _: fn(&This, Vec<Multiaddr>) = This::join_in_background;
+    { fn membership<'this>(this: &'this This) { let _: &'this Arc<_> = This::membership(this); } }
     let _: fn(&This) = This::end_feeds;
     { async fn ready(this: &This) { require_send(This::ready(this)).await } }
     let _: fn(&This) -> bool = This::is_ready;
@@ -4216,13 +4328,17 @@ fn ipfs_cluster__cluster__Cluster() {
     { fn holders(this: &This) -> impl Fn(&Cid) -> Vec<PeerId> + Send + Sync + use<> { This::holders(this) } }
     { fn daemons_by_member(this: &This) -> impl Fn() -> Vec<(PeerId, Contact, bool)> + Send + Sync + use<> { This::daemons_by_member(this) } }
     { fn pin_lookup(this: &This) -> impl Fn(&Cid) -> Result<Option<Pin>, String> + Send + Sync + use<> { This::pin_lookup(this) } }
-    { fn collection_check(this: &This) -> impl Fn(std::time::Duration) -> BoxFuture<'static, Result<(), String>> + Send + Sync + use<> { This::collection_check(this) } }
+    { fn collection_gate(this: &This) -> impl Fn(std::time::Duration) -> BoxFuture<'static, Result<Vec<Cid>, String>> + Send + Sync + use<> { This::collection_gate(this) } }
     { fn set_tokens(this: &This) { This::set_tokens(this, any::<_>()) } }
+    let _: fn(&This) = This::wait_for_second_machine;
     let _: fn(&This) = This::replicate_mfs;
     let _: fn(&This, &Names) = This::publish_ipns;
     let _: fn(&This) -> PeerId = This::peer;
+    { fn weak_api(this: &This) -> impl Fn() -> Option<Arc<dyn ClusterApi>> + Send + Sync + use<> { This::weak_api(this) } }
+    let _: fn(&This, &Names) = This::follow_names;
     { fn published_names(this: &This) { let _: _ = This::published_names(this); } }
     let _: fn(&This, Party) -> Arc<dyn ClusterApi> = This::limited_to_own_pins;
+    { fn collection_check(this: &This) -> impl Fn(std::time::Duration) -> BoxFuture<'static, Result<(), String>> + Send + Sync + use<> { This::collection_check(this) } }
     implements!(This: ArchiveApi + Clone + ClusterApi + NameApi + Send + Sync + Unpin);
 }
 
@@ -4297,6 +4413,8 @@ fn ipfs_cluster__consensus__Consensus() {
         async fn peers(&self) -> Result<Vec<PeerId>, ipfs_cluster::consensus::Error> { any() }
         fn kind(&self) -> &'static str { any() }
         fn is_trusted(&self, _: &PeerId) -> bool { any() }
+        fn would_trust(&self, _: &PeerId) -> bool { any() }
+        fn set_long_gone(&self, _: &[PeerId]) { any() }
         async fn differing(&self, _: PeerId) -> Result<Option<Vec<Cid>>, ipfs_cluster::consensus::Error> { any() }
         async fn add_peer(&self, _: PeerId) -> Result<(), ipfs_cluster::consensus::Error> { any() }
         async fn rm_peer(&self, _: PeerId) -> Result<(), ipfs_cluster::consensus::Error> { any() }
@@ -4755,9 +4873,15 @@ fn ipfs_cluster__ipfs__Cause() {
 
 fn ipfs_cluster__ipfs__Client() {
     use ipfs_cluster::ipfs::Client as This;
+    { async fn downloads(this: &This) { let _: Result<_, ipfs_cluster::ipfs::Error> = require_send(This::downloads(this)).await; } }
+    { async fn traffic_with(this: &This, other: &PeerId) { let _: Result<_, ipfs_cluster::ipfs::Error> = require_send(This::traffic_with(this, other)).await; } }
     { async fn block_stream(this: &This, blocks: Receiver<Vec<Block>>) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::block_stream(this, blocks)).await } }
     { async fn put_blocks(this: &This, blocks: Vec<Block>) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::put_blocks(this, blocks)).await } }
     let _: fn(&This) -> bool = This::continues_burst;
+    { async fn wait_for_gc_lock(this: &This) -> Result<Hold, ipfs_cluster::ipfs::Error> { require_send(This::wait_for_gc_lock(this)).await } }
+    { async fn outlast_collection(this: &This) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::outlast_collection(this)).await } }
+    { async fn carry_through_collection(this: &This, cid: Cid) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::carry_through_collection(this, cid)).await } }
+    let _: fn(&This) -> bool = This::is_collecting;
     { async fn run(this: &This, command: &str) { let _: Result<_, ipfs_cluster::ipfs::Error> = require_send(This::run(this, command)).await; } }
     { async fn call<T: DeserializeOwned>(this: &This, command: &str) -> Result<T, ipfs_cluster::ipfs::Error> { This::call::<T>(this, command).await } }
     { fn call<T: DeserializeOwned>(this: &This, command: &str) where T: Send + Sync { require_send(This::call::<T>(this, command)); } }
@@ -4766,8 +4890,8 @@ fn ipfs_cluster__ipfs__Client() {
     let _: fn(&This, &Cid) -> Option<u64> = This::fetched_bytes;
     { async fn describe(this: &This, cid: &Cid) -> Result<FileInfo, ipfs_cluster::ipfs::Error> { require_send(This::describe(this, cid)).await } }
     { async fn put_empty_block(this: &This) { require_send(This::put_empty_block(this)).await } }
-    { async fn lock_gc(this: &This, timeout: std::time::Duration) -> ipfs_cluster::ipfs::Hold { require_send(This::lock_gc(this, timeout)).await } }
-    let _: fn(&This, Vec<Block>, std::time::Duration) -> ipfs_cluster::ipfs::Hold = This::lock_gc_later;
+    { async fn lock_gc(this: &This, timeout: std::time::Duration) -> Hold { require_send(This::lock_gc(this, timeout)).await } }
+    let _: fn(&This, Vec<Block>, std::time::Duration) -> Hold = This::lock_gc_later;
     { async fn lock_contended(this: &This) { require_send(This::lock_contended(this)).await } }
     { async fn has_all(this: &This, root: &Cid, n_bytes: u64) -> bool { require_send(This::has_all(this, root, n_bytes)).await } }
     { async fn read_block<const SIZE: usize>(this: &This, cid: &CidGeneric<SIZE>) -> Result<Bytes, ipfs_cluster::ipfs::Error> { This::read_block::<SIZE>(this, cid).await } }
@@ -4786,7 +4910,10 @@ fn ipfs_cluster__ipfs__Client() {
     let _: fn(&This) = This::set_embedded;
     let _: fn(&This) -> bool = This::is_embedded;
     { async fn test_link(this: &This, daemon: &PeerId, addresses: &[Multiaddr]) { let _: _ = require_send(This::test_link(this, daemon, addresses)).await; } }
+    { async fn renew_link(this: &This, daemon: &PeerId, addresses: &[Multiaddr]) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::renew_link(this, daemon, addresses)).await } }
+    { async fn fetch_block(this: &This, block: &Cid, timeout: std::time::Duration) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::fetch_block(this, block, timeout)).await } }
     { async fn ping(this: &This, daemon: &PeerId) { let _: _ = require_send(This::ping(this, daemon)).await; } }
+    { async fn route_to(this: &This, daemon: &PeerId) { let _: Option<_> = require_send(This::route_to(this, daemon)).await; } }
     { async fn pin_local(this: &This, pin: &Pin) { let _: Result<_, ipfs_cluster::ipfs::Error> = require_send(This::pin_local(this, pin)).await; } }
     { async fn pin_offline(this: &This, cid: &Cid, depth: i64) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::pin_offline(this, cid, depth)).await } }
     { async fn has_pin(this: &This, cid: &Cid) -> Result<bool, ipfs_cluster::ipfs::Error> { require_send(This::has_pin(this, cid)).await } }
@@ -4815,6 +4942,10 @@ fn ipfs_cluster__ipfs__Client() {
     { async fn unpinned_among(this: &This, cids: Vec<Cid>, n_pins: usize) -> Vec<Cid> { require_send(This::unpinned_among(this, cids, n_pins)).await } }
     { async fn has_pins(this: &This, cids: &[Cid]) -> Vec<Option<bool>> { require_send(This::has_pins(this, cids)).await } }
     let _: fn(&This, &'static [&'static str]) -> BoxStream<'static, Result<(Cid, IpfsPinStatus), ipfs_cluster::ipfs::Error>> = This::pin_ls;
+    { async fn measure(this: &This, root: &Cid, max_bytes: u64) { let _: Result<Option<_>, ipfs_cluster::ipfs::Error> = require_send(This::measure(this, root, max_bytes)).await; } }
+    { async fn resolve_afresh(this: &This, path: &str) -> Result<Cid, ipfs_cluster::ipfs::Error> { require_send(This::resolve_afresh(this, path)).await } }
+    { async fn ipns_record(this: &This, name: &str, is_offline: bool) -> Result<Vec<u8>, ipfs_cluster::ipfs::Error> { require_send(This::ipns_record(this, name, is_offline)).await } }
+    { async fn put_ipns_record(this: &This, name: &str, record: &[u8]) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::put_ipns_record(this, name, record)).await } }
     { async fn pin(this: &This, pin: &Pin) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::pin(this, pin)).await } }
     { async fn pin_counting(this: &This, pin: &Pin, progress: &Progress) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::pin_counting(this, pin, progress)).await } }
     { async fn pin_after_lookup(this: &This, pin: &Pin, progress: &Progress) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::pin_after_lookup(this, pin, any::<Option<_>>(), progress)).await } }
@@ -4824,12 +4955,13 @@ fn ipfs_cluster__ipfs__Client() {
     { async fn probe_write(this: &This) { let _: _ = require_send(This::probe_write(this)).await; } }
     let _: fn(&This) -> bool = This::is_disk_full;
     let _: fn(&This) -> u64 = This::n_failed_uploads;
-    { async fn hold(this: &This, timeout: std::time::Duration) -> ipfs_cluster::ipfs::Hold { require_send(This::hold(this, timeout)).await } }
+    { async fn hold(this: &This, timeout: std::time::Duration) -> Hold { require_send(This::hold(this, timeout)).await } }
     let _: fn(&This, Arc<dyn Kv>) -> Result<(), Error> = This::open_keepers;
     { async fn keeper_due(this: &This) { require_send(This::keeper_due(this)).await } }
     let _: fn(&This, bool) -> Vec<DueKeeper> = This::take_due_keepers;
     let _: fn(&This, &Cid) -> bool = This::is_keeper;
     { async fn dismiss_keeper(this: &This, root: &Cid) { require_send(This::dismiss_keeper(this, root)).await } }
+    { async fn swarm_reconnect(this: &This, peer: &PeerId) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::swarm_reconnect(this, peer)).await } }
     { async fn repo_stat(this: &This) -> Result<IpfsRepoStat, ipfs_cluster::ipfs::Error> { require_send(This::repo_stat(this)).await } }
     { async fn size_of(this: &This, cid: &Cid) -> Result<u64, ipfs_cluster::ipfs::Error> { require_send(This::size_of(this, cid)).await } }
     { async fn stored_size_of(this: &This, cid: &Cid) -> Result<u64, ipfs_cluster::ipfs::Error> { require_send(This::stored_size_of(this, cid)).await } }
@@ -4841,7 +4973,6 @@ fn ipfs_cluster__ipfs__Client() {
     { async fn swarm_peers(this: &This) -> Result<Vec<PeerId>, ipfs_cluster::ipfs::Error> { require_send(This::swarm_peers(this)).await } }
     { async fn swarm_routes(this: &This) { let _: Result<HashMap<PeerId, _>, ipfs_cluster::ipfs::Error> = require_send(This::swarm_routes(this)).await; } }
     { async fn swarm_connect(this: &This, address: &Multiaddr) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::swarm_connect(this, address)).await } }
-    { async fn swarm_reconnect(this: &This, peer: &PeerId) -> Result<(), ipfs_cluster::ipfs::Error> { require_send(This::swarm_reconnect(this, peer)).await } }
     let _: fn(&This, Arc<dyn Kv>) -> Result<(), Error> = This::load_temp_pins;
     { async fn temp_pin_due(this: &This) { require_send(This::temp_pin_due(this)).await } }
     let _: fn(&This, bool) -> Vec<DueKeeper> = This::take_due_temp_pins;
@@ -4879,6 +5010,7 @@ fn ipfs_cluster__ipfs__Error() {
     let _: fn(String) -> This = This::Journal;
     let _: fn(&This) -> bool = This::is_stall;
     let _: fn(&This) -> bool = This::is_late;
+    let _: fn(&This) -> bool = This::is_busy;
     let _: fn(&This) -> bool = This::is_unverifiable;
     implements!(This: Clone + Debug + Display + Eq + std::error::Error + From<Cause> + PartialEq + Send + Sync + Unpin);
 }
@@ -5094,7 +5226,10 @@ fn ipfs_cluster__net__Network() {
     let _: fn(&This, &Cid) -> Result<(), ipfs_cluster::net::Error> = This::check_verifiable;
     { async fn fetch_block(this: &This, cid: Cid, likely: &[PeerId]) -> Result<Bytes, ipfs_cluster::net::Error> { require_send(This::fetch_block(this, cid, likely)).await } }
     { async fn fetch_block_from(this: &This, cid: Cid, likely: &[PeerId], missing: Option<Arc<Notify>>) -> Result<Fetched, ipfs_cluster::net::Error> { require_send(This::fetch_block_from(this, cid, likely, missing)).await } }
+    { async fn fetch_block_in(this: &This, cid: Cid, likely: &[PeerId], missing: Arc<Notify>) -> Result<Fetched, ipfs_cluster::net::Error> { require_send(This::fetch_block_in(this, any::<_>(), cid, likely, missing)).await } }
+    { async fn ask_provider(this: &This, peer: PeerId, cid: Cid) { require_send(This::ask_provider(this, peer, cid)).await } }
     { async fn fetch_block_only_from(this: &This, cid: Cid, likely: &[PeerId], only: Arc<[PeerId]>) -> Result<Fetched, ipfs_cluster::net::Error> { require_send(This::fetch_block_only_from(this, cid, likely, only)).await } }
+    let _: fn(&This, &PeerId) -> bool = This::is_member;
     let _: fn(&This, &PeerId) -> Vec<Cid> = This::wantlist_of;
     { async fn bitswap_stat(this: &This) -> Result<ipfs_cluster::net::Stat, ipfs_cluster::net::Error> { require_send(This::bitswap_stat(this)).await } }
     let _: fn(&This) -> Vec<ipfs_cluster::net::Connection> = This::connections;
@@ -5125,6 +5260,8 @@ fn ipfs_cluster__net__Network() {
     let _: fn(&This, &Multiaddr) -> Result<PeerId, ipfs_cluster::net::Error> = This::add_addr;
     let _: fn(&This, &Multiaddr) -> Result<PeerId, ipfs_cluster::net::Error> = This::learn_addr;
     let _: fn(&This, &PeerId) -> BTreeSet<IpAddr> = This::ips_of;
+    let _: fn(&This, &[PeerId]) = This::keep_addrs_of;
+    { fn foreign_peers<'this>(this: &'this This) { let _: &'this _ = This::foreign_peers(this); } }
     let _: fn(&This, &PeerId) = This::forget;
     { fn protect(this: &This, peers: impl IntoIterator<Item = PeerId>) { This::protect(this, peers) } }
     let _: fn(&This, Members) = This::protect_members;
@@ -5253,6 +5390,7 @@ fn ipfs_cluster__node__Node() {
     { fn stored_blocks(this: &This) { let _: Box<_> = This::stored_blocks(this); } }
     { fn peer_keys<'this>(this: &'this This) { let _: &'this _ = This::peer_keys(this); } }
     { fn set_member_blocks(this: &This) { This::set_member_blocks(this, any::<Box<dyn Fn() -> Option<Arc<_>> + Send + Sync>>()) } }
+    let _: fn(&This, Handler) = This::set_link_handler;
     let _: fn(&This) -> bool = This::has_swarm_key;
     { fn denylist(this: &This) { let _: Option<Box<dyn Fn() -> Arc<_> + Send + Sync>> = This::denylist(this); } }
     { fn denylist_fault(this: &This) -> impl Fn() -> String + Send + Sync + use<> { This::denylist_fault(this) } }
@@ -5264,11 +5402,13 @@ fn ipfs_cluster__node__Node() {
     let _: fn(&This) -> PeerId = This::peer;
     let _: fn(&This, Box<dyn Fn(&Cid) -> Vec<PeerId> + Send + Sync>) = This::set_holders;
     { fn set_cluster(this: &This) { This::set_cluster(this, any::<_>()) } }
-    let _: fn(&This, Box<dyn Fn(std::time::Duration) -> BoxFuture<'static, Result<(), String>> + Send + Sync>) = This::set_collection_check;
+    let _: fn(&This, Box<dyn Fn(std::time::Duration) -> BoxFuture<'static, Result<Vec<Cid>, String>> + Send + Sync>) = This::set_collection_gate;
     let _: fn(&This) -> (u64, u64) = This::stat;
+    let _: fn(&This) = This::begin_shutdown;
     { async fn asked_to_stop(this: &This) { require_send(This::asked_to_stop(this)).await } }
     { async fn panicked(this: &This) -> String { require_send(This::panicked(this)).await } }
     { async fn stop(this: This) { require_send(This::stop(this)).await } }
+    let _: fn(&This, Box<dyn Fn(std::time::Duration) -> BoxFuture<'static, Result<(), String>> + Send + Sync>) = This::set_collection_check;
     implements!(This: Send + Sync + Unpin);
 }
 
@@ -5649,6 +5789,7 @@ fn ipfs_cluster__state__Pinset() {
     let _: fn(&This, &Cid) -> Result<Option<Pin>, ipfs_cluster::state::Error> = This::get;
     let _: fn(&This, &Cid) -> Result<Option<Stored>, ipfs_cluster::state::Error> = This::stored;
     let _: fn(&This, &Cid) -> Result<bool, ipfs_cluster::state::Error> = This::is_known;
+    let _: fn(&This, &Cid) -> Result<usize, ipfs_cluster::state::Error> = This::stored_len;
     let _: fn(&This, &Cid) -> Result<bool, ipfs_cluster::state::Error> = This::contains;
     let _: fn(&This) -> Result<u64, ipfs_cluster::state::Error> = This::len;
     let _: fn(&This) -> Result<bool, ipfs_cluster::state::Error> = This::is_empty;
@@ -6083,10 +6224,11 @@ fn ipfs_cluster__tracker__Reports() {
 
 fn ipfs_cluster__tracker__Tracker() {
     use ipfs_cluster::tracker::Tracker as This;
+    let _: fn(&This) -> Vec<Cid> = This::running_pins;
     { async fn activity(this: &This) -> Activity { require_send(This::activity(this)).await } }
     let _: fn(&This) -> u64 = This::n_loss_signs;
-    { async fn protect_all(this: &This) { let _: Result<Vec<Pin>, _> = require_send(This::protect_all(this, any::<&_>())).await; } }
-    { async fn protect_missed(this: &This, cids: HashSet<Cid>) { let _: Result<Vec<Pin>, _> = require_send(This::protect_missed(this, cids)).await; } }
+    { async fn pin_needed(this: &This) { let _: Result<Vec<_>, _> = require_send(This::pin_needed(this, any::<&_>())).await; } }
+    { async fn pin_missed(this: &This, cids: HashSet<Cid>) { let _: Result<Vec<_>, _> = require_send(This::pin_missed(this, cids)).await; } }
     { async fn finished_after(this: &This, n_known: u64) { let _: _ = require_send(This::finished_after(this, n_known)).await; } }
     let _: fn(&This, Option<PeerId>) = This::on_daemon_id;
     { async fn identify_daemon(this: &This) -> Result<Option<PeerId>, ipfs_cluster::ipfs::Error> { require_send(This::identify_daemon(this)).await } }
@@ -6130,6 +6272,8 @@ fn ipfs_cluster__tracker__Tracker() {
     let _: fn(&This) -> BoxStream<'static, Result<PinInfo, ipfs_cluster::tracker::Error>> = This::recover_all;
     let _: fn(&This) -> BoxStream<'static, Result<PinInfo, ipfs_cluster::tracker::Error>> = This::recover_lost;
     { async fn prepare_collection(this: &This) { let _: Result<(), _> = require_send(This::prepare_collection(this, any::<&_>())).await; } }
+    { async fn protect_all(this: &This) { let _: Result<Vec<Pin>, _> = require_send(This::protect_all(this, any::<&_>())).await; } }
+    { async fn protect_missed(this: &This, cids: HashSet<Cid>) { let _: Result<Vec<Pin>, _> = require_send(This::protect_missed(this, cids)).await; } }
     { async fn track(this: &This, pin: Pin) { require_send(This::track(this, pin)).await } }
     { async fn untrack(this: &This, cid: Cid) { require_send(This::untrack(this, cid)).await } }
     let _: fn(&This, &Cid, &[PeerId]) = This::on_reallocated;
@@ -6260,6 +6404,8 @@ fn ipfs_cluster__wire__call__ServiceId() {
     use ipfs_cluster::wire::call::ServiceId as This;
     all_fields!(This, This { service: String, method: String });
     let _: fn(&This) -> Vec<u8> = This::encode;
+    let _: fn(&This, Option<&str>) -> Vec<u8> = This::encode_with_topic;
+    let _: fn(&[u8]) -> Option<String> = This::topic_in;
     let _: fn(&[u8]) -> Result<This, ipfs_cluster::wire::Error> = This::decode;
     implements!(This: Clone + Debug + Default + Eq + PartialEq + Send + Sync + Unpin);
 }
@@ -6688,22 +6834,28 @@ fn ipfs_cluster__wire__why__Known() {
 //
 // an impl of ipfs_cluster::store::KvRead: not checked, because cluster_store::Rows has no released path
 // cluster_compat::api::ClusterApi::confirmations: not checked, because cluster_api::listing::Confirmations has no released path
+// cluster_compat::api::ClusterApi::links: not checked, because cluster_api::links::LinkApi has no released path
 // cluster_compat::api::ClusterApi::pinset_outline: not checked, because cluster_api::listing::PinsetOutline has no released path
 // cluster_compat::api::Error::class: any type passes for cluster_types::api::class::Class
+// cluster_compat::config::Config.log: any type passes for cluster_config::log::Log
 // cluster_compat::http::admission::Admission::admit: any type passes for cluster_http::admission::Admitted
+// cluster_compat::http::admission::Pool::longest_wait: any type passes for cluster_http::admission::pool::LongestWait
 // cluster_compat::rpc::reply::Failure::kind: any type passes for cluster_types::rpc::failure::FailureKind
 // cluster_repl::cli::ctl::output::Output::list: not checked, because cluster_repl::cli::ctl::output::format::Text has no released path
 // cluster_repl::cli::ctl::output::Output::show: not checked, because cluster_repl::cli::ctl::output::format::Text has no released path
 // cluster_repl::cli::ctl::output::Output::stream: not checked, because cluster_repl::cli::ctl::output::format::Text has no released path
 // ipfs_cluster::adder::Error::Cids.0: any type passes for cluster_ipld::cids::Error
 // ipfs_cluster::adder::Error::Hamt.0: any type passes for cluster_ipld::hamt::TooDeep
-// ipfs_cluster::cluster::Cluster::published_names: any type passes for cluster_peer::cluster::names::handle::PublishedNames
+// ipfs_cluster::adder::Host::charge: not checked, because cluster_ipld::adder::host::MemoryUse has no released path
+// ipfs_cluster::cluster::Cluster::membership: any type passes for cluster_members::membership::Membership
+// ipfs_cluster::cluster::Cluster::published_names: any type passes for cluster_peer::names::handle::PublishedNames
 // ipfs_cluster::cluster::Cluster::relay_reads_through: any type passes for cluster_ipld::read::source::BlockSource
 // ipfs_cluster::cluster::Cluster::set_embedded_content: any type passes for cluster_ipld::read::source::BlockSource
 // ipfs_cluster::cluster::Cluster::set_embedded_content: any type passes for cluster_ipld::read::source::Filter
+// ipfs_cluster::cluster::Cluster::set_link_addresses: not checked, because cluster_peer::links::LinkAddresses has no released path
 // ipfs_cluster::cluster::Cluster::set_store_report: not checked, because cluster_wire::health::StoreReport has no released path
 // ipfs_cluster::cluster::Cluster::set_tokens: any type passes for cluster_peer::tokens::Tokens
-// ipfs_cluster::cluster::Cluster::set_trust_monitor: any type passes for cluster_peer::trust::TrustMonitor
+// ipfs_cluster::cluster::Cluster::set_trust_monitor: any type passes for cluster_members::trust::TrustMonitor
 // ipfs_cluster::cluster::Cluster::start_with: not checked, because cluster_net::rpc::client::RpcStream has no released path
 // ipfs_cluster::consensus::Consensus::pin_version: not checked, because cluster_wire::edit::PinVersion has no released path
 // ipfs_cluster::consensus::Error::write_outcome: any type passes for cluster_state::consensus::operation::WriteOutcome
@@ -6711,23 +6863,29 @@ fn ipfs_cluster__wire__why__Known() {
 // ipfs_cluster::consensus::raft::Raft::launch: any type passes for cluster_raft::startup::Startup
 // ipfs_cluster::consensus::raft::offline::Folder::require_only_go_state: any type passes for cluster_raft::offline::TwoStates
 // ipfs_cluster::ipfs::Client::assign_temp_pins: any type passes for cluster_kubo::temp_pin::AwaitedPins
+// ipfs_cluster::ipfs::Client::downloads: any type passes for cluster_kubo::bitswap::Downloads
 // ipfs_cluster::ipfs::Client::find_corrupt_blocks: any type passes for cluster_kubo::repo_verify::CorruptBlocks
 // ipfs_cluster::ipfs::Client::in_process: any type passes for cluster_kubo::in_process::InProcessDaemon
 // ipfs_cluster::ipfs::Client::look_up_pin: any type passes for cluster_kubo::ls::PinState
+// ipfs_cluster::ipfs::Client::measure: any type passes for cluster_kubo::measure::DagSize
 // ipfs_cluster::ipfs::Client::pin_after_lookup: any type passes for cluster_kubo::local::LocalContent
 // ipfs_cluster::ipfs::Client::pin_local: any type passes for cluster_kubo::local::LocalContent
 // ipfs_cluster::ipfs::Client::ping: any type passes for cluster_kubo::link::Link
 // ipfs_cluster::ipfs::Client::probe_read: any type passes for cluster_kubo::probe::Probed
 // ipfs_cluster::ipfs::Client::probe_write: any type passes for cluster_kubo::probe::Probed
+// ipfs_cluster::ipfs::Client::route_to: any type passes for cluster_kubo::swarm::Route
 // ipfs_cluster::ipfs::Client::run: any type passes for cluster_kubo::command::Output
 // ipfs_cluster::ipfs::Client::swarm_routes: any type passes for cluster_kubo::swarm::Route
 // ipfs_cluster::ipfs::Client::test_link: any type passes for cluster_kubo::link::Link
+// ipfs_cluster::ipfs::Client::traffic_with: any type passes for cluster_kubo::bitswap::Traffic
 // ipfs_cluster::ipfs::Hold::pin_temporarily_for: any type passes for cluster_kubo::temp_pin::AwaitedPins
 // ipfs_cluster::monitor::Monitor::start_on: any type passes for cluster_net::cluster_network::ClusterNetwork
 // ipfs_cluster::net::Error::dial_failure: any type passes for cluster_net::worker::dial::DialFailure
 // ipfs_cluster::net::Network::add_provider: any type passes for cluster_net::dht::Scope
 // ipfs_cluster::net::Network::closest_at: any type passes for cluster_net::dht::Scope
 // ipfs_cluster::net::Network::closest_servers: any type passes for cluster_net::dht::Scope
+// ipfs_cluster::net::Network::fetch_block_in: any type passes for cluster_net::bitswap::SessionId
+// ipfs_cluster::net::Network::foreign_peers: any type passes for cluster_net::foreign::ForeignPeers
 // ipfs_cluster::net::Network::providers_at: any type passes for cluster_net::dht::Scope
 // ipfs_cluster::net::Network::start_open_with: any type passes for cluster_net::plan::OpenOptions
 // ipfs_cluster::node::Node::connectivity: any type passes for cluster_node::network::connectivity::status::ConnectivityMonitor
@@ -6741,6 +6899,7 @@ fn ipfs_cluster__wire__why__Known() {
 // ipfs_cluster::node::Node::stored_blocks: any type passes for cluster_ipld::read::source::BlockSource
 // ipfs_cluster::rpc::Client::on: any type passes for cluster_net::cluster_network::ClusterNetwork
 // ipfs_cluster::rpc::Error::Broken.0: any type passes for cluster_net::rpc::codec::Error
+// ipfs_cluster::rpc::Handler::foreign_peers: not checked, because cluster_net::foreign::ForeignPeers has no released path
 // ipfs_cluster::rpc::Server::run_on: not checked, because cluster_net::rpc::client::RpcStream has no released path
 // ipfs_cluster::state::Pinset::snapshot: any type passes for cluster_state::pinset::Snapshot
 // ipfs_cluster::store::Db::stage_replacement: any type passes for cluster_store::disk::staged::Staged
@@ -6749,6 +6908,11 @@ fn ipfs_cluster__wire__why__Known() {
 // ipfs_cluster::tracker::Tracker::corrupt_replicas: any type passes for cluster_tracker::collection::Unprotected
 // ipfs_cluster::tracker::Tracker::failing_with_reasons: any type passes for cluster_wire::replicas::Reason
 // ipfs_cluster::tracker::Tracker::finished_after: any type passes for cluster_wire::custody::Finished
+// ipfs_cluster::tracker::Tracker::pin_missed: any type passes for cluster_tracker::collection::UnpinnedDag
+// ipfs_cluster::tracker::Tracker::pin_missed: any type passes for cluster_tracker::collection::Unprotected
+// ipfs_cluster::tracker::Tracker::pin_needed: any type passes for cluster_tracker::collection::ReportedReplicas
+// ipfs_cluster::tracker::Tracker::pin_needed: any type passes for cluster_tracker::collection::UnpinnedDag
+// ipfs_cluster::tracker::Tracker::pin_needed: any type passes for cluster_tracker::collection::Unprotected
 // ipfs_cluster::tracker::Tracker::possessions: any type passes for cluster_custody::witness::Possession
 // ipfs_cluster::tracker::Tracker::prepare_collection: any type passes for cluster_tracker::collection::ReportedReplicas
 // ipfs_cluster::tracker::Tracker::prepare_collection: any type passes for cluster_tracker::collection::Unprotected
