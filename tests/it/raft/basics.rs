@@ -10,6 +10,8 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually, program, send};
 
+use crate::programs::ctl::ctl;
+
 /// Number of concurrent writers in the load test.
 const N_WRITERS: usize = 12;
 
@@ -374,4 +376,16 @@ async fn pinset_survives_export_cleanup_and_import() {
         200
     );
     assert_eq!(peer.pins().await.len(), 31);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn collection_succeeds_beside_a_stopped_member() {
+    let mut three = start_three().await;
+    let leader = three.wait_for_leader().await;
+    let stopped = (leader + 1) % 3;
+    assert!(three.peers[stopped].stop().await.success());
+
+    let (code, stdout, stderr) = ctl(&three.peers[leader], &["ipfs", "gc"]);
+    assert_eq!((code, stderr.as_str()), (Some(0), ""), "{stdout}");
+    assert!(stdout.contains("ERROR"), "{stdout}");
 }

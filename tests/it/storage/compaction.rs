@@ -232,3 +232,33 @@ async fn pending_batch_survives_a_crash() {
         21
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_that_has_met_nobody_keeps_its_history_until_it_is_told_that_it_runs_alone() {
+    const ENABLED: &str = "history compaction is enabled";
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = Peer::init_member(&daemon, SECRET, |_| {});
+    peer.start().await;
+    repin(&peer, 0).await;
+    assert!(peer.stop().await.success());
+
+    let absent = Peer::init(&daemon, member).addr();
+    peer.reconfigure(|config| {
+        member(config);
+        config["cluster"]["monitor_ping_interval"] = "2s".into();
+        config["cluster"]["peer_addresses"] = json!([absent]);
+    });
+    peer.start().await;
+
+    // This takes two ping intervals, which is longer than the delay of the compaction.
+    let is_reported = async || {
+        let health = peer.rest("GET", "/health/summary").await;
+        health.text().contains("health assume-synced")
+    };
+    let reported = eventually_within(TIMEOUT, "health names the command", is_reported);
+    reported.await.unwrap();
+    assert_eq!(peer.logged(ENABLED), [""; 0]);
+
+    assert_eq!(peer.rest("POST", "/health/assume-synced").await.status, 204);
+    wait_for_log(&peer, ENABLED).await;
+}

@@ -742,7 +742,9 @@ refuses \"orphans rm\", \"peers safe-to-stop\" and \"backup\".
 This command ends the wait of the contacted peer. Use it only if those members will
 never return: afterwards \"orphans rm\" can unpin content that only their pinset lists.
 
-It also lets a peer collect garbage although it has not caught up since its start.
+It also tells a peer that has addresses, but has met no member, that it runs alone.
+
+Afterwards, a peer collects garbage even if it has not caught up since its start.
 The collection then deletes any content that the peer's pinset does not list.
 ",
             vec![],
