@@ -24,14 +24,6 @@ pub const OTHER_CLUSTER_NAME: &str = "has another cluster_name";
 /// The start of the error of a peer that does not let its IPFS daemon collect garbage yet.
 pub const GC_REFUSED: &str = "collecting garbage is not safe yet";
 
-/// The starts of the errors in the row of a member that could not be reached.
-pub const UNREACHABLE: [&str; 4] = [
-    "failed to dial",
-    "failed to open stream",
-    "routing: not found",
-    "the peer neither answers nor pings",
-];
-
 /// The start of the error that ends a list of statuses if a member has not sent all of its own.
 pub const INCOMPLETE_LIST: &str = "the list is incomplete";
 
@@ -48,3 +40,14 @@ pub const MFS_GAPS_KEY: &str = "mfs-lacks";
 pub const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit \
     the token; set basic_auth_credentials or require_token for each API that others can reach, or \
     give them only the port of api.remote.listen_multiaddress";
+
+/// Returns whether the error in the row of a member says that it could not be reached at all.
+pub fn is_unreachable(error: &str) -> bool {
+    [
+        "failed to dial",
+        "failed to open stream",
+        "routing: not found",
+    ]
+    .iter()
+    .any(|start| error.starts_with(start))
+}

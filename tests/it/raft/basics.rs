@@ -379,7 +379,7 @@ async fn pinset_survives_export_cleanup_and_import() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn collection_succeeds_beside_a_stopped_member() {
+async fn cron_jobs_succeed_beside_a_stopped_member() {
     let mut three = start_three().await;
     let leader = three.wait_for_leader().await;
     let stopped = (leader + 1) % 3;
@@ -388,4 +388,10 @@ async fn collection_succeeds_beside_a_stopped_member() {
     let (code, stdout, stderr) = ctl(&three.peers[leader], &["ipfs", "gc"]);
     assert_eq!((code, stderr.as_str()), (Some(0), ""), "{stdout}");
     assert!(stdout.contains("ERROR"), "{stdout}");
+
+    for job in [&["status", "--filter", "error"][..], &["recover"]] {
+        let (code, _, stderr) = ctl(&three.peers[leader], job);
+        assert_eq!(code, Some(0), "{stderr}");
+        assert!(stderr.contains("failed to dial"), "{stderr}");
+    }
 }

@@ -13,6 +13,7 @@
 use std::sync::Arc;
 
 use cluster_api::{Items, Result, listing};
+use cluster_types::api::phrases::is_unreachable;
 use cluster_types::{GlobalPinInfo, PeerId, PinInfo, PinInfoShort, TrackerStatus};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
@@ -233,7 +234,8 @@ impl Listing {
             let RowError::Failed(cause) = failure else {
                 continue;
             };
-            if !self.is_needed(peer) {
+            // Such a member is left out like one that is already known to be offline.
+            if is_unreachable(cause) || !self.is_needed(peer) {
                 continue;
             }
 

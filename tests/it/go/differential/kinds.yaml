@@ -6,12 +6,6 @@
 # exception:  a regular expression for the breaches of the rule that are permitted, with the reason in a comment
 
 Go:
-  # Nobody knows which pins the retired member would have listed. The rows of the others are printed.
-  - row: a member fails during a filtered status list or a recovery
-    situation: Untidy
-    difference: ^$
-    exception: ^rule\.fails.*the list is incomplete
-
   - row: creating or replacing a pin
     situation: ^Pinsvc
     difference: 'status: 200 => 202'
@@ -100,7 +94,7 @@ Go:
 
   - row: "`add` replaces the options of a pin"
     situation: ^(Ctl|Shell) Add.*; was
-    difference: '^response\.stderr: .* => "Warning: (this content was already pinned|the pin has lost its metadata)'
+    difference: '^response\.stderr: .* => "Warning: this content was already pinned (for good|with more)'
 
   - row: a peer of `--allocations` does not get the pin
     situation: ^Ctl.*--allocations

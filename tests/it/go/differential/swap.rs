@@ -106,7 +106,8 @@ pub(super) async fn operate(side: &mut Side) -> Vec<Outcome> {
 
     let id = side.lower.ids.pop().unwrap();
     assert!(side.lower.peers.pop().unwrap().stop().await.success());
-    for command in ["ipfs gc", "pin ls", &format!("peers rm {id}")] {
+    let removal = format!("peers rm {id}");
+    for command in JOBS.into_iter().chain([removal.as_str()]) {
         let outcome = run(side, command).await;
         outcomes.push(Outcome {
             stderr: None,

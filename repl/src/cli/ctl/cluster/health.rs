@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
-use cluster_types::api::phrases::UNREACHABLE;
+use cluster_types::api::phrases::is_unreachable;
 use cluster_types::go::system::error_text;
 use cluster_types::go::time::Time;
 use cluster_types::{GlobalRepoGc, KeptBlocks};
@@ -140,9 +140,7 @@ fn gc_total(gc: &GlobalRepoGc) -> String {
 /// Fails if the garbage collection failed on a peer, entirely or for some blocks. A member that is
 /// offline has its row, and is no failure.
 fn check_gc(gc: &GlobalRepoGc) -> Result<(), Failure> {
-    let is_failure = |error: &str| {
-        !error.is_empty() && !UNREACHABLE.iter().any(|start| error.starts_with(start))
-    };
+    let is_failure = |error: &str| !error.is_empty() && !is_unreachable(error);
     let failed = gc.peer_map.values().filter(|peer| {
         is_failure(&peer.error) || peer.keys.iter().flatten().any(|key| !key.error.is_empty())
     });
