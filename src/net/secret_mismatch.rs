@@ -1,5 +1,5 @@
 //! Detects handshakes that failed because the remote has a different secret, and logs rate-limited
-//! warnings about them.
+//! log lines about them.
 
 use std::collections::HashMap;
 use std::io;
@@ -13,11 +13,11 @@ use futures::{AsyncRead, AsyncWrite};
 use libp2p::core::ConnectedPoint;
 use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
-use tracing::warn;
+use tracing::info;
 
-/// Minimum interval between warnings about one remote address. A peer with the wrong secret redials
+/// Minimum interval between log lines about one remote address. A peer with the wrong secret redials
 /// every 30 seconds.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
+const LOG_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Maximum number of tracked remote addresses. Further addresses are not logged until older entries
 /// expire.
@@ -95,14 +95,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GreetingCheck<S> {
     }
 }
 
-/// The time of the last warning for each remote address. A failed handshake holds the lock briefly.
+/// The time of the last line about each remote address. A failed handshake holds the lock briefly.
 #[derive(Debug, Default)]
 pub(super) struct SecretMismatchLog {
     logged: Mutex<HashMap<Multiaddr, Instant>>,
 }
 
 impl SecretMismatchLog {
-    /// Warns that a remote peer probably has a different secret, unless this was logged recently.
+    /// Logs that a remote peer probably has a different secret, unless this was logged recently.
+    /// That is no warning, because other clusters on the LAN are found and dialled too.
     pub(super) fn log(&self, endpoint: &ConnectedPoint, explanation: &str) {
         let remote = endpoint.get_remote_address();
         if !self.is_new(key(remote, endpoint.is_listener()), Instant::now()) {
@@ -110,11 +111,11 @@ impl SecretMismatchLog {
         }
 
         let direction = if endpoint.is_dialer() { "to" } else { "from" };
-        warn!(target: "cluster", "connection {direction} {remote} refused: {explanation}");
+        info!(target: "cluster", "connection {direction} {remote} refused: {explanation}");
     }
 
     fn is_new(&self, remote: Multiaddr, now: Instant) -> bool {
-        let is_recent = |at: &Instant| now.duration_since(*at) < WARNING_INTERVAL;
+        let is_recent = |at: &Instant| now.duration_since(*at) < LOG_INTERVAL;
         let mut logged = self.logged.lock();
         if logged.get(&remote).is_some_and(is_recent) {
             return false;
@@ -149,13 +150,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_are_rate_limited_regardless_of_port() {
+    fn lines_are_rate_limited_regardless_of_port() {
         let mismatch_log = SecretMismatchLog::default();
         let start = Instant::now();
         let from = |port: u16| key(&format!("/ip4/192.0.2.1/tcp/{port}").parse().unwrap(), true);
         assert!(mismatch_log.is_new(from(1), start));
-        assert!(!mismatch_log.is_new(from(2), start + WARNING_INTERVAL / 2));
-        assert!(mismatch_log.is_new(from(3), start + WARNING_INTERVAL));
+        assert!(!mismatch_log.is_new(from(2), start + LOG_INTERVAL / 2));
+        assert!(mismatch_log.is_new(from(3), start + LOG_INTERVAL));
     }
 
     #[test]
@@ -171,6 +172,6 @@ mod tests {
             .filter(|i| mismatch_log.is_new(remote(*i), start))
             .count();
         assert_eq!(n_logged, MAX_REMOTES);
-        assert!(mismatch_log.is_new(remote(3 * MAX_REMOTES), start + WARNING_INTERVAL));
+        assert!(mismatch_log.is_new(remote(3 * MAX_REMOTES), start + LOG_INTERVAL));
     }
 }

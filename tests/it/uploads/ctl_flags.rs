@@ -231,7 +231,8 @@ async fn adding_a_file_again_tells_what_its_pin_loses() {
 
     let notes = fixture.notes("add --name feb --replication 1 --expire-in 1h site/run");
 
-    for lost in ["as \"jan\"", "now expires", "--rmin 2", "metadata \"a\""] {
+    assert_eq!(notes.lines().count(), 2, "{notes}");
+    for lost in ["now expires", "--rmin 2"] {
         assert!(notes.contains(lost), "{notes}");
     }
 }

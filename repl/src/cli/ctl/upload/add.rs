@@ -177,7 +177,7 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         }
         response => response?,
     };
-    let is_quiet = flags.bool("quiet") || flags.bool("quieter") || output.is_json();
+    let is_quiet = is_quiet(flags, output);
     if is_quiet || !std::io::stderr().is_terminal() {
         // Go skips hidden files silently, and scripts compare standard error.
         tally.lock().hidden = Skipped::default();
@@ -349,6 +349,10 @@ impl Response {
     }
 }
 
+fn is_quiet(flags: &Values, output: &Output<'_>) -> bool {
+    flags.bool("quiet") || flags.bool("quieter") || output.is_json()
+}
+
 /// Warns if the pin of an upload differs from what the flags ask for, or affects other files.
 async fn warn_about_pin(
     request: &Request<'_>,
@@ -358,7 +362,8 @@ async fn warn_about_pin(
     output: &mut Output<'_>,
 ) {
     if let Some(cid) = root.cid {
-        for warning in earlier.warnings(&request.client, cid).await {
+        let is_for_person = output.is_for_person() && !is_quiet(request.flags, output);
+        for warning in earlier.warnings(&request.client, cid, is_for_person).await {
             output.note(&warning);
         }
     }

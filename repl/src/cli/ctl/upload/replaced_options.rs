@@ -88,8 +88,14 @@ impl EarlierPins {
         Self(pins)
     }
 
-    /// Returns a warning for each thing that the pin of `cid` has lost.
-    pub(super) async fn warnings(&self, client: &RestClient, cid: Cid) -> Vec<String> {
+    /// Returns a warning for each thing that the pin of `cid` has lost. A script is warned only if
+    /// less is stored than before.
+    pub(super) async fn warnings(
+        &self,
+        client: &RestClient,
+        cid: Cid,
+        is_for_person: bool,
+    ) -> Vec<String> {
         let mut warnings = Vec::new();
         let Some(old) = self.0.iter().find(|pin| pin.cid == cid) else {
             return warnings;
@@ -98,7 +104,7 @@ impl EarlierPins {
             return warnings;
         };
 
-        if !old.options.name.is_empty() && old.options.name != new.options.name {
+        if is_for_person && !old.options.name.is_empty() && old.options.name != new.options.name {
             warnings.push(format!(
                 "Warning: this content was already pinned as {:?}. A pin has one name, so that \
                  name is replaced. Removing the pin removes the content of both.",
@@ -121,7 +127,7 @@ impl EarlierPins {
 
         let kept = new.options.metadata.unwrap_or_default();
         for (key, value) in old.options.metadata.iter().flatten() {
-            if !kept.contains_key(key) {
+            if is_for_person && !kept.contains_key(key) {
                 warnings.push(format!(
                     "Warning: the pin has lost its metadata {key:?}, which was {value:?}."
                 ));
