@@ -98,23 +98,25 @@ pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
         requester,
         ..
     } = context;
-    api.release_pin(cid, *requester).await?;
-    if *requester != Requester::UpperCluster {
-        return Ok(());
+    let released = api.release_pin(cid, *requester).await.map(drop);
+    let has_failed = matches!(&released, Err(cause) if cause.kind != ErrorKind::NotFound);
+    if *requester != Requester::UpperCluster || has_failed {
+        return released;
     }
 
-    // The upper peer may have made its claim before it was upgraded.
+    // The upper peer may have made its claim before it was upgraded. That claim is all that is left
+    // if an earlier request was interrupted.
     let is_claimed_anonymously = api
         .allocation(cid)
         .await
         .is_ok_and(|pin| has_anonymous_claim(&**api, &pin));
     if !is_claimed_anonymously || shared.anonymous_upper.runs_beside(context.upper_peer).await {
-        return Ok(());
+        return released;
     }
 
     match shared.api.release_pin(cid, *requester).await {
-        Err(cause) if cause.kind == ErrorKind::NotFound => Ok(()),
-        released => released,
+        Err(cause) if cause.kind == ErrorKind::NotFound => released,
+        released => released.map(drop),
     }
 }
 

@@ -519,3 +519,21 @@ async fn old_pins_are_freed_from_above_once_they_are_handed_over() {
     let left = BTreeSet::from_iter(peer.pins().await.into_keys());
     assert_eq!(left, BTreeSet::from([named, local]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn swapped_upper_peer_ends_the_claim_that_it_made_as_a_go_peer() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+    from_above(&peer, &format!("pin/add?arg={}", cid(1))).await;
+    assert!(peer.stop().await.success());
+    peer.start().await;
+
+    let upper = cluster_types::PeerId::random();
+    let unpin = format!("http://peer/api/v0/pin/rm?arg={}", cid(1));
+    let request = peer.client("proxy").post(unpin);
+    let response = request.header("x-from-cluster", upper.to_string()).send();
+
+    assert_eq!(response.await.unwrap().status(), 200);
+    assert!(peer.pins().await.is_empty());
+}
