@@ -170,10 +170,15 @@ impl Endpoint {
             ("http", 80)
         };
         let has_port = address.iter().nth(1).is_some();
-        let with_port = if has_port {
-            address.clone()
-        } else {
-            address.clone().with(Protocol::Tcp(port))
+        let with_port = match address.iter().nth(1) {
+            None => address.clone().with(Protocol::Tcp(port)),
+            // Go takes only the host and the port from the address.
+            Some(Protocol::Udp(port)) => address
+                .iter()
+                .take(1)
+                .chain([Protocol::Tcp(port)])
+                .collect(),
+            Some(_) => address.clone(),
         };
         let socket = endpoint(&with_port)
             .map_err(|_| format!("{address} is not a valid address for HTTP"))?;
@@ -278,6 +283,10 @@ mod tests {
             "http://127.0.0.1:9094/id"
         );
         assert_eq!(url("/ip4/127.0.0.1", false).await, "http://127.0.0.1/id");
+        assert_eq!(
+            url("/ip4/10.0.0.1/udp/9", false).await,
+            "http://10.0.0.1:9/id"
+        );
         assert_eq!(
             url("/ip6/::1/tcp/9094/http", false).await,
             "http://[::1]:9094/id"

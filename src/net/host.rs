@@ -168,7 +168,7 @@ impl Host {
             tasks,
         } = args;
         let mut swarm = swarm(role, &keypair, secret, Arc::clone(&streams))?;
-        let listening = listen_on(&mut swarm, &listen).await?;
+        let listening = listen_on(&mut swarm, &listen, secret.is_none()).await?;
 
         let (dials, inbox) = mpsc::channel(MAX_DIALS);
         let worker = Worker {
@@ -259,7 +259,7 @@ fn swarm(
         secret,
         is_ipfs_node: role == Role::IpfsClient,
         dial_timeout: DIAL_TIMEOUT,
-        has_quic: role == Role::IpfsClient,
+        has_quic: secret.is_none(),
         traffic,
         relayed: libp2p::Transport::boxed(relayed),
         reached: crate::dialled_ip::ReachedIps::default(),
@@ -285,10 +285,11 @@ fn swarm(
     Ok(Swarm::new(transport, behaviour, local_peer, config))
 }
 
-/// Binds the TCP listen addresses and waits until each listener has reported an address.
+/// Binds the listen addresses and waits until each listener has reported an address.
 async fn listen_on(
     swarm: &mut Swarm<Behaviour>,
     configured: &[Multiaddr],
+    has_quic: bool,
 ) -> Result<Vec<Multiaddr>, Error> {
     let mut waiting: HashMap<ListenerId, Multiaddr> = HashMap::new();
     for addr in configured {
@@ -296,18 +297,19 @@ async fn listen_on(
             addrs::Listen::SecureWebSocket => {
                 return Err(Error::UnsupportedListenAddress { addr: addr.clone() });
             }
-            addrs::Listen::Tcp => {
-                check_free(addr)?;
-                let id = swarm.listen_on(addr.clone()).map_err(|e| Error::Listen {
-                    addr: addr.clone(),
-                    reason: e.to_string(),
-                })?;
-                waiting.insert(id, addr.clone());
-            }
+            addrs::Listen::Tcp => check_free(addr)?,
+            addrs::Listen::Quic if has_quic => {}
             addrs::Listen::Quic | addrs::Listen::Ignored => {
-                warn!(target: "cluster", "not listening on {addr}: only TCP is supported");
+                warn!(target: "cluster", "not listening on {addr}: its transport is not supported");
+                continue;
             }
         }
+
+        let id = swarm.listen_on(addr.clone()).map_err(|e| Error::Listen {
+            addr: addr.clone(),
+            reason: e.to_string(),
+        })?;
+        waiting.insert(id, addr.clone());
     }
 
     if waiting.is_empty() && !configured.is_empty() {

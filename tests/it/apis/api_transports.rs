@@ -45,7 +45,10 @@ async fn api_is_reachable_over_libp2p_only_under_its_peer_id() {
     let port = free_port();
     let mut peer = Peer::init(&daemon, |config| {
         let rest = &mut config["api"]["restapi"];
-        rest["libp2p_listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{port}").into();
+        rest["libp2p_listen_multiaddress"] = serde_json::json!([
+            format!("/ip4/127.0.0.1/tcp/{port}"),
+            format!("/ip4/127.0.0.1/udp/{port}/quic-v1"),
+        ]);
         rest["id"] = id.clone().into();
         rest["private_key"] = BASE64_STANDARD
             .encode(key.to_protobuf_encoding().unwrap())
@@ -57,6 +60,9 @@ async fn api_is_reachable_over_libp2p_only_under_its_peer_id() {
     let run = |args: &[&str]| text(&ctl(&[&["-l", &endpoint], args].concat()));
     assert_eq!(run(&["version"]), (Some(0), "1.1.6\n".into()));
     assert_eq!(run(&["status"]), (Some(0), String::new()));
+    let over_quic = format!("/ip4/127.0.0.1/udp/{port}/quic-v1/p2p/{id}");
+    let version = text(&ctl(&["-l", &over_quic, "version"]));
+    assert_eq!(version, (Some(0), "1.1.6\n".into()));
     // Test a large upload over libp2p, where the request and its response share one stream.
     let file = peer.path("file");
     std::fs::write(&file, vec![7; 3 << 20]).unwrap();
