@@ -106,8 +106,8 @@ pub fn copy(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<
 
     walk(kv, &mut state, &heads)?;
     // A peer that has not reached the first node of any branch was stopped during its first
-    // synchronisation.
-    kv::write(kv, |t| sync_state::set(t, has_root))?;
+    // synchronisation. One without heads has an empty pinset.
+    kv::write(kv, |t| sync_state::set(t, has_root || heads.is_empty()))?;
     Ok(heads)
 }
 

@@ -23,6 +23,11 @@ impl PinsetSync {
     /// Catches up as far as a purpose needs, and fails unless this peer may then rely on its
     /// pinset.
     pub async fn require(&self, purpose: PinsetUse) -> Result<()> {
+        // The first ping of a member may have just arrived.
+        if self.membership.is_isolated() {
+            Box::pin(self.membership.refresh()).await;
+        }
+
         Box::pin(self.require_among(purpose, &self.membership.other_writers())).await
     }
 

@@ -11,6 +11,7 @@ use serde_json::Value;
 use test_support::{Peer, SECRET, cid, eventually};
 
 use crate::go::cluster::go_service;
+use crate::programs::ctl::ctl;
 use crate::storage::backup::succeeded;
 
 /// The names of the pins by their CIDs.
@@ -291,5 +292,27 @@ async fn raft_cluster_restarts_from_the_latest_log_of_a_majority() {
     second.start_with(&bootstrap).await;
     for peer in &peers {
         expect_pins(peer, &pins).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn go_peer_without_pins_waits_for_no_stranger_after_the_swap() {
+    let Some(go) = go_service() else {
+        return;
+    };
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = Peer::init_program(go, &daemon, |_| {});
+    peer.start().await;
+    assert!(peer.stop().await.success());
+
+    let stranger = cluster_types::PeerId::random();
+    let line = format!("/ip4/127.0.0.1/tcp/1/p2p/{stranger}\n");
+    std::fs::write(peer.path("peerstore"), line).unwrap();
+    peer.use_tested_program();
+    peer.start().await;
+
+    for job in [["pin", "ls"], ["ipfs", "gc"]] {
+        let (code, _, stderr) = ctl(&peer, &job);
+        assert_eq!((code, stderr.as_str()), (Some(0), ""), "{job:?}");
     }
 }

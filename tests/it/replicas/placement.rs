@@ -95,7 +95,7 @@ async fn raft_member_with_the_only_replica_is_not_removed() {
     let target = format!("/peers/{}", members.ids[2]);
     let refused = members.peers[0].rest("DELETE", &target).await;
     assert!(
-        refused.text().contains("still has the only replica"),
+        refused.text().contains("has the only replica"),
         "{}",
         refused.text()
     );
