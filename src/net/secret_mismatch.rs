@@ -15,8 +15,8 @@ use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
 use tracing::info;
 
-/// Minimum interval between log lines about one remote address. A peer with the wrong secret redials
-/// every 30 seconds.
+/// Minimum interval between log lines about one remote address. A peer with the wrong secret
+/// redials every 30 seconds.
 const LOG_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Maximum number of tracked remote addresses. Further addresses are not logged until older entries

@@ -1,8 +1,8 @@
 //! The peers that no member has met: those that an address or an allocation names.
 //!
 //! They are no members and count in no majority, because Go's `peerstore` also lists strangers. A
-//! peer that has addresses and has met nobody is *isolated*: it cannot tell whether it runs alone or
-//! is cut off. That ends with the first member, or by the operator's word.
+//! peer that has addresses and has met nobody is *isolated*: it cannot tell whether it runs alone
+//! or is cut off. That ends with the first member, or by the operator's word.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
