@@ -78,11 +78,15 @@ impl Membership {
         if knows_pinset && members.iter().any(|peer| *peer != self.peer) {
             self.dismiss_addresses();
         }
-        self.consensus.set_isolated(self.is_isolated());
+
+        // The history of a new peer has only its own changes.
+        self.consensus
+            .set_isolated(knows_pinset && self.is_isolated());
     }
 
     pub(crate) fn on_pinset_known(&self) {
         self.unmet.lock().knows_pinset = true;
+        self.update_roll();
     }
 
     /// Ends the isolation for good. The addresses are still dialled.

@@ -232,7 +232,7 @@ pub trait Consensus: Send + Sync + 'static {
         let _ = members;
     }
 
-    /// Says whether this peer has addresses and has met nobody, so that its members are unknown.
+    /// Says whether this peer has a cluster's pinset and addresses, but has met nobody.
     fn set_isolated(&self, is_isolated: bool) {
         let _ = is_isolated;
     }
