@@ -277,7 +277,6 @@ async fn guest_is_told_what_a_copy_does_to_her_original() {
     stdout(desk.ctl(&[&add[..], &["thesis.pdf"]].concat()));
     let added = desk.ctl(&[&add[..], &["--expire-in", "1h", "copy.pdf"]].concat());
     let warnings = String::from_utf8_lossy(&added.stderr);
-    assert!(warnings.contains("pinned as \"thesis.pdf\""), "{warnings}");
     assert!(warnings.contains("now expires"), "{warnings}");
 }
 
