@@ -138,6 +138,28 @@ export function details(summary, ...children) {
   return el('details', {}, el('summary', {}, summary), ...children);
 }
 
+/**
+ * Creates a folded section whose content is costly to fetch. `load` fills `content`. It runs only when the user opens
+ * the section or asks for a refresh.
+ * @param {string} summary @param {HTMLElement} content @param {() => Promise<void>} load
+ */
+export function detailsOnDemand(summary, content, load) {
+  const status = el('span', { class: 'soft', role: 'status' });
+  const refresh = action('Refresh', null, async () => {
+    status.textContent = 'Asking the peers';
+    try {
+      await load();
+      status.textContent = '';
+    } catch (error) {
+      status.textContent = `${summary} could not be loaded. ${errorText(error)}`;
+    }
+  });
+
+  const section = details(summary, content, el('p', { class: 'actions' }, refresh, status));
+  section.addEventListener('toggle', () => section.open && refresh.click());
+  return section;
+}
+
 /** @param {string} state */
 export function isBad(state) {
   return STATES[state]?.[0] === 'bad';

@@ -3,7 +3,7 @@
 
 import { may } from './about.js';
 import { Refused, collect, get, request, withDeadline } from './api.js';
-import { action, details, el, errorText, fact, field, fill, formDialog, number, peerSelect, poll, short, sure, time } from './dom.js';
+import { action, detailsOnDemand, el, errorText, fact, field, fill, formDialog, number, peerSelect, poll, short, sure, time } from './dom.js';
 import { filesOf, labelOf } from './file-info.js';
 import { capacity, health, peerState } from './health.js';
 
@@ -54,8 +54,8 @@ export function peer(view) {
     end.hidden = !maintenance;
     actions.hidden = !may('admin');
   });
-  // These requests wait for offline peers, so they must not delay the state above.
-  poll(view, 30000, async () => fill(more, await describe(id, signal)), /^(peer|missed)/);
+  // These requests ask every member, and wait for those that are offline.
+  const description = detailsOnDemand('Details', more, async () => fill(more, await describe(id, signal)));
 
   const drain = action('Drain', renew, async () => {
     if (!(await sure('Drain this peer?', `The files of ${name()} move to other peers, and it gets no new ones.`, 'Drain'))) return;
@@ -89,7 +89,7 @@ export function peer(view) {
     return 'The peer was removed.';
   }, 'danger');
   const actions = el('p', { class: 'actions', hidden: true }, drain, undrain, replace, begin, end, remove);
-  root.append(el('p', { class: 'crumbs' }, el('a', { href: '#/peers' }, 'All peers')), title, problems, facts, progress, actions, details('Details', more));
+  root.append(el('p', { class: 'crumbs' }, el('a', { href: '#/peers' }, 'All peers')), title, problems, facts, progress, actions, description);
 }
 
 /** Returns a warning if a peer may have the only copy of a file, and otherwise an empty string. @param {string} path @param {AbortSignal} signal */

@@ -3,7 +3,7 @@
 
 import { may } from './about.js';
 import { Unreachable, get, isAbort, lines } from './api.js';
-import { details, el, fill, label, named, number, peerLink, renewing, short, svg, table, time } from './dom.js';
+import { details, detailsOnDemand, el, fill, label, named, number, peerLink, poll, short, svg, table, time } from './dom.js';
 import { size } from './values.js';
 
 /** @typedef {import('./types.js').Id} Id */
@@ -37,12 +37,18 @@ const nothing = {
 };
 
 /** @param {View} view */
-export function peers({ root, signal, onEvent }) {
+export function peers(view) {
+  const { root, signal } = view;
   const list = table('Peers', ['Name', 'State', 'Free space', 'Work'],
     (/** @type {Row} */ row) => row.id, cells);
   const drawing = el('div');
   const joining = howToJoin();
-  root.append(el('h1', { class: 'hidden' }, 'Peers'), list.node, joining, details('Connections', drawing));
+  // For the graph, each member asks each member for a list of all members. That is 25 MB with 50 peers.
+  const graph = detailsOnDemand('Connections', drawing, async () => {
+    known.graph = await get('/health/graph', signal);
+    draw();
+  });
+  root.append(el('h1', { class: 'hidden' }, 'Peers'), list.node, joining, graph);
   list.node.classList.add('compact');
   const known = { ...nothing };
 
@@ -50,12 +56,12 @@ export function peers({ root, signal, onEvent }) {
     if (signal.aborted) return;
     const rows = toRows(known);
     list.draw(rows, 'Asking the peers');
-    fill(drawing, picture(rows), el('ul', { class: 'plain' }, rows.map(connections)));
+    if (known.graph) fill(drawing, picture(rows), el('ul', { class: 'plain' }, rows.map(connections)));
     joining.hidden = !may('admin');
   }
 
   // The requests are independent, so an unresponsive peer delays only the figures that depend on it.
-  const renew = renewing(signal, 2000, async () => {
+  poll(view, 15000, async () => {
     /** @template {keyof typeof known} K @param {K} key @param {Promise<typeof known[K]>} answer */
     const take = async (key, answer) => {
       known[key] = await answer;
@@ -76,17 +82,12 @@ export function peers({ root, signal, onEvent }) {
       })),
       take('activities', activities(signal)),
       optional('spaces', '/monitor/metrics/freespace'),
-      optional('graph', '/health/graph'),
       optional('missing', '/peers/missing'),
     ]);
     const failed = answers.find((answer) => answer.status === 'rejected');
     if (failed?.status === 'rejected') throw failed.reason;
   });
   draw();
-  renew();
-  onEvent(renew);
-  const timer = setInterval(renew, 15000);
-  signal.addEventListener('abort', () => clearInterval(timer));
 }
 
 /** Explains how to add a machine. The page cannot show an invitation, because no API serves the cluster secret. */

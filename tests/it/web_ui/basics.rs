@@ -118,6 +118,22 @@ pub(crate) fn check_accessible_names(browser: &mut Browser, page: &str) {
     }
 }
 
+/// Opens "Connections" on the Peers page, and asserts that only this requests the connection graph.
+fn check_graph_is_fetched_on_demand(browser: &mut Browser) {
+    let n_requests = |browser: &Browser| {
+        let urls = browser.requests.iter();
+        urls.filter(|url| url.ends_with("/health/graph")).count()
+    };
+    assert_eq!(n_requests(browser), 0);
+
+    browser.eval(
+        "[...document.querySelectorAll('summary')]\
+         .find((one) => one.innerText === 'Connections').click()",
+    );
+    browser.wait("document.querySelector('svg.graph line')");
+    assert_eq!(n_requests(browser), 1);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn user_can_view_peers_upload_search_and_unpin() {
     let Some(mut browser) = Browser::start() else {
@@ -271,9 +287,8 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     assert_eq!(client.allocations("all").count().await, 5);
 
     browser.go("#/peers");
-    browser.wait(
-        "document.querySelectorAll('tbody tr').length === 3 && document.querySelector('svg line')",
-    );
+    browser.wait("document.querySelectorAll('tbody tr').length === 3");
+    check_graph_is_fetched_on_demand(&mut browser);
     check_accessible_names(&mut browser, "peers");
     save_screenshot(&mut browser, "peers.png");
     for (width, is_dark) in [(360, true), (2560, false)] {
