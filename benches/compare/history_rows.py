@@ -32,7 +32,7 @@ FAST_WRITES = {"pin_tracker.undo.retention": "0s", "pin_tracker.stateless.concur
 LINK_BITS_PER_SECOND = 20_000_000
 WRITES_PER_SECOND = 4
 # About half of what a snapshot needs for one imported pin. The connection breaks after this many bytes for each pin.
-BREAK_BYTES_PER_PIN = 80
+BREAK_BYTES_PER_PIN = 100
 BREAK_SECONDS = 2
 # A member has caught up once it has been at most `MAX_LAG_SECONDS` behind for `STEADY_SECONDS`.
 MAX_LAG_SECONDS = 3
@@ -222,12 +222,11 @@ def slow_join(lab: Lab, plan: Plan) -> Results:
     history.source.configure({"consensus.crdt.compaction.check_interval": "1s" if plan.is_small else "30s",
                               "consensus.crdt.batching.max_batch_size": 0})
     history.start()
-    history.source.wait_until_idle()
 
     member = history.new_member({"observations.log.quiet": False})
     transfer_seconds = n_pins * 2 * BREAK_BYTES_PER_PIN * 8 / LINK_BITS_PER_SECOND
     with slow_link(history.source, member):
         join = SlowJoin(history, member)
         member.start()
-        figures = join.measure(timeout=(60 if plan.is_small else 120) + 5 * transfer_seconds)
+        figures = join.measure(timeout=(60 if plan.is_small else 120) + 4 * transfer_seconds)
     yield "slow_join", n_pins, figures

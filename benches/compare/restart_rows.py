@@ -2,15 +2,17 @@
 
 import hashlib
 import json
+import re
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterable
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Self
 
 from cluster_rows import inline_cids, raw_cid
-from daemons import Lab, curl
+from daemons import Figures, Lab, curl
 from members import Member, Plan, Results
 
 SETTINGS = {"cluster.pin_recover_interval": "2h", "pin_tracker.stateless.concurrent_pins": 64,
@@ -21,6 +23,8 @@ TRACING = {"observations.tracing.enable_tracing": True, "observations.tracing.sa
            "observations.tracing.jaeger_agent_endpoint": f"/ip4/127.0.0.1/tcp/{COLLECTOR_PORT}"}
 # Longer than a span waits to be exported.
 EXPORT_SECONDS = 2
+# A peer learns the sizes of its pins with these requests, at a constant rate and for hours. They are not counted.
+BACKGROUND_ENDPOINT = b"files/stat"
 # The header of a CAR file whose only root is the empty inline CID.
 CAR_HEADER = b"\xa2\x65roots\x81\xd8\x2a\x45\x00\x01\x55\x00\x00\x67version\x01"
 
@@ -31,7 +35,10 @@ class Collector(HTTPServer):
     def __init__(self, member: Member) -> None:
         super().__init__(("127.0.0.1", COLLECTOR_PORT), SpanHandler)
         self.member = member
-        self.n_requests = 0
+        # Locked by the server's thread for each batch of spans.
+        self.lock = threading.Lock()
+        self.requests: Counter[bytes] = Counter()
+        self.n_dropped = 0
 
     def __enter__(self) -> Self:
         threading.Thread(target=self.serve_forever).start()
@@ -41,10 +48,19 @@ class Collector(HTTPServer):
         self.shutdown()
         self.server_close()
 
-    def count_requests(self) -> int:
-        """Dropped spans count too, because only a flood of requests fills the peer's queue of spans."""
+    def take_counts(self, name: str) -> Figures:
+        """Returns the numbers of requests since the last call."""
         time.sleep(EXPORT_SECONDS)
-        return self.n_requests + self.member.metric("trace_spans_dropped")
+        with self.lock:
+            requests, self.requests = self.requests, Counter()
+        del requests[BACKGROUND_ENDPOINT]
+
+        # Dropped spans count too, because only a flood of requests fills the peer's queue of spans.
+        n_dropped = self.member.metric("trace_spans_dropped") - self.n_dropped
+        self.n_dropped += n_dropped
+        return {f"{name}: requests to the node": requests.total() + n_dropped,
+                f"{name}: of them `block/stat`": requests[b"block/stat"],
+                f"{name}: of them `pin/ls`": requests[b"pin/ls"]}
 
 
 class SpanHandler(BaseHTTPRequestHandler):
@@ -52,7 +68,8 @@ class SpanHandler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         spans = self.rfile.read(int(self.headers["Content-Length"]))
-        self.server.n_requests += spans.count(b"POST /api/v0/")
+        with self.server.lock:
+            self.server.requests.update(re.findall(rb"POST /api/v0/([a-z/-]+)", spans))
         self.send_response_only(200)
         self.end_headers()
 
@@ -92,7 +109,6 @@ def start_cluster(lab: Lab, plan: Plan, n_pins: int) -> Member:
             return peer.is_healthy(n_pins) and not peer.metric("pins_pin_queued") and not peer.metric("pins_pinning")
 
         plan.wait_until("all pins are pinned", is_pinned, pause=1)
-        peer.wait_until_idle()
     return member
 
 
@@ -106,15 +122,11 @@ def restart(lab: Lab, plan: Plan) -> Results:
         began = time.monotonic()
         member.start()
         plan.wait_until("the cluster is healthy", lambda: member.is_healthy(n_pins), pause=0.02)
-        figures = {"restart until healthy, s": time.monotonic() - began}
-
-        member.wait_until_idle()
-        figures["restart: CPU until idle, s"] = member.cpu_seconds()
-        n_before = collector.count_requests()
-        figures["restart: requests to the node"] = n_before
+        figures = {"restart until healthy, s": time.monotonic() - began, "restart: CPU, s": member.cpu_seconds()}
+        figures |= collector.take_counts("restart")
 
         figures |= member.measure("the next collection", lambda: collect(member))
-        figures["the next collection: requests to the node"] = collector.count_requests() - n_before
+        figures |= collector.take_counts("the next collection")
     yield "restart", n_pins, figures
 
 
