@@ -1,19 +1,17 @@
-//! Gossipsub, configured to match the Go implementation. Go: `clusterhost.go`, `newPubSub` and
+//! Gossipsub, configured to work with the Go implementation. Go: `clusterhost.go`, `newPubSub` and
 //! `hashMsgID`.
 
 mod single_stream;
 
 use std::time::Duration;
 
-use libp2p::gossipsub::{
-    self, ConfigBuilder, MessageAuthenticity, MessageId, TopicHash, ValidationMode,
-};
+use libp2p::gossipsub::{self, ConfigBuilder, MessageAuthenticity, MessageId, ValidationMode};
 use libp2p::identity::Keypair;
 
 pub(super) use self::single_stream::Gossip;
+use super::Error;
 use super::plan::GossipSettings;
 use super::worker::direct_delivery::MAX_DIRECT_PEERS;
-use super::{Error, monitor};
 
 /// Maximum size of a gossip message that Go peers accept.
 pub(super) const MAX_MESSAGE_BYTES: usize = 1 << 20;
@@ -42,13 +40,20 @@ const MAX_QUEUED_PER_PEER: usize = 1024;
 /// `clusterhost.go:279`.
 const SEEN_TTL: Duration = Duration::from_secs(30 * 60);
 
-/// Minimum number of neighbours that a peer seeks in the mesh of the metrics topic.
+/// Minimum number of neighbours that a peer seeks in the mesh of a topic.
 const MIN_MESH: usize = 3;
 
 /// Creates the gossipsub behaviour, which signs messages with `keypair`.
 pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<Gossip, Error> {
     let invalid = |reason: String| Error::GossipSettings { reason };
     let degree = settings.degree_factor.clamp(1, 1000);
+
+    // A peer receives and verifies one copy of each message per mesh neighbour. So it seeks a mesh
+    // that is a sixth as dense as Go's. It still accepts as many neighbours as a Go peer does, and
+    // a message that the mesh misses is announced at the next heartbeat. The target size applies
+    // only to a mesh that has become too small, and to the number of peers that get this peer's own
+    // messages directly.
+    let min_mesh = (degree * 3 / 4).max(MIN_MESH);
 
     let mut builder = ConfigBuilder::default();
     builder
@@ -58,12 +63,12 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .message_id_fn(message_id)
         .heartbeat_initial_delay(Duration::from_millis(100))
         .heartbeat_interval(settings.heartbeat_every)
-        .mesh_n(degree * 6)
-        .mesh_n_low(degree * 5)
+        .mesh_n(min_mesh.max(MAX_DIRECT_PEERS))
+        .mesh_n_low(min_mesh)
         .mesh_n_high(degree * 12)
         .retain_scores(degree * 4)
-        .mesh_outbound_min(degree * 2)
-        .gossip_lazy(degree * 6)
+        .mesh_outbound_min(1)
+        .gossip_lazy(min_mesh * 2)
         .gossip_factor(0.25)
         .history_length(settings.history_length)
         .history_gossip(settings.history_gossip)
@@ -86,18 +91,6 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .max_transmit_size(MAX_RECEIVE_BYTES)
         .duplicate_cache_time(SEEN_TTL)
         .connection_handler_queue_len(MAX_QUEUED_PER_PEER);
-
-    // Every peer sends several metrics per ping interval, and receives and verifies one copy per
-    // mesh neighbour. So this topic seeks a mesh that is a sixth as dense. It still accepts as many
-    // neighbours as a Go peer does, and a message that the mesh misses is announced at the next
-    // heartbeat. The target size applies only to a mesh that has become too small, and to the
-    // number of peers that get this peer's own metrics directly.
-    let metrics = || TopicHash::from_raw(monitor::TOPIC);
-    builder
-        .mesh_n_for_topic(MAX_DIRECT_PEERS, metrics())
-        .mesh_n_low_for_topic((degree * 3 / 4).max(MIN_MESH), metrics())
-        .mesh_n_high_for_topic(degree * 12, metrics())
-        .mesh_outbound_min_for_topic(1, metrics());
 
     if settings.exchanges_peers {
         builder.do_px();

@@ -7,13 +7,17 @@ use std::time::Duration;
 use base::task::Tasks;
 use state::consensus::{Consensus, Replacement};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 /// Maximum number of pins in one write.
 const MAX_BATCH: usize = 64;
 
-/// How long a batch that is not full waits for more pins.
-const LINGER: Duration = Duration::from_millis(100);
+/// How long a batch that is not full waits for more pins. With CRDT, every trusted member writes
+/// its own batches, so the wait grows with their number.
+const MIN_LINGER: Duration = Duration::from_millis(100);
+const LINGER_PER_WRITER: Duration = Duration::from_millis(30);
+const MAX_LINGER: Duration = Duration::from_secs(2);
 
 /// Pause after a write that failed.
 const FAILURE_PAUSE: Duration = Duration::from_secs(2);
@@ -40,15 +44,17 @@ impl Writer {
 
 async fn run(consensus: Arc<dyn Consensus>, mut requests: mpsc::Receiver<Request>) {
     while let Some(first) = requests.recv().await {
-        if requests.len() + 1 < MAX_BATCH {
-            tokio::time::sleep(LINGER).await;
+        let mut batch = vec![first];
+        let deadline = Instant::now() + linger(&*consensus).await;
+        while batch.len() < MAX_BATCH
+            && let Ok(Some(request)) = timeout_at(deadline, requests.recv()).await
+        {
+            batch.push(request);
         }
 
-        let others = std::iter::from_fn(|| requests.try_recv().ok());
         let mut cids = HashSet::new();
-        let (replacements, responders): (Vec<_>, Vec<_>) = std::iter::once(first)
-            .chain(others)
-            .take(MAX_BATCH)
+        let (replacements, responders): (Vec<_>, Vec<_>) = batch
+            .into_iter()
             .filter(|(replacement, respond_to)| {
                 !respond_to.is_closed() && cids.insert(replacement.pin.cid)
             })
@@ -73,4 +79,15 @@ async fn run(consensus: Arc<dyn Consensus>, mut requests: mpsc::Receiver<Request
             }
         }
     }
+}
+
+async fn linger(consensus: &dyn Consensus) -> Duration {
+    if consensus.kind() != "crdt" {
+        return MIN_LINGER;
+    }
+
+    let mut writers = consensus.peers().await.unwrap_or_default();
+    writers.retain(|peer| consensus.is_trusted(peer));
+    let n_writers = u32::try_from(writers.len()).unwrap_or(u32::MAX);
+    (LINGER_PER_WRITER * n_writers).clamp(MIN_LINGER, MAX_LINGER)
 }
