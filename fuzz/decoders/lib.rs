@@ -24,7 +24,7 @@ use bytes::Bytes;
 use cluster_types::{Cid, PeerId};
 use crdt::core;
 use crdt::core::{Event, State, keys};
-use crdt::protocol::set_pb;
+use crdt::protocol::{context_pb, set_pb};
 use serde_json::Value;
 use store::{Mem, Table, kv, wal};
 use wire::bitswap_pb::{Builder, Message, Part};
@@ -71,6 +71,12 @@ pub const TARGETS: &[Target] = &[
         name: "crdt-set",
         run: crdt_set,
         seeds: sets,
+        max_growth: 160,
+    },
+    Target {
+        name: "crdt-context",
+        run: crdt_context,
+        seeds: contexts,
         max_growth: 160,
     },
     Target {
@@ -348,6 +354,31 @@ fn sets() -> Vec<Vec<u8>> {
         .map(set_pb::Frame::encode)
         .chain([request.encode()])
         .collect()
+}
+
+fn crdt_context(data: &[u8]) {
+    assert!(context_pb::is_decoded_consistently(data));
+}
+
+/// Returns a proposal, a request for branches, terms, nodes and branches of the context protocol.
+fn contexts() -> Vec<Vec<u8>> {
+    let field = |number, bytes: &[u8]| {
+        let mut message = Vec::new();
+        wire::pb::put_bytes(&mut message, number, bytes);
+        message
+    };
+    let cid = crdt_pb::node_cid(b"node");
+    let cids = field(1, &cid.to_bytes());
+    let floor = field(2, &[7; 24]);
+    let node = field(1, &cid.hash().to_bytes());
+
+    vec![
+        field(2, &[field(1, &cids), field(3, &floor)].concat()),
+        field(4, &field(1, b"/CIQ")),
+        field(4, &field(3, &floor)),
+        field(5, &field(1, &node)),
+        field(9, &field(1, &field(3, &[7; 16]))),
+    ]
 }
 
 /// Checks that decoding and re-encoding a Bitswap message preserves its wantlist entries, blocks

@@ -2,20 +2,20 @@
 //! peers.
 //!
 //! A Go peer drops announcements when its buffer of 32 is full. Announcements are therefore
-//! coalesced: the newest heads are sent at most twenty times a second. In case the last
-//! announcement was lost, it is repeated with exponential backoff until the periodic rebroadcast
-//! takes over. A new subscriber gets the heads immediately.
+//! coalesced: all writers together send their newest heads about twenty times a second. In case
+//! the last announcement was lost, it is repeated with exponential backoff until the periodic
+//! rebroadcast takes over. A new subscriber gets the heads immediately.
 //!
 //! A Go peer that follows heads into compacted history waits two minutes for a deleted block, and
 //! merges nothing meanwhile. So while a new subscriber waits for a checkpoint (DAG nodes that
 //! contain the whole pinset), heads are announced only after a local write.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::Cid;
 use cluster_types::backoff::Policy;
+use cluster_types::{Cid, PeerId};
 use net::Message;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
@@ -26,8 +26,15 @@ use wire::crdt_pb;
 use super::inbox::Inbox;
 use super::unfetched::UnfetchedHeads;
 
-/// Minimum interval between announcements. Go peers can keep up with twenty a second.
+/// Minimum interval between announcements, for each peer that is writing. Go peers can keep up with
+/// twenty a second.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Maximum number of other writers that lengthen the interval.
+const MAX_WRITERS: usize = 39;
+
+/// How long a peer counts as a writer after it has announced a new head.
+const WRITER_TTL: Duration = Duration::from_secs(3);
 
 /// The pauses before the repetitions of an announcement. They need no maximum, because the
 /// repetitions end once a pause reaches the rebroadcast interval.
@@ -88,7 +95,7 @@ impl Announcer {
                         break;
                     }
                     has_write = true;
-                    schedule.announce_soon(Instant::now());
+                    schedule.announce_write(Instant::now());
                 }
                 () = tokio::time::sleep_until(schedule.next()) => {
                     if schedule.changed_at.is_some() {
@@ -107,7 +114,7 @@ impl Announcer {
                         && (self.awaits_checkpoint)(n_subscribers);
                     has_write = false;
                     if is_held_back {
-                        schedule.changed_at = Some(Instant::now() + MIN_INTERVAL);
+                        schedule.announce_soon(Instant::now() + MIN_INTERVAL);
                     } else {
                         self.announce(&due);
                     }
@@ -145,6 +152,7 @@ impl Announcer {
             }
         };
 
+        schedule.note_writer(message.source, &announced, Instant::now());
         schedule.on_announced(&announced, &self.heads.borrow());
         self.unfetched.on_fetched(&announced);
 
@@ -179,6 +187,10 @@ struct Schedule {
     last_at: Option<Instant>,
     /// Heads announced by any peer, including this one, since the last rebroadcast.
     seen: HashSet<Cid>,
+    /// Whether the next announcement must include the heads that were announced before.
+    must_send_all: bool,
+    /// When each other writer last announced a new head.
+    writers: HashMap<PeerId, Instant>,
 }
 
 impl Schedule {
@@ -190,6 +202,8 @@ impl Schedule {
             rebroadcast_at: now + jittered(rebroadcast_interval, random),
             last_at: None,
             seen: HashSet::new(),
+            must_send_all: false,
+            writers: HashMap::new(),
         }
     }
 
@@ -201,9 +215,34 @@ impl Schedule {
             .fold(self.rebroadcast_at, Instant::min)
     }
 
+    /// Schedules an announcement of all heads.
     fn announce_soon(&mut self, now: Instant) {
-        let earliest = self.last_at.map_or(now, |at| now.max(at + MIN_INTERVAL));
-        self.changed_at.get_or_insert(earliest);
+        self.must_send_all = true;
+        self.schedule_after(MIN_INTERVAL, now);
+    }
+
+    /// Schedules an announcement of the heads that nobody has announced yet.
+    fn announce_write(&mut self, now: Instant) {
+        self.writers.retain(|_, at| now < *at + WRITER_TTL);
+        let n_writers = u32::try_from(self.writers.len() + 1).unwrap_or(u32::MAX);
+        self.schedule_after(MIN_INTERVAL * n_writers, now);
+    }
+
+    fn schedule_after(&mut self, interval: Duration, now: Instant) {
+        let earliest = self.last_at.map_or(now, |at| now.max(at + interval));
+        self.changed_at = Some(self.changed_at.map_or(earliest, |at| at.min(earliest)));
+    }
+
+    /// Counts a peer as a writer if it is the first to announce a head.
+    fn note_writer(&mut self, peer: PeerId, announced: &[Cid], now: Instant) {
+        if announced.iter().all(|head| self.seen.contains(head)) {
+            return;
+        }
+
+        self.writers.retain(|_, at| now < *at + WRITER_TTL);
+        if self.writers.len() < MAX_WRITERS || self.writers.contains_key(&peer) {
+            self.writers.insert(peer, now);
+        }
     }
 
     /// Advances the schedule to `now` and returns the heads to announce, which may be none.
@@ -214,6 +253,9 @@ impl Schedule {
             self.repeat = Some((now + REPEAT.first(), 1));
             self.last_at = Some(now);
             due = heads;
+            if !std::mem::take(&mut self.must_send_all) {
+                due.retain(|head| !self.seen.contains(head));
+            }
         } else if let Some((at, n_repeats)) = self.repeat
             && at <= now
         {
@@ -303,7 +345,7 @@ mod tests {
         for ms in 0..1000 {
             let now = fixture.started + Duration::from_millis(ms);
             fixture.heads = vec![head(ms)];
-            fixture.schedule.announce_soon(now);
+            fixture.schedule.announce_write(now);
             while fixture.schedule.next() <= now {
                 announced.push(fixture.schedule.on_timer(now, fixture.heads.clone(), 0.5));
             }
@@ -317,6 +359,24 @@ mod tests {
             [2, 6, 20],
             "after 1 s, after 4 s, then the second rebroadcast"
         );
+    }
+
+    #[test]
+    fn writers_share_the_rate_and_announce_only_their_own_heads() {
+        let mut fixture = fixture(vec![head(0)]);
+        let now = fixture.started;
+        fixture.schedule.announce_write(now);
+        assert_eq!(fixture.next(), (Duration::ZERO, vec![head(0)]));
+
+        for n in 1..10 {
+            let schedule = &mut fixture.schedule;
+            schedule.note_writer(PeerId::random(), &[head(n)], now);
+            schedule.on_announced(&[head(n)], &fixture.heads);
+        }
+        fixture.heads = vec![head(9), head(10)];
+        fixture.schedule.announce_write(now);
+
+        assert_eq!(fixture.next(), (10 * MIN_INTERVAL, vec![head(10)]));
     }
 
     #[test]

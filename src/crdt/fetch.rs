@@ -20,7 +20,9 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 use wire::crdt_pb::node_cid;
 
-use crate::protocol::nodes_pb::Request;
+use crate::protocol::nodes_pb::{BoundedRequest, Request};
 use crate::transfer_error::{BadResponse, TransferError};
 
 /// Timeout for fetching one DAG node. Go: `dagSyncerTimeout` of ipfs-cluster, 2 minutes.
@@ -55,8 +57,8 @@ const MAX_PREFETCHED_BYTES: usize = 16 << 20;
 const PREFETCH_TTL: Duration = Duration::from_secs(5);
 
 /// Initial byte limit when a peer is asked for a DAG node and its ancestors. It is small because
-/// the peer only stops at the heads that the request lists as known. If the peer's traversal misses
-/// those heads, it sends already merged history up to this limit.
+/// an older release only stops at the heads that the request lists as known. If its traversal
+/// misses those heads, it sends already merged history up to this limit.
 const MIN_STREAM_BYTES: u64 = 64 << 10;
 
 /// Largest byte limit when a peer is asked for a DAG node and its ancestors in one response.
@@ -120,6 +122,8 @@ pub(super) struct Want {
     pub(super) cid: Cid,
     /// Peers that probably have the DAG node, starting with the peer that announced it.
     pub(super) likely: Vec<PeerId>,
+    /// The heights at which the DAG node probably has unmerged ancestors.
+    pub(super) heights: Range<u64>,
 }
 
 impl Want {
@@ -138,11 +142,14 @@ pub(super) trait Exchange: Send + Sync + 'static {
     /// ancestors. Considers all connected peers if none in `likely` is connected.
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId>;
 
+    /// Returns whether `peer` leaves out the ancestors below the minimum height of a request.
+    fn obeys_min_height(&self, peer: &PeerId) -> bool;
+
     /// Opens a stream of DAG nodes from `peer`.
     async fn stream(
         &self,
         peer: PeerId,
-        request: Request,
+        request: BoundedRequest,
     ) -> Result<Box<dyn NodeStream>, TransferError>;
 }
 
@@ -155,9 +162,9 @@ pub(super) trait NodeStream: Send {
 
 /// Tells the fetcher which DAG nodes are already merged, so that it does not download them again.
 pub(super) trait LocalDag: Send + Sync + 'static {
-    /// Returns the current and recent heads. Requests list them as already known, so that the
-    /// serving peer stops at them.
-    fn have(&self) -> Vec<Cid>;
+    /// Returns the current and recent heads of some heights. Requests list them as already known,
+    /// so that the serving peer stops at them.
+    fn have(&self, heights: Range<u64>) -> Vec<Cid>;
     /// Returns whether a DAG node has been merged.
     fn is_processed(&self, cid: &Cid) -> bool;
 }
@@ -232,8 +239,9 @@ impl Queue {
 
 struct State {
     queue: Queue,
-    /// DAG nodes that have been requested and have not arrived or timed out yet.
-    requested: HashSet<Cid>,
+    /// DAG nodes that have been requested and have not arrived or timed out yet, each with the
+    /// token that cancels its fetch.
+    requested: HashMap<Cid, CancellationToken>,
     /// Requests that are held back because a running download of ancestors may include their DAG
     /// node, with the time at which each started waiting.
     parked: HashMap<Cid, (Want, Instant)>,
@@ -248,7 +256,7 @@ impl Default for State {
     fn default() -> Self {
         Self {
             queue: Queue::default(),
-            requested: HashSet::new(),
+            requested: HashMap::new(),
             parked: HashMap::new(),
             n_streams: 0,
             stream_bytes: MIN_STREAM_BYTES,
@@ -294,9 +302,10 @@ impl Fetcher {
     /// one [`Arrival`].
     pub(super) fn want(&self, want: Want) {
         let mut state = self.lock();
-        if !state.requested.insert(want.cid) {
+        let Entry::Vacant(request) = state.requested.entry(want.cid) else {
             return;
-        }
+        };
+        request.insert(CancellationToken::new());
 
         if state.n_streams > 0 {
             state.parked.insert(want.cid, (want, Instant::now()));
@@ -305,6 +314,15 @@ impl Fetcher {
         }
         drop(state);
         self.wanted.notify_one();
+    }
+
+    /// Ends the fetch of a DAG node without an [`Arrival`], so that it delays no other fetch.
+    pub(super) fn cancel(&self, cid: &Cid) {
+        let mut state = self.lock();
+        state.parked.remove(cid);
+        if let Some(fetch) = state.requested.remove(cid) {
+            fetch.cancel();
+        }
     }
 
     /// Fetches the requested DAG nodes until `stop` is cancelled.
@@ -351,22 +369,32 @@ impl Fetcher {
     ) {
         let cid = want.cid;
         let announced_by = want.announced_by();
-        let fetch = self.fetch(want, exchange, local_dag, arrivals);
-        let fetched = timeout(self.limits.fetch, fetch).await;
-        self.on_done(&cid, announced_by);
+        let token = self.lock().requested.get(&cid).cloned();
+
+        let mut fetched = None;
+        if let Some(token) = &token {
+            let fetch = self.fetch(want, exchange, local_dag, arrivals);
+            let fetch = timeout(self.limits.fetch, fetch);
+            fetched = token.run_until_cancelled(fetch).await;
+        }
+        self.on_done(&cid, announced_by, token.as_ref());
 
         let arrival = match fetched {
-            Ok(Some(data)) => Arrival::Block { cid, data },
-            Ok(None) => return,
-            Err(_) => Arrival::Unavailable(cid),
+            Some(Ok(Some(data))) => Arrival::Block { cid, data },
+            Some(Err(_)) => Arrival::Unavailable(cid),
+            Some(Ok(None)) | None => return,
         };
         let _ = arrivals.send(arrival).await;
     }
 
-    fn on_done(&self, cid: &Cid, announced_by: Option<PeerId>) {
+    fn on_done(&self, cid: &Cid, announced_by: Option<PeerId>, token: Option<&CancellationToken>) {
         let mut state = self.lock();
-        state.requested.remove(cid);
         state.queue.on_done(announced_by);
+
+        // After a cancellation, the entry belongs to a later request.
+        if token.is_some_and(|token| !token.is_cancelled()) {
+            state.requested.remove(cid);
+        }
     }
 
     fn next_unparking(&self) -> Option<Instant> {
@@ -485,10 +513,18 @@ impl<'a> Streaming<'a> {
         } else {
             self.fetcher.lock().stream_bytes
         };
-        let request = Request {
-            want: want.cid,
-            have: local_dag.have(),
-            max_bytes,
+        let heights = if exchange.obeys_min_height(&peer) {
+            want.heights.clone()
+        } else {
+            0..u64::MAX
+        };
+        let request = BoundedRequest {
+            min_height: heights.start,
+            request: Request {
+                want: want.cid,
+                have: local_dag.have(heights),
+                max_bytes,
+            },
         };
 
         let timed_out = |_| TransferError::Timeout(idle_timeout);

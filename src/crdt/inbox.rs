@@ -3,7 +3,7 @@
 //! Adding heads never blocks. The queue keeps each head once, in order of first arrival, however
 //! often it was announced.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 
 use cluster_types::{Cid, PeerId};
 use parking_lot::{Mutex, MutexGuard};
@@ -38,10 +38,13 @@ pub(super) struct Inbox {
 struct Waiting {
     order: VecDeque<Cid>,
     holders: HashMap<Cid, Vec<PeerId>>,
+    /// The queued heads of each peer's latest announcement.
+    latest: HashMap<Option<PeerId>, Vec<Cid>>,
 }
 
 impl Inbox {
-    /// Queues heads. Returns the number of heads that were dropped because the queue is full.
+    /// Queues heads that the first of `holders` has announced. Returns the number of heads that
+    /// were dropped because the queue is full.
     pub(super) fn put(&self, heads: &[Cid], holders: &[PeerId]) -> usize {
         let mut waiting = self.lock();
         let mut n_dropped = 0;
@@ -62,16 +65,30 @@ impl Inbox {
             }
         }
 
+        if n_dropped == 0 && waiting.latest.len() < MAX_WAITING {
+            let source = holders.first().copied();
+            waiting.latest.insert(source, heads.to_vec());
+        }
+
         drop(waiting);
         self.wake.notify_one();
         n_dropped
     }
 
+    /// Drops all but the latest announcement of each peer. After a long pause, the earlier ones
+    /// name its ancestors, and fetching each of those separately would take long.
+    pub(super) fn keep_latest(&self) {
+        let mut waiting = self.lock();
+        let latest: HashSet<Cid> = waiting.latest.values().flatten().copied().collect();
+        waiting.order.retain(|head| latest.contains(head));
+        waiting.holders.retain(|head, _| latest.contains(head));
+    }
+
     /// Removes and returns all queued DAG heads that other peers have announced.
     pub(super) fn take(&self) -> Vec<Announced> {
-        let mut waiting = self.lock();
-        let mut holders = std::mem::take(&mut waiting.holders);
-        let order = std::mem::take(&mut waiting.order);
+        let Waiting {
+            order, mut holders, ..
+        } = std::mem::take(&mut *self.lock());
 
         order
             .into_iter()
@@ -118,6 +135,21 @@ mod tests {
             (&peers[..1], &peers[..])
         );
         assert!(inbox.take().is_empty());
+    }
+
+    #[test]
+    fn latest_announcement_of_each_peer_is_kept() {
+        let inbox = Inbox::default();
+        let heads: Vec<Cid> = (0..4u8).map(|n| node_cid(&[n])).collect();
+        let [busy, quiet] = [PeerId::random(), PeerId::random()];
+        inbox.put(&heads[..1], &[quiet, busy]);
+        inbox.put(&heads[1..2], &[busy]);
+        inbox.put(&heads[2..], &[busy]);
+
+        inbox.keep_latest();
+
+        let kept: Vec<Cid> = inbox.take().iter().map(|one| one.head).collect();
+        assert_eq!(kept, [heads[0], heads[2], heads[3]]);
     }
 
     #[tokio::test]

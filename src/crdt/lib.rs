@@ -84,7 +84,10 @@ use self::node_stream::BlockServer;
 use self::replication::{RecentHeads, Replication};
 use self::snapshot::client::SnapshotClient;
 use self::snapshot::digests::Digests;
-use self::snapshot::install::InstallRequest;
+use self::snapshot::history::HistoryDownload;
+use self::snapshot::install::Installer;
+use self::snapshot::lease::Leases;
+use self::snapshot::server::SnapshotServer;
 pub use self::transaction::Committed;
 use self::trust::Trust;
 use self::unfetched::UnfetchedHeads;
@@ -173,9 +176,11 @@ struct WorkerHandles {
     fetcher: Arc<Fetcher>,
     recent: Arc<RecentHeads>,
     arrivals: mpsc::Sender<Arrival>,
-    parts: mpsc::Sender<InstallRequest>,
+    installer: Installer,
+    leases: Arc<Leases>,
     repair: Arc<Notify>,
     n_created: watch::Receiver<usize>,
+    has_deferred: watch::Receiver<bool>,
 }
 
 impl Crdt {
@@ -210,6 +215,7 @@ impl Crdt {
         let repair = Arc::new(Notify::new());
         let unfetched = Arc::new(UnfetchedHeads::default());
         let digests = Arc::new(Digests::default());
+        let leases = Arc::new(Leases::new(config.compaction.check_interval.to_std()));
         let fetcher = Arc::new(Fetcher::default());
         let recent = Arc::new(RecentHeads::new(db.clone()));
 
@@ -225,6 +231,7 @@ impl Crdt {
             replication: Replication::new(Arc::clone(&fetcher), Arc::clone(&recent)),
             unfetched: Arc::clone(&unfetched),
             digests: Arc::clone(&digests),
+            leases: Arc::clone(&leases),
             on_stored: on_stored(network.clone()),
             indexer: index::Indexer::start(&tasks, &db, |row| Ok(core::Row::parse(row)?.value)),
         })?;
@@ -254,9 +261,11 @@ impl Crdt {
             fetcher,
             recent,
             arrivals: arrivals_tx,
-            parts: parts_tx,
+            installer: Installer(parts_tx),
+            leases,
             repair,
             n_created: worker.n_created(),
+            has_deferred: worker.has_deferred(),
         };
         let due = worker.due();
 
@@ -300,13 +309,14 @@ impl Crdt {
         handles: WorkerHandles,
         tasks: &Tasks,
     ) -> Result<(), Error> {
+        self.start_snapshots(&network, &handles, tasks)?;
         let WorkerHandles {
             fetcher,
             recent,
             arrivals,
-            parts,
             repair,
             n_created,
+            ..
         } = handles;
 
         let stored = BlockServer {
@@ -321,7 +331,6 @@ impl Crdt {
             Arc::clone(&recent),
             arrivals,
         )?;
-        self.start_snapshots(&network, parts, tasks)?;
         confirm::serve(
             &network,
             self.db.clone(),
@@ -372,26 +381,38 @@ impl Crdt {
         Ok(())
     }
 
-    /// Starts the snapshot server and client. A transfer that is interrupted by shutdown starts
-    /// from scratch in the next run.
+    /// Starts the snapshot server and client.
     fn start_snapshots(
         &self,
         network: &Network,
-        parts: mpsc::Sender<InstallRequest>,
+        handles: &WorkerHandles,
         tasks: &Tasks,
     ) -> Result<(), Error> {
-        snapshot::server::serve(network, self.db.clone(), Arc::clone(&self.digests), tasks)
+        let server = SnapshotServer {
+            db: self.db.clone(),
+            digests: Arc::clone(&self.digests),
+            leases: Arc::clone(&handles.leases),
+            trust: Arc::clone(&self.trust),
+        };
+        server
+            .serve(network, tasks)
             .map_err(|cause| Error::Message(cause.to_string()))?;
 
         let client = SnapshotClient {
             network: network.clone(),
             trust: Arc::clone(&self.trust),
-            parts,
+            installer: handles.installer.clone(),
             db: self.db.clone(),
             digests: Arc::clone(&self.digests),
-            walking: self.walking.clone(),
         };
-        tasks.spawn_until_stopped("crdt taker", client.run());
+        let history = HistoryDownload {
+            client: client.clone(),
+            leases: Arc::clone(&handles.leases),
+            has_deferred: handles.has_deferred.clone(),
+            n_created: handles.n_created.clone(),
+        };
+        tasks.spawn_until_stopped("crdt taker", client.run(self.walking.clone()));
+        tasks.spawn_until_stopped("crdt old hashes", history.run());
         Ok(())
     }
 

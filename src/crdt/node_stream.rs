@@ -20,7 +20,8 @@ use wire::crdt_pb;
 
 use super::fetch::{Exchange, NodeStream};
 use super::unfetched::UnfetchedHeads;
-use crate::protocol::nodes_pb::{MAX_REQUEST_BYTES, PROTOCOL, Request};
+use crate::protocol::context_pb;
+use crate::protocol::nodes_pb::{BoundedRequest, MAX_REQUEST_BYTES, PROTOCOL};
 use crate::protocol::set_pb::MAX_ITEM_BYTES;
 use crate::transfer_error::TransferError;
 
@@ -119,8 +120,9 @@ async fn respond(
     stored: BlockServer,
 ) -> io::Result<()> {
     let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
-    let request = Request::decode(&message).map_err(io::Error::other)?;
+    let request = BoundedRequest::decode(&message).map_err(io::Error::other)?;
 
+    let want = request.request.want;
     let mut ancestry = Ancestry::new(&request);
     loop {
         let db = stored.db.clone();
@@ -138,7 +140,7 @@ async fn respond(
             return timeout(IO_TIMEOUT, stream.close()).await?;
         }
         timeout(IO_TIMEOUT, stream.write_all(&chunk)).await??;
-        stored.unfetched.on_fetched(&[request.want]);
+        stored.unfetched.on_fetched(&[want]);
     }
 }
 
@@ -148,17 +150,20 @@ struct Ancestry {
     /// DAG nodes that have been queued or that the client already has; at most [`MAX_NODES`].
     seen: HashSet<Cid>,
     bytes_left: u64,
+    min_height: u64,
     is_first: bool,
 }
 
 impl Ancestry {
-    fn new(request: &Request) -> Self {
+    fn new(bounded: &BoundedRequest) -> Self {
+        let request = &bounded.request;
         let mut seen: HashSet<Cid> = request.have.iter().copied().collect();
         seen.insert(request.want);
         Self {
             queue: [request.want].into(),
             seen,
             bytes_left: request.max_bytes,
+            min_height: bounded.min_height,
             is_first: true,
         }
     }
@@ -173,6 +178,12 @@ impl Ancestry {
                 continue;
             };
 
+            let node = crdt_pb::decode_node(block.data).ok();
+            let height = node.as_ref().map_or(u64::MAX, |node| node.delta.priority);
+            if height < self.min_height && !self.is_first {
+                continue;
+            }
+
             let size = block.data.len() as u64;
             if size > self.bytes_left && !self.is_first {
                 self.queue.clear();
@@ -186,10 +197,7 @@ impl Ancestry {
             chunk.extend_from_slice(length);
             chunk.extend_from_slice(block.data);
 
-            let Ok(node) = crdt_pb::decode_node(block.data) else {
-                continue;
-            };
-            for parent in node.links {
+            for parent in node.into_iter().flat_map(|node| node.links) {
                 if self.seen.len() < MAX_NODES && self.seen.insert(parent) {
                     self.queue.push_back(parent);
                 }
@@ -218,10 +226,14 @@ impl Exchange for Network {
         candidates.iter().filter(is_streamer).copied().collect()
     }
 
+    fn obeys_min_height(&self, peer: &PeerId) -> bool {
+        self.speaks(peer, context_pb::PROTOCOL)
+    }
+
     async fn stream(
         &self,
         peer: PeerId,
-        request: Request,
+        request: BoundedRequest,
     ) -> Result<Box<dyn NodeStream>, TransferError> {
         let (mut stream, _) = self.open(peer, &[PROTOCOL]).await?;
         stream.write_all(&request.encode()).await?;
@@ -313,6 +325,7 @@ mod tests {
     use wire::crdt_pb::{Delta, Element, encode_node, node_cid};
 
     use super::*;
+    use crate::protocol::nodes_pb::Request;
 
     /// Returns a store with a chain of `n` DAG nodes, and their CIDs, oldest first.
     fn chain(n: usize) -> (Mem, Vec<Cid>) {
@@ -346,7 +359,7 @@ mod tests {
     }
 
     /// Encodes and decodes the response to `request`, and returns the CIDs of its blocks.
-    async fn respond(store: &Mem, request: &Request) -> Vec<Cid> {
+    async fn respond(store: &Mem, request: &BoundedRequest) -> Vec<Cid> {
         let mut ancestry = Ancestry::new(request);
         let mut bytes = Vec::new();
         loop {
@@ -369,11 +382,21 @@ mod tests {
     async fn response_runs_from_wanted_node_to_known_ancestors() {
         let (store, mut cids) = chain(5000);
         cids.reverse();
-        let request = |want: Cid, have: &[Cid], max_bytes| Request {
-            want,
-            have: have.to_vec(),
-            max_bytes,
+        let request = |want: Cid, have: &[Cid], max_bytes| BoundedRequest {
+            request: Request {
+                want,
+                have: have.to_vec(),
+                max_bytes,
+            },
+            min_height: 0,
         };
+        for (min_height, n_sent) in [(4998, 3), (6000, 1)] {
+            let bounded = BoundedRequest {
+                min_height,
+                ..request(cids[0], &[], u64::MAX)
+            };
+            assert_eq!(respond(&store, &bounded).await, cids[..n_sent]);
+        }
         assert_eq!(
             respond(&store, &request(cids[0], &[], u64::MAX)).await,
             cids

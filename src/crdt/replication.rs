@@ -2,6 +2,7 @@
 //! to be merged.
 
 use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,10 +11,10 @@ use parking_lot::Mutex;
 use store::{Db, blocks, kv};
 use tracing::{debug, error};
 
-use super::core::{self, Fetch};
+use super::core::{self, Fetch, Heads};
 use super::fetch::{Arrival, FETCH_TIMEOUT, Fetcher, LocalDag, Want};
 use super::inbox::Announced;
-use super::snapshot::install::InstallRequest;
+use super::snapshot::install::WorkerRequest;
 
 /// Maximum number of heads whose source peers are remembered. Fetches for older heads ask all
 /// peers.
@@ -126,7 +127,7 @@ impl Replication {
         }
     }
 
-    pub(super) fn want(&self, fetch: Fetch) {
+    pub(super) fn want(&self, fetch: Fetch, heights: Range<u64>) {
         let likely = match self.holders.get(&fetch.tip) {
             Some(holders) => holders.clone(),
             None if fetch.tip == core::reconcile_tip() => self.go_peers.clone(),
@@ -135,6 +136,7 @@ impl Replication {
         self.fetcher.want(Want {
             cid: fetch.cid,
             likely,
+            heights,
         });
     }
 }
@@ -143,8 +145,9 @@ impl Replication {
 /// these.
 pub(super) struct RecentHeads {
     db: Db,
-    /// Locked when DAG nodes are requested and after each commit; never held across an await.
-    heads: Mutex<VecDeque<Cid>>,
+    /// The heads with their heights. Locked when DAG nodes are requested and after each commit;
+    /// never held across an await.
+    heads: Mutex<VecDeque<(Cid, u64)>>,
 }
 
 impl RecentHeads {
@@ -155,10 +158,10 @@ impl RecentHeads {
         }
     }
 
-    pub(super) fn add(&self, heads: &[Cid]) {
+    pub(super) fn add(&self, heads: &Heads) {
         let mut recent = self.heads.lock();
-        recent.retain(|head| !heads.contains(head));
-        recent.extend(heads);
+        recent.retain(|(head, _)| !heads.contains(head));
+        recent.extend(heads.heights());
 
         let excess = recent.len().saturating_sub(MAX_RECENT);
         recent.drain(..excess);
@@ -166,8 +169,14 @@ impl RecentHeads {
 }
 
 impl LocalDag for RecentHeads {
-    fn have(&self) -> Vec<Cid> {
-        self.heads.lock().iter().rev().copied().collect()
+    fn have(&self, heights: Range<u64>) -> Vec<Cid> {
+        let recent = self.heads.lock();
+        recent
+            .iter()
+            .rev()
+            .filter(|(_, height)| heights.contains(height))
+            .map(|(head, _)| *head)
+            .collect()
     }
 
     fn is_processed(&self, cid: &Cid) -> bool {
@@ -184,7 +193,7 @@ pub(super) struct RemoteInput {
     pub(super) arrivals: Vec<Arrival>,
     pub(super) repair: bool,
     /// The next step of a snapshot transfer. It is handled before announcements and fetch results.
-    pub(super) part: Option<InstallRequest>,
+    pub(super) part: Option<WorkerRequest>,
 }
 
 impl RemoteInput {

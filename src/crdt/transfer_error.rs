@@ -63,6 +63,8 @@ pub(crate) enum BadResponse {
         frame: Box<Frame>,
         expected: &'static str,
     },
+    #[error("sent something else in place of {0}")]
+    Missing(&'static str),
     #[error("sent an incomplete frame")]
     IncompleteFrame,
     #[error("sent a pin of more than {max_bytes} bytes: pin it again there with less metadata")]

@@ -164,6 +164,19 @@ pub const CRDT_LAST_SNAPSHOT: &[u8] = b"crdt/taken";
 /// CRDT: the sequence number (`u32`) of a received snapshot that is being merged or cleaned up.
 pub const CRDT_SNAPSHOT_IN_PROGRESS: &[u8] = b"crdt/taking";
 
+/// CRDT: the number (`u64`) and the sum (`u128`) of the hashes in
+/// [`Table::Merged`](crate::Table::Merged), then a height (`u64`) above all of them whose own height
+/// is unknown. Older releases do not update the row, which shows in its number.
+pub const CRDT_CONTEXT_DIGEST: &[u8] = b"crdt/digest";
+
+/// CRDT: key prefix, followed by the height (`u64`) and the multihash of a DAG node. Value: empty.
+pub const CRDT_HEIGHT_PREFIX: &[u8] = b"crdt/h/";
+
+/// CRDT: present while the hashes of some merged DAG nodes have yet to be downloaded. Value: a
+/// height (`u64`) above all of them, their number (`u64`) and sum (`u128`), and the position at
+/// which the download continues.
+pub const CRDT_DEFERRED: &[u8] = b"crdt/deferred";
+
 /// CRDT: key prefix, followed by the id of a member that is known to be a Rust peer. Value: empty.
 pub const CRDT_RUST_PEER_PREFIX: &[u8] = b"crdt/ours/";
 

@@ -49,6 +49,29 @@ impl State {
         self.backfill.get_or_insert_default();
     }
 
+    /// Requests the blocks of the heads that a snapshot has brought. Other peers cannot follow the
+    /// announcement of a head without its block, even in compacted mode.
+    pub(super) fn fetch_head_blocks(
+        &mut self,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        self.may_lack_head_blocks = false;
+        for cid in self.heads.list() {
+            if !view.has(Table::Blocks, &blocks::key(&cid))? {
+                effects.fetch.push(Fetch { cid, tip: cid });
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores a block if it is that of a head.
+    pub(super) fn on_head_block(&self, cid: &Cid, data: &[u8], effects: &mut Effects) {
+        if self.heads.contains(cid) {
+            effects.put(Table::Blocks, blocks::key(cid), blocks::row(data, true));
+        }
+    }
+
     /// Returns whether the backfill is waiting for the block `cid`.
     pub(super) fn is_backfilling(&self, cid: &Cid) -> bool {
         self.backfill

@@ -9,10 +9,15 @@
 //! Snapshots are numbered consecutively. A node counts as merged if its `merged_in` number is at
 //! most that of the last complete snapshot. An incoming snapshot uses the next number, so one write
 //! marks all of its nodes as merged atomically.
+//!
+//! A replica that has [deferred](super::deferred) old history lacks the hashes of some nodes that
+//! it has merged. The functions here treat those nodes as unmerged.
 
 use std::ops::ControlFlow;
 
 use store::{KvRead, Table, blocks};
+
+use super::{Effects, heights};
 
 /// Key in [`Table::Meta`] for the sequence number of the last completely merged snapshot.
 const LAST_SNAPSHOT_KEY: &[u8] = store::meta::CRDT_LAST_SNAPSHOT;
@@ -24,18 +29,33 @@ const INCOMING_SNAPSHOT_KEY: &[u8] = store::meta::CRDT_SNAPSHOT_IN_PROGRESS;
 /// Encoded size in bytes of a snapshot's sequence number.
 const NUMBER: usize = size_of::<u32>();
 
+/// Flags in the highest bits of a row's second number. Older releases take such a number for that
+/// of an aborted snapshot, and reset it.
+const HAS_HEIGHT: u32 = 1 << 31;
+const IS_UNSHARED: u32 = 1 << 30;
+
 /// The keys in [`Table::Meta`] that belong to the causal context, the record of which DAG nodes
 /// have been merged.
-pub(super) const ROWS: [&[u8]; 2] = [LAST_SNAPSHOT_KEY, INCOMING_SNAPSHOT_KEY];
+pub(super) const ROWS: [&[u8]; 4] = [
+    LAST_SNAPSHOT_KEY,
+    INCOMING_SNAPSHOT_KEY,
+    store::meta::CRDT_CONTEXT_DIGEST,
+    store::meta::CRDT_DEFERRED,
+];
 
 /// A row of [`Table::Merged`], which describes a DAG node without its block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct MergedNode {
     /// Sequence number of the received snapshot through which this DAG node was merged, or 0 if it
     /// was merged from its block.
     pub(super) merged_in: u32,
-    /// Sequence number of the latest received snapshot whose sender had merged this DAG node.
+    /// Sequence number of the latest received snapshot that has told whether its sender had merged
+    /// this DAG node.
     pub(super) listed_in: u32,
+    /// Whether that sender had not merged the node.
+    pub(super) is_unshared: bool,
+    /// Whether the [index of heights](super::heights) is known to have the node.
+    pub(super) has_height: bool,
 }
 
 impl MergedNode {
@@ -45,12 +65,30 @@ impl MergedNode {
         let listed_in = u32::from_be_bytes(listed_in.try_into().ok()?);
         Some(Self {
             merged_in,
-            listed_in,
+            listed_in: listed_in & !(HAS_HEIGHT | IS_UNSHARED),
+            is_unshared: listed_in & IS_UNSHARED != 0,
+            has_height: listed_in & HAS_HEIGHT != 0,
         })
     }
 
     pub(super) fn row(self) -> Vec<u8> {
-        [self.merged_in.to_be_bytes(), self.listed_in.to_be_bytes()].concat()
+        let mut listed_in = self.listed_in;
+        if self.has_height {
+            listed_in |= HAS_HEIGHT;
+        }
+        if self.is_unshared {
+            listed_in |= IS_UNSHARED;
+        }
+        [self.merged_in.to_be_bytes(), listed_in.to_be_bytes()].concat()
+    }
+
+    /// Writes the row of `node`, and adds the node to the index if its height is known.
+    pub(super) fn write(mut self, node: &[u8], height: Option<u64>, effects: &mut Effects) {
+        if let Some(height) = height {
+            self.has_height = true;
+            effects.put(Table::Meta, heights::key(height, node), Vec::new());
+        }
+        effects.put(Table::Merged, node.to_vec(), self.row());
     }
 }
 
@@ -111,13 +149,15 @@ pub fn is_merged(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     }
 }
 
-/// Returns whether the incoming snapshot lists a DAG node, which means that the sender has merged
-/// the node.
-pub(super) fn is_in_snapshot(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
-    match merged_node(node, view)? {
-        Some(merged) => Ok(Some(merged.listed_in) == incoming_snapshot(view)?),
-        None => Ok(false),
-    }
+/// Returns whether the sender of the incoming snapshot has merged a DAG node, if the node's row
+/// tells that.
+pub(super) fn listing(node: &[u8], view: &dyn KvRead) -> Result<Option<bool>, store::Error> {
+    let Some(merged) = merged_node(node, view)? else {
+        return Ok(None);
+    };
+
+    let is_current = Some(merged.listed_in) == incoming_snapshot(view)?;
+    Ok(is_current.then_some(!merged.is_unshared))
 }
 
 /// Visits the multihashes of all merged DAG nodes: first those with a stored block, then the

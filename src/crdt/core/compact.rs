@@ -9,10 +9,8 @@ use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 
 use super::adds::AddRef;
-use super::{
-    COMPACTED_KEY, Effects, Error, Row, State, causal_context, checkpoint, continue_if, keys,
-    reconcile,
-};
+use super::causal_context::MergedNode;
+use super::{COMPACTED_KEY, Effects, Error, Row, State, checkpoint, continue_if, keys, reconcile};
 
 /// Maximum number of blocks examined in one compaction step.
 const STEP_ROWS: usize = 256;
@@ -55,6 +53,11 @@ impl State {
         }
     }
 
+    /// Keeps the blocks above a height from compaction, because another peer will need them.
+    pub(crate) const fn keep_blocks_above(&mut self, height: Option<u64>) {
+        self.kept_above = height;
+    }
+
     /// Starts a compaction pass, which deletes the blocks of the DAG nodes that already existed
     /// `n_kept` passes ago.
     pub(super) fn on_compact(&mut self, n_kept: usize) {
@@ -89,6 +92,7 @@ impl State {
             return Ok(());
         };
 
+        let height = compacting.height.min(self.kept_above.unwrap_or(u64::MAX));
         let mut n_rows = 0;
         let mut n_bytes = 0;
         let mut failure = None;
@@ -96,7 +100,7 @@ impl State {
         view.scan(Table::Blocks, b"", after.as_deref(), &mut |node, row| {
             n_rows += 1;
             compacting.after = node.to_vec();
-            match self.remove(node, row, compacting.height, view, effects) {
+            match self.remove(node, row, height, view, effects) {
                 Ok(n_removed) => n_bytes += n_removed,
                 Err(cause) => failure = Some(cause),
             }
@@ -143,11 +147,7 @@ impl State {
             preserve_live_adds(node, &decoded.delta, view, effects)?;
         }
 
-        let merged = causal_context::MergedNode {
-            merged_in: 0,
-            listed_in: 0,
-        };
-        effects.put(Table::Merged, node.to_vec(), merged.row());
+        MergedNode::default().write(node, Some(decoded.delta.priority), effects);
         debug_assert!(
             self.is_compacted && !self.heads.contains(&cid),
             "compaction must keep the heads"

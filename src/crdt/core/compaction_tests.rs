@@ -171,7 +171,9 @@ fn backfill_skips_blocks_covered_by_checkpoint() {
     replica.feed(Event::Lean(false));
     replica.feed(Event::Repair);
     assert!(kv::read(&replica.kv, needs_checkpoint).unwrap());
-    assert!(replica.feed_one(Event::Repair).is_empty());
+    let fetches = replica.feed_one(Event::Repair);
+    let fetched: Vec<_> = fetches.iter().map(|fetch| fetch.cid).collect();
+    assert_eq!(fetched, replica.state.heads().list());
     replica.feed(Event::Root);
     replica.feed(Event::Repair);
     assert!(!kv::read(&replica.kv, needs_checkpoint).unwrap());

@@ -63,7 +63,7 @@ impl Heads {
         self.heights.is_empty()
     }
 
-    pub(super) fn contains(&self, cid: &Cid) -> bool {
+    pub(crate) fn contains(&self, cid: &Cid) -> bool {
         self.heights.contains_key(&cid.to_bytes())
     }
 

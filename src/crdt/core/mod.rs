@@ -27,19 +27,24 @@ mod compact;
 #[cfg(test)]
 mod compaction_tests;
 mod conditional_add;
+pub(crate) mod context_digest;
 mod damage;
+pub(crate) mod deferred;
 mod effects;
 mod elements;
 mod error;
 #[cfg(test)]
 mod goldens;
 mod heads;
+pub(crate) mod heights;
 pub mod keys;
 mod later_pins;
+pub(crate) mod negotiation;
 pub mod prune;
 mod reconcile;
 mod repair;
 mod row;
+pub(crate) mod sender_context;
 mod set;
 #[cfg(test)]
 mod sim;
@@ -69,6 +74,7 @@ use self::checkpoint_builder::CheckpointBuilder;
 use self::compact::CompactionPass;
 pub use self::conditional_add::{Replacement, is_unsettled, split_into_nodes, unsettled};
 use self::damage::{DIRTY_KEY, DagDamage};
+use self::deferred::DeferredHistory;
 pub use self::effects::{Change, Effects, Fetch, Write};
 pub use self::error::Error;
 pub use self::heads::Heads;
@@ -76,6 +82,7 @@ use self::reconcile::Reconciling;
 pub use self::reconcile::fetch_tip as reconcile_tip;
 use self::repair::Repair;
 pub use self::row::Row;
+use self::sender_context::SenderContext;
 use self::snapshot_merge::{SnapshotState, SplitEntry, Step};
 pub use self::version::version;
 use self::walk::Walk;
@@ -183,8 +190,14 @@ pub struct State {
     walk: Walk,
     repair: Option<Repair>,
     snapshot: SnapshotState,
+    sender: SenderContext,
+    /// The hashes of some merged DAG nodes below this height are missing ([`deferred`]).
+    deferred_floor: u64,
     backfill: Option<Backfill>,
+    may_lack_head_blocks: bool,
     compacting: Option<CompactionPass>,
+    /// Compaction keeps the blocks above this height.
+    kept_above: Option<u64>,
     /// The maximum head height at each of the recent [`Event::Compact`] events.
     past_max_heights: VecDeque<u64>,
     checkpoint_builder: Option<CheckpointBuilder>,
@@ -211,8 +224,12 @@ impl State {
             walk,
             repair: None,
             snapshot,
+            sender: SenderContext::default(),
+            deferred_floor: DeferredHistory::load(view)?.map_or(0, |deferred| deferred.floor),
             backfill: None,
+            may_lack_head_blocks: false,
             compacting: None,
+            kept_above: None,
             past_max_heights: VecDeque::new(),
             checkpoint_builder: None,
             reconciling: None,
@@ -265,6 +282,7 @@ impl State {
             SnapshotState::Sweeping(_) => true,
             SnapshotState::Idle => {
                 self.walk.has_ready()
+                    || self.may_lack_head_blocks
                     || self.repair.is_some()
                     || self.compacting.is_some()
                     || self.checkpoint_builder.is_some()
@@ -324,6 +342,7 @@ impl State {
                 if self.is_backfilling(&cid) {
                     self.on_backfill_block(cid, &data, view, &mut effects)?;
                 }
+                self.on_head_block(&cid, &data, &mut effects);
                 self.reconcile_block(&cid, &data, &mut effects);
                 self.walk.on_block(cid, data);
                 self.walk_step(view, &mut effects)?;
@@ -352,7 +371,17 @@ impl State {
             Event::Take(step) => self.on_step(&step, view, &mut effects)?,
         }
 
+        self.finish(effects, view)
+    }
+
+    /// Updates what follows from the effects of any event, and completes them.
+    fn finish(&mut self, mut effects: Effects, view: &dyn KvRead) -> Result<Effects, Error> {
+        if self.is_merging_snapshot() {
+            self.sender.note_made(&effects);
+        }
+        context_digest::track(view, &mut effects)?;
         self.track_checkpoint_changes(&effects);
+
         effects.more = self.has_more();
         self.debug_assert_invariants(&effects);
         Ok(effects)
@@ -380,6 +409,8 @@ impl State {
             Ok(())
         } else if self.walk.has_ready() {
             self.walk_step(view, effects)
+        } else if self.may_lack_head_blocks {
+            self.fetch_head_blocks(view, effects)
         } else if self.repair.is_some() {
             self.repair_step(view, effects)
         } else if self.checkpoint_builder.is_some() {
@@ -570,5 +601,6 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
         transaction.delete(Table::Meta, row)?;
     }
 
+    heights::clear(transaction)?;
     conditional_add::forget(transaction)
 }

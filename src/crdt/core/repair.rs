@@ -32,6 +32,7 @@ impl State {
     /// dirty.
     pub(super) fn on_repair(&mut self) {
         self.walk.resume_all();
+        self.may_lack_head_blocks = true;
         if !self.is_compacted {
             self.start_backfill();
         }

@@ -52,7 +52,7 @@ pub fn header(view: &dyn KvRead) -> Result<Option<SnapshotHeader>, Error> {
     }))
 }
 
-/// Visits the multihashes of all merged DAG nodes.
+/// Visits the multihashes of all merged DAG nodes, except the deferred ones.
 pub fn nodes(
     view: &dyn KvRead,
     visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,

@@ -10,6 +10,8 @@
 //!                                                                                     └──▶ Abort
 //! ```
 //!
+//! The sender usually lists only a part of its causal context ([`super::sender_context`]).
+//!
 //! The sender's nodes only count as merged after [`Step::End`]. If the transfer is interrupted,
 //! they are merged again later, from blocks or from another snapshot. That is safe because merging
 //! is idempotent. Local writes continue during the transfer, but the DAG nodes of other peers must
@@ -20,9 +22,9 @@ use std::ops::ControlFlow;
 
 use cluster_types::Cid;
 use store::{KvRead, Table, blocks};
-use wire::crdt_pb::cid_of_multihash;
 
 use super::adds::{self, Add, AddRef};
+use super::sender_context::SenderContext;
 use super::walk::{Walk, is_processed};
 use super::{
     Change, Effects, Error, Row, State, causal_context, checkpoint, conditional_add, continue_if,
@@ -35,7 +37,7 @@ const MAX_KEYS: usize = 8192;
 
 /// A snapshot is only merged if at least 1/N of its DAG nodes are new to this replica, where N is
 /// this constant. The rule is waived if fetching node by node has already taken too long.
-const MIN_NEW_DIVISOR: u64 = 4;
+pub(crate) const MIN_NEW_DIVISOR: u64 = 4;
 
 /// Maximum number of rows examined in one step of the cleanup after an aborted snapshot.
 const SWEEP_STEP_ROWS: usize = 4096;
@@ -117,7 +119,7 @@ impl State {
     /// set, enough of its DAG nodes must also be new, because fetching a few DAG nodes individually
     /// is faster.
     pub fn is_snapshot_useful(&self, is_overdue: bool, view: &dyn KvRead) -> Result<bool, Error> {
-        if !self.snapshot_covers_claim(view)? {
+        if !self.snapshot_covers_claim(view)? || !self.covers_deferred(view)? {
             return Ok(false);
         }
         if is_overdue {
@@ -148,7 +150,7 @@ impl State {
     /// Returns whether the incoming snapshot lists a DAG node that this replica is waiting for.
     fn snapshot_covers_claim(&self, view: &dyn KvRead) -> Result<bool, Error> {
         for (claim, _) in self.walk.sorted_claims() {
-            if causal_context::is_in_snapshot(&blocks::key(&claim), view)? {
+            if self.sender.has(&blocks::key(&claim), view)? {
                 return Ok(true);
             }
         }
@@ -173,17 +175,22 @@ impl State {
                 effects.put(Table::Meta, key, row);
                 self.snapshot = SnapshotState::Merging;
                 self.split = SplitEntry::default();
+                self.sender = SenderContext::default();
                 Ok(())
             }
 
             Step::Abort if self.is_merging_snapshot() => {
-                self.snapshot = SnapshotState::Sweeping(Vec::new());
-                self.split = SplitEntry::default();
+                self.on_abort(effects);
                 Ok(())
             }
             _ if !self.is_merging_snapshot() => Err(Error::Damaged("no set is being taken".into())),
             Step::Begin | Step::Abort => Ok(()),
-            Step::Nodes(nodes) => on_nodes(nodes, view, effects),
+            Step::Nodes(nodes) => {
+                for node in *nodes {
+                    self.list_node(node, None, false, view, effects)?;
+                }
+                Ok(())
+            }
             Step::Deletes(pairs) => {
                 let texts: Vec<_> = pairs
                     .iter()
@@ -196,15 +203,26 @@ impl State {
                 set::merge_tombstones(&tombstones, self.is_compacted, view, effects).map(drop)
             }
 
-            Step::Adds(entry) => self.split.add(entry, view, effects),
+            Step::Adds(entry) => self.split.add(entry, &self.sender, view, effects),
             Step::Rows {
                 range,
                 after,
                 to,
                 rows,
-            } => on_rows(range, after, *to, rows, &mut self.split, view, effects),
+            } => self.on_rows(range, after, *to, rows, view, effects),
             Step::End(header) => self.on_end(header, view, effects),
         }
+    }
+
+    fn on_abort(&mut self, effects: &mut Effects) {
+        self.split = SplitEntry::default();
+        if std::mem::take(&mut self.sender).has_listed {
+            self.snapshot = SnapshotState::Sweeping(Vec::new());
+            return;
+        }
+
+        effects.delete(Table::Meta, causal_context::incoming_snapshot_row(0).0);
+        self.snapshot = SnapshotState::Idle;
     }
 
     /// Deletes some of the DAG node hashes that an aborted snapshot left behind. Returns whether a
@@ -229,6 +247,7 @@ impl State {
                     // mark that says the aborted snapshot listed this DAG node.
                     if merged.listed_in > last_snapshot {
                         merged.listed_in = 0;
+                        merged.is_unshared = false;
                         effects.put(Table::Merged, node.to_vec(), merged.row());
                     }
                 }
@@ -260,6 +279,9 @@ impl State {
         self.adopt_heads(header, &remote, view, effects)?;
         self.adopt_walks(&remote, view, effects)?;
 
+        let heights = header.heads.iter().map(|(_, height)| *height);
+        self.finish_context(heights.fold(remote.max_height(), u64::max), view, effects)?;
+
         for (key, row) in &header.roots {
             if key.starts_with(checkpoint::ROWS) {
                 effects.put(Table::Meta, key.clone(), row.clone());
@@ -275,6 +297,7 @@ impl State {
         if !self.is_compacted {
             self.start_backfill();
         }
+        self.may_lack_head_blocks = true;
         self.snapshot = SnapshotState::Idle;
         Ok(())
     }
@@ -292,10 +315,11 @@ impl State {
         // applies to every DAG node that the sender has merged, except the sender's current heads
         // and the ones about to become its heads.
         let remote_heads: HashSet<Cid> = header.heads.iter().map(|(head, _)| *head).collect();
+        let sender = &self.sender;
         let has_descendant = |cid: &Cid| -> Result<bool, Error> {
             Ok(!remote_heads.contains(cid)
                 && !remote.has_open_tip(cid)
-                && is_in_snapshot(cid, view)?)
+                && sender.has(&blocks::key(cid), view)?)
         };
         for head in self.heads.list() {
             if has_descendant(&head)? {
@@ -307,6 +331,7 @@ impl State {
         for (head, height) in &header.heads {
             let is_new = !self.heads.contains(head)
                 && !is_processed(head, view)?
+                && !self.sender.is_deferred_on_both(*height)
                 && self.walk.is_below_tip(head).is_none();
             if is_new {
                 self.heads.add(*head, *height, effects);
@@ -338,7 +363,10 @@ impl State {
             owners.insert(tip, (owner, height));
         }
 
-        self.mark_processed(|cid| is_in_snapshot(cid, view), effects)?;
+        let is_listed = |cid: &Cid| -> Result<bool, Error> {
+            Ok(causal_context::listing(&blocks::key(cid), view)? == Some(true))
+        };
+        self.mark_processed(is_listed, effects)?;
 
         for (claim, tip) in remote.sorted_claims() {
             if let Some((owner, height)) = owners.get(&tip) {
@@ -348,88 +376,63 @@ impl State {
         self.walk.persist_tips(effects);
         Ok(())
     }
-}
 
-fn is_in_snapshot(cid: &Cid, view: &dyn KvRead) -> Result<bool, Error> {
-    Ok(causal_context::is_in_snapshot(&blocks::key(cid), view)?)
-}
+    /// Merge-joins the snapshot's entries in an interval of keys with the local ones ([`Step::Rows`]).
+    fn on_rows(
+        &mut self,
+        range: &str,
+        after: &str,
+        to: Option<&str>,
+        rows: &[Entry],
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let mut local: Vec<String> = Vec::new();
+        let from = (!after.is_empty()).then_some(after.as_bytes());
+        view.scan(Table::Values, range.as_bytes(), from, &mut |key, _| {
+            if to.is_some_and(|to| key > to.as_bytes()) {
+                return ControlFlow::Break(());
+            }
+            local.extend(String::from_utf8(key.to_vec()));
+            continue_if(local.len() < MAX_KEYS)
+        })?;
 
-/// Records that the incoming snapshot lists these DAG nodes.
-fn on_nodes(nodes: &[Vec<u8>], view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-    let last_snapshot = causal_context::last_snapshot(view)?;
-    let listed_in = last_snapshot.wrapping_add(1);
-    for node in nodes {
-        if cid_of_multihash(node).is_none() {
-            return Err(Error::Damaged(format!(
-                "{} is the name of no node",
-                hex::encode(node)
-            )));
-        }
-
-        let known = causal_context::merged_node(node, view)?;
-        let merged = causal_context::MergedNode {
-            merged_in: known.map_or(listed_in, |known| known.merged_in),
-            listed_in,
-        };
-        effects.put(Table::Merged, node.clone(), merged.row());
-    }
-    Ok(())
-}
-
-/// Merge-joins the snapshot's entries in an interval of keys with the local ones ([`Step::Rows`]).
-fn on_rows(
-    range: &str,
-    after: &str,
-    to: Option<&str>,
-    rows: &[Entry],
-    split: &mut SplitEntry,
-    view: &dyn KvRead,
-    effects: &mut Effects,
-) -> Result<(), Error> {
-    let mut local: Vec<String> = Vec::new();
-    let from = (!after.is_empty()).then_some(after.as_bytes());
-    view.scan(Table::Values, range.as_bytes(), from, &mut |key, _| {
-        if to.is_some_and(|to| key > to.as_bytes()) {
-            return ControlFlow::Break(());
-        }
-        local.extend(String::from_utf8(key.to_vec()));
-        continue_if(local.len() < MAX_KEYS)
-    })?;
-
-    // If there are too many local keys for one step, it ends with the last one that was read.
-    effects.joined = if local.len() >= MAX_KEYS {
-        local.last().cloned()
-    } else {
-        None
-    };
-
-    let mut local = local.into_iter().peekable();
-    for entry in rows {
-        if effects
-            .joined
-            .as_ref()
-            .is_some_and(|last| entry.key > *last)
-        {
-            break;
-        }
-
-        while let Some(key) = local.next_if(|key| *key < entry.key) {
-            join(&key, &[], &HashSet::new(), view, effects)?;
-        }
-        let _ = local.next_if(|key| *key == entry.key);
-
-        let earlier = if split.key == entry.key {
-            std::mem::take(split).nodes
+        // If there are too many local keys for one step, it ends with the last one that was read.
+        effects.joined = if local.len() >= MAX_KEYS {
+            local.last().cloned()
         } else {
-            HashSet::new()
+            None
         };
-        join(&entry.key, &entry.adds, &earlier, view, effects)?;
-    }
 
-    for key in local {
-        join(&key, &[], &HashSet::new(), view, effects)?;
+        let Self { split, sender, .. } = self;
+        let mut local = local.into_iter().peekable();
+        for entry in rows {
+            if effects
+                .joined
+                .as_ref()
+                .is_some_and(|last| entry.key > *last)
+            {
+                break;
+            }
+
+            while let Some(key) = local.next_if(|key| *key < entry.key) {
+                join(&key, &[], &HashSet::new(), sender, view, effects)?;
+            }
+            let _ = local.next_if(|key| *key == entry.key);
+
+            let earlier = if split.key == entry.key {
+                std::mem::take(split).nodes
+            } else {
+                HashSet::new()
+            };
+            join(&entry.key, &entry.adds, &earlier, sender, view, effects)?;
+        }
+
+        for key in local {
+            join(&key, &[], &HashSet::new(), sender, view, effects)?;
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 impl SplitEntry {
@@ -439,6 +442,7 @@ impl SplitEntry {
     fn add(
         &mut self,
         entry: &Entry,
+        sender: &SenderContext,
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
@@ -453,7 +457,7 @@ impl SplitEntry {
         let mut new = Vec::new();
         for add in &entry.adds {
             if !adds::is_live(key, &add.node, view)? {
-                if !is_new(key, add, view)? {
+                if !is_new(key, add, sender, view)? {
                     continue;
                 }
                 new.push(AddRef::from(add));
@@ -485,7 +489,11 @@ impl SplitEntry {
 
 /// For a version of a key that the snapshot has and this replica lacks, returns `true` if this
 /// replica has never seen it, and `false` if this replica has deleted it.
-fn is_new(key: &str, add: &Add, view: &dyn KvRead) -> Result<bool, Error> {
+fn is_new(key: &str, add: &Add, sender: &SenderContext, view: &dyn KvRead) -> Result<bool, Error> {
+    if sender.is_deferred_on_both(add.priority) {
+        return Ok(false);
+    }
+
     let pair = keys::pair_of_node(keys::pair_prefix(key), &add.node);
     Ok(!view.has(Table::Tombs, &pair)? && !causal_context::is_merged(&add.node, view)?)
 }
@@ -496,6 +504,7 @@ fn join(
     key: &str,
     remote: &[Add],
     listed: &HashSet<Vec<u8>>,
+    sender: &SenderContext,
     view: &dyn KvRead,
     effects: &mut Effects,
 ) -> Result<(), Error> {
@@ -509,11 +518,11 @@ fn join(
 
     let mut live = Vec::new();
     let mut new = Vec::new();
-    let mut is_changed = false;
+    let mut removed = Vec::new();
     for add in remote {
         if known.contains(add.node.as_slice()) {
             live.push(AddRef::from(add));
-        } else if is_new(key, add, view)? {
+        } else if is_new(key, add, sender, view)? {
             new.push(AddRef::from(add));
         }
     }
@@ -524,11 +533,15 @@ fn join(
         let Some(node) = node.filter(|node| !remote_nodes.contains(node)) else {
             continue;
         };
-        if !listed.contains(node) && causal_context::is_in_snapshot(node, view)? {
+        let Some(add) = adds::read(key, pair, prefix.len(), view)? else {
+            continue;
+        };
+
+        if !listed.contains(node) && sender.has_add(node, add.priority, view)? {
             effects.delete(Table::Adds, pair.clone());
-            is_changed = true;
+            removed.push(add.node);
         } else {
-            live.extend(adds::read(key, pair, prefix.len(), view)?);
+            live.push(add);
         }
     }
 
@@ -537,13 +550,13 @@ fn join(
     // A key that was written by a repair or an edit is checked for conflicts even if its versions
     // did not change. The snapshot may reveal that the version which the repair or edit replaced
     // has been deleted.
-    if !is_changed && new.is_empty() && is_plain {
+    if removed.is_empty() && new.is_empty() && is_plain {
         return Ok(());
     }
 
     let winner = adds::best(&live);
     if !is_plain || before.is_some() {
-        let is_dead = |id: &str| is_dead_after_join(key, id, &live, view);
+        let is_dead = |id: &str| is_dead_after_join(key, id, &live, &removed, sender, view);
         let is_valid = is_plain
             || conditional_add::evaluate_adds(&live, is_dead)? == conditional_add::Verdict::Valid;
         let is_conditional = winner.is_some_and(|add| add.stands_for.is_some());
@@ -570,11 +583,13 @@ fn join(
 }
 
 /// Returns whether this replica or the snapshot's sender has deleted the add `id` of a key. `live`
-/// holds the adds that remain after the join.
+/// holds the adds that remain after the join, and `removed` the nodes of those that it deletes.
 fn is_dead_after_join(
     key: &str,
     id: &str,
     live: &[AddRef<'_>],
+    removed: &[Vec<u8>],
+    sender: &SenderContext,
     view: &dyn KvRead,
 ) -> Result<bool, Error> {
     let Some(node) = wire::key::decode_key(id.as_bytes()) else {
@@ -584,7 +599,7 @@ fn is_dead_after_join(
         return Ok(false);
     }
 
-    Ok(adds::is_dead(key, id, view)? || causal_context::is_in_snapshot(&node, view)?)
+    Ok(removed.contains(&node) || adds::is_dead(key, id, view)? || sender.has(&node, view)?)
 }
 
 /// Writes the key's value row if there is a winning add. Also writes a separate row for each add

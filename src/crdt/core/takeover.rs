@@ -35,13 +35,7 @@ pub fn put_node(
 ) -> Result<(), Error> {
     match block {
         Some(block) => t.put(Table::Blocks, hash, &blocks::row(block, is_merged))?,
-        None if is_merged => {
-            let merged = MergedNode {
-                merged_in: 0,
-                listed_in: 0,
-            };
-            t.put(Table::Merged, hash, &merged.row())?;
-        }
+        None if is_merged => t.put(Table::Merged, hash, &MergedNode::default().row())?,
         None => {}
     }
     Ok(())

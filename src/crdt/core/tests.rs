@@ -19,6 +19,7 @@ pub(super) struct Replica {
     pub(super) made: Vec<Cid>,
     /// Whether the replica behaves like a Go peer, which only merges plain DAG nodes.
     pub(super) is_go_peer: bool,
+    pub(super) has_ever_deferred: bool,
 }
 
 impl Replica {
@@ -32,6 +33,7 @@ impl Replica {
             changes: Vec::new(),
             made: Vec::new(),
             is_go_peer: false,
+            has_ever_deferred: false,
         }
     }
 
@@ -68,8 +70,24 @@ impl Replica {
             fetch.extend(effects.fetch);
             self.changes.extend(effects.changes);
             self.made.extend(effects.made);
+            self.has_ever_deferred |= self.state.has_deferred();
         }
         fetch
+    }
+
+    /// Handles a step that adds to the causal context.
+    pub(super) fn feed_context(&mut self, step: &sender_context::ContextStep) {
+        let state = &mut self.state;
+        let handled = kv::write(&self.kv, |transaction| {
+            let effects = state.handle_context(step, transaction.as_read())?;
+            effects.apply(transaction)?;
+            Ok::<_, Error>(())
+        });
+        handled.unwrap();
+    }
+
+    pub(super) fn read<T>(&self, read: impl FnOnce(&dyn KvRead) -> Result<T, Error>) -> T {
+        kv::read(&self.kv, read).unwrap()
     }
 
     /// Simulates a restart by reloading the state from the database.

@@ -13,12 +13,15 @@
 //!              waiting ──unavailable──▶ stalled ──announced again, repair──▶ ready
 //! ```
 //!
+//! A node below [deferred history](super::deferred) is *held back* instead of being merged. It
+//! counts as stalled.
+//!
 //! Claims are stored in [`Table::Unfinished`] in the transaction that merges the child, so a walk
 //! resumes after a restart. A tip that was never fetched is not stored, because its peer will
 //! announce it again.
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use cluster_types::Cid;
 use store::{KvRead, Table, blocks};
@@ -30,6 +33,12 @@ use super::{Effects, Error, Fetch, State, causal_context, checkpoint, set};
 /// Maximum number of announced heads that are being fetched at once. Further heads are ignored
 /// until they are announced again.
 const MAX_UNFETCHED_TIPS: usize = 1024;
+
+/// Maximum number of nodes that a request for a snapshot names as wanted.
+const MAX_WANTED: usize = 256;
+
+/// A request for an ancestor covers this many times the heights that its walk has covered so far.
+const DEPTH_GROWTH: u64 = 3;
 
 /// Tag of the [`Table::Unfinished`] row for a tip (the announced head at which a walk started); the
 /// tip's CID follows. The value is its height (8 bytes, big endian) and one byte that says whether
@@ -55,6 +64,8 @@ pub(super) struct Walk {
     waiting: HashSet<Cid>,
     /// Unmerged DAG nodes whose block no peer served.
     stalled: HashSet<Cid>,
+    /// Unmerged DAG nodes that may be among the deferred ones.
+    held: HashSet<Cid>,
     /// Heads that other peers announced while this replica had none. They become local heads as
     /// soon as they are merged, without waiting for their ancestors.
     adopted: HashSet<Cid>,
@@ -67,6 +78,8 @@ struct Tip {
     /// The DAG height that the announced head states for itself. If it is 0, the height of the
     /// ancestor being merged is used instead.
     height: u64,
+    /// The lowest height that the walk has merged since the start of the peer, or 0 if none.
+    lowest: u64,
     /// Whether the announced head has become a local head at some point. A descendant may have
     /// replaced it since.
     is_promoted: bool,
@@ -155,6 +168,7 @@ impl Walk {
         let is_promoted = rest == [1];
         let tip = Tip {
             height,
+            lowest: 0,
             is_promoted,
             n_claims: 0,
             stored: Some(is_promoted),
@@ -179,7 +193,13 @@ impl Walk {
     /// Returns the number of DAG nodes that are waiting to be merged, excluding announced heads
     /// that have not been fetched yet.
     pub(super) fn n_unfinished(&self) -> usize {
-        self.claims.len() - self.n_unfetched_tips
+        let is_tip = |cid: &&Cid| self.claims.get(cid) == Some(cid);
+        self.claims.len() - self.n_unfetched_tips + self.held.iter().filter(is_tip).count()
+    }
+
+    /// Returns the greatest height of a merged tip, or 0 if there is none.
+    pub(super) fn max_height(&self) -> u64 {
+        self.tips.values().map(|tip| tip.height).max().unwrap_or(0)
     }
 
     /// Queues a fetched block for merging. A block that no DAG traversal is waiting for is dropped.
@@ -244,6 +264,7 @@ impl Walk {
         let Some(tip) = self.claims.remove(cid) else {
             return;
         };
+        self.held.remove(cid);
         if tip == *cid {
             self.n_unfetched_tips -= 1;
             return;
@@ -350,6 +371,7 @@ impl Walk {
     pub(super) fn open_tip(&mut self, cid: Cid, height: u64, is_promoted: bool) {
         self.tips.entry(cid).or_insert(Tip {
             height,
+            lowest: 0,
             is_promoted,
             n_claims: 0,
             stored: None,
@@ -375,6 +397,7 @@ impl Walk {
     fn forget_unfetched(&mut self, cid: &Cid) {
         if self.claims.get(cid) == Some(cid) {
             self.claims.remove(cid);
+            self.held.remove(cid);
             self.adopted.remove(cid);
             self.n_unfetched_tips -= 1;
         }
@@ -405,6 +428,40 @@ impl State {
             }
         }
         Ok(())
+    }
+
+    /// Returns some of the DAG nodes that a snapshot should bring.
+    pub(crate) fn wanted(&self) -> Vec<Cid> {
+        let mut claims = self.walk.sorted_claims();
+        claims.sort_by_key(|(cid, tip)| (!self.walk.held.contains(cid), cid == tip));
+        claims.truncate(MAX_WANTED);
+        claims.into_iter().map(|(cid, _)| cid).collect()
+    }
+
+    /// Returns whether the walk holds back a DAG node, about which only a snapshot can decide.
+    pub(crate) fn is_holding_back(&self) -> bool {
+        !self.walk.held.is_empty()
+    }
+
+    /// Returns the DAG nodes whose blocks the walk is fetching.
+    pub(crate) const fn awaited(&self) -> &HashSet<Cid> {
+        &self.walk.waiting
+    }
+
+    /// Returns the heights at which a fetched DAG node probably has unmerged ancestors. The range
+    /// grows exponentially while a walk finds that they go further.
+    pub(crate) fn unmerged_heights(&self, fetch: &Fetch) -> Range<u64> {
+        let above_heads = self.heads.max_height().saturating_add(1);
+        let Some(tip) = self.walk.tips.get(&fetch.tip) else {
+            return above_heads..u64::MAX;
+        };
+        if tip.lowest == 0 {
+            return 0..tip.height;
+        }
+
+        let depth = tip.height.saturating_sub(tip.lowest);
+        let further = depth.saturating_mul(DEPTH_GROWTH).saturating_add(1);
+        tip.lowest.saturating_sub(further).min(above_heads)..tip.lowest
     }
 
     /// Handles a block that no peer served. If the block is an announced head, it is forgotten
@@ -504,6 +561,15 @@ impl State {
         // Simulated Go peers merge checkpoint nodes as ordinary nodes.
         #[cfg(test)]
         let is_checkpoint_node = is_checkpoint_node && !self.is_go_peer;
+
+        // The chunks of a checkpoint have the lowest heights, but are as new as their top node.
+        let is_new_chunk = is_checkpoint_node && node.links.is_empty() && tip != cid;
+        if node.delta.priority < self.deferred_floor && !is_new_chunk {
+            self.walk.held.insert(cid);
+            self.walk.stalled.insert(cid);
+            return Ok(());
+        }
+
         let parents = if is_checkpoint_node {
             set::merge_checkpoint_node(&node, &multihash, self.is_compacted, view, effects)?;
             checkpoint::parents(&node)
@@ -522,6 +588,7 @@ impl State {
                 tip,
                 Tip {
                     height,
+                    lowest: height,
                     is_promoted: false,
                     n_claims: 0,
                     stored: None,
@@ -529,11 +596,11 @@ impl State {
             );
         }
 
-        let height = self
-            .walk
-            .tips
-            .get(&tip)
-            .map_or(0, |tip| tip.height_at(node.delta.priority));
+        let mut height = 0;
+        if let Some(tip) = self.walk.tips.get_mut(&tip) {
+            height = tip.height_at(node.delta.priority);
+            tip.lowest = tip.lowest.min(node.delta.priority);
+        }
         if self.walk.adopted.remove(&cid) || parents.is_empty() {
             self.promote_to_head(&tip, height, effects);
         }

@@ -1,5 +1,7 @@
 //! Tests the fetcher against fake peers that serve blocks, hang or have nothing.
 
+use std::collections::HashSet;
+
 use base::task::{GRACE, Tasks};
 
 use super::*;
@@ -44,11 +46,16 @@ impl Exchange for FakeExchange {
         self.chain.iter().map(|(peer, ..)| *peer).collect()
     }
 
+    fn obeys_min_height(&self, _peer: &PeerId) -> bool {
+        false
+    }
+
     async fn stream(
         &self,
         _peer: PeerId,
-        request: Request,
+        bounded: BoundedRequest,
     ) -> Result<Box<dyn NodeStream>, TransferError> {
+        let request = bounded.request;
         let (_, chain, n) = self
             .chain
             .as_ref()
@@ -80,7 +87,7 @@ const SHORT: Limits = Limits {
 struct EmptyDag;
 
 impl LocalDag for EmptyDag {
-    fn have(&self) -> Vec<Cid> {
+    fn have(&self, _heights: Range<u64>) -> Vec<Cid> {
         Vec::new()
     }
 
@@ -124,6 +131,7 @@ impl Fixture {
         self.fetcher.want(Want {
             cid,
             likely: Vec::new(),
+            heights: 0..u64::MAX,
         });
     }
 
@@ -169,6 +177,32 @@ async fn unserved_node_times_out_without_blocking_other_fetches() {
         fixture.arrivals.recv().await,
         Some(Arrival::Unavailable(missing))
     );
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancelled_fetches_free_their_slots() {
+    let there = node_cid(&block(1));
+    let mut fixture = fixture(FakeExchange {
+        blocks: [(there, block(1))].into(),
+        ..FakeExchange::default()
+    });
+    let compacted: Vec<Cid> = (0..MAX_FETCHES_PER_PEER * 2)
+        .map(|n| node_cid(&n.to_be_bytes()))
+        .collect();
+    for cid in compacted.iter().chain([&there]) {
+        fixture.want(*cid);
+    }
+    sleep(SHORT.grace).await;
+
+    let started = Instant::now();
+    for cid in &compacted {
+        fixture.fetcher.cancel(cid);
+    }
+
+    let arrival = fixture.arrivals.recv().await;
+    assert!(matches!(arrival, Some(Arrival::Block { cid, .. }) if cid == there));
+    assert!(started.elapsed() < SHORT.grace);
     fixture.stop().await;
 }
 
@@ -267,12 +301,14 @@ async fn bogus_heads_delay_only_their_announcer() {
         fixture.fetcher.want(Want {
             cid: *cid,
             likely: vec![liar],
+            heights: 0..u64::MAX,
         });
     }
     let started = Instant::now();
     fixture.fetcher.want(Want {
         cid: there,
         likely: vec![honest, liar],
+        heights: 0..u64::MAX,
     });
     assert_eq!(
         fixture.arrivals.recv().await,

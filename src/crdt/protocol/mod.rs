@@ -4,7 +4,9 @@
 //! | --- | --- | --- |
 //! | `/ipfs-cluster-rs/nodes/1.0.0` | Streams a DAG node and its ancestors | `crdt_nodes.proto` |
 //! | `/ipfs-cluster-rs/set/1.0.0` | Transfers snapshots and range digests | `crdt_set.proto` |
+//! | `/ipfs-cluster-rs/context/1.0.0` | Finds what a snapshot must contain | `crdt_context.proto` |
 //! | `/ipfs-cluster-rs/confirm/1.0.0` | Confirms merged heads before pruning | `crdt_confirm.proto` |
 
+pub mod context_pb;
 pub mod nodes_pb;
 pub mod set_pb;

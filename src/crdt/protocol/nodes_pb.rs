@@ -3,8 +3,8 @@
 //!
 //! The client sends the node that it wants, the nodes that it has, and a byte limit. The server
 //! responds with the node and its ancestors in breadth-first order, stopping at nodes that the
-//! client has. Each block is prefixed with its length as an unsigned varint. The client identifies
-//! blocks by hashing them. Schema: `docs/protocols/crdt_nodes.proto`.
+//! client has and below a minimum height. Each block is prefixed with its length as an unsigned
+//! varint. The client identifies blocks by hashing them. Schema: `docs/protocols/crdt_nodes.proto`.
 
 use cluster_types::Cid;
 use wire::Error;
@@ -73,6 +73,37 @@ impl Request {
     }
 }
 
+/// A [`Request`] with a field that older releases ignore.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct BoundedRequest {
+    pub(crate) request: Request,
+    /// Ancestors below this height are not sent.
+    pub(crate) min_height: u64,
+}
+
+impl BoundedRequest {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = self.request.encode();
+        put_number_if_any(&mut out, 4, self.min_height);
+        out
+    }
+
+    pub(crate) fn decode(message: &[u8]) -> Result<Self, Error> {
+        let mut min_height = 0;
+        let mut fields = Fields::new(message);
+        while let Some(field) = fields.next()? {
+            if let (4, Value::Varint(number)) = field {
+                min_height = number;
+            }
+        }
+
+        Ok(Self {
+            request: Request::decode(message)?,
+            min_height,
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use wire::crdt_pb::node_cid;
@@ -88,9 +119,14 @@ mod tests {
                 have,
                 max_bytes: 1 << 20,
             };
-            let message = request.encode();
+            let bounded = BoundedRequest {
+                request,
+                min_height: 300,
+            };
+            let message = bounded.encode();
             assert!(message.len() <= MAX_REQUEST_BYTES);
-            assert_eq!(Request::decode(&message).unwrap(), request);
+            assert_eq!(Request::decode(&message).unwrap(), bounded.request);
+            assert_eq!(BoundedRequest::decode(&message).unwrap(), bounded);
         }
     }
 

@@ -303,7 +303,7 @@ impl Frame {
     }
 }
 
-fn node(bytes: &[u8]) -> Result<&[u8], Error> {
+pub(super) fn node(bytes: &[u8]) -> Result<&[u8], Error> {
     let is_name = bytes.len() <= MAX_NODE_BYTES && wire::crdt_pb::cid_of_multihash(bytes).is_some();
     if is_name {
         Ok(bytes)
@@ -316,7 +316,7 @@ fn node(bytes: &[u8]) -> Result<&[u8], Error> {
 }
 
 impl SnapshotHeader {
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (head, height) in &self.heads {
             let mut message = Vec::new();
@@ -338,7 +338,7 @@ impl SnapshotHeader {
         out
     }
 
-    fn decode(message: &[u8]) -> Result<Self, Error> {
+    pub(super) fn decode(message: &[u8]) -> Result<Self, Error> {
         let mut header = Self::default();
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {

@@ -11,8 +11,9 @@ use store::{Db, kv};
 
 use crate::core::{self, snapshot_export};
 use crate::protocol::set_pb::{Frame, Request};
-use crate::snapshot::client::{MAX_RANGES, Response, fetch_digests};
 use crate::snapshot::digests::{Digests, differing_ranges, digest_of_entry};
+use crate::snapshot::response::{Response, fetch_digests};
+use crate::snapshot::rows::MAX_RANGES;
 use crate::transfer_error::{BadResponse, TransferError};
 
 /// Maximum number of differing keys to report. With more differences, it is just as cheap for the

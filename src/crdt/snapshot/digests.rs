@@ -14,6 +14,7 @@ use sha2::{Digest as _, Sha256};
 use store::{Db, KvRead, Table, kv};
 
 use crate::core::{self, snapshot_export};
+use crate::protocol::context_pb::KeysDigest;
 use crate::protocol::set_pb::Digest;
 
 /// Common prefix of the keys of all version 0 CIDs.
@@ -54,7 +55,7 @@ struct State {
 struct CachedDigest {
     /// The value of `n_commits` when the range last changed.
     changed_at: u64,
-    digest: Option<[u8; 16]>,
+    digest: Option<KeysDigest>,
 }
 
 /// Returns the prefix that identifies the digest range of a key.
@@ -98,9 +99,18 @@ impl Digests {
         }
     }
 
+    /// Returns [`Digests::ranges`] in the form of the snapshot protocol.
+    pub(crate) fn list(&self, db: &Db) -> Result<Vec<Digest>, core::Error> {
+        let to_digest = |(range, keys): (String, KeysDigest)| Digest {
+            range,
+            digest: keys.sum.to_be_bytes(),
+        };
+        Ok(self.ranges(db)?.into_iter().map(to_digest).collect())
+    }
+
     /// Returns the digests of all non-empty ranges, in key order. Performs blocking I/O; the first
     /// call reads the whole set.
-    pub(crate) fn list(&self, db: &Db) -> Result<Vec<Digest>, core::Error> {
+    pub(super) fn ranges(&self, db: &Db) -> Result<Vec<(String, KeysDigest)>, core::Error> {
         let mut found = Vec::new();
         let mut after = String::new();
         loop {
@@ -119,7 +129,7 @@ impl Digests {
                     self.cache(&range, digest, n_commits);
 
                     after.clone_from(&range);
-                    found.push(Digest { range, digest });
+                    found.push((range, digest));
                 }
                 Ok(false)
             })?;
@@ -130,13 +140,13 @@ impl Digests {
         }
     }
 
-    fn cached(&self, range: &str) -> Option<[u8; 16]> {
+    fn cached(&self, range: &str) -> Option<KeysDigest> {
         self.lock().by_range.get(range)?.digest
     }
 
     /// Caches a digest that was computed after commit number `n_commits`, unless its range may have
     /// changed since.
-    fn cache(&self, range: &str, digest: [u8; 16], n_commits: u64) {
+    fn cache(&self, range: &str, digest: KeysDigest, n_commits: u64) {
         let mut state = self.lock();
         if state.cleared_at > n_commits || state.by_range.len() >= MAX_RANGES {
             return;
@@ -176,13 +186,14 @@ fn next_range(view: &dyn KvRead, after: &str) -> Result<Option<String>, store::E
 }
 
 /// Computes the digest of a range as the wrapping sum of the digests of its keys.
-fn digest_of(view: &dyn KvRead, range: &str) -> Result<[u8; 16], core::Error> {
-    let mut sum = 0_u128;
+fn digest_of(view: &dyn KvRead, range: &str) -> Result<KeysDigest, core::Error> {
+    let mut digest = KeysDigest::default();
     snapshot_export::each_ref(view, range, "", &mut |entry| {
-        sum = sum.wrapping_add(digest_of_entry(&entry.key, entry.nodes()));
+        let sum = digest_of_entry(&entry.key, entry.nodes());
+        digest += KeysDigest { n_keys: 1, sum };
         ControlFlow::Continue(())
     })?;
-    Ok(sum.to_be_bytes())
+    Ok(digest)
 }
 
 /// Computes the digest of a key from the key and the hashes of the DAG nodes that wrote its
@@ -289,9 +300,9 @@ mod tests {
         let digests = Digests::default();
         let key = key::of_cid(&cid(1));
         digests.on_changed([key.clone()].into_iter());
-        digests.cache(range_of(&key), [1; 16], 0);
+        digests.cache(range_of(&key), KeysDigest::default(), 0);
         assert!(digests.lock().by_range[range_of(&key)].digest.is_none());
-        digests.cache(range_of(&key), [1; 16], 1);
+        digests.cache(range_of(&key), KeysDigest::default(), 1);
         assert!(digests.lock().by_range[range_of(&key)].digest.is_some());
     }
 }

@@ -3,18 +3,62 @@
 
 use std::time::Instant;
 
-use cluster_types::PeerId;
+use cluster_types::{Cid, PeerId};
 use state::consensus::bulk::Bulk;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
+use crate::core::sender_context::ContextStep;
 use crate::core::snapshot_merge::Step;
 use crate::protocol::set_pb::{Entry, SnapshotHeader};
 
-/// A request to the CRDT's worker thread to perform one step of installing a snapshot.
-pub(crate) struct InstallRequest {
-    pub(crate) step: InstallStep,
-    /// The channel on which the worker replies whether the snapshot transfer should continue.
-    pub(crate) respond_to: oneshot::Sender<bool>,
+/// A request to the CRDT's worker thread.
+pub(crate) enum WorkerRequest {
+    /// Performs one step. The response says whether the transfer should continue.
+    Install {
+        step: InstallStep,
+        respond_to: oneshot::Sender<bool>,
+    },
+    Missing {
+        respond_to: oneshot::Sender<Missing>,
+    },
+}
+
+/// The DAG nodes that the worker is waiting for.
+#[derive(Debug)]
+pub(crate) struct Missing {
+    /// Some of them, or all if they are few.
+    pub(crate) nodes: Vec<Cid>,
+    /// Whether fetching them one by one makes no progress.
+    pub(crate) is_stuck: bool,
+}
+
+/// The worker has declined a step, has failed to perform it, or has stopped.
+#[derive(Debug)]
+pub(super) struct Declined;
+
+/// Sends requests to the CRDT's worker thread.
+#[derive(Clone)]
+pub(crate) struct Installer(pub(crate) mpsc::Sender<WorkerRequest>);
+
+impl Installer {
+    /// Waits until the worker has performed a step.
+    pub(super) async fn submit(&self, step: InstallStep) -> Result<(), Declined> {
+        let (respond_to, response) = oneshot::channel();
+        let request = WorkerRequest::Install { step, respond_to };
+        self.0.send(request).await.map_err(|_| Declined)?;
+
+        match response.await {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(_) => Err(Declined),
+        }
+    }
+
+    pub(super) async fn missing(&self) -> Result<Missing, Declined> {
+        let (respond_to, response) = oneshot::channel();
+        let request = WorkerRequest::Missing { respond_to };
+        self.0.send(request).await.map_err(|_| Declined)?;
+        response.await.map_err(|_| Declined)
+    }
 }
 
 /// One step of installing a snapshot. Most variants are owned versions of the state machine's
@@ -22,11 +66,13 @@ pub(crate) struct InstallRequest {
 #[derive(Debug)]
 pub(crate) enum InstallStep {
     Begin,
+    Context(ContextStep),
+    /// Hashes from an older release, which lists its whole causal context.
     Nodes(Vec<Vec<u8>>),
     Deletes(Vec<Vec<u8>>),
-    /// Asks whether the snapshot is worth installing, once the hashes of all DAG nodes that it
-    /// covers have arrived. If fetching DAG nodes individually has taken too long (`is_overdue`),
-    /// any snapshot that covers a missing DAG node is accepted.
+    /// Asks whether the snapshot of an older release is worth installing, once all its hashes have
+    /// arrived. If fetching DAG nodes individually has taken too long (`is_overdue`), any snapshot
+    /// that covers a missing DAG node is accepted.
     CheckUseful {
         is_overdue: bool,
     },
@@ -47,9 +93,6 @@ pub(crate) enum InstallStep {
 /// Progress of the snapshot that is being installed.
 pub(crate) struct InstallProgress {
     pub(crate) since: Instant,
-    /// Whether fetching DAG nodes had stalled when the snapshot transfer began, which suggests that
-    /// no peer serves the missing blocks.
-    pub(crate) was_stuck: bool,
     pub(crate) bulk: Bulk,
 }
 
@@ -61,7 +104,7 @@ impl InstallStep {
             Self::Begin => Step::Begin,
             Self::Nodes(nodes) => Step::Nodes(nodes),
             Self::Deletes(pairs) => Step::Deletes(pairs),
-            Self::CheckUseful { .. } => return None,
+            Self::Context(_) | Self::CheckUseful { .. } => return None,
             Self::Rows {
                 range,
                 after,

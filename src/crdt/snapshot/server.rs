@@ -6,20 +6,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
+use cluster_types::PeerId;
 use futures::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use net::{Admission, Network, Quota};
-use store::{Db, kv};
+use store::{Db, KvRead, kv};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::core::deferred::DeferredHistory;
 use crate::core::snapshot_export::Page;
 use crate::core::{self, snapshot_export};
 use crate::node_stream::{IO_TIMEOUT, answer_each, read_request};
-use crate::protocol::set_pb;
 use crate::protocol::set_pb::{
-    FRAGMENT_BYTES, Frame, MAX_FRAME_BYTES, MAX_REQUEST_BYTES, PROTOCOL, Request,
+    FRAGMENT_BYTES, Frame, MAX_FRAME_BYTES, MAX_REQUEST_BYTES, PROTOCOL, Request, SnapshotHeader,
 };
+use crate::protocol::{context_pb, set_pb};
 use crate::snapshot::digests::Digests;
+use crate::snapshot::lease::Leases;
+use crate::trust::Trust;
+
+/// Why a peer that is catching up itself serves no snapshot.
+pub(super) const NOT_WHOLE: &str = "its own pinset is not whole";
+
+/// Number of bytes after which a response renews its client's lease.
+const WRITE_BYTES: usize = 64 * 1024;
 
 /// Maximum number of snapshot requests that wait to be served.
 const MAX_QUEUED_REQUESTS: usize = 16;
@@ -50,80 +60,155 @@ const DIGESTS_PER_FRAME: usize = 8192;
 /// database reader.
 const MAX_BUFFERED_FRAMES: usize = 4;
 
-/// Starts serving snapshot requests.
-pub(crate) fn serve(
-    network: &Network,
-    db: Db,
-    digests: Arc<Digests>,
-    tasks: &Tasks,
-) -> Result<(), net::Error> {
-    let streams = network.accept(&[PROTOCOL], MAX_QUEUED_REQUESTS)?;
-    let admission = (
-        network.clone(),
-        Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS),
-    );
-
-    let network = network.clone();
-    let respond = move |peer, stream| {
-        let responding = respond(stream, db.clone(), Arc::clone(&digests));
-        let is_trusted = network.has_trusted_quota(&peer);
-        async move {
-            if is_trusted {
-                responding.await
-            } else {
-                timeout(UNTRUSTED_TIMEOUT, responding).await?
-            }
-        }
-    };
-
-    tasks.spawn(
-        "crdt sets",
-        answer_each(streams, "set", admission, respond, tasks.clone()),
-    );
-    Ok(())
+/// Responds to other peers' requests for snapshots.
+#[derive(Clone)]
+pub(crate) struct SnapshotServer {
+    pub(crate) db: Db,
+    pub(crate) digests: Arc<Digests>,
+    pub(crate) leases: Arc<Leases>,
+    pub(crate) trust: Arc<Trust>,
 }
 
-/// Reads one snapshot request from `stream` and sends the response.
-async fn respond(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    db: Db,
-    digests: Arc<Digests>,
-) -> io::Result<()> {
-    let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
-    let request = Request::decode(&message).map_err(io::Error::other)?;
+/// Decodes a request, and sends the frames of its response. Performs blocking I/O.
+type Handler = fn(&SnapshotServer, PeerId, &[u8], &mut FrameSink) -> io::Result<()>;
 
-    let (out, mut frames) = mpsc::channel(MAX_BUFFERED_FRAMES);
-    let out = FrameSink {
-        frames: out,
-        can_split: set_pb::has_flag(&message),
-    };
-    let reading = tokio::task::spawn_blocking(move || send_response(&db, &digests, request, &out));
+impl SnapshotServer {
+    /// Starts serving the snapshot protocol and the context protocol.
+    pub(crate) fn serve(&self, network: &Network, tasks: &Tasks) -> Result<(), net::Error> {
+        let protocols: [(_, _, _, Handler); 2] = [
+            ("set", PROTOCOL, MAX_REQUEST_BYTES, Self::on_set_request),
+            (
+                "context",
+                context_pb::PROTOCOL,
+                context_pb::MAX_REQUEST_BYTES,
+                Self::on_context_request,
+            ),
+        ];
 
-    while let Some(frame) = frames.recv().await {
-        timeout(IO_TIMEOUT, stream.write_all(&frame)).await??;
+        for (name, protocol, max_request_bytes, handler) in protocols {
+            let streams = network.accept(&[protocol], MAX_QUEUED_REQUESTS)?;
+            let quotas = Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS);
+            let admission = (network.clone(), quotas);
+
+            let server = self.clone();
+            let network = network.clone();
+            let respond = move |peer, stream| {
+                let responding = server
+                    .clone()
+                    .respond(peer, stream, max_request_bytes, handler);
+                let is_trusted = network.has_trusted_quota(&peer);
+                async move {
+                    if is_trusted {
+                        responding.await
+                    } else {
+                        timeout(UNTRUSTED_TIMEOUT, responding).await?
+                    }
+                }
+            };
+
+            let answering = answer_each(streams, name, admission, respond, tasks.clone());
+            tasks.spawn("crdt sets", answering);
+        }
+        Ok(())
     }
 
-    reading
-        .await
-        .map_err(io::Error::other)?
-        .map_err(io::Error::other)?;
-    timeout(IO_TIMEOUT, stream.close()).await?
+    /// Reads one request from `stream` and sends the response.
+    async fn respond(
+        self,
+        peer: PeerId,
+        mut stream: impl AsyncRead + AsyncWrite + Unpin,
+        max_request_bytes: usize,
+        handler: Handler,
+    ) -> io::Result<()> {
+        let message = read_request(&mut stream, max_request_bytes).await?;
+
+        let (out, mut frames) = mpsc::channel(MAX_BUFFERED_FRAMES);
+        let mut out = FrameSink {
+            frames: out,
+            can_split: true,
+        };
+        let leases = Arc::clone(&self.leases);
+        let reading = tokio::task::spawn_blocking(move || handler(&self, peer, &message, &mut out));
+
+        while let Some(frame) = frames.recv().await {
+            for part in frame.chunks(WRITE_BYTES) {
+                timeout(IO_TIMEOUT, stream.write_all(part)).await??;
+                leases.renew(&peer);
+            }
+        }
+
+        reading.await.map_err(io::Error::other)??;
+        timeout(IO_TIMEOUT, stream.close()).await?
+    }
+
+    fn on_set_request(&self, peer: PeerId, message: &[u8], out: &mut FrameSink) -> io::Result<()> {
+        let request = Request::decode(message).map_err(io::Error::other)?;
+        out.can_split = set_pb::has_flag(message);
+
+        let sent = match request {
+            Request::Extent => kv::read(&self.db, |view| self.send_header(peer, view, out)),
+            Request::Digests => self.send_digests(out),
+            Request::Rows { ranges, after } => send_rows(&self.db, &ranges, after, out),
+        };
+        sent.map_err(io::Error::other)
+    }
+
+    fn send_digests(&self, out: &FrameSink) -> Result<(), core::Error> {
+        for digests in self.digests.list(&self.db)?.chunks(DIGESTS_PER_FRAME) {
+            if out.send(&Frame::Digests(digests.to_vec())).is_break() {
+                return Ok(());
+            }
+        }
+        let _ = out.send(&Frame::End);
+        Ok(())
+    }
+
+    /// Sends an older release the snapshot header, the hashes of all merged DAG nodes, and the
+    /// tombstones for unmerged ones. Stops early if the client is gone.
+    fn send_header(
+        &self,
+        peer: PeerId,
+        view: &dyn KvRead,
+        out: &FrameSink,
+    ) -> Result<(), core::Error> {
+        let has_deferred = DeferredHistory::load(view)?.is_some();
+        let Some(header) = snapshot_export::header(view)?.filter(|_| !has_deferred) else {
+            let _ = out.send(&Frame::Refused(NOT_WHOLE.into()));
+            return Ok(());
+        };
+        self.grant_lease(peer, &header);
+        if out.send(&Frame::Extent(header)).is_break() {
+            return Ok(());
+        }
+
+        let encode = |nodes| Frame::Nodes(nodes).encode();
+        let flow = out.send_all(encode, |visit| snapshot_export::nodes(view, visit))?;
+        if flow.is_break() {
+            return Ok(());
+        }
+
+        let encode = |pairs| Frame::Deletes(pairs).encode();
+        let flow = out.send_all(encode, |visit| snapshot_export::deletes_ahead(view, visit))?;
+        if flow.is_continue() {
+            let _ = out.send(&Frame::End);
+        }
+        Ok(())
+    }
+
+    /// Keeps the blocks that `peer` will need after a snapshot with this header.
+    pub(super) fn grant_lease(&self, peer: PeerId, header: &SnapshotHeader) {
+        let heights = header.heads.iter().map(|(_, height)| *height);
+        self.leases.grant(peer, heights.max().unwrap_or(0));
+    }
 }
 
 /// Passes encoded frames from the database reader to the network task. Sending returns `Break` once
 /// the client is gone.
-struct FrameSink {
+pub(super) struct FrameSink {
     frames: mpsc::Sender<Vec<u8>>,
     /// Whether the client accepts entries that are split across frames, and frames that are split
     /// into fragments.
     can_split: bool,
-}
-
-/// DAG node hashes or tombstones that are being collected for one snapshot message.
-#[derive(Default)]
-struct FrameBuffer {
-    items: Vec<Vec<u8>>,
-    n_bytes: usize,
 }
 
 impl FrameSink {
@@ -131,7 +216,7 @@ impl FrameSink {
         self.send_encoded(&frame.encode())
     }
 
-    fn send_encoded(&self, message: &[u8]) -> ControlFlow<()> {
+    pub(super) fn send_encoded(&self, message: &[u8]) -> ControlFlow<()> {
         if self.can_split && message.len() > FRAGMENT_BYTES {
             return set_pb::fragments(message).try_for_each(|fragment| self.write(&fragment));
         }
@@ -147,30 +232,30 @@ impl FrameSink {
         }
     }
 
-    /// Adds an item to `buffer`, and sends the buffer as a frame when it is full.
-    fn add(
+    /// Sends the hashes or tombstones that `scan` visits, in as many frames as they need.
+    pub(super) fn send_all(
         &self,
-        buffer: &mut FrameBuffer,
-        item: &[u8],
-        make: fn(Vec<Vec<u8>>) -> Frame,
-    ) -> ControlFlow<()> {
-        buffer.items.push(item.to_vec());
-        buffer.n_bytes += item.len();
+        encode: impl Fn(Vec<Vec<u8>>) -> Vec<u8>,
+        scan: impl FnOnce(&mut dyn FnMut(&[u8]) -> ControlFlow<()>) -> Result<(), store::Error>,
+    ) -> Result<ControlFlow<()>, store::Error> {
+        let mut items = Vec::new();
+        let mut n_bytes = 0;
+        let mut flow = ControlFlow::Continue(());
 
-        if buffer.n_bytes < PAGE_BYTES {
-            ControlFlow::Continue(())
-        } else {
-            self.finish(buffer, make)
-        }
-    }
+        scan(&mut |item| {
+            items.push(item.to_vec());
+            n_bytes += item.len();
+            if n_bytes >= PAGE_BYTES {
+                n_bytes = 0;
+                flow = self.send_encoded(&encode(std::mem::take(&mut items)));
+            }
+            flow
+        })?;
 
-    fn finish(&self, buffer: &mut FrameBuffer, make: fn(Vec<Vec<u8>>) -> Frame) -> ControlFlow<()> {
-        let items = std::mem::take(buffer).items;
         if items.is_empty() {
-            ControlFlow::Continue(())
-        } else {
-            self.send(&make(items))
+            return Ok(flow);
         }
+        Ok(self.send_encoded(&encode(items)))
     }
 
     /// Sends a page of entries. Returns the last key of the page, or `None` if the page is empty.
@@ -210,28 +295,6 @@ impl FrameSink {
             return ControlFlow::Break(());
         }
         ControlFlow::Continue(Some(key))
-    }
-}
-
-/// Reads the requested data from the database and sends it as frames. Performs blocking I/O.
-fn send_response(
-    db: &Db,
-    digests: &Digests,
-    request: Request,
-    out: &FrameSink,
-) -> Result<(), core::Error> {
-    match request {
-        Request::Extent => kv::read(db, |view| send_header(view, out)),
-        Request::Digests => {
-            for digests in digests.list(db)?.chunks(DIGESTS_PER_FRAME) {
-                if out.send(&Frame::Digests(digests.to_vec())).is_break() {
-                    return Ok(());
-                }
-            }
-            let _ = out.send(&Frame::End);
-            Ok(())
-        }
-        Request::Rows { ranges, after } => send_rows(db, &ranges, after, out),
     }
 }
 
@@ -278,37 +341,4 @@ fn send_next_page(
     })?;
 
     Ok(sent.unwrap_or_else(|| out.send_page(Page::Entries(entries))))
-}
-
-/// Sends the snapshot header, the hashes of the merged DAG nodes, and the tombstones for unmerged
-/// ones. Stops early if the client is gone.
-fn send_header(view: &dyn store::KvRead, out: &FrameSink) -> Result<(), core::Error> {
-    let Some(header) = snapshot_export::header(view)? else {
-        let _ = out.send(&Frame::Refused("its own pinset is not whole".into()));
-        return Ok(());
-    };
-    if out.send(&Frame::Extent(header)).is_break() {
-        return Ok(());
-    }
-
-    let mut items = FrameBuffer::default();
-    let mut flow = ControlFlow::Continue(());
-    snapshot_export::nodes(view, &mut |node| {
-        flow = out.add(&mut items, node, Frame::Nodes);
-        flow
-    })?;
-    if flow.is_break() || out.finish(&mut items, Frame::Nodes).is_break() {
-        return Ok(());
-    }
-
-    snapshot_export::deletes_ahead(view, &mut |pair| {
-        flow = out.add(&mut items, pair, Frame::Deletes);
-        flow
-    })?;
-    if flow.is_break() || out.finish(&mut items, Frame::Deletes).is_break() {
-        return Ok(());
-    }
-
-    let _ = out.send(&Frame::End);
-    Ok(())
 }

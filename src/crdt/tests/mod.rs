@@ -1,5 +1,6 @@
 //! Tests of a single CRDT peer on a real database. The submodules test several peers together.
 
+mod growth;
 mod replication;
 mod snapshot;
 

@@ -9,14 +9,14 @@ use super::Peer;
 use super::replication::{Member, TIMEOUT, trusting, wait_for_convergence};
 use crate::commands::HistoryCmd;
 use crate::core::{Event, State};
-use crate::snapshot::{client, diff};
+use crate::snapshot::{diff, response};
 use crate::transaction::apply_effects;
 use crate::*;
 
 impl Member {
     /// Waits until this member has merged all ancestors of its heads. Tests need this before an
     /// unpin, which only removes the versions of a pin that have arrived.
-    async fn wait_until_caught_up(&self) {
+    pub(super) async fn wait_until_caught_up(&self) {
         let mut walking = self.peer.crdt.walking.clone();
         tokio::time::timeout(TIMEOUT, walking.wait_for(Option::is_none))
             .await
@@ -112,16 +112,14 @@ async fn untrusted_peer_is_not_a_snapshot_source() {
     wait_for_convergence(&[&first, &untrusted, &selective]).await;
     let (parts, _parts) = mpsc::channel(1);
     let trust = Arc::clone(&selective.peer.crdt.trust);
-    let walking = watch::channel(None).1;
     let db = selective.peer.db.clone();
     let digests = Arc::default();
     let snapshot_client = SnapshotClient {
         network: selective.network.clone(),
         trust,
-        parts,
+        installer: Installer(parts),
         db,
         digests,
-        walking,
     };
     // The pin can arrive before both connections are open and the protocols of their peers are
     // known.
@@ -254,7 +252,7 @@ async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
     let trusted = Member::start(config::Crdt::default(), &[&server]).await;
     server.peer.crdt.trust(trusted.network.local_peer());
     assert_eq!(
-        client::fetch_digests(&trusted.network, id)
+        response::fetch_digests(&trusted.network, id)
             .await
             .unwrap()
             .len(),

@@ -25,7 +25,8 @@ use super::inbox::Inbox;
 use super::lag;
 use super::replication::{RemoteInput, Replication, STORE_RETRY_DELAY};
 use super::snapshot::digests::Digests;
-use super::snapshot::install::{InstallProgress, InstallRequest};
+use super::snapshot::install::{InstallProgress, WorkerRequest};
+use super::snapshot::lease::Leases;
 use super::transaction::Committed;
 use super::unfetched::UnfetchedHeads;
 
@@ -56,12 +57,13 @@ pub(super) struct WorkerArgs {
     pub(super) inbox: Arc<Inbox>,
     pub(super) arrivals: mpsc::Receiver<Arrival>,
     /// Requests from the snapshot client to install the next part of a snapshot.
-    pub(super) parts: mpsc::Receiver<InstallRequest>,
+    pub(super) parts: mpsc::Receiver<WorkerRequest>,
     /// Signals the worker to retry unavailable DAG nodes.
     pub(super) repair: Arc<Notify>,
     pub(super) replication: Replication,
     pub(super) unfetched: Arc<UnfetchedHeads>,
     pub(super) digests: Arc<Digests>,
+    pub(super) leases: Arc<Leases>,
     /// Notifies the network of new blocks, because other peers may be waiting for them.
     pub(super) on_stored: OnStored,
     pub(super) indexer: index::Indexer,
@@ -73,7 +75,7 @@ pub(super) struct Worker {
     commands: mpsc::Receiver<Cmd>,
     inbox: Arc<Inbox>,
     arrivals: mpsc::Receiver<Arrival>,
-    parts: mpsc::Receiver<InstallRequest>,
+    parts: mpsc::Receiver<WorkerRequest>,
     install_progress: Option<InstallProgress>,
     /// When a DAG node of another peer was last merged.
     merged_at: Option<std::time::Instant>,
@@ -83,10 +85,13 @@ pub(super) struct Worker {
     /// The time since which missing DAG nodes or a snapshot have been downloading, or `None` if
     /// nothing is.
     fetching: watch::Sender<Option<Instant>>,
+    /// Whether the hashes of some old DAG nodes are missing.
+    has_deferred: watch::Sender<bool>,
     repair: Arc<Notify>,
     replication: Replication,
     unfetched: Arc<UnfetchedHeads>,
     digests: Arc<Digests>,
+    leases: Arc<Leases>,
     on_stored: OnStored,
     indexer: index::Indexer,
     /// When the merging of remote DAG nodes resumes after a failed merge transaction.
@@ -120,6 +125,7 @@ impl Worker {
             replication,
             unfetched,
             digests,
+            leases,
             on_stored,
             indexer,
         } = args;
@@ -127,7 +133,7 @@ impl Worker {
         let replayed = replay(&*kv, &mut state)?;
 
         let heads = watch::Sender::new(state.heads().list());
-        replication.recent.add(&state.heads().list());
+        replication.recent.add(state.heads());
 
         let mut worker = Self {
             kv,
@@ -140,10 +146,12 @@ impl Worker {
             merged_at: None,
             walking: watch::Sender::new(None),
             fetching: watch::Sender::new(None),
+            has_deferred: watch::Sender::new(false),
             repair,
             replication,
             unfetched,
             digests,
+            leases,
             on_stored,
             indexer,
             paused_until: None,
@@ -174,6 +182,10 @@ impl Worker {
 
     pub(super) fn fetching(&self) -> watch::Receiver<Option<Instant>> {
         self.fetching.subscribe()
+    }
+
+    pub(super) fn has_deferred(&self) -> watch::Receiver<bool> {
+        self.has_deferred.subscribe()
     }
 
     pub(super) fn due(&self) -> watch::Receiver<Option<Instant>> {
@@ -217,7 +229,7 @@ impl Worker {
             }
 
             if let Some(part) = input.part.take() {
-                self.on_install_request(part);
+                self.on_snapshot_request(part);
             }
 
             let has_work = !input.is_empty() || self.has_more();
@@ -327,8 +339,14 @@ impl Worker {
             _ => false,
         });
         for command in group {
-            if let Cmd::History(HistoryCmd::Reconcile { go_peers, .. }) = command {
-                self.replication.go_peers.clone_from(go_peers);
+            match command {
+                Cmd::History(HistoryCmd::Reconcile { go_peers, .. }) => {
+                    self.replication.go_peers.clone_from(go_peers);
+                }
+                Cmd::History(HistoryCmd::Compact { .. }) => {
+                    self.state.keep_blocks_above(self.leases.kept_above());
+                }
+                _ => {}
             }
         }
 
@@ -388,7 +406,7 @@ impl Worker {
 
         if !done.stored.is_empty() || done.is_from_snapshot {
             let heads = self.state.heads().list();
-            self.replication.recent.add(&heads);
+            self.replication.recent.add(self.state.heads());
             self.unfetched.on_heads(&done.made, &heads);
             self.heads.send_if_modified(|announced| {
                 let is_new = *announced != heads;
@@ -426,6 +444,10 @@ impl Worker {
             &self.fetching,
             n_unfinished > self.state.n_stalled() || self.state.is_merging_snapshot(),
         );
+
+        let has_deferred = self.state.has_deferred();
+        self.has_deferred
+            .send_if_modified(|had| std::mem::replace(had, has_deferred) != has_deferred);
 
         metrics::CRDT_NODES_MADE.add(done.made.len() as u64);
         metrics::CRDT_NODES_MERGED.add(done.stored.len().saturating_sub(done.made.len()) as u64);

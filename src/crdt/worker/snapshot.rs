@@ -2,33 +2,57 @@
 
 use std::time::Instant;
 
+use cluster_types::PeerId;
 use state::consensus::PinsetEvent;
 use state::consensus::bulk::Bulk;
 use store::kv;
 use tracing::{error, info};
 
 use super::Worker;
+use crate::core::sender_context::ContextStep;
 use crate::core::{self, Change, Event};
 use crate::snapshot::client::INITIAL_BACKOFF;
-use crate::snapshot::install::{InstallProgress, InstallRequest, InstallStep};
+use crate::snapshot::install::{InstallProgress, InstallStep, Missing, WorkerRequest};
 use crate::transaction::{Committed, apply_effects};
 
 impl Worker {
-    /// Performs one installation step, and tells the snapshot client whether to continue.
-    pub(super) fn on_install_request(&mut self, part: InstallRequest) {
-        let is_wanted = match &part.step {
-            InstallStep::Begin => self.state.can_merge_snapshot(),
-            _ => self.state.is_merging_snapshot(),
+    pub(super) fn on_snapshot_request(&mut self, request: WorkerRequest) {
+        match request {
+            WorkerRequest::Install { step, respond_to } => {
+                let _ = respond_to.send(self.on_install_step(&step));
+            }
+            WorkerRequest::Missing { respond_to } => {
+                let is_idle = self
+                    .merged_at
+                    .is_none_or(|at| at.elapsed() >= INITIAL_BACKOFF);
+                let _ = respond_to.send(Missing {
+                    nodes: self.state.wanted(),
+                    is_stuck: is_idle || self.state.is_holding_back(),
+                });
+            }
+        }
+    }
+
+    /// Performs one installation step if it is due, and returns whether to continue.
+    fn on_install_step(&mut self, step: &InstallStep) -> bool {
+        let is_merging = self.state.is_merging_snapshot();
+        let is_wanted = match step {
+            InstallStep::Begin | InstallStep::Context(ContextStep::History(_)) => {
+                self.state.can_merge_snapshot()
+            }
+            InstallStep::Context(ContextStep::Agree(terms)) => {
+                is_merging && self.state.accepts(*terms)
+            }
+            _ => is_merging,
         };
-        let should_continue = is_wanted && self.install_or_reload(&part.step);
+        let should_continue = is_wanted && self.install_or_reload(step);
 
         if !self.state.is_merging_snapshot()
             && let Some(mut ended) = self.install_progress.take()
         {
             self.send(ended.bulk.end());
         }
-
-        let _ = part.respond_to.send(should_continue);
+        should_continue
     }
 
     /// Performs one installation step, and returns whether to continue. A failure is logged and
@@ -52,25 +76,60 @@ impl Worker {
     }
 
     fn install(&mut self, part: &InstallStep) -> Result<bool, core::Error> {
-        if let InstallStep::CheckUseful { is_overdue } = part {
-            let is_overdue = *is_overdue
-                || self
-                    .install_progress
-                    .as_ref()
-                    .is_some_and(|progress| progress.was_stuck);
-            return kv::read(&*self.kv, |view| {
-                self.state.is_snapshot_useful(is_overdue, view)
-            });
+        match part {
+            InstallStep::CheckUseful { is_overdue } => {
+                return kv::read(&*self.kv, |view| {
+                    self.state.is_snapshot_useful(*is_overdue, view)
+                });
+            }
+            InstallStep::Context(step) => self.install_context(step)?,
+            InstallStep::End { from, .. } => self.complete(part, *from)?,
+            _ => self.merge_step(part)?,
         }
+        Ok(true)
+    }
 
-        let was_stuck = self
-            .merged_at
-            .is_none_or(|at| at.elapsed() >= INITIAL_BACKOFF);
+    fn install_context(&mut self, step: &ContextStep) -> Result<(), core::Error> {
+        let state = &mut self.state;
+        kv::write(&*self.kv, |transaction| {
+            let effects = state.handle_context(step, transaction.as_read())?;
+            apply_effects(&effects, transaction)?;
+            Ok::<_, core::Error>(())
+        })?;
+
+        self.publish(Committed {
+            is_from_snapshot: true,
+            ..Committed::default()
+        });
+        Ok(())
+    }
+
+    /// Performs the last step, and drops the fetches and announcements that it has outdated.
+    fn complete(&mut self, end: &InstallStep, from: PeerId) -> Result<(), core::Error> {
+        let awaited = self.state.awaited().clone();
+        self.merge_step(end)?;
+
+        for covered in awaited.difference(self.state.awaited()) {
+            self.replication.fetcher.cancel(covered);
+        }
+        self.inbox.keep_latest();
+
+        if let Some(progress) = &self.install_progress {
+            let n_changed = progress.bulk.n_changed();
+            let took = progress.since.elapsed();
+            info!(
+                target: "crdt",
+                "installed the snapshot from {from}: {n_changed} pins changed in {took:.1?}"
+            );
+        }
+        Ok(())
+    }
+
+    fn merge_step(&mut self, part: &InstallStep) -> Result<(), core::Error> {
         let mut joined: Option<String> = None;
         while let Some(step) = part.step(joined.as_deref()) {
             let begun = || InstallProgress {
                 since: Instant::now(),
-                was_stuck,
                 bulk: Bulk::new(self.indexer.clone()),
             };
             let state = &mut self.state;
@@ -101,15 +160,6 @@ impl Worker {
                 break;
             }
         }
-
-        if let (InstallStep::End { from, .. }, Some(progress)) = (part, &self.install_progress) {
-            let n_changed = progress.bulk.n_changed();
-            let took = progress.since.elapsed();
-            info!(
-                target: "crdt",
-                "installed the snapshot from {from}: {n_changed} pins changed in {took:.1?}"
-            );
-        }
-        Ok(true)
+        Ok(())
     }
 }

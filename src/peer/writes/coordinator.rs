@@ -197,7 +197,7 @@ impl Coordinators {
             None => true,
             Some(own) if version.nodes.is_empty() => is_height_reached(own),
             Some(own) if version.height == 0 => own == 0,
-            Some(_) => self.consensus.has_merged(&version.nodes),
+            Some(_) => self.consensus.has_merged(&version.nodes) || self.has_adds(cid, version),
         };
 
         let polled = pin!(async {
@@ -216,6 +216,13 @@ impl Coordinators {
         timeout(VERSION_TIMEOUT, future::select(polled, fetched))
             .await
             .is_ok()
+    }
+
+    /// Returns whether the local pin has all writes of a version. A new member has them before it
+    /// has downloaded the hashes of their DAG nodes.
+    fn has_adds(&self, cid: &Cid, version: &PinVersion) -> bool {
+        let own = self.consensus.pin_version(cid);
+        own.is_ok_and(|own| version.nodes.iter().all(|node| own.nodes.contains(node)))
     }
 }
 

@@ -8,6 +8,8 @@
 //! A failure prints its seed. `SIM_SEED=n cargo test -p cluster_crdt --lib sim::` replays one
 //! history. The default run is short; `SIM_HISTORIES=n` runs `n` histories per test.
 
+mod context;
+mod long_history;
 mod pruning;
 mod rollback;
 mod snapshot;
@@ -18,6 +20,7 @@ use cluster_types::Cid;
 use cluster_types::testing::chance::{Chance, histories};
 
 use self::snapshot::Transfer;
+use super::negotiation::Deferral;
 use super::tests::Replica;
 use super::*;
 
@@ -54,6 +57,13 @@ struct World {
     /// Running snapshot transfers by receiving replica. A receiver merges no remote DAG nodes
     /// meanwhile.
     transfers: BTreeMap<usize, Transfer>,
+    deferral: Deferral,
+    /// Whether a replica may write while it negotiates a snapshot.
+    may_write_meanwhile: bool,
+    /// The replicas that do not write, serve snapshots or download deferred hashes.
+    followers: BTreeSet<usize>,
+    /// The blocks of all DAG nodes that have become a head where they were written.
+    written: BTreeMap<Cid, Vec<u8>>,
 }
 
 impl World {
@@ -71,6 +81,10 @@ impl World {
         }
         let partitioned = BTreeSet::new();
         let transfers = BTreeMap::new();
+        let deferral = Deferral {
+            min_nodes: chance.below(8) as u64,
+            n_listed_heights: chance.below(4) as u64,
+        };
         Self {
             chance,
             replicas,
@@ -80,12 +94,27 @@ impl World {
             kind,
             is_healing: false,
             transfers,
+            deferral,
+            may_write_meanwhile: true,
+            followers: BTreeSet::new(),
+            written: BTreeMap::new(),
         }
     }
 
     /// Passes an event to a replica and queues the fetches that the replica requests.
     fn feed(&mut self, at: usize, event: Event<'_>) {
-        let fetch = self.replicas[at].feed_one(event);
+        let replica = &mut self.replicas[at];
+        let n_made = replica.made.len();
+
+        // A trusted peer keeps its blocks until it has downloaded the deferred hashes.
+        let keeps_all = replica.state.has_deferred() && !self.followers.contains(&at);
+        replica.state.keep_blocks_above(keeps_all.then_some(0));
+
+        let fetch = replica.feed_one(event);
+        for cid in &replica.made[n_made..] {
+            let block = blocks::load(&replica.kv, cid).unwrap();
+            self.written.extend(block.map(|block| (*cid, block)));
+        }
         self.fetches
             .extend(fetch.into_iter().map(|fetch| (at, fetch.cid)));
     }
@@ -116,6 +145,10 @@ impl World {
     }
 
     fn write(&mut self, at: usize) {
+        if self.followers.contains(&at) {
+            return;
+        }
+
         let key = KEYS[self.chance.below(KEYS.len())];
         let value = format!("value {}", self.chance.below(1000));
         match self.chance.below(7) {
@@ -209,6 +242,8 @@ impl World {
             let from = self.chance.below(self.replicas.len());
             return if self.transfers.contains_key(&at) {
                 self.transfer_step(at);
+            } else if self.replicas[at].state.has_deferred() && self.chance.one_in(3) {
+                self.download_history(at, from, 1);
             } else {
                 self.begin_transfer(at, from);
             };
@@ -286,7 +321,7 @@ impl World {
             let before = self.progress();
             for at in 0..self.replicas.len() {
                 self.feed(at, Event::Repair);
-                for (heads, _) in &before {
+                for (heads, ..) in &before {
                     self.feed(at, Event::Announced(heads));
                 }
             }
@@ -298,6 +333,7 @@ impl World {
                 }
             }
             self.transfer_missing();
+            self.download_all_history();
             if self.progress() == before {
                 self.is_healing = false;
                 return;
@@ -305,17 +341,22 @@ impl World {
         }
     }
 
-    fn progress(&self) -> Vec<(Vec<Cid>, usize)> {
-        let of = |replica: &Replica| (replica.state.heads().list(), replica.state.n_unfinished());
+    fn progress(&self) -> Vec<(Vec<Cid>, usize, bool)> {
+        let of = |Replica { state, .. }: &Replica| {
+            (
+                state.heads().list(),
+                state.n_unfinished(),
+                state.has_deferred(),
+            )
+        };
         self.replicas.iter().map(of).collect()
     }
 }
 
 fn assert_converged(world: &World, seed: u64) {
-    let [first, others @ ..] = &world.replicas[..] else {
-        return;
-    };
-    for other in others {
+    let digest = |replica: &Replica| replica.read(|view| context_digest::floor_at(u64::MAX, view));
+    let first = &world.replicas[0];
+    for (at, other) in world.replicas.iter().enumerate().skip(1) {
         if world.kind == Kind::Compacted && other.is_go_peer {
             // A Go peer that joined through a checkpoint has other add ids and priorities, so only
             // values and heads are compared.
@@ -340,7 +381,10 @@ fn assert_converged(world: &World, seed: u64) {
             other.live(&KEYS),
             "seed {seed}: live adds"
         );
-        assert_eq!(first.merged(), other.merged(), "seed {seed}: merged nodes");
+        assert_eq!(digest(first), digest(other), "seed {seed}: digest of {at}");
+        if !world.followers.contains(&at) {
+            assert_eq!(first.merged(), other.merged(), "seed {seed}: merged nodes");
+        }
         assert_eq!(
             first.rows(Table::Heads),
             other.rows(Table::Heads),
@@ -421,28 +465,32 @@ fn resolve_conflicts(world: &mut World, seed: u64) {
         .iter()
         .filter(|replica| !is_late(replica))
         .count();
-    for replica in &world.replicas[..n_rust_peers] {
-        let (back, noted) = store::kv::read(&replica.kv, |view| {
-            let mut back = BTreeSet::new();
-            for key in KEYS {
-                if conditional_add::evaluate(key, view)? != conditional_add::Verdict::Valid {
-                    back.insert(key.to_owned());
-                }
-            }
-            Ok::<_, Error>((
-                back,
-                conditional_add::unsettled(view)?
-                    .into_iter()
-                    .collect::<BTreeSet<_>>(),
-            ))
-        })
-        .unwrap();
-        assert!(
-            back.is_subset(&noted),
-            "seed {seed}: {back:?} have conflicts, {noted:?} are flagged"
-        );
+    let rust_peers = &world.replicas[..n_rust_peers];
+    let flagged = |replica: &Replica| replica.read(|view| Ok(conditional_add::unsettled(view)?));
+    let flagged_anywhere: Vec<String> = rust_peers.iter().flat_map(flagged).collect();
+
+    for replica in rust_peers {
+        // A replica cannot tell that a deferred add was deleted, and leaves that to the others.
+        let flagged = if replica.has_ever_deferred {
+            flagged_anywhere.clone()
+        } else {
+            flagged(replica)
+        };
+        for key in KEYS {
+            let is_valid = replica.read(|view| {
+                Ok(conditional_add::evaluate(key, view)? == conditional_add::Verdict::Valid)
+            });
+            assert!(
+                is_valid || flagged.contains(&key.to_owned()),
+                "seed {seed}: {key} has a conflict, {flagged:?} are flagged"
+            );
+        }
     }
-    let at = world.chance.below(n_rust_peers);
+
+    let mut at = world.chance.below(n_rust_peers);
+    if world.followers.contains(&at) {
+        at = 0;
+    }
     for key in KEYS {
         world.feed(at, Event::Settle { key });
     }

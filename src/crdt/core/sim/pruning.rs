@@ -119,6 +119,8 @@ fn pruning_never_removes_add_that_could_win_again() {
         // Turn compaction off on all replicas but the first. They then keep the versions that they
         // overwrite, so that there is something to prune.
         (1..world.replicas.len()).for_each(|at| world.feed(at, Event::Lean(false)));
+        // The oracle observes only the writes of whole steps.
+        world.may_write_meanwhile = false;
         let mut oracle = Oracle::default();
         let mut round = None;
         for _ in 0..150 {

@@ -1,7 +1,5 @@
 //! Simulated snapshot transfers, whose steps are interleaved with all other events of a history.
 
-use std::ops::ControlFlow;
-
 use store::kv;
 
 use super::super::snapshot_export::{self, Page};
@@ -30,25 +28,20 @@ impl World {
         if self.replicas[at].is_go_peer || self.replicas[from].is_go_peer {
             return;
         }
-        let mut nodes = Vec::new();
-        let mut deletes = Vec::new();
-        let header = kv::read(&self.replicas[from].kv, |view| {
-            snapshot_export::nodes(view, &mut |node| {
-                nodes.push(node.to_vec());
-                ControlFlow::Continue(())
-            })?;
-            snapshot_export::deletes_ahead(view, &mut |pair| {
-                deletes.push(pair.to_vec());
-                ControlFlow::Continue(())
-            })?;
-            snapshot_export::header(view)
-        });
-        let Some(header) = header.unwrap() else {
+        if self.followers.contains(&from) {
             return;
-        };
-        for step in [Step::Begin, Step::Nodes(&nodes), Step::Deletes(&deletes)] {
-            self.feed(at, Event::Take(step));
         }
+
+        self.feed(at, Event::Take(Step::Begin));
+        let header = if !self.is_healing && self.chance.one_in(5) {
+            self.transfer_whole_context(at, from)
+        } else {
+            self.transfer_context(at, from)
+        };
+        let Some(header) = header else {
+            return self.feed(at, Event::Take(Step::Abort));
+        };
+
         self.transfers.insert(
             at,
             Transfer {
