@@ -252,6 +252,15 @@ impl Repo {
         }
     }
 
+    /// Returns false only if the root of a DAG is certainly not stored. The root of an identity CID
+    /// counts as stored if it may link to stored blocks.
+    pub fn may_have_root(&self, cid: &Cid) -> bool {
+        if inline_block(cid).is_some() {
+            return cid.codec() != ipld::RAW;
+        }
+        !matches!(self.lookup(cid), Ok(Lookup::Absent))
+    }
+
     /// Returns the size of a block without reading the block.
     pub fn size(&self, cid: &Cid) -> Result<Option<u64>, Error> {
         Ok(match self.lookup(cid)? {

@@ -144,6 +144,19 @@ fn duplicate_block_is_stored_and_counted_once() {
 }
 
 #[test]
+fn only_a_stored_block_or_an_inlined_node_may_be_a_root() {
+    let (_dir, repo) = repo();
+    let stored = block(b"stored");
+    repo.put(std::slice::from_ref(&stored)).unwrap();
+    let inlined = |codec| Cid::new_v1(codec, multihash::Multihash::wrap(0, b"tiny").unwrap());
+
+    assert!(repo.may_have_root(&stored.cid));
+    assert!(!repo.may_have_root(&block(b"absent").cid));
+    assert!(repo.may_have_root(&inlined(ipld::DAG_PB)));
+    assert!(!repo.may_have_root(&inlined(ipld::RAW)));
+}
+
+#[test]
 fn identity_cid_block_is_not_stored() {
     let (_dir, repo) = repo();
     let cid = Cid::new_v1(ipld::RAW, multihash::Multihash::wrap(0, b"tiny").unwrap());

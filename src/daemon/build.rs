@@ -184,6 +184,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     });
     if let Some(node) = &node {
         tracker.follow_damaged_pins(node.store().damaged_pins());
+        tracker.set_block_index(Arc::new(node.block_index()));
     }
 
     let queue = tracker.clone();

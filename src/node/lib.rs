@@ -480,6 +480,13 @@ impl Node {
         Box::new(StoredBlocks(self.core.repo.downgrade()))
     }
 
+    /// Returns a lookup that is false only for a CID whose root block is certainly not stored. It
+    /// performs blocking I/O, and does not keep the store open.
+    pub fn block_index(&self) -> impl Fn(&Cid) -> bool + Send + Sync + use<> {
+        let repo = self.core.repo.downgrade();
+        move |cid| repo.upgrade().is_none_or(|repo| repo.may_have_root(cid))
+    }
+
     /// Returns the keys that the cluster peer sends with its requests.
     pub fn peer_keys(&self) -> &PeerKeys {
         &self.core.peer_keys

@@ -6,12 +6,16 @@
 //! - the pins that are allocated to this peer, whether they are lost, queued or failing;
 //! - the pins of other peers that have an outbox row or no [reported replica](ReportedReplicas),
 //!   unless the release rule lets them go;
-//! - all other pins of other peers, on the same condition. Each costs a request, so they are looked
-//!   up only if the daemon may have lost pins.
+//! - all other pins of other peers, on the same condition. They are looked up only if the daemon
+//!   may have lost pins, because with Kubo each costs a request.
+//!
+//! The embedded node is asked about another peer's pin only if its [block index](BlockIndex) may
+//! have the root.
 //!
 //! An incomplete DAG cannot be pinned. It is returned to the caller, which protects its blocks.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster_types::api::is_no_space;
@@ -28,6 +32,10 @@ const MAX_CONCURRENT_PINS: usize = 8;
 
 /// Maximum number of pins without a local root that are returned. The newest are chosen.
 const MAX_WITHOUT_ROOT: usize = 10_000;
+
+/// A direct lookup in the embedded node's index of blocks. It returns false only if the node
+/// certainly does not store the root block of a CID. Performs blocking I/O.
+pub type BlockIndex = Arc<dyn Fn(&Cid) -> bool + Send + Sync>;
 
 /// Why the daemon must not collect garbage yet.
 #[derive(Debug, thiserror::Error)]
@@ -157,6 +165,11 @@ impl<'a> Unpinned<'a> {
 }
 
 impl Tracker {
+    /// Installs the embedded node's index of blocks. Later calls have no effect.
+    pub fn set_block_index(&self, index: BlockIndex) {
+        let _ = self.shared.block_index.set(index);
+    }
+
     /// Pins whatever the cluster needs of the daemon's unpinned blocks, as a garbage collection
     /// requires. Returns the DAGs that cannot be pinned.
     pub async fn pin_needed(
@@ -240,6 +253,11 @@ impl Tracker {
                 let is_listed = join.take(&pin.cid).is_some();
                 shared.may_be_unprotected(pin, is_listed, reported) && !join.defer(&pin.cid)
             });
+
+            let (without_root, pins) = shared.split_off_absent(pins).await?;
+            for pin in without_root {
+                unpinned.add(shared.unpinned_dag(pin, Possessed::NoRoot));
+            }
 
             let mut results = stream::iter(pins)
                 .map(|pin| async move { (self.restore_pin(&pin).await, pin) })
@@ -333,6 +351,21 @@ impl Shared {
 
         // The daemon may list a direct pin that has yet to become recursive.
         !is_listed || pin.max_depth != 0 && is_unfinished()
+    }
+
+    /// Returns the pins of other peers whose roots are not in the block index, and then the rest.
+    async fn split_off_absent(&self, pins: Vec<Pin>) -> Result<(Vec<Pin>, Vec<Pin>), state::Error> {
+        let Some(index) = self.block_index.get().filter(|_| !pins.is_empty()) else {
+            return Ok((Vec::new(), pins));
+        };
+
+        let may_have_root = Arc::clone(index);
+        let peer = self.peer;
+        let is_absent = move |pin: &Pin| pin.is_remote(&peer) && !may_have_root(&pin.cid);
+        let split = base::task::spawn_blocking(move || pins.into_iter().partition(is_absent));
+        split
+            .await
+            .map_err(|cause| state::Error::Aborted(cause.to_string()))
     }
 
     async fn may_have_root(&self, pin: &Pin) -> Result<bool, kubo::Error> {

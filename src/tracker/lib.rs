@@ -104,7 +104,7 @@ use tracing::{debug, error, info};
 use wire::pin_pb;
 
 use self::collection::LossSigns;
-pub use self::collection::{Possessed, ReportedReplicas, UnpinnedDag, Unprotected};
+pub use self::collection::{BlockIndex, Possessed, ReportedReplicas, UnpinnedDag, Unprotected};
 use self::daemon_watch::DaemonWatch;
 pub use self::failing::{Failing, FailureCursor};
 use self::handover::RetainedReplicas;
@@ -241,6 +241,8 @@ struct Shared {
     /// compared with it.
     has_seen_loss: AtomicBool,
     loss_signs: LossSigns,
+    /// Unset if the daemon is not the embedded node.
+    block_index: OnceLock<BlockIndex>,
     recent_pins: suspects::RecentPins,
     /// Wakes the retry task after a failure, whose retry may be due before all others.
     next_retry_changed: Notify,
@@ -445,6 +447,7 @@ impl Shared {
             storage_fault: Mutex::default(),
             has_seen_loss: AtomicBool::new(false),
             loss_signs: LossSigns::new(),
+            block_index: OnceLock::new(),
             recent_pins: suspects::RecentPins::new(Pace::of(&args.verify)),
             next_retry_changed: Notify::new(),
             n_failures: watch::Sender::new(0),

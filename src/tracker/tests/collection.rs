@@ -94,6 +94,35 @@ async fn no_pin_is_looked_up_unless_the_daemon_may_have_lost_some() {
 }
 
 #[tokio::test]
+async fn first_collection_of_the_embedded_node_needs_no_request_for_an_absent_root() {
+    for n_pins in [30, 1000] {
+        let lab = lab_without(&[]).await;
+        let stored = cid(7);
+        lab.tracker
+            .set_block_index(Arc::new(move |cid| *cid == stored));
+        lab.pinset.put_all((0..n_pins).map(remote_pin));
+        lab.set_other_peer_lacking(true);
+
+        assert_eq!(lab.prepare().await.unwrap(), []);
+
+        assert!(lab.daemon.holds(&stored), "the only replica is unpinned");
+        let n_lookups = lab.daemon.n_requests("block/stat");
+        assert!(n_lookups <= 2, "{n_lookups} lookups for {n_pins} pins");
+    }
+}
+
+#[tokio::test]
+async fn unreported_pin_without_a_root_in_the_block_index_is_returned() {
+    let lab = lab_without(&[]).await;
+    lab.tracker.set_block_index(Arc::new(|_| false));
+    let mut unreported = remote_pin(1);
+    unreported.allocations = Some(vec![peer(8)]);
+    lab.pinset.put(unreported);
+
+    assert_eq!(lab.prepare().await.unwrap(), [(cid(1), Possessed::NoRoot)]);
+}
+
+#[tokio::test]
 async fn lost_pin_leads_to_a_search_for_the_only_replicas_of_other_peers() {
     let lab = lab_without(&[]).await;
     lab.prepare().await.unwrap();

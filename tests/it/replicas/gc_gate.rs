@@ -205,6 +205,43 @@ async fn restored_peer_collects_automatically_only_after_it_has_caught_up() {
     assert_eq!(members.peers[0].logged(REFUSAL).len(), 1);
 }
 
+/// The nodes of the pair have no addresses, so the allocated peer never gets the content.
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_loses_its_pins_during_a_clean_stop_keeps_the_only_copy_of_another_peer() {
+    let mut members = start_pair("4s").await;
+    let catalogs = &BACKED_UP[1..];
+    assert!(members.peers[0].stop().await.success());
+    for (n, path) in catalogs.iter().enumerate() {
+        copy_path(&members.peers[0], path, &format!("backup-{n}"));
+    }
+
+    members.peers[0].start().await;
+    members.wait_for_metrics(0, &[0, 1]).await;
+    wait_for_collection(&members.peers[0]).await;
+    let garbage = put_block(&members.peers[0], "raw", "garbage").await;
+    let needed = put_block(&members.peers[0], "raw", "needed").await;
+    let (status, _) = call_node(&members, 0, &format!("pin/add?arg={needed}")).await;
+    assert_eq!(status, 200);
+    let pin = format!(
+        "/pins/{needed}?replication-min=1&replication-max=1&user-allocations={}",
+        members.ids[1]
+    );
+    assert_eq!(members.peers[0].rest("POST", &pin).await.status, 200);
+
+    assert!(members.peers[0].stop().await.success());
+    for (n, path) in catalogs.iter().enumerate() {
+        copy_path(&members.peers[0], &format!("backup-{n}"), path);
+    }
+    members.peers[0].start().await;
+    wait_for_collection(&members.peers[0]).await;
+
+    for (cid, expected) in [(needed, 200), (garbage, 500)] {
+        let stat = format!("block/stat?arg={cid}&offline=true");
+        let (status, _) = call_node(&members, 0, &stat).await;
+        assert_eq!(status, expected, "{cid}\n{}", members.logs());
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_that_restarts_alone_refuses_every_collection_until_the_operator_overrides() {
     let mut members = start_pair("4s").await;
