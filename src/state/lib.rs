@@ -15,6 +15,7 @@
 //!   it is open.
 
 mod backup;
+pub mod census;
 pub mod consensus;
 mod export;
 pub mod files;

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use cluster_types::go::time::Time;
 use cluster_types::{
     Cid, FileQuery, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes,
 };
@@ -15,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 use wire::{key, pin_pb};
 
+use super::census::Census;
 use super::{Error, Sorted, Sorter, index};
 
 /// Number of pins per page of a stream. A page takes a few hundred microseconds to read, and a
@@ -332,6 +334,12 @@ impl Pinset {
     /// `None` if the index is not ready.
     pub async fn count_user_pins(&self) -> Result<Option<u64>, Error> {
         self.in_snapshot(index::count_user_pins).await
+    }
+
+    /// Returns the number of pins of each allocation that need replicas at `now`. Performs blocking
+    /// I/O.
+    pub fn census(&self, now: Time) -> Result<Census, Error> {
+        read(&*self.source, |view| Census::read(view, now))
     }
 
     /// Runs a read transaction on a blocking thread.

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use cluster_api::listing::Confirmations;
 use cluster_types::{GlobalPinInfo, PeerId, PinInfoShort, Replica, TrackerStatus};
+use state::census::Allocation;
 
-use super::census::Allocation;
 use super::facts::Facts;
 
 /// Returns `None` if a working member has not said which of its replicas it confirms.

@@ -1,14 +1,13 @@
 //! The facts about a cluster and its members, from which the summary is computed.
 
 use std::collections::HashSet;
-use std::time::Duration;
 
 use cluster_types::go::time::{self, Time};
 use cluster_types::{Cid, Drain, PeerId, Replica};
 use placement::RepairState;
+use state::census::Census;
 use wire::health::{FaultKind, Report};
 
-use super::census::Counts;
 use super::reports::Outcome;
 
 /// Everything that the summary is computed from.
@@ -16,9 +15,7 @@ use super::reports::Outcome;
 pub(super) struct Facts {
     pub(super) now: Time,
     pub(super) n_pins: u64,
-    pub(super) counts: Counts,
-    /// How far the counts lag behind the pinset.
-    pub(super) counts_age: Duration,
+    pub(super) counts: Census,
     pub(super) members: Vec<Member>,
     /// Whether this peer has run long enough to count a peer that it has never heard from as
     /// offline.

@@ -2,20 +2,18 @@
 //! clients show.
 //!
 //! ```text
-//!   pinset events ─► counter ─► census (pins per allocation) ─┐
+//!   pinset ────────► census (pins per allocation) ────────────┐
 //!   members ───────► reports (daemons, disks, confirmations) ─┼─► replicas ─► assess ─► summary
 //!   placement, consensus, monitor (who is online, quorum) ────┘
 //! ```
 //!
-//! `census`, `replicas` and `assess` are pure. Apart from `sources`, nothing is counted or
-//! requested until somebody asks for the summary. `docs/reference/health.md` and
-//! `docs/design/placement.md` describe the rules.
+//! `replicas` and `assess` are pure. Apart from `sources`, nothing is read or requested until
+//! somebody asks for the summary. `docs/reference/health.md` and `docs/design/placement.md`
+//! describe the rules.
 
 mod adopted;
 mod assess;
-mod census;
 mod confirmations;
-mod counter;
 mod facts;
 mod go_losses;
 mod replicas;
@@ -41,7 +39,6 @@ use store::Storage;
 use wire::health::Report;
 
 use self::assess::assess;
-use self::counter::PinCounter;
 use self::facts::{Facts, Member};
 use self::replicas::{CouldSpread, Replicas};
 use self::reports::{FaultReporter, Outcome, Reports, StoreReporter};
@@ -54,10 +51,10 @@ use crate::ipfs::mfs::MfsReplicator;
 use crate::jobs::shard_keeper::ShardKeeper;
 use crate::membership::members::MemberClient;
 
-/// How long a request waits for a count or a report if there is no recent one.
+/// How long a request waits for a report if there is no recent one.
 const COLD_WAIT: Duration = Duration::from_millis(500);
 
-/// How long a request waits for an update of a recent count or report.
+/// How long a request waits for an update of a recent report.
 const WARM_WAIT: Duration = Duration::from_millis(15);
 
 /// Maximum number of untrusted peers that are asked for a report.
@@ -72,7 +69,6 @@ pub(crate) struct Health {
     placement: Placement,
     sync: Arc<PinsetSync>,
     readiness: Arc<Readiness>,
-    counter: Arc<PinCounter>,
     reports: Arc<Reports>,
     sources: Arc<SourceWatch>,
     n_changes: AtomicU64,
@@ -98,7 +94,6 @@ impl Health {
             placement: handles.placement.clone(),
             sync: Arc::clone(&handles.sync),
             readiness: Arc::clone(readiness),
-            counter: PinCounter::new(handles.consensus.pinset(), handles.tasks.clone()),
             reports: Reports::new(handles, db, members, mfs, daemon_connector),
             sources: SourceWatch::start(handles),
             n_changes: AtomicU64::new(0),
@@ -107,9 +102,8 @@ impl Health {
         })
     }
 
-    /// Records that a pin was written or removed. `None` means that any pin may have changed.
-    pub(super) fn on_change(&self, cid: Option<&Cid>) {
-        self.counter.on_change(cid);
+    /// Records that pins were written or removed.
+    pub(super) fn on_change(&self) {
         self.reports.on_change();
         self.sources.on_change();
         self.n_changes.fetch_add(1, Ordering::Relaxed);
@@ -123,7 +117,7 @@ impl Health {
     /// Returns what the members confirm, or `None` if the report of a working member is incomplete.
     pub(super) async fn confirmations(self: &Arc<Self>) -> Result<Option<Confirmations>> {
         let asked = self.peers_to_ask();
-        tokio::join!(self.counter.refresh(), self.reports.wait_for(&asked));
+        self.reports.wait_for(&asked).await;
 
         let this = Arc::clone(self);
         let evaluate = move || this.evaluate(&asked, false, |facts, _| confirmations::of(facts));
@@ -173,15 +167,11 @@ impl Health {
         self.reports.own(heads).await
     }
 
-    /// Returns the cluster's health. Waits at most [`COLD_WAIT`] for counts and for other members.
+    /// Returns the cluster's health. Waits at most [`COLD_WAIT`] for other members.
     pub(super) async fn summary(self: &Arc<Self>) -> Result<HealthSummary> {
         self.placement.membership().refresh().await;
         let asked = self.peers_to_ask();
-        let (_, _, raft) = tokio::join!(
-            self.counter.refresh(),
-            self.reports.refresh(&asked),
-            self.consensus.health(false)
-        );
+        let ((), raft) = tokio::join!(self.reports.refresh(&asked), self.consensus.health(false));
         let lacks_leader = raft.is_some_and(|raft| raft.leader.is_none());
 
         let this = Arc::clone(self);
@@ -244,7 +234,9 @@ impl Health {
         let view = self.placement.view();
         let drains = self.placement.peers().drains();
         let missed = self.placement.missed_members();
-        let (counts, counts_age) = self.counter.counts();
+        let now = Time::now();
+        let pinset = self.consensus.pinset();
+        let counts = pinset.census(now).map_err(internal_error)?;
 
         let mut unmet = BTreeSet::new();
         if conditions.has_waited_for_pings {
@@ -298,9 +290,8 @@ impl Health {
 
         let members: Vec<Member> = ids.into_iter().map(member).collect();
         let facts = Facts {
-            now: Time::now(),
-            n_pins: self.consensus.pinset().len().map_err(internal_error)?,
-            counts_age,
+            now,
+            n_pins: pinset.len().map_err(internal_error)?,
             counts,
             maybe_forgotten: self.maybe_forgotten(&members)?,
             members,

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use cluster_types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Replica};
 use custody::{Intent, Need, Possession, Witness};
+use state::census::{Allocation, Group};
 
-use super::census::{Allocation, Group};
 use super::facts::{Facts, Member};
 
 /// Tells whether replicas on the given peers could be spread over more failure domains.
@@ -308,7 +308,7 @@ impl Replicas {
         }
 
         for group in &facts.counts.groups {
-            let allocation: &Allocation = &group.allocation;
+            let allocation = &group.allocation;
             let n_others = group
                 .n_pins
                 .saturating_sub(n_listed.get(allocation).copied().unwrap_or(0));
@@ -356,7 +356,7 @@ impl Replicas {
 
     /// Counts the pins of a group for their peers, and notes if they share a failure domain.
     fn record_allocation(&mut self, group: &Group, could_spread: CouldSpread<'_>) {
-        let Allocation::Peers { peers, max, .. } = &*group.allocation else {
+        let Allocation::Peers { peers, max, .. } = &group.allocation else {
             self.n_everywhere += group.n_pins;
             return;
         };

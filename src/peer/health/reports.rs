@@ -18,6 +18,7 @@ use net::rpc::{self, Call, NOTHING};
 use parking_lot::Mutex;
 use placement::Placement;
 use state::Pinset;
+use state::census::Allocation;
 use state::consensus::Consensus;
 use store::Storage;
 use tokio::sync::watch;
@@ -27,7 +28,6 @@ use wire::health::{Adopted, MAX_LISTED, MAX_UNCONFIRMED, Report, StoreReport, Un
 use wire::replicas::{Position, encode_position};
 
 use super::adopted::AdoptedPins;
-use super::census::Allocation;
 use super::{COLD_WAIT, WARM_WAIT, go_losses};
 use crate::handles::Handles;
 use crate::ipfs::daemon_connector::DaemonConnector;

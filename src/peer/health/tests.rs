@@ -1,17 +1,16 @@
-//! Tests of the census and of the rules that turn facts into problems.
+//! Tests of the rules that turn facts into problems.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster_types::go::time::{self, Time};
 use cluster_types::{
     Cid, HealthState, HealthSummary, IpfsRepoStat, PeerId, Pin, PinType, ProblemKind, Replica,
 };
 use placement::RepairState;
+use state::census::{Allocation, Census};
 use wire::health::{FaultKind, Report, StoreFault, StoreReport, Unconfirmed};
 
 use super::assess::assess;
-use super::census::{Allocation, Census};
 use super::facts::{Facts, Member};
 use super::replicas::Replicas;
 use super::reports::MemberReport;
@@ -27,12 +26,6 @@ fn pin(n: u32, replicas: i64, peers: &[PeerId]) -> Pin {
     pin
 }
 
-fn count(census: &mut Census, pins: &[Pin]) {
-    for pin in pins {
-        census.set(pin.cid, Allocation::of(pin, Time::now()));
-    }
-}
-
 fn report_with_space() -> Report {
     Report {
         repo: IpfsRepoStat {
@@ -44,9 +37,6 @@ fn report_with_space() -> Report {
 }
 
 fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
-    let mut census = Census::default();
-    count(&mut census, pins);
-    census.covers_pinset = true;
     let member = |(n, id): (usize, &PeerId)| Member {
         id: *id,
         name: format!("n{n}"),
@@ -73,7 +63,7 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
     };
     let members = peers.iter().enumerate().map(member).collect();
     Facts {
-        counts: census.counts(),
+        counts: Census::of(pins, Time::now()),
         members,
         has_waited_for_pings: true,
         ..Facts::default()
@@ -110,41 +100,6 @@ fn kinds(facts: &Facts) -> Vec<ProblemKind> {
         .iter()
         .map(|problem| problem.kind)
         .collect()
-}
-
-#[test]
-fn census_moves_each_written_pin_between_groups() {
-    let a = PeerId::random();
-    let b = PeerId::random();
-    let pins = |numbers: std::ops::Range<u32>, peer| {
-        numbers.map(|n| pin(n, 1, &[peer])).collect::<Vec<_>>()
-    };
-    let sizes = |census: &Census| {
-        census
-            .counts()
-            .groups
-            .iter()
-            .map(|group| group.n_pins)
-            .collect::<Vec<_>>()
-    };
-    let mut census = Census::default();
-    for _ in 0..2 {
-        count(&mut census, &pins(0..30_000, a));
-    }
-    assert_eq!(sizes(&census), [30_000]);
-
-    count(&mut census, &pins(0..1000, b));
-    assert_eq!(sizes(&census), [29_000, 1000]);
-    assert!(
-        census.wants_scan(),
-        "all examples of the first group have moved"
-    );
-
-    for pin in pins(500..30_001, a) {
-        census.set(pin.cid, None);
-    }
-    assert_eq!(sizes(&census), [500]);
-    assert!(!census.wants_scan());
 }
 
 #[test]
@@ -258,7 +213,7 @@ fn pin_for_every_peer_is_never_stored_only_if_no_peer_may_have_had_it() {
 
 #[test]
 fn incomplete_or_old_facts_are_never_healthy() {
-    let changes: [fn(&mut Facts); 7] = [
+    let changes: [fn(&mut Facts); 6] = [
         |facts| facts.never_synced = Some("wait".into()),
         |facts| {
             let report = Report {
@@ -272,7 +227,6 @@ fn incomplete_or_old_facts_are_never_healthy() {
         },
         |facts| facts.counts.covers_pinset = false,
         |facts| facts.counts.n_unchecked = 1,
-        |facts| facts.counts_age = Duration::from_secs(60),
         |facts| facts.not_ready = Some("starting"),
         |facts| facts.members[0].report = Err("no response yet".into()),
     ];

@@ -110,7 +110,7 @@ impl EventDispatcher {
         match event {
             PinsetEvent::Pinned(pin) => {
                 self.placement.on_pinned(Some(&pin));
-                self.health.on_change(Some(&pin.cid));
+                self.health.on_change();
                 self.successors.on_pinned(Some(&pin));
                 self.shard_keeper.on_pinned(Some(&pin));
                 self.learner.on_pinned(Some(&pin));
@@ -130,7 +130,7 @@ impl EventDispatcher {
                 self.tracker.sync_written(*pin);
             }
             PinsetEvent::ManyPinned { is_over: false } => {
-                self.health.on_change(None);
+                self.health.on_change();
                 self.tracker.expect_pending();
             }
             PinsetEvent::ManyPinned { is_over: true } => {
@@ -140,13 +140,13 @@ impl EventDispatcher {
                 self.learner.on_pinned(None);
                 self.mfs.on_pinned(None);
                 self.names.on_bulk_load();
-                self.health.on_change(None);
+                self.health.on_change();
 
                 self.feed.record(Event::new(EventKind::Missed));
                 self.tracker.sync_pending();
             }
             PinsetEvent::Unpinned(cid) => {
-                self.health.on_change(Some(&cid));
+                self.health.on_change();
                 self.names.on_change(cid, None);
                 self.shard_keeper.on_unpinned(&cid);
 

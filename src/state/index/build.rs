@@ -8,7 +8,6 @@
 //! last row. Changes are still logged, so the next build can reconstruct the same snapshot from the
 //! pinset and the change log. It sorts again and resumes after that row.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
@@ -58,9 +57,9 @@ pub struct Build {
     pub stop: CancellationToken,
 }
 
-/// Length of the pin key hash that is appended to each index row for sorting. Without the hash, the
-/// sorter would drop identical rows of different pins as duplicates.
-const HASH_BYTES: usize = 8;
+/// Length of the pin's serial number, which is appended to each index row for sorting. Without it,
+/// the sorter would drop identical rows of different pins as duplicates.
+const SERIAL_BYTES: usize = size_of::<u64>();
 
 impl Build {
     /// Builds the index unless it is ready. Returns false if the build was cancelled. Performs
@@ -194,7 +193,6 @@ impl Build {
             n_all: view.len(Table::Values)?,
             n_pins: 0,
             logged_at: Instant::now(),
-            hasher: RandomState::new(),
             row: Vec::new(),
             failure: None,
         };
@@ -278,7 +276,6 @@ struct RowCollector<'b> {
     n_all: u64,
     n_pins: u64,
     logged_at: Instant,
-    hasher: RandomState,
     row: Vec<u8>,
     failure: Option<Error>,
 }
@@ -286,11 +283,11 @@ struct RowCollector<'b> {
 impl RowCollector<'_> {
     /// Adds the index rows of one pin to the sorter. Breaks on an error or on cancellation.
     fn add(&mut self, key: &[u8], pin: &[u8]) -> ControlFlow<()> {
-        let hash = self.hasher.hash_one(key).to_be_bytes();
+        let serial = self.n_pins.to_be_bytes();
         for found in schema::of(key, pin) {
             self.row.clear();
             self.row.extend_from_slice(&found);
-            self.row.extend_from_slice(&hash);
+            self.row.extend_from_slice(&serial);
             if let Err(cause) = self.sorter.push(&self.row, b"") {
                 return self.fail(cause);
             }
@@ -347,7 +344,7 @@ impl RowWriter {
 
         let mut written = None;
         for _ in 0..n_rows {
-            let next = rows.next()?.map(|(row, _)| without_hash(row));
+            let next = rows.next()?.map(|(row, _)| without_serial(row));
             if let Some((row, n_pins)) = &mut self.pending
                 && next == Some(row.as_slice())
             {
@@ -378,7 +375,7 @@ impl RowWriter {
 /// Skips the sorted rows up to and including `written`, and takes the next one.
 fn first_row_after(rows: &mut Sorted, written: &[u8]) -> Result<Option<Vec<u8>>, Error> {
     while let Some((row, _)) = rows.next()? {
-        let row = without_hash(row);
+        let row = without_serial(row);
         if row > written {
             return Ok(Some(row.to_vec()));
         }
@@ -386,6 +383,6 @@ fn first_row_after(rows: &mut Sorted, written: &[u8]) -> Result<Option<Vec<u8>>,
     Ok(None)
 }
 
-fn without_hash(row: &[u8]) -> &[u8] {
-    &row[..row.len().saturating_sub(HASH_BYTES)]
+fn without_serial(row: &[u8]) -> &[u8] {
+    &row[..row.len().saturating_sub(SERIAL_BYTES)]
 }

@@ -1,4 +1,5 @@
-//! The secondary index of the pinset: maps names, metadata, peers, types and times to pins.
+//! The secondary index of the pinset: maps names, metadata, peers, types and times to pins,
+//! and counts the pins of each allocation.
 //!
 //! See `docs/design/index.md` for the design.
 //!
@@ -16,6 +17,7 @@
 //!   detects that through a watermark in [`Table::IndexState`], and the index is rebuilt.
 
 mod build;
+mod by_allocation;
 mod by_file;
 mod by_key;
 mod criteria;
@@ -30,6 +32,7 @@ use std::collections::BTreeSet;
 use store::{Error, KvRead, KvWrite, Table};
 
 pub use self::build::{Build, ValueOf};
+pub(super) use self::by_allocation::census;
 pub(super) use self::by_key::{KeyedPins, by_key_prefix, count_user_pins};
 pub(super) use self::criteria::Criteria;
 pub(super) use self::in_memory_sort::by_name_substring;
@@ -44,9 +47,10 @@ const PHASE: &[u8] = b"phase";
 const LOGGED: &[u8] = b"logged";
 
 /// The values under which the index's lifecycle state is stored. They include the version of the
-/// index schema, so an index of another version is ignored.
-const READY: &[u8] = b"ready 3";
-const BUILDING: &[u8] = b"building 3";
+/// index schema, so an index of another version is ignored. The key of the store's watermark has
+/// the same version.
+const READY: &[u8] = b"ready 4";
+const BUILDING: &[u8] = b"building 4";
 
 /// The lifecycle state of the index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -135,18 +139,22 @@ fn apply(
     Ok(())
 }
 
-/// Returns how many pins share an index row. Rows hold only a CID prefix, so in rare cases there is
-/// more than one.
+/// Returns how many pins share an index row. All pins of an allocation share one. The other rows
+/// hold a CID prefix, and are rarely shared.
 fn count(view: &dyn KvRead, row: &[u8]) -> Result<u32, Error> {
-    let damaged = || Error::Damaged {
+    view.get(Table::Index, row)?.map_or(Ok(0), decode_count)
+}
+
+fn decode_count(value: &[u8]) -> Result<u32, Error> {
+    if value.is_empty() {
+        return Ok(1);
+    }
+
+    let bytes = value.try_into().map_err(|_| Error::Damaged {
         table: Table::Index.name(),
         message: "a count is cut short".into(),
-    };
-    match view.get(Table::Index, row)? {
-        None => Ok(0),
-        Some([]) => Ok(1),
-        Some(count) => Ok(u32::from_be_bytes(count.try_into().map_err(|_| damaged())?)),
-    }
+    })?;
+    Ok(u32::from_be_bytes(bytes))
 }
 
 fn put_count(t: &mut dyn KvWrite, row: &[u8], count: u32) -> Result<(), Error> {
@@ -169,6 +177,8 @@ fn decode_logged(row: &[u8]) -> Option<&[u8]> {
     row.split_first().map(|(_, pin)| pin)
 }
 
+#[cfg(test)]
+mod census_tests;
 #[cfg(test)]
 mod file_tests;
 #[cfg(test)]

@@ -8,17 +8,21 @@
 //! | 4 | the pin's timestamp, 5 bytes |
 //! | 5 | the last 8 bytes of an allocated peer's id; zeros if the pin is allocated to all peers |
 //! | 6 | nothing; the row marks a meta pin, a cluster DAG or a shard |
+//! | 7 | the ID of an allocation; all of its pins share this row |
+//! | 8 | the ID of an allocation; 0 and the expiry time, or 1 and the timestamp; the whole CID |
 //!
-//! Each key ends with a [`Reference`] to the pin. The byte order of the keys matches the order of
-//! [`PinSort::place`].
+//! Each key with a tag up to 6 ends with a [`Reference`] to the pin. The byte order of those keys
+//! matches the order of [`PinSort::place`].
 
 use std::ops::ControlFlow;
 
+use cluster_types::go::time::Time;
 use cluster_types::{PeerId, Pin, PinSort, PinType, expires, sorted_text, sorted_time};
 use store::{KvRead, Table};
-use wire::{key, pin_pb};
+use wire::{crdt_pb, key, pin_pb};
 
 use crate::Error;
+use crate::census::Allocation;
 use crate::pinset::read_pin;
 
 pub(super) const NAME: u8 = 1;
@@ -27,6 +31,19 @@ pub(super) const EXPIRES: u8 = 3;
 pub(super) const CREATED: u8 = 4;
 pub(super) const PEER: u8 = 5;
 pub(super) const SHARDED: u8 = 6;
+pub(super) const GROUP: u8 = 7;
+const GROUPED: u8 = 8;
+
+/// The bytes that tell which time follows in a row with the tag [`GROUPED`]. Expired pins sort
+/// first. The timestamp makes new pins neighbours, so that a transaction changes few pages.
+const BY_EXPIRY: u8 = 0;
+const BY_TIMESTAMP: u8 = 1;
+
+/// The ID of an allocation is this many bytes of its SHA-256 hash.
+const ALLOCATION_ID_BYTES: usize = 12;
+
+/// Length of an encoded time.
+const TIME_BYTES: usize = 5;
 
 /// Number of base32 digits of a pinset key that an index row stores.
 const REFERENCE_DIGITS: usize = 16;
@@ -45,11 +62,10 @@ const PEER_BYTES: usize = 8;
 /// Returns the index keys of a stored pin. A pin that cannot be decoded has none.
 pub(super) fn of(key: &[u8], value: &[u8]) -> Vec<Vec<u8>> {
     let pin = key::to_cid(key).and_then(|cid| pin_pb::decode_as(cid, value).ok());
-    pin.map(|pin| of_pin(&pin, &reference(key)))
-        .unwrap_or_default()
+    pin.map(|pin| of_pin(&pin, key)).unwrap_or_default()
 }
 
-fn of_pin(pin: &Pin, reference: &Reference) -> Vec<Vec<u8>> {
+fn of_pin(pin: &Pin, key: &[u8]) -> Vec<Vec<u8>> {
     let options = &pin.options;
     let mut rows = vec![sorted_time(pin.timestamp).to_vec()];
     rows[0].insert(0, CREATED);
@@ -71,14 +87,78 @@ fn of_pin(pin: &Pin, reference: &Reference) -> Vec<Vec<u8>> {
         rows.push(vec![SHARDED]);
     }
 
+    let reference = reference(key);
     for row in &mut rows {
-        row.extend_from_slice(reference);
+        row.extend_from_slice(&reference);
     }
+
+    if let Some(id) = allocation_id(pin)
+        && let Some(cid) = key::decode_key(key)
+    {
+        rows.push([&[GROUP], &id[..]].concat());
+        rows.push(grouped_row(&id, pin, &cid));
+    }
+
     debug_assert!(
         rows.iter().all(|row| row.len() < 511),
         "the store hashes long keys, which breaks their order"
     );
     rows
+}
+
+/// Returns the ID of a pin's allocation, unless the pin never needs replicas.
+fn allocation_id(pin: &Pin) -> Option<[u8; ALLOCATION_ID_BYTES]> {
+    let mut encoded = Vec::new();
+    match Allocation::before_expiry(pin)? {
+        Allocation::Everywhere { min } => encoded.extend((min as u64).to_be_bytes()),
+        Allocation::Peers { peers, min, max } => {
+            encoded.extend((min as u64).to_be_bytes());
+            encoded.extend((max as u64).to_be_bytes());
+            // A peer ID contains its own length.
+            encoded.extend(peers.iter().flat_map(|peer| peer.to_bytes()));
+        }
+    }
+
+    let hashed = crdt_pb::node_cid(&encoded);
+    hashed.hash().digest().first_chunk().copied()
+}
+
+/// Returns the index key prefix for the pins of an allocation.
+pub(super) fn grouped(id: &[u8]) -> Vec<u8> {
+    [&[GROUPED], id].concat()
+}
+
+/// Returns the row that lists a pin under its allocation. It has the whole CID, because any number
+/// of pins can share a reference, and each health summary would search among them.
+fn grouped_row(id: &[u8], pin: &Pin, cid: &[u8]) -> Vec<u8> {
+    let mut row = grouped(id);
+    // The parts of a sharded pin live as long as its root.
+    if pin.pin_type == PinType::Data && expires(pin) {
+        row.push(BY_EXPIRY);
+        row.extend(sorted_time(pin.options.expire_at));
+    } else {
+        row.push(BY_TIMESTAMP);
+        row.extend(sorted_time(pin.timestamp));
+    }
+
+    row.extend_from_slice(cid);
+    row
+}
+
+/// Returns when the pin of a [`grouped_row`] stops needing replicas, if it ever does.
+pub(super) fn expiry_of(row: &[u8]) -> Option<Time> {
+    let time = row.get(1 + ALLOCATION_ID_BYTES..)?;
+    let bytes = time.strip_prefix(&[BY_EXPIRY])?.get(..TIME_BYTES)?;
+    let seconds = bytes
+        .iter()
+        .fold(0, |seconds, byte| seconds << 8 | i64::from(*byte));
+    Some(Time::from_unix(seconds, 0))
+}
+
+/// Returns the binary CID at the end of a [`grouped_row`].
+pub(super) fn cid_of(row: &[u8]) -> &[u8] {
+    row.get(1 + ALLOCATION_ID_BYTES + 1 + TIME_BYTES..)
+        .unwrap_or_default()
 }
 
 /// Returns the index key prefix for an exact name.

@@ -16,6 +16,7 @@ use store::{Db, kv};
 use tokio_util::sync::CancellationToken;
 use wire::{crdt_pb, key, pin_pb};
 
+use super::census_tests::check_census;
 use super::*;
 use crate::Pinset;
 
@@ -34,7 +35,7 @@ const NAMES: [&str; 7] = [
     "zoo",
 ];
 
-fn peer(n: u8) -> PeerId {
+pub(super) fn peer(n: u8) -> PeerId {
     let multihash = multihash::Multihash::wrap(0x12, &[n; 32]).unwrap();
     PeerId::from_multihash(multihash).unwrap()
 }
@@ -72,6 +73,9 @@ fn random_pin(random: &mut StdRng, n: u64) -> Pin {
             .map(peer)
             .collect(),
     );
+    let (min, max) = [(-1, -1), (1, 2), (2, 2)][random.random_range(0..3)];
+    pin.options.replication_factor_min = min;
+    pin.options.replication_factor_max = max;
     if random.random_bool(0.3) {
         pin.pin_type =
             [PinType::Meta, PinType::ClusterDag, PinType::Shard][random.random_range(0..3)];
@@ -161,7 +165,7 @@ fn write(db: &Db, random: &mut StdRng) {
     .unwrap();
 }
 
-fn build(db: &Db, stop: &CancellationToken) -> Build {
+pub(super) fn build(db: &Db, stop: &CancellationToken) -> Build {
     Build {
         kv: Arc::new(db.clone()),
         value_of: |row| Ok(row),
@@ -223,6 +227,9 @@ fn check(db: &Db, random: &mut StdRng, what: &str) {
         }
         assert_eq!(found, expected, "{what}: {query:?}");
     }
+    let now = Time::from_unix(1_900_000_000 + random.random_range(0..22), 0);
+    check_census(&pinset, &pins, now, what);
+
     // The index must contain exactly the rows of the current pins.
     let expected: BTreeMap<Vec<u8>, u32> = pins.iter().fold(BTreeMap::new(), |mut all, pin| {
         let rows: BTreeSet<_> = schema::of(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(pin))
@@ -450,14 +457,14 @@ fn index_size_stays_bounded_under_rewrites() {
         began.elapsed(),
         bytes_per_pin()
     );
-    assert!(bytes_per_pin() < 180, "{}", bytes_per_pin());
+    assert!(bytes_per_pin() < 250, "{}", bytes_per_pin());
     let n_rounds = if n_pins > 100_000 { 2 } else { 10 };
     (1..=n_rounds).for_each(write_all);
     println!(
         "after {n_rounds} more writes of each: {} bytes a pin",
         bytes_per_pin()
     );
-    assert!(bytes_per_pin() < 240, "{}", bytes_per_pin());
+    assert!(bytes_per_pin() < 330, "{}", bytes_per_pin());
 
     let pinset = Pinset::new(Arc::new(db.clone()));
     let page = PinQuery {

@@ -1,9 +1,9 @@
 //! The index watermark: detects pins that were written without updating the secondary index.
 //!
-//! Releases without the index can open the same database and write pins. Each LMDB commit of this
-//! release stores its transaction id in [`Table::IndexState`]; older releases do not, so the stored
-//! id falls behind. If the watermark is stale when the database is opened, the index is dropped and
-//! later rebuilt.
+//! Releases without the index, or with another version of it, can open the same database and write
+//! pins. Each LMDB commit of this release stores its transaction id in [`Table::IndexState`]; they
+//! do not, so the stored id falls behind. If the watermark is stale when the database is opened,
+//! the index is dropped and later rebuilt.
 
 use tracing::info;
 
@@ -12,8 +12,9 @@ use super::transaction::Transaction;
 use crate::{Error, KvRead as _, KvWrite as _, Table};
 
 /// Key in [`Table::IndexState`] of the watermark: the big-endian id of the last LMDB transaction
-/// that maintained the index.
-const WATERMARK_KEY: &[u8] = b"number";
+/// that maintained the index. Each version of the index needs its own key, because a release that
+/// ignores the index still advances the watermark that it knows.
+const WATERMARK_KEY: &[u8] = b"number 4";
 
 impl Db {
     /// Drops the secondary index if an older release has written to the database without updating

@@ -214,6 +214,34 @@ fn index_is_dropped_only_after_writes_by_an_older_release() {
 }
 
 #[test]
+fn index_is_dropped_after_writes_by_a_release_with_an_older_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
+    write(&db, |t| t.put(Table::IndexState, b"phase", b"ready")).unwrap();
+    drop(db);
+
+    // Release 0.3.0 stops before it has replaced the index, but has advanced its own watermark.
+    let (env, _) = open_env(dir.path(), MAP, false).unwrap();
+    let opened =
+        env.create_databases_and_commit(env.write_txn().unwrap(), |opener, transaction| {
+            let name = Some(Table::IndexState.name());
+            let table = opener.create_database::<Bytes, Bytes>(transaction, name)?;
+            Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit(table))
+        });
+    let CommitOrAbort::Commit(state) = opened.unwrap() else {
+        panic!("the table was not opened")
+    };
+    let mut transaction = env.write_txn().unwrap();
+    let number = (transaction.id() as u64).to_be_bytes();
+    state.put(&mut transaction, b"number", &number).unwrap();
+    transaction.commit().unwrap();
+    drop(env);
+
+    let db = Db::open(dir.path(), MAP).unwrap();
+    assert_eq!(db.len(Table::IndexState).unwrap(), 0);
+}
+
+#[test]
 fn directory_can_be_reopened_after_the_last_handle_closes() {
     let dir = tempfile::tempdir().unwrap();
     let db = Db::open(dir.path(), MAP).unwrap();

@@ -1,15 +1,10 @@
 //! The notes that say what the summary may have missed.
 
-use std::time::Duration;
-
 use cluster_types::PeerId;
 
 use super::words::{counted, enumerate};
 use crate::health::facts::{Facts, Member};
 use crate::health::replicas::Replicas;
-
-/// Pin counts that lag behind the pinset by more than this are reported as old.
-const MAX_COUNTS_AGE: Duration = Duration::from_secs(30);
 
 /// Says what the summary may have missed. `members` are the members that the cluster relies on.
 pub(super) fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String> {
@@ -21,16 +16,8 @@ pub(super) fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> 
     }
 
     if !facts.counts.covers_pinset {
-        let n_counted: u64 = facts.counts.groups.iter().map(|group| group.n_pins).sum();
-        notes.push(format!(
-            "The pins are still being counted: {n_counted} of {} so far.",
-            facts.n_pins
-        ));
-    } else if facts.counts_age > MAX_COUNTS_AGE {
-        notes.push(format!(
-            "The pin counts may lack the changes of the last {} s.",
-            facts.counts_age.as_secs()
-        ));
+        let note = "The pins are still being counted, while the index of the pinset is built.";
+        notes.push(note.to_owned());
     }
 
     if facts.counts.n_unchecked > 0 {
