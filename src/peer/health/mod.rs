@@ -238,9 +238,10 @@ impl Health {
         let pinset = self.consensus.pinset();
         let counts = pinset.census(now).map_err(internal_error)?;
 
+        let allocated = counts.allocated_peers();
         let mut unmet = BTreeSet::new();
         if conditions.has_waited_for_pings {
-            unmet = membership.note_allocated(counts.allocated_peers());
+            unmet = membership.note_allocated(allocated.clone());
         }
 
         let member = |id: PeerId| {
@@ -282,7 +283,12 @@ impl Health {
             }
         };
 
+        // Followers come and go, so one that is offline matters only while pins are allocated to it.
+        let is_missed = |id: &PeerId| allocated.contains(id);
         let mut ids = conditions.peers.clone();
+        ids.retain(|id| {
+            self.consensus.is_trusted(id) || !membership.is_missing(id) || is_missed(id)
+        });
         ids.extend(&unmet);
         if !ids.contains(&self.peer) {
             ids.push(self.peer);
