@@ -5,11 +5,13 @@
 //! writes a checkpoint that contains the whole set. An offline member that was never identified as
 //! a Rust peer counts as a Go peer until it is removed or long gone.
 //!
+//! A follower considers only the trusted members, because they keep the history for the others.
+//!
 //! Each periodic check may also remove the older versions of rewritten pins ([`core::prune`]), or
 //! correct the outdated pins of Go peers that were offline during a compaction.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::task::Tasks;
@@ -51,6 +53,14 @@ const MIN_FREE_DIVISOR: u64 = 4;
 /// Minimum amount of free database space that is worth releasing to the file system.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
+/// What compaction needs to know about the members, and cannot learn from connections.
+pub struct MemberTraits {
+    /// Whether this peer is in follower mode and is not on its own list of trusted peers.
+    pub is_follower: bool,
+    /// Returns whether a member's last ping says that it takes snapshots.
+    pub takes_snapshots: Box<dyn Fn(&PeerId) -> bool + Send + Sync>,
+}
+
 /// The periodic task that decides, from the kinds of peers in the cluster, whether old DAG history
 /// may be deleted.
 pub(super) struct CompactionPolicy {
@@ -59,6 +69,7 @@ pub(super) struct CompactionPolicy {
     pub(super) db: Db,
     /// Returns the online cluster members: the peers whose last ping has not expired.
     pub(super) members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
+    pub(super) traits: Arc<OnceLock<MemberTraits>>,
     pub(super) long_gone: watch::Receiver<Vec<PeerId>>,
     /// Whether this peer has addresses and has met nobody. They may be Go peers.
     pub(super) is_isolated: watch::Receiver<bool>,
@@ -109,11 +120,11 @@ struct RoundState {
 
 /// The other cluster members, by what is known about their implementation.
 struct MemberKinds {
-    /// All online members.
+    /// All online members that count.
     live: Vec<PeerId>,
-    /// The online members that advertise the snapshot protocol.
+    /// The online members that advertise the snapshot protocol, or say so in their pings.
     rust_peers: Vec<PeerId>,
-    /// The online members that do not advertise it, or not yet.
+    /// The online members that do neither, or not yet.
     others: Vec<PeerId>,
     /// Those of `others` that were connected without it in two consecutive rounds.
     go_peers: Vec<PeerId>,
@@ -201,10 +212,15 @@ impl CompactionPolicy {
         let rust_only_since = *round.rust_only_since.get_or_insert_with(Instant::now);
         if !is_compacted {
             if rust_only_since.elapsed() >= self.config.delay.to_std() && self.is_history_long()? {
+                let which = if self.is_follower() {
+                    "trusted members"
+                } else {
+                    "members"
+                };
                 info!(
                     target: "crdt",
                     routine = true,
-                    "history compaction is enabled, because all members are Rust peers"
+                    "history compaction is enabled, because all {which} are Rust peers"
                 );
                 self.send(HistoryCmd::EnableCompaction).await;
             }
@@ -216,6 +232,11 @@ impl CompactionPolicy {
         };
         self.send(compact).await;
         self.release_free_space().await;
+
+        // A follower may have ignored a Go peer, and the trusted peers prune for it anyway.
+        if self.is_follower() {
+            return Ok(());
+        }
 
         // Pruning removes old versions of pins with tombstones, but a Go peer unpins at every
         // tombstone, even if a newer version remains. So pruning waits until compaction has deleted
@@ -232,11 +253,11 @@ impl CompactionPolicy {
     /// Sorts the other members by their implementation, and records which ones are Rust peers.
     fn classify_members(&self, round: &mut RoundState) -> Result<MemberKinds, store::Error> {
         let mut live = (self.members)();
-        live.retain(|peer| *peer != self.me);
+        live.retain(|peer| *peer != self.me && self.counts(peer));
         let (rust_peers, others): (Vec<_>, Vec<_>) = live
             .iter()
             .copied()
-            .partition(|peer| self.network.speaks(peer, PROTOCOL));
+            .partition(|peer| self.takes_snapshots(peer));
 
         // A peer advertises its protocols only shortly after connecting. So it counts as a Go peer
         // only if it lacks the snapshot protocol in two consecutive compaction rounds.
@@ -248,7 +269,7 @@ impl CompactionPolicy {
         round.without_protocol = without_protocol;
 
         let mut offline = update_rust_members(&self.db, &self.me, &rust_peers, &live)?;
-        offline.retain(|peer| !self.is_long_gone(peer));
+        offline.retain(|peer| self.counts(peer) && !self.is_long_gone(peer));
         Ok(MemberKinds {
             live,
             rust_peers,
@@ -256,6 +277,20 @@ impl CompactionPolicy {
             go_peers,
             offline,
         })
+    }
+
+    fn is_follower(&self) -> bool {
+        self.traits.get().is_some_and(|traits| traits.is_follower)
+    }
+
+    /// Returns whether this peer must keep the history for a member that needs it.
+    fn counts(&self, peer: &PeerId) -> bool {
+        !self.is_follower() || self.trust.is_trusted(peer)
+    }
+
+    fn takes_snapshots(&self, peer: &PeerId) -> bool {
+        let traits = self.traits.get();
+        self.network.speaks(peer, PROTOCOL) || traits.is_some_and(|it| (it.takes_snapshots)(peer))
     }
 
     fn is_long_gone(&self, peer: &PeerId) -> bool {
@@ -275,10 +310,11 @@ impl CompactionPolicy {
         };
 
         // Only the trusted Rust peer with the lowest ID writes checkpoints. The writer must be
-        // trusted, or the other peers would ignore its DAG nodes.
-        let has_other_writer = rust_peers
-            .iter()
-            .any(|peer| *peer < self.me && self.trust.is_trusted(peer));
+        // trusted, or the other peers would ignore its DAG nodes. It must also be connected, since
+        // a peer that this one cannot reach may never meet the Go peer either.
+        let has_other_writer = rust_peers.iter().any(|peer| {
+            *peer < self.me && self.trust.is_trusted(peer) && self.network.speaks(peer, PROTOCOL)
+        });
         if has_other_writer {
             return;
         }
@@ -433,7 +469,96 @@ fn update_rust_members(
 
 #[cfg(test)]
 mod tests {
+    use libp2p::identity::Keypair;
+    use net::NetworkArgs;
+
     use super::*;
+
+    /// A member that is online and has no connection to the peer under test.
+    #[derive(Clone, Copy)]
+    struct Unconnected {
+        is_trusted: bool,
+        takes_snapshots: bool,
+    }
+
+    /// Returns whether a peer with one other member enables compaction.
+    async fn compacts(is_follower: bool, member: Unconnected) -> bool {
+        let tasks = Tasks::new();
+        let config = cluster_config::Cluster {
+            listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
+            mdns_interval: cluster_types::go::time::Duration(0),
+            ..cluster_config::Cluster::default()
+        };
+        let args = NetworkArgs {
+            keypair: Keypair::generate_ed25519(),
+            secret: Some([7; 32]),
+            config: &config,
+            peerstore: Vec::new(),
+            tasks: tasks.clone(),
+        };
+        let network = Network::start(args).await.unwrap();
+
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path(), 1 << 24).unwrap();
+        kv::write(&db, |t| t.put(Table::Blocks, b"node", b"history")).unwrap();
+
+        let me = network.local_peer();
+        let other = PeerId::random();
+        let traits = MemberTraits {
+            is_follower,
+            takes_snapshots: Box::new(move |_| member.takes_snapshots),
+        };
+        let (commands, mut sent) = mpsc::channel(1);
+        let policy = CompactionPolicy {
+            me,
+            network,
+            db,
+            members: Arc::new(move || vec![other]),
+            traits: Arc::new(traits.into()),
+            long_gone: watch::channel(Vec::new()).1,
+            is_isolated: watch::channel(false).1,
+            commands,
+            config: Compaction {
+                delay: cluster_types::go::time::Duration(0),
+                min_history_bytes: 0,
+                history_ratio: 0,
+                ..Compaction::default()
+            },
+            trust: Arc::new(Trust::new(me, false, member.is_trusted.then_some(other))),
+            announced: Arc::default(),
+        };
+
+        policy.run_round(&mut RoundState::default()).await.unwrap();
+        tasks.stop();
+        matches!(
+            sent.try_recv(),
+            Ok(Cmd::History(HistoryCmd::EnableCompaction))
+        )
+    }
+
+    #[tokio::test]
+    async fn unconnected_member_is_a_rust_peer_if_its_ping_says_so() {
+        for is_trusted in [false, true] {
+            for takes_snapshots in [false, true] {
+                let member = Unconnected {
+                    is_trusted,
+                    takes_snapshots,
+                };
+                assert_eq!(compacts(false, member).await, takes_snapshots);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn follower_keeps_the_history_only_for_a_trusted_go_peer() {
+        for is_trusted in [false, true] {
+            let member = Unconnected {
+                is_trusted,
+                takes_snapshots: false,
+            };
+            assert_eq!(compacts(true, member).await, !is_trusted);
+        }
+    }
 
     #[test]
     fn offline_member_counts_as_go_peer_until_identified_or_removed() {

@@ -56,7 +56,7 @@ mod unfetched;
 mod view;
 mod worker;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -77,6 +77,7 @@ use wire::{crdt_pb, key, pin_pb};
 
 use self::announce::Announcer;
 use self::commands::{Cmd, OwnedReplacement, watch_age};
+pub use self::compaction_policy::MemberTraits;
 use self::compaction_policy::{AnnouncedHeads, CompactionPolicy};
 use self::fetch::{Arrival, Fetcher, LocalDag as _};
 use self::inbox::Inbox;
@@ -146,6 +147,7 @@ pub struct Crdt {
     is_batching: bool,
     heads: watch::Receiver<Vec<Cid>>,
     members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
+    traits: Arc<OnceLock<MemberTraits>>,
     long_gone: watch::Sender<Vec<PeerId>>,
     is_isolated: watch::Sender<bool>,
     trust: Arc<Trust>,
@@ -245,6 +247,7 @@ impl Crdt {
             is_batching: batching.is_some(),
             heads: worker.heads(),
             members,
+            traits: Arc::default(),
             long_gone: watch::Sender::default(),
             is_isolated: watch::Sender::default(),
             trust,
@@ -346,6 +349,7 @@ impl Crdt {
             network: network.clone(),
             db: self.db.clone(),
             members: Arc::clone(&self.members),
+            traits: Arc::clone(&self.traits),
             long_gone: self.long_gone.subscribe(),
             is_isolated: self.is_isolated.subscribe(),
             commands: self.commands.clone(),
@@ -419,6 +423,11 @@ impl Crdt {
     /// Returns the current heads, sorted by the bytes of their CIDs.
     pub fn heads(&self) -> Vec<Cid> {
         self.heads.borrow().clone()
+    }
+
+    /// Lets compaction use what the members say about themselves. Only the first call has an effect.
+    pub fn set_member_traits(&self, traits: MemberTraits) {
+        self.traits.get_or_init(|| traits);
     }
 
     /// Accepts the writes of `peer` from now on. The change is not persisted.

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use base::task::{GRACE, Tasks};
 use cluster_compat::config::{Config, Consensus as Kind};
 use cluster_compat::types::{Alert, Multiaddr, PeerId, multiaddr_peer};
-use crdt::{Crdt, CrdtArgs};
+use crdt::{Crdt, CrdtArgs, MemberTraits};
 use net::Network;
-use net::monitor::{Members, Monitor, MonitorArgs};
+use net::monitor::{Members, Monitor, MonitorArgs, PING};
 use raft::{Raft, RaftArgs, Startup, StartupArgs};
 use state::consensus::{Consensus, PinsetEvent};
 use store::Db;
@@ -129,6 +129,8 @@ pub(super) async fn start(
     })
     .map_err(Error::step("setting up Consensus"))?;
 
+    crdt.set_member_traits(member_traits(deps.args, &monitor));
+
     Ok(StartedConsensus {
         monitor,
         consensus: crdt,
@@ -150,6 +152,27 @@ fn start_monitor(
         tasks: deps.monitor_tasks.clone(),
     })
     .map_err(Error::step("setting up PeerMonitor"))
+}
+
+/// Returns whether this peer's own `trusted_peers` includes it.
+fn is_listed(args: &RunArgs) -> bool {
+    let crdt = &args.config.crdt;
+    crdt.trust_all || crdt.trusted_peers.contains(&args.identity.id)
+}
+
+fn member_traits(args: &RunArgs, monitor: &Monitor) -> MemberTraits {
+    let monitor = monitor.clone();
+    let takes_snapshots = move |peer: &PeerId| {
+        let Some(metric) = monitor.latest_of(PING, peer) else {
+            return false;
+        };
+        serde_json::from_str(&metric.value).is_ok_and(|ping: members::Ping| ping.takes_snapshots())
+    };
+
+    MemberTraits {
+        is_follower: args.config.cluster.follower_mode && !is_listed(args),
+        takes_snapshots: Box::new(takes_snapshots),
+    }
 }
 
 /// Returns the peers to trust in addition to the configured ones: the bootstrap peers, unless

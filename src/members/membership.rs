@@ -51,6 +51,7 @@ pub struct Ping {
     ipfs_addresses: Option<Vec<String>>,
     privacy: Privacy,
     follower: bool,
+    snapshots: bool,
 }
 
 impl Ping {
@@ -61,6 +62,12 @@ impl Ping {
         } else {
             self.privacy
         }
+    }
+
+    /// Returns whether the peer can catch up from a snapshot of the CRDT. Older releases do not say
+    /// so, but all that announce follower mode can, and Go peers announce neither.
+    pub const fn takes_snapshots(&self) -> bool {
+        self.snapshots || self.follower
     }
 
     pub fn daemon_id(&self) -> Option<PeerId> {

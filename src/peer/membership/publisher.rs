@@ -42,6 +42,7 @@ const GREETING_PAUSE_PER_PEER: Duration = Duration::from_millis(500);
 pub(crate) struct MetricPublisher {
     peer: PeerId,
     config: Arc<config::Cluster>,
+    takes_snapshots: bool,
     ipfs: kubo::Client,
     tracker: Tracker,
     monitor: Monitor,
@@ -61,6 +62,7 @@ impl MetricPublisher {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
+            takes_snapshots: handles.consensus.kind() == "crdt",
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             monitor: handles.monitor.clone(),
@@ -108,6 +110,7 @@ impl MetricPublisher {
             lower_cluster,
             privacy,
             follower: self.config.follower_mode,
+            snapshots: self.takes_snapshots,
             storage_failed_ms: self
                 .tracker
                 .storage_fault()
@@ -288,6 +291,9 @@ struct PingValue<'a> {
     privacy: Privacy,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     follower: bool,
+    /// Whether the peer can catch up from a snapshot, and so needs no history of the CRDT.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    snapshots: bool,
     /// How long ago the peer's disks were last known to work, while one of them has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     storage_failed_ms: Option<u64>,
