@@ -11,7 +11,7 @@ use cluster_compat::config::{Config, Consensus as Kind};
 use cluster_compat::types::{Alert, Multiaddr, PeerId, multiaddr_peer};
 use crdt::{Crdt, CrdtArgs, MemberTraits};
 use net::Network;
-use net::monitor::{Members, Monitor, MonitorArgs, PING};
+use net::monitor::{HubArgs, Members, Monitor, MonitorArgs, PING};
 use raft::{Raft, RaftArgs, Startup, StartupArgs};
 use state::consensus::{Consensus, PinsetEvent};
 use store::Db;
@@ -123,13 +123,16 @@ pub(super) async fn start(
         db: deps.db.clone(),
         network: Some(deps.network.clone()),
         members: members(&monitor, config.crdt.peerset_metric.clone()),
-        events: deps.events,
+        events: deps.events.clone(),
         tasks: deps.consensus_tasks.clone(),
         trusted: trusted(deps.args),
     })
     .map_err(Error::step("setting up Consensus"))?;
 
     crdt.set_member_traits(member_traits(deps.args, &monitor));
+    if !config.crdt.trust_all {
+        start_hub(&deps, &monitor, &crdt)?;
+    }
 
     Ok(StartedConsensus {
         monitor,
@@ -152,6 +155,21 @@ fn start_monitor(
         tasks: deps.monitor_tasks.clone(),
     })
     .map_err(Error::step("setting up PeerMonitor"))
+}
+
+/// Lets the metrics of followers travel through trusted peers.
+fn start_hub(deps: &ConsensusDeps<'_>, monitor: &Monitor, crdt: &Arc<Crdt>) -> Result<(), Error> {
+    let config = &deps.args.config;
+    let crdt = Arc::clone(crdt);
+    let args = HubArgs {
+        ping_every: config.cluster.monitor_ping_interval.to_std(),
+        is_trusted: Arc::new(move |peer| crdt.is_trusted(peer)),
+        is_listed: is_listed(deps.args),
+        tasks: deps.monitor_tasks.clone(),
+    };
+    monitor
+        .start_hub(args)
+        .map_err(Error::step("setting up PeerMonitor"))
 }
 
 /// Returns whether this peer's own `trusted_peers` includes it.

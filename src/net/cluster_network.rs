@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster_types::{Bandwidths, Multiaddr, PeerId};
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
 use tokio::sync::{mpsc, watch};
 
 use super::rpc::{self, RpcStream};
@@ -14,6 +16,9 @@ use super::{Error, ForeignPeers, Message, Network, Validator};
 
 /// A shared handle to a peer's network.
 pub type SharedNetwork = Arc<dyn ClusterNetwork>;
+
+/// The inbound streams of one protocol, each with the peer that has opened it.
+pub type InboundStreams = BoxStream<'static, (PeerId, Box<dyn RpcStream>)>;
 
 /// The connections, addresses, gossip and RPC streams of a cluster peer. The methods of [`Network`]
 /// with the same names document the behaviour.
@@ -45,6 +50,20 @@ pub trait ClusterNetwork: Send + Sync + 'static {
 
     /// Opens a stream for one RPC call, and dials the peer if necessary.
     async fn open_rpc(&self, peer: PeerId) -> Result<Box<dyn RpcStream>, Error>;
+
+    /// Opens a stream of another protocol. See [`Network::open`].
+    async fn open_stream(
+        &self,
+        peer: PeerId,
+        protocol: &'static str,
+    ) -> Result<Box<dyn RpcStream>, Error>;
+
+    /// Serves such a protocol. See [`Network::accept`].
+    fn accept_streams(
+        &self,
+        protocol: &'static str,
+        capacity: usize,
+    ) -> Result<InboundStreams, Error>;
 }
 
 #[async_trait]
@@ -130,6 +149,24 @@ impl ClusterNetwork for Network {
     }
 
     async fn open_rpc(&self, peer: PeerId) -> Result<Box<dyn RpcStream>, Error> {
-        Ok(self.open(peer, &[rpc::PROTOCOL]).await?.0.into())
+        self.open_stream(peer, rpc::PROTOCOL).await
+    }
+
+    async fn open_stream(
+        &self,
+        peer: PeerId,
+        protocol: &'static str,
+    ) -> Result<Box<dyn RpcStream>, Error> {
+        Ok(self.open(peer, &[protocol]).await?.0.into())
+    }
+
+    fn accept_streams(
+        &self,
+        protocol: &'static str,
+        capacity: usize,
+    ) -> Result<InboundStreams, Error> {
+        let mut accepted = self.accept(&[protocol], capacity)?;
+        let streams = stream::poll_fn(move |cx| accepted.poll_recv(cx));
+        Ok(streams.map(|(peer, stream)| (peer, stream.into())).boxed())
     }
 }

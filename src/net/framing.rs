@@ -17,6 +17,19 @@ pub(super) async fn write(
     stream.flush().await
 }
 
+/// Writes one message that is encoded already.
+pub(super) async fn write_bytes(
+    stream: &mut (impl AsyncWrite + Unpin),
+    message: &[u8],
+) -> io::Result<()> {
+    let mut bytes = Vec::with_capacity(MAX_PREFIX_BYTES + message.len());
+    prost::encode_length_delimiter(message.len(), &mut bytes).map_err(io::Error::other)?;
+    bytes.extend_from_slice(message);
+
+    stream.write_all(&bytes).await?;
+    stream.flush().await
+}
+
 pub(super) async fn read<M: Message + Default>(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,

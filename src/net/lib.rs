@@ -92,7 +92,7 @@ pub use self::admission::{Admission, Permit, Quota, Trust};
 use self::bandwidth::Traffic;
 use self::bitswap::Bitswap;
 pub use self::bitswap::{BlockResponse, Blocks, Digest, DirectReader, Fetched, SessionId, Stat};
-pub use self::cluster_network::{ClusterNetwork, SharedNetwork};
+pub use self::cluster_network::{ClusterNetwork, InboundStreams, SharedNetwork};
 use self::contacts::Contacts;
 pub use self::contacts::{Connection, Contact, Identity};
 pub use self::dht::Scope;

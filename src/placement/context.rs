@@ -102,7 +102,8 @@ pub(super) fn counts_untrusted(config: &config::Cluster) -> bool {
 impl Context {
     /// Returns whether automatic repair is enabled. It also counts as enabled in a dry run.
     pub(super) fn is_repair_enabled(&self) -> bool {
-        !self.config.disable_repinning && !self.config.follower_mode
+        // A peer that uses a hub is untrusted, and would take the other followers for lost.
+        !self.config.disable_repinning && !self.config.follower_mode && !self.monitor.uses_hub()
     }
 
     /// Returns whether the configuration and the cluster's privacy allow pins on a peer.

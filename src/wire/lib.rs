@@ -24,6 +24,7 @@ pub mod edit;
 pub mod files;
 pub mod gc;
 pub mod health;
+pub mod hub;
 pub mod id;
 pub mod key;
 pub mod members;

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   publish ──┬─► windows (name, peer) ◄── gossip, if the metric is about its signer
-//!             └─► gossip         │
+//!             └─► gossip or hub  │
 //!                                └─► checker, every check_interval ─► alerts
 //! ```
 //!
@@ -11,12 +11,13 @@
 //! the time as an argument. Expiry times come from the sender's clock, so `clock` warns about peers
 //! whose clock is skewed.
 //!
-//! The monitor stores nothing on disk and sends no requests. A metric about a peer other than its
-//! signer is dropped, and so are those of other clusters. Untrusted peers have separate quotas for
-//! stored metrics and for alerts.
+//! The monitor stores nothing on disk. A gossiped metric about a peer other than its signer is
+//! dropped, and so are those of other clusters. Untrusted peers have separate quotas for stored
+//! metrics and for alerts. If there are many of them, their metrics travel through a `hub`.
 
 mod checker;
 mod clock;
+mod hub;
 mod peers;
 mod publish;
 #[cfg(test)]
@@ -37,6 +38,8 @@ use tracing::{debug, error, info, warn};
 
 use self::checker::Checker;
 use self::clock::{Clock, Verdict};
+use self::hub::Outbox;
+pub use self::hub::{HubArgs, is_slow_ping};
 use self::peers::Peers;
 pub(crate) use self::publish::TOPIC;
 use self::window::{Window, is_discarded};
@@ -94,6 +97,7 @@ struct Shared {
     network: Option<SharedNetwork>,
     alerts: mpsc::Sender<Alert>,
     members: Option<Members>,
+    outbox: Outbox,
     /// Locked by every query, incoming metric and check. The lock is never held across an await.
     state: Mutex<State>,
 }
@@ -145,6 +149,7 @@ impl Monitor {
             network,
             alerts: args.alerts,
             members: args.members,
+            outbox: Outbox::default(),
             state: Mutex::default(),
         });
         publish::subscribe(&shared, &args.tasks)?;
@@ -188,7 +193,7 @@ impl Monitor {
     }
 
     /// Returns the arrival time of each peer's latest metric called `name`, in Unix nanoseconds.
-    /// Expired metrics are included.
+    /// Expired metrics are included, and slow pings are not.
     pub fn last_received(&self, name: &str) -> Vec<(PeerId, i64)> {
         self.shared.lock().peers.last_received(name)
     }
@@ -255,14 +260,22 @@ impl Shared {
         self.is_trusted(peer) || !std::mem::replace(&mut self.lock().has_warned, true)
     }
 
-    fn store(&self, mut metric: Metric, is_received: bool, now: Time) {
+    /// Stores a metric, and returns false if it was dropped.
+    fn store(&self, mut metric: Metric, is_received: bool, now: Time) -> bool {
         metric.received_at = now.unix_nanos();
         let Some(peer) = metric.peer else {
-            return warn!(target: "monitor", "a metric without a peer is dropped");
+            warn!(target: "monitor", "a metric without a peer is dropped");
+            return false;
         };
         let mut networks = self.network.iter();
         if networks.any(|network| network.foreign_peers().contains(&peer)) {
-            return;
+            return false;
+        }
+
+        // A peer without a hub may be trusted. It then gets the ordinary pings of the sender.
+        let is_slow = is_slow_ping(&metric);
+        if is_slow && !self.outbox.uses_hub() {
+            return false;
         }
 
         let name = metric.name.clone();
@@ -276,21 +289,21 @@ impl Shared {
 
         let mut state = self.lock();
         if !is_received && state.peers.has_valid_value(&name, &peer, now.unix_nanos()) {
-            return;
+            return false;
         }
         if let Err(refusal) = add(&mut state.peers, metric, is_received) {
             drop(state);
             if self.should_warn(&peer) {
                 warn!(target: "monitor", %peer, name, "{refusal}");
             }
-            return;
+            return false;
         }
         if is_good {
             state.checker.reset(&peer, &name);
         }
 
-        if name != PING || !is_received || peer == self.peer {
-            return;
+        if name != PING || !is_received || is_slow || peer == self.peer {
+            return true;
         }
 
         let verdict = state.on_ping(peer, &self.peer, now, expire);
@@ -298,17 +311,23 @@ impl Shared {
         if let Some(verdict) = verdict {
             log_clock(&peer, verdict);
         }
+        true
     }
 
     fn check(&self, now: Time) {
         let members = self.members.as_ref().map(|members| members());
+        let uses_hub = self.outbox.uses_hub();
         let state = &mut *self.lock();
         state.has_warned = false;
         state
             .clocks
             .retain(|peer, _| state.peers.latest_of(PING, peer).is_some());
 
-        let emit = |alert| self.send_alert(alert);
+        let emit = |alert: Alert| {
+            // The metrics of the other followers expire here although they are online.
+            let is_expected = uses_hub && alert.metric.peer.is_some_and(|it| !self.is_trusted(&it));
+            is_expected || self.send_alert(alert)
+        };
         state
             .checker
             .check(&state.peers, members.as_deref(), now, emit);

@@ -1,11 +1,11 @@
 //! The metrics table: the latest sample of each metric of each peer, with size quotas.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cluster_types::{Metric, PeerId};
 
-use super::MAX_UNTRUSTED_PEERS;
-use super::window::{Window, is_discarded};
+use super::window::{Window, is_discarded, is_expired};
+use super::{MAX_UNTRUSTED_PEERS, PING, is_slow_ping};
 
 /// Maximum number of stored metrics of trusted peers. 1000 peers with a dozen metrics each stay far
 /// below it.
@@ -137,7 +137,7 @@ impl Peers {
     ) -> Result<(), Rejection> {
         // Membership depends on the ping metric, so a quarter of the peer's quota is reserved for
         // it.
-        let n_quarters = if metric.name == super::PING { 4 } else { 3 };
+        let n_quarters = if metric.name == PING { 4 } else { 3 };
         let max_bytes = MAX_UNTRUSTED_PEER_BYTES / 4 * n_quarters;
         let is_over_quota = |peers: &Self| {
             let (used, replaced) = peers.usage_of(peer, &metric.name);
@@ -245,12 +245,47 @@ impl Peers {
         self.by_name.get(name)?.get(peer)
     }
 
-    /// Returns the arrival time of each peer's latest sample of a metric.
+    /// Returns the arrival time of each peer's latest sample of a metric, except slow pings.
     pub(super) fn last_received(&self, name: &str) -> Vec<(PeerId, i64)> {
         let windows = self.by_name.get(name).into_iter().flatten();
         windows
+            .filter(|(_, window)| !is_slow_ping(window.latest()))
             .map(|(peer, window)| (*peer, window.latest().received_at))
             .collect()
+    }
+
+    /// Returns the peers whose last ping has not expired by their clock, or is younger than
+    /// `lifetime` nanoseconds by the local one.
+    pub(super) fn pinging(&self, now: i64, lifetime: i64) -> Vec<PeerId> {
+        let is_recent = |ping: &Metric| {
+            !is_expired(ping, now) || now.saturating_sub(ping.received_at) < lifetime
+        };
+
+        let windows = self.by_name.get(PING).into_iter().flatten();
+        windows
+            .filter(|(_, window)| is_recent(window.latest()))
+            .map(|(peer, _)| *peer)
+            .collect()
+    }
+
+    /// Returns the samples that `peers` have sent and that have not expired, including withdrawals.
+    pub(super) fn unexpired_of(&self, peers: &BTreeSet<PeerId>, now: i64) -> Vec<Metric> {
+        self.windows()
+            .filter(|(_, peer, window)| peers.contains(peer) && window.is_received())
+            .map(|(_, _, window)| window.latest())
+            .filter(|metric| !is_expired(metric, now))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns whether a sample is the stored one, apart from the time of its arrival.
+    pub(super) fn has_sample(&self, metric: &Metric) -> bool {
+        let stored = metric
+            .peer
+            .and_then(|peer| self.latest_of(&metric.name, &peer));
+        stored
+            .map(Window::latest)
+            .is_some_and(|stored| stored.expire == metric.expire && stored.value == metric.value)
     }
 
     /// Iterates over the stored state of every metric of every peer, ordered by metric name and

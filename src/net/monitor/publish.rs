@@ -25,11 +25,7 @@ impl Monitor {
         }
 
         debug!(target: "monitor", name = metric.name, value = metric.value, "publish metric");
-        let data = wire::metric::encode(&metric);
-        self.shared.store(metric, true, now);
-        if let Some(network) = &self.shared.network {
-            network.publish(TOPIC, data);
-        }
+        self.shared.store_and_send(metric, now);
     }
 
     /// Watches the number of peers that receive this peer's metrics. See
@@ -49,10 +45,21 @@ impl Monitor {
         };
 
         debug!(target: "monitor", name, "withdraw metric");
-        let data = wire::metric::encode(&metric);
-        self.shared.store(metric, true, Time::now());
-        if let Some(network) = &self.shared.network {
-            network.publish(TOPIC, data);
+        self.shared.store_and_send(metric, Time::now());
+    }
+}
+
+impl Shared {
+    fn store_and_send(&self, metric: Metric, now: Time) {
+        self.store(metric.clone(), true, now);
+        if !self.outbox.offer(&metric) {
+            self.gossip(&metric);
+        }
+    }
+
+    pub(super) fn gossip(&self, metric: &Metric) {
+        if let Some(network) = &self.network {
+            network.publish(TOPIC, wire::metric::encode(metric));
         }
     }
 }

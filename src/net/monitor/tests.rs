@@ -33,6 +33,7 @@ fn shared(capacity: usize, members: Option<Members>) -> (Shared, mpsc::Receiver<
             network: None,
             alerts,
             members,
+            outbox: Outbox::default(),
             state: Mutex::default(),
         },
         alerted,

@@ -61,10 +61,11 @@ impl Drop for Transfer {
     }
 }
 
-/// Whether a protocol keeps idle streams open. Ping does. So does Bitswap, which reports activity
-/// per block instead.
+/// Whether a protocol keeps idle streams open. Ping and the metrics of followers do. So does
+/// Bitswap, which reports activity per block instead.
 pub(super) fn is_long_lived(protocol: &str) -> bool {
-    protocol.starts_with("/ipfs/bitswap") || protocol == crate::ping::PROTOCOL
+    protocol.starts_with("/ipfs/bitswap")
+        || [crate::ping::PROTOCOL, wire::hub::PROTOCOL].contains(&protocol)
 }
 
 #[cfg(test)]

@@ -25,14 +25,14 @@ const UNTRUSTED_BYTES: Quota = Quota {
 const MIN_MESSAGE_BYTES: usize = 512;
 
 /// A fixed-window rate limiter for the gossip of untrusted signers, with a window of one second.
-pub(super) struct RateLimit {
+pub(crate) struct RateLimit {
     started_at: Instant,
     n_bytes: usize,
     by_signer: HashMap<PeerId, usize>,
 }
 
 impl RateLimit {
-    pub(super) fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Self {
             started_at: now,
             n_bytes: 0,
@@ -41,7 +41,7 @@ impl RateLimit {
     }
 
     /// Returns whether a message is within the rate limits, and charges it if so.
-    fn admits(&mut self, signer: PeerId, n_bytes: usize, now: Instant) -> bool {
+    pub(crate) fn admits(&mut self, signer: PeerId, n_bytes: usize, now: Instant) -> bool {
         if now.duration_since(self.started_at) >= Duration::from_secs(1) {
             *self = Self::new(now);
         }

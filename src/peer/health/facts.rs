@@ -20,6 +20,8 @@ pub(super) struct Facts {
     /// Whether this peer has run long enough to count a peer that it has never heard from as
     /// offline.
     pub(super) has_waited_for_pings: bool,
+    /// Whether this peer is a follower that does not get the pings of the other followers.
+    pub(super) is_blind_to_followers: bool,
     /// The reason why this peer has not finished starting.
     pub(super) not_ready: Option<&'static str>,
     /// Set if this peer does not know the pinset, to a sentence that says what to do.

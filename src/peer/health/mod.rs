@@ -284,7 +284,8 @@ impl Health {
         };
 
         // Followers come and go, so one that is offline matters only while pins are allocated to it.
-        let is_missed = |id: &PeerId| allocated.contains(id);
+        let is_blind_to_followers = self.monitor.uses_hub();
+        let is_missed = |id: &PeerId| allocated.contains(id) && !is_blind_to_followers;
         let mut ids = conditions.peers.clone();
         ids.retain(|id| {
             self.consensus.is_trusted(id) || !membership.is_missing(id) || is_missed(id)
@@ -302,6 +303,7 @@ impl Health {
             maybe_forgotten: self.maybe_forgotten(&members)?,
             members,
             has_waited_for_pings: conditions.has_waited_for_pings,
+            is_blind_to_followers,
             not_ready: self.readiness.check_startup().err(),
             never_synced: self
                 .sync

@@ -249,7 +249,7 @@ impl DefaultHolders {
         }
 
         let stranger = Holder {
-            replica: if facts.has_waited_for_pings {
+            replica: if facts.has_waited_for_pings && !facts.is_blind_to_followers {
                 Replica::Lost
             } else {
                 Replica::Unknown

@@ -9,7 +9,7 @@ use cluster_compat::config::Config;
 use cluster_compat::types::PeerId;
 use kubo::InProcessDaemon;
 use members::{Contacts, SavedMember};
-use net::monitor::{ALERTS_CAPACITY, Monitor, MonitorArgs, PING};
+use net::monitor::{ALERTS_CAPACITY, HubArgs, Monitor, MonitorArgs, PING};
 use net::{SharedNetwork, rpc};
 use peer::informer::{Informer, QueueSize};
 use peer::memory::Memory;
@@ -110,6 +110,17 @@ impl Process {
                 consensus,
                 tasks,
             };
+        }
+
+        if !config.crdt.trust_all && machine.roster.is_none() {
+            let replica = consensus.clone();
+            let args = HubArgs {
+                ping_every: config.cluster.monitor_ping_interval.to_std(),
+                is_trusted: Arc::new(move |peer| replica.is_trusted(peer)),
+                is_listed: config.crdt.trusted_peers.contains(&peer),
+                tasks: tasks.clone(),
+            };
+            monitor.start_hub(args).unwrap();
         }
 
         let daemon_seen = DaemonSeen::default();

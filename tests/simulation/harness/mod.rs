@@ -88,6 +88,11 @@ impl Sim {
         self.switch.n_calls()
     }
 
+    /// Returns the number of metrics that all peers have gossiped so far. Each reaches every peer.
+    pub(crate) fn n_gossiped_metrics(&self) -> usize {
+        self.switch.n_gossiped_metrics()
+    }
+
     /// Creates machines whose peers know each other's addresses. They have the default
     /// configuration, except that repair is on. Their daemons run, but their peers do not.
     pub(crate) fn new(n_machines: usize) -> Self {

@@ -15,10 +15,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use base::task::{Tasks, jitter};
 use cluster_compat::types::{Bandwidths, Cid, Multiaddr, PeerId, multiaddr_peer};
-use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use net::rpc::{self, RpcStream};
-use net::{ClusterNetwork, Error, ForeignPeers, Message, Validator};
+use net::{ClusterNetwork, Error, ForeignPeers, InboundStreams, Message, Validator};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::{mpsc, watch};
@@ -55,7 +55,8 @@ struct Subscription {
 
 /// A running peer, as the network sees it.
 struct Host {
-    calls: mpsc::Sender<IncomingCall>,
+    /// The queue of new streams for each protocol that the peer serves.
+    acceptors: BTreeMap<&'static str, mpsc::Sender<IncomingCall>>,
     topics: BTreeMap<String, Subscription>,
     /// The connections, each with the token that cuts it.
     links: BTreeMap<PeerId, CancellationToken>,
@@ -91,6 +92,8 @@ struct Wiring {
     lagging: BTreeSet<PeerId>,
     /// Number of RPC calls between all peers so far.
     n_calls: usize,
+    /// Number of metrics that all peers have gossiped so far.
+    n_gossiped_metrics: usize,
 }
 
 impl Wiring {
@@ -180,6 +183,10 @@ impl Switch {
         self.wiring.lock().n_calls
     }
 
+    pub(super) fn n_gossiped_metrics(&self) -> usize {
+        self.wiring.lock().n_gossiped_metrics
+    }
+
     pub(super) fn new(tasks: Tasks) -> Arc<Self> {
         Arc::new(Self {
             wiring: Mutex::default(),
@@ -202,7 +209,7 @@ impl Switch {
         let n_links = watch::Sender::new(0);
         let foreign = ForeignPeers::default();
         let host = Host {
-            calls,
+            acceptors: BTreeMap::from([(rpc::PROTOCOL, calls)]),
             topics,
             links,
             n_links,
@@ -441,6 +448,10 @@ impl ClusterNetwork for Port {
             unplugged,
             ..
         } = self.clone();
+        if topic == METRICS_TOPIC {
+            switch.wiring.lock().n_gossiped_metrics += 1;
+        }
+
         let topic = topic.to_owned();
         self.switch.tasks.spawn("gossip", async move {
             // The delay is constant, so that the messages of one peer arrive in order.
@@ -467,7 +478,24 @@ impl ClusterNetwork for Port {
     }
 
     async fn open_rpc(&self, peer: PeerId) -> Result<Box<dyn RpcStream>, Error> {
+        self.open_stream(peer, rpc::PROTOCOL).await
+    }
+
+    async fn open_stream(
+        &self,
+        peer: PeerId,
+        protocol: &'static str,
+    ) -> Result<Box<dyn RpcStream>, Error> {
         let link = self.link(peer).await?;
+        let acceptor = self.switch.wiring.lock().hosts[&peer]
+            .acceptors
+            .get(protocol)
+            .cloned();
+        let Some(acceptor) = acceptor else {
+            let protocols = protocol.to_owned();
+            return Err(Error::Unsupported { peer, protocols });
+        };
+
         let is_go = self.switch.wiring.lock().go_peers.contains(&peer);
         let end = |bytes, is_header_for_go| {
             Box::new(Stream {
@@ -477,14 +505,23 @@ impl ClusterNetwork for Port {
                 cut: Box::pin(link.clone().cancelled_owned()),
             })
         };
-        self.switch.wiring.lock().n_calls += 1;
+        self.switch.wiring.lock().n_calls += usize::from(protocol == rpc::PROTOCOL);
         let (own, theirs) = tokio::io::duplex(STREAM_BYTES);
-        let calls = self.switch.wiring.lock().hosts[&peer].calls.clone();
-        calls
+        acceptor
             .send((self.peer, end(theirs, false)))
             .await
             .map_err(|_| Error::Stopped)?;
         Ok(end(own, is_go))
+    }
+
+    fn accept_streams(
+        &self,
+        protocol: &'static str,
+        capacity: usize,
+    ) -> Result<InboundStreams, Error> {
+        let (acceptor, mut accepted) = mpsc::channel(capacity);
+        self.with_host(|host| host.acceptors.insert(protocol, acceptor));
+        Ok(stream::poll_fn(move |cx| accepted.poll_recv(cx)).boxed())
     }
 }
 

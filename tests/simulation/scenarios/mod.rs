@@ -11,6 +11,7 @@ mod evidence;
 mod expiry;
 mod file_info;
 mod first_sync;
+mod followers;
 mod following;
 mod go_peers;
 mod guests;

@@ -364,8 +364,8 @@ fn clocks(pings: &[Metric], interval: i64) -> Finding {
     for ping in pings {
         let Some(peer) = ping.peer else { continue };
         // A ping without a value was not sent by the member. This peer made it up when the member
-        // joined.
-        if ping.value.is_empty() {
+        // joined. The lifetime of a slow ping is unknown.
+        if ping.value.is_empty() || net::monitor::is_slow_ping(ping) {
             continue;
         }
 

@@ -35,6 +35,8 @@ pub(super) fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> 
         } else if !facts.isolated_from.is_empty() {
             notes.push("This peer has just started and has met no member yet.".to_owned());
         }
+    } else if facts.is_blind_to_followers && replicas.n_allocated.keys().any(is_unknown) {
+        notes.push("Only the trusted peers know which other followers are online.".to_owned());
     }
 
     if replicas.n_unconfirmed > 0 {
