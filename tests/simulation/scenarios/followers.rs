@@ -108,6 +108,23 @@ fn followers_gossip_only_while_a_trusted_go_peer_is_online() {
 }
 
 #[test]
+fn followers_still_know_each_other_after_a_short_return_to_gossip() {
+    simulate(0, async {
+        let mut sim = cluster(2 * MANY);
+        sim.make_go(2);
+        sim.start_all(&Vec::from_iter((0..sim.ids.len()).filter(|at| *at != 2)))
+            .await;
+        sleep(mins(1)).await;
+
+        sim.start_all(&[2]).await;
+        sleep(secs(20)).await;
+        sim.crash(2).await;
+        sleep(mins(2)).await;
+        assert_eq!(n_valid(&sim, TRUSTED.end, "ping").await, sim.ids.len() - 1);
+    });
+}
+
+#[test]
 fn no_follower_seems_offline_when_its_hub_fails() {
     simulate(0, async {
         let mut sim = cluster(MANY);

@@ -64,7 +64,8 @@ struct Client {
     context: Arc<Context>,
     /// The stream to the hub that has accepted the last batch.
     link: Option<Link>,
-    /// When the next slow ping is due. `None` if that is beyond the range of the clock.
+    /// When the next slow ping is due. `None` if that is beyond the range of the clock. It is due
+    /// at once after ordinary gossip, which replaces the last slow ping on the other followers.
     slow_ping_at: Option<Instant>,
 }
 
@@ -105,6 +106,7 @@ impl Client {
                     "the cluster has many followers, so metrics go to {hub} and are not gossiped"
                 );
                 *self.outbox().pending.lock() = Some(BTreeMap::new());
+                self.slow_ping_at = Some(Instant::now());
             }
             Delivery::Failed(hub, cause) => {
                 debug!(target: "monitor", %hub, "metrics are still gossiped: {cause}");
@@ -131,6 +133,7 @@ impl Client {
                 for metric in &batch.metrics {
                     self.context.shared.gossip(metric);
                 }
+                self.slow_ping_at = Some(Instant::now());
             }
         }
     }
