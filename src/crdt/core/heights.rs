@@ -55,7 +55,7 @@ impl Part {
 }
 
 /// A callback that receives the hash and the height of a node.
-type Visit<'a> = dyn FnMut(&[u8], u64) -> ControlFlow<()> + 'a;
+type Visit<'a, Height = u64> = dyn FnMut(&[u8], Height) -> ControlFlow<()> + 'a;
 
 /// Returns the key of a node in the index.
 pub(super) fn key(height: u64, node: &[u8]) -> Vec<u8> {
@@ -173,7 +173,7 @@ fn scan_place(
     part: Part,
     after: Option<&[u8]>,
     view: &dyn KvRead,
-    visit: &mut dyn FnMut(&[u8], Option<u64>) -> ControlFlow<()>,
+    visit: &mut Visit<'_, Option<u64>>,
 ) -> Result<(), Error> {
     let mut with_height = |node: &[u8], height| visit(node, Some(height));
     match (place, part) {
