@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_types::go::time::Time;
 use cluster_types::{Metric, PeerId};
@@ -98,7 +99,8 @@ impl Client {
     /// Stops gossiping if a hub accepts an empty batch.
     async fn ask_for_hub(&mut self) {
         let batch = self.batch_of(Vec::new());
-        match self.deliver(&batch).await {
+        let limit = self.context.last_timeout();
+        match self.attempt(&batch, None, limit).await {
             Delivery::Accepted(hub, _) => {
                 info!(
                     target: "monitor",
@@ -148,22 +150,29 @@ impl Client {
 
     /// Sends a batch to the current hub. After a failure, tries once more on a new stream.
     async fn deliver(&mut self, batch: &Batch) -> Delivery {
-        match self.attempt(batch, None).await {
+        let limit = self.context.timeout();
+        match self.attempt(batch, None, limit).await {
             Delivery::Failed(hub, cause) if !matches!(cause, Failure::Declined) => {
                 debug!(target: "monitor", %hub, "sending metrics: {cause}");
-                self.attempt(batch, Some(hub)).await
+                let limit = self.context.last_timeout();
+                self.attempt(batch, Some(hub), limit).await
             }
             delivery => delivery,
         }
     }
 
-    async fn attempt(&mut self, batch: &Batch, failed: Option<PeerId>) -> Delivery {
+    async fn attempt(
+        &mut self,
+        batch: &Batch,
+        failed: Option<PeerId>,
+        limit: Duration,
+    ) -> Delivery {
         let Some(mut link) = self.link.take().or_else(|| self.choose_hub(failed)) else {
             return Delivery::NoHub;
         };
 
         let hub = link.peer;
-        match link.send(&self.context, batch).await {
+        match link.send(&self.context, batch, limit).await {
             Ok(reply) => {
                 self.link = Some(link);
                 Delivery::Accepted(hub, reply)

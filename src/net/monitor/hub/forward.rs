@@ -205,6 +205,7 @@ impl Forwarder {
 
     /// Sends metrics in as many batches as they need, and at least in one.
     async fn send(&self, link: &mut Link, metrics: Vec<Metric>) -> Result<(), Failure> {
+        let context = &self.hub.context;
         let mut batch = Batch {
             is_forwarded: true,
             ..Batch::default()
@@ -213,7 +214,7 @@ impl Forwarder {
 
         for metric in metrics {
             if n_bytes > BATCH_BYTES {
-                link.send(&self.hub.context, &batch).await?;
+                link.send(context, &batch, context.timeout()).await?;
                 batch.metrics.clear();
                 n_bytes = 0;
             }
@@ -221,7 +222,7 @@ impl Forwarder {
             batch.metrics.push(metric);
         }
 
-        link.send(&self.hub.context, &batch).await?;
+        link.send(context, &batch, context.timeout()).await?;
         Ok(())
     }
 

@@ -42,13 +42,13 @@ impl Link {
         Self { peer, stream: None }
     }
 
-    /// Sends a batch, and succeeds if the peer accepts it in time.
+    /// Sends a batch, and succeeds if the peer accepts it within `limit`.
     pub(super) async fn send(
         &mut self,
         context: &Context,
         batch: &Batch,
+        limit: Duration,
     ) -> Result<Reply, Failure> {
-        let limit = context.timeout();
         match timeout(limit, self.exchange(context, batch)).await {
             Ok(Ok(reply)) if !reply.is_accepted => Err(Failure::Declined),
             Ok(result) => result,

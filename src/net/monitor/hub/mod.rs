@@ -119,9 +119,18 @@ impl OnlinePeers {
 }
 
 impl Context {
-    /// Returns the timeout of one exchange. Two attempts end before the previous ping expires.
+    /// Returns the timeout of an exchange. A follower then has time to reach another hub before its
+    /// previous ping expires.
     fn timeout(&self) -> Duration {
         (self.ping_every / 3).max(MIN_TIMEOUT)
+    }
+
+    /// Returns the timeout of an exchange whose only alternative is gossip. It is long, because the
+    /// gossip of all followers would keep a busy hub overloaded.
+    fn last_timeout(&self) -> Duration {
+        self.ping_every
+            .saturating_mul(PINGS_PER_LIFETIME)
+            .max(MIN_TIMEOUT)
     }
 
     /// Returns the time in which metrics gather for one batch, and between two looks for a ping.
