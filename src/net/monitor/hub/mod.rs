@@ -46,6 +46,10 @@ const SLOW_PING_WEIGHT: i64 = -1;
 /// rely on it.
 const PINGS_PER_LIFETIME: u32 = 2;
 
+/// A silent follower still counts for this many ping intervals. Otherwise a hub that has stalled
+/// would take the cluster for a small one, and send its followers back to gossip.
+const PINGS_UNTIL_UNCOUNTED: u32 = 8;
+
 /// Bounds of [`Context::timeout`] and [`Context::pause`].
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
@@ -144,15 +148,17 @@ impl Context {
 
     fn online_peers(&self) -> OnlinePeers {
         let now = Time::now().unix_nanos();
-        let lifetime = nanos(self.ping_every.saturating_mul(PINGS_PER_LIFETIME));
-        let mut peers = self.shared.lock().peers.pinging(now, lifetime);
-        peers.retain(|peer| *peer != self.shared.peer);
+        let heard_within = |n_pings: u32| {
+            let lifetime = nanos(self.ping_every.saturating_mul(n_pings));
+            let peers = self.shared.lock().peers.pinging(now, lifetime);
+            peers.into_iter().filter(|peer| *peer != self.shared.peer)
+        };
 
-        let n_peers = peers.len();
-        peers.retain(|peer| self.is_trusted(peer));
+        let trusted = heard_within(PINGS_PER_LIFETIME).filter(|peer| self.is_trusted(peer));
+        let followers = heard_within(PINGS_UNTIL_UNCOUNTED).filter(|peer| !self.is_trusted(peer));
         OnlinePeers {
-            n_followers: n_peers - peers.len(),
-            trusted: BTreeSet::from_iter(peers),
+            trusted: trusted.collect(),
+            n_followers: followers.count(),
         }
     }
 }
