@@ -2,7 +2,7 @@
 //! peers.
 //!
 //! A Go peer drops announcements when its buffer of 32 is full. Announcements are therefore
-//! coalesced: all writers together send their newest heads about twenty times a second. In case
+//! coalesced: all writers together send their new heads at most about twenty times a second. In case
 //! the last announcement was lost, it is repeated with exponential backoff until the periodic
 //! rebroadcast takes over. A new subscriber gets the heads immediately.
 //!
@@ -24,17 +24,18 @@ use tracing::{debug, warn};
 use wire::crdt_pb;
 
 use super::inbox::Inbox;
+use super::unannounced::UnannouncedNodes;
 use super::unfetched::UnfetchedHeads;
 
-/// Minimum interval between announcements, for each peer that is writing. Go peers can keep up with
-/// twenty a second.
+/// Minimum interval between announcements. Go peers can keep up with twenty a second.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Maximum number of other writers that lengthen the interval.
-const MAX_WRITERS: usize = 39;
+/// What each other peer that is writing adds to the interval, and how many of them count.
+const INTERVAL_PER_WRITER: Duration = Duration::from_millis(100);
+const MAX_WRITERS: usize = 20;
 
 /// How long a peer counts as a writer after it has announced a new head.
-const WRITER_TTL: Duration = Duration::from_secs(3);
+const WRITER_TTL: Duration = Duration::from_secs(5);
 
 /// The pauses before the repetitions of an announcement. They need no maximum, because the
 /// repetitions end once a pause reaches the rebroadcast interval.
@@ -59,6 +60,7 @@ pub(super) struct Announcer {
     /// Queue that passes the heads which other peers announce to the thread that merges them.
     pub(super) inbox: Arc<Inbox>,
     pub(super) unfetched: Arc<UnfetchedHeads>,
+    pub(super) unannounced: Arc<UnannouncedNodes>,
     /// Triggers a retry of stalled fetches when a peer subscribes, because the new peer may have
     /// the missing blocks.
     pub(super) repair: Arc<Notify>,
@@ -153,7 +155,7 @@ impl Announcer {
         };
 
         schedule.note_writer(message.source, &announced, Instant::now());
-        schedule.on_announced(&announced, &self.heads.borrow());
+        schedule.on_announced(&announced);
         self.unfetched.on_fetched(&announced);
 
         let n_dropped = self.inbox.put(&announced, &[message.source, message.from]);
@@ -169,6 +171,7 @@ impl Announcer {
 
     fn announce(&self, heads: &[Cid]) {
         if !heads.is_empty() {
+            self.unannounced.on_announced(heads);
             (self.publish)(crdt_pb::encode_heads(heads));
         }
     }
@@ -182,6 +185,8 @@ struct Schedule {
     changed_at: Option<Instant>,
     /// When to repeat the last announcement, and the number of that repetition, counting from 1.
     repeat: Option<(Instant, u32)>,
+    /// The heads of the last announcement that no other peer has announced since.
+    unconfirmed: Vec<Cid>,
     rebroadcast_at: Instant,
     /// When a change of the heads was last announced.
     last_at: Option<Instant>,
@@ -199,6 +204,7 @@ impl Schedule {
             rebroadcast_interval,
             changed_at: None,
             repeat: None,
+            unconfirmed: Vec::new(),
             rebroadcast_at: now + jittered(rebroadcast_interval, random),
             last_at: None,
             seen: HashSet::new(),
@@ -224,12 +230,16 @@ impl Schedule {
     /// Schedules an announcement of the heads that nobody has announced yet.
     fn announce_write(&mut self, now: Instant) {
         self.writers.retain(|_, at| now < *at + WRITER_TTL);
-        let n_writers = u32::try_from(self.writers.len() + 1).unwrap_or(u32::MAX);
-        self.schedule_after(MIN_INTERVAL * n_writers, now);
+        self.schedule_after(MIN_INTERVAL + self.writers_delay(), now);
+    }
+
+    fn writers_delay(&self) -> Duration {
+        INTERVAL_PER_WRITER * u32::try_from(self.writers.len()).unwrap_or(0)
     }
 
     fn schedule_after(&mut self, interval: Duration, now: Instant) {
         let earliest = self.last_at.map_or(now, |at| now.max(at + interval));
+        self.repeat = None;
         self.changed_at = Some(self.changed_at.map_or(earliest, |at| at.min(earliest)));
     }
 
@@ -250,12 +260,13 @@ impl Schedule {
         let mut due = Vec::new();
         if self.changed_at.is_some_and(|at| at <= now) {
             self.changed_at = None;
-            self.repeat = Some((now + REPEAT.first(), 1));
+            self.repeat = Some((now + REPEAT.first() + self.writers_delay() * 2, 1));
             self.last_at = Some(now);
             due = heads;
             if !std::mem::take(&mut self.must_send_all) {
                 due.retain(|head| !self.seen.contains(head));
             }
+            self.unconfirmed.clone_from(&due);
         } else if let Some((at, n_repeats)) = self.repeat
             && at <= now
         {
@@ -263,6 +274,7 @@ impl Schedule {
             self.repeat =
                 (pause < self.rebroadcast_interval).then_some((now + pause, n_repeats + 1));
             due = heads;
+            due.retain(|head| self.unconfirmed.contains(head) || !self.seen.contains(head));
         } else if self.rebroadcast_at <= now {
             self.rebroadcast_at = now + jittered(self.rebroadcast_interval, random);
             due = heads
@@ -277,10 +289,8 @@ impl Schedule {
     }
 
     /// Records another peer's announcement, so that this peer does not repeat the same heads.
-    fn on_announced(&mut self, announced: &[Cid], heads: &[Cid]) {
-        if heads.iter().all(|head| announced.contains(head)) {
-            self.repeat = None;
-        }
+    fn on_announced(&mut self, announced: &[Cid]) {
+        self.unconfirmed.retain(|head| !announced.contains(head));
         self.mark_seen(announced);
     }
 
@@ -371,12 +381,14 @@ mod tests {
         for n in 1..10 {
             let schedule = &mut fixture.schedule;
             schedule.note_writer(PeerId::random(), &[head(n)], now);
-            schedule.on_announced(&[head(n)], &fixture.heads);
+            schedule.on_announced(&[head(n)]);
         }
         fixture.heads = vec![head(9), head(10)];
         fixture.schedule.announce_write(now);
 
-        assert_eq!(fixture.next(), (10 * MIN_INTERVAL, vec![head(10)]));
+        let interval = MIN_INTERVAL + 9 * INTERVAL_PER_WRITER;
+        assert_eq!(fixture.next(), (interval, vec![head(10)]));
+        assert_eq!(fixture.next().1, [head(10)], "the repetition");
     }
 
     #[test]
@@ -391,9 +403,7 @@ mod tests {
         let mut fixture = fixture(vec![head(1)]);
         fixture.schedule.announce_soon(fixture.started);
         assert_eq!(fixture.next().0, Duration::ZERO);
-        fixture
-            .schedule
-            .on_announced(&[head(1), head(2)], &[head(1)]);
+        fixture.schedule.on_announced(&[head(1), head(2)]);
         assert_eq!(fixture.next().0.as_secs(), 20);
     }
 
@@ -421,6 +431,7 @@ mod tests {
             gossip: gossip_rx,
             inbox: Arc::default(),
             unfetched: Arc::default(),
+            unannounced: Arc::default(),
             repair: Arc::default(),
             subscribers: subscribers_rx,
             rebroadcast_interval: Duration::from_secs(3600),

@@ -52,6 +52,7 @@ mod tests;
 mod transaction;
 mod transfer_error;
 mod trust;
+mod unannounced;
 mod unfetched;
 mod view;
 mod worker;
@@ -91,6 +92,7 @@ use self::snapshot::lease::Leases;
 use self::snapshot::server::SnapshotServer;
 pub use self::transaction::Committed;
 use self::trust::Trust;
+use self::unannounced::UnannouncedNodes;
 use self::unfetched::UnfetchedHeads;
 pub use self::view::SetReads;
 use self::worker::{Batching, OnStored, SHUTTING_DOWN, Worker, WorkerArgs};
@@ -180,6 +182,7 @@ struct WorkerHandles {
     arrivals: mpsc::Sender<Arrival>,
     installer: Installer,
     leases: Arc<Leases>,
+    unannounced: Arc<UnannouncedNodes>,
     repair: Arc<Notify>,
     n_created: watch::Receiver<usize>,
     has_deferred: watch::Receiver<bool>,
@@ -216,6 +219,7 @@ impl Crdt {
         let inbox = Arc::new(Inbox::default());
         let repair = Arc::new(Notify::new());
         let unfetched = Arc::new(UnfetchedHeads::default());
+        let unannounced = Arc::new(UnannouncedNodes::default());
         let digests = Arc::new(Digests::default());
         let leases = Arc::new(Leases::new(config.compaction.check_interval.to_std()));
         let fetcher = Arc::new(Fetcher::default());
@@ -232,6 +236,7 @@ impl Crdt {
             repair: Arc::clone(&repair),
             replication: Replication::new(Arc::clone(&fetcher), Arc::clone(&recent)),
             unfetched: Arc::clone(&unfetched),
+            unannounced: Arc::clone(&unannounced),
             digests: Arc::clone(&digests),
             leases: Arc::clone(&leases),
             on_stored: on_stored(network.clone()),
@@ -266,6 +271,7 @@ impl Crdt {
             arrivals: arrivals_tx,
             installer: Installer(parts_tx),
             leases,
+            unannounced,
             repair,
             n_created: worker.n_created(),
             has_deferred: worker.has_deferred(),
@@ -317,6 +323,7 @@ impl Crdt {
             fetcher,
             recent,
             arrivals,
+            unannounced,
             repair,
             n_created,
             ..
@@ -325,6 +332,7 @@ impl Crdt {
         let stored = BlockServer {
             db: self.db.clone(),
             unfetched: Arc::clone(&self.unfetched),
+            unannounced: Arc::clone(&unannounced),
         };
         spawn_fetcher(
             tasks,
@@ -375,6 +383,7 @@ impl Crdt {
             gossip,
             inbox: Arc::clone(&self.inbox),
             unfetched: Arc::clone(&self.unfetched),
+            unannounced,
             repair,
             subscribers: self.subscribers.clone(),
             rebroadcast_interval: config.rebroadcast_interval.to_std(),

@@ -19,6 +19,7 @@ use tracing::{debug, error};
 use wire::crdt_pb;
 
 use super::fetch::{Exchange, NodeStream};
+use super::unannounced::UnannouncedNodes;
 use super::unfetched::UnfetchedHeads;
 use crate::protocol::context_pb;
 use crate::protocol::nodes_pb::{BoundedRequest, MAX_REQUEST_BYTES, PROTOCOL};
@@ -123,7 +124,7 @@ async fn respond(
     let request = BoundedRequest::decode(&message).map_err(io::Error::other)?;
 
     let want = request.request.want;
-    let mut ancestry = Ancestry::new(&request);
+    let mut ancestry = Ancestry::new(&request, Arc::clone(&stored.unannounced));
     loop {
         let db = stored.db.clone();
         let read = tokio::task::spawn_blocking(move || {
@@ -151,11 +152,12 @@ struct Ancestry {
     seen: HashSet<Cid>,
     bytes_left: u64,
     min_height: u64,
+    unannounced: Arc<UnannouncedNodes>,
     is_first: bool,
 }
 
 impl Ancestry {
-    fn new(bounded: &BoundedRequest) -> Self {
+    fn new(bounded: &BoundedRequest, unannounced: Arc<UnannouncedNodes>) -> Self {
         let request = &bounded.request;
         let mut seen: HashSet<Cid> = request.have.iter().copied().collect();
         seen.insert(request.want);
@@ -164,6 +166,7 @@ impl Ancestry {
             seen,
             bytes_left: request.max_bytes,
             min_height: bounded.min_height,
+            unannounced,
             is_first: true,
         }
     }
@@ -180,7 +183,7 @@ impl Ancestry {
 
             let node = crdt_pb::decode_node(block.data).ok();
             let height = node.as_ref().map_or(u64::MAX, |node| node.delta.priority);
-            if height < self.min_height && !self.is_first {
+            if height < self.min_height && !self.is_first && !self.unannounced.contains(&cid) {
                 continue;
             }
 
@@ -305,6 +308,7 @@ pub(super) struct BlockServer {
     pub(super) db: Db,
     /// Records which local heads other peers have fetched.
     pub(super) unfetched: Arc<UnfetchedHeads>,
+    pub(super) unannounced: Arc<UnannouncedNodes>,
 }
 
 impl net::Blocks for BlockServer {
@@ -360,7 +364,10 @@ mod tests {
 
     /// Encodes and decodes the response to `request`, and returns the CIDs of its blocks.
     async fn respond(store: &Mem, request: &BoundedRequest) -> Vec<Cid> {
-        let mut ancestry = Ancestry::new(request);
+        read_all(store, Ancestry::new(request, Arc::default())).await
+    }
+
+    async fn read_all(store: &Mem, mut ancestry: Ancestry) -> Vec<Cid> {
         let mut bytes = Vec::new();
         loop {
             let mut chunk = Vec::new();
@@ -417,6 +424,26 @@ mod tests {
             "{}",
             some.len()
         );
+    }
+
+    #[tokio::test]
+    async fn response_has_the_own_nodes_since_the_previous_announcement() {
+        let (store, cids) = chain(10);
+        let unannounced = Arc::new(UnannouncedNodes::default());
+        unannounced.on_made(&cids);
+        unannounced.on_announced(&[cids[6], cids[9]]);
+        let request = BoundedRequest {
+            request: Request {
+                want: cids[9],
+                have: Vec::new(),
+                max_bytes: u64::MAX,
+            },
+            min_height: 100,
+        };
+
+        let sent = read_all(&store, Ancestry::new(&request, unannounced)).await;
+
+        assert_eq!(sent, [cids[9], cids[8], cids[7]]);
     }
 
     #[tokio::test]

@@ -23,6 +23,11 @@ const MAX_HOLDERS: usize = 4096;
 /// Maximum number of recent heads that a request for DAG nodes lists as already known.
 const MAX_RECENT: usize = 128;
 
+/// A walk's first requests ask for nothing below the local heads, because concurrent writers leave
+/// only small gaps there. Each further request goes this many times deeper than the one before.
+const N_SHALLOW_REQUESTS: u32 = 4;
+const DEPTH_GROWTH: u64 = 4;
+
 /// Minimum interval between error logs about unavailable DAG nodes that the same peer announced.
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
@@ -43,6 +48,8 @@ pub(super) struct Replication {
     /// For each announced head, the peers that probably have the head and its ancestors.
     holders: HashMap<Cid, Vec<PeerId>>,
     holders_order: VecDeque<Cid>,
+    /// For each announced head, the number of requests that its walk has made.
+    n_requests: HashMap<Cid, u32>,
     /// The Go members, which may still have blocks that this peer has compacted.
     pub(super) go_peers: Vec<PeerId>,
     /// For each announcing peer, when an unavailable DAG node was last logged.
@@ -60,6 +67,7 @@ impl Replication {
             backlog: VecDeque::new(),
             holders: HashMap::new(),
             holders_order: VecDeque::new(),
+            n_requests: HashMap::new(),
             go_peers: Vec::new(),
             logged: HashMap::new(),
             sync: None,
@@ -69,6 +77,7 @@ impl Replication {
     pub(super) fn forget_holders(&mut self) {
         self.holders = HashMap::new();
         self.holders_order = VecDeque::new();
+        self.n_requests = HashMap::new();
     }
 
     pub(super) fn remember(&mut self, announced: Announced) {
@@ -127,7 +136,22 @@ impl Replication {
         }
     }
 
-    pub(super) fn want(&self, fetch: Fetch, heights: Range<u64>) {
+    /// Counts a request of the walk from `tip`, and returns how many heights it should cover.
+    fn next_depth(&mut self, tip: Cid) -> u64 {
+        if self.n_requests.len() >= MAX_HOLDERS {
+            self.n_requests.clear();
+        }
+
+        let n_requests = self.n_requests.entry(tip).or_default();
+        *n_requests = n_requests.saturating_add(1);
+        match n_requests.saturating_sub(N_SHALLOW_REQUESTS) {
+            0 => 0,
+            n_deep => DEPTH_GROWTH.saturating_pow(n_deep),
+        }
+    }
+
+    pub(super) fn want(&mut self, fetch: Fetch, state: &core::State) {
+        let heights = state.unmerged_heights(&fetch, self.next_depth(fetch.tip));
         let likely = match self.holders.get(&fetch.tip) {
             Some(holders) => holders.clone(),
             None if fetch.tip == core::reconcile_tip() => self.go_peers.clone(),

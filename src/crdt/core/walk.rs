@@ -37,9 +37,6 @@ const MAX_UNFETCHED_TIPS: usize = 1024;
 /// Maximum number of nodes that a request for a snapshot names as wanted.
 const MAX_WANTED: usize = 256;
 
-/// A request for an ancestor covers this many times the heights that its walk has covered so far.
-const DEPTH_GROWTH: u64 = 3;
-
 /// Tag of the [`Table::Unfinished`] row for a tip (the announced head at which a walk started); the
 /// tip's CID follows. The value is its height (8 bytes, big endian) and one byte that says whether
 /// it has become a local head.
@@ -448,20 +445,15 @@ impl State {
         &self.walk.waiting
     }
 
-    /// Returns the heights at which a fetched DAG node probably has unmerged ancestors. The range
-    /// grows exponentially while a walk finds that they go further.
-    pub(crate) fn unmerged_heights(&self, fetch: &Fetch) -> Range<u64> {
+    /// Returns the heights at which a fetched DAG node probably has unmerged ancestors: those above
+    /// the heads, and `depth` heights below what its walk has merged.
+    pub(crate) fn unmerged_heights(&self, fetch: &Fetch, depth: u64) -> Range<u64> {
         let above_heads = self.heads.max_height().saturating_add(1);
-        let Some(tip) = self.walk.tips.get(&fetch.tip) else {
-            return above_heads..u64::MAX;
-        };
-        if tip.lowest == 0 {
-            return 0..tip.height;
+        match self.walk.tips.get(&fetch.tip) {
+            Some(tip) if tip.lowest == 0 => 0..tip.height,
+            Some(tip) if depth > 0 => tip.lowest.saturating_sub(depth).min(above_heads)..tip.lowest,
+            _ => above_heads..u64::MAX,
         }
-
-        let depth = tip.height.saturating_sub(tip.lowest);
-        let further = depth.saturating_mul(DEPTH_GROWTH).saturating_add(1);
-        tip.lowest.saturating_sub(further).min(above_heads)..tip.lowest
     }
 
     /// Handles a block that no peer served. If the block is an announced head, it is forgotten

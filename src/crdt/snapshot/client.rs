@@ -42,6 +42,9 @@ const COSTLY_ATTEMPTS: Policy = Policy::new(INITIAL_BACKOFF, Duration::from_secs
 /// are already merged.
 const OVERDUE_AFTER: Duration = Duration::from_secs(60);
 
+/// An attempt ends once this many sources have had no snapshot that is worth installing.
+const MAX_UNWANTED: usize = 3;
+
 /// Number of failed attempts in a row after which the cause is logged as a warning.
 const WARN_AFTER_ATTEMPTS: u32 = 5;
 
@@ -136,10 +139,16 @@ impl SnapshotClient {
     /// Tries the peers that serve snapshots until one transfer succeeds.
     async fn attempt(&self, is_overdue: bool) -> Attempt {
         let mut attempt = Attempt::Unwanted;
+        let mut n_unwanted = 0;
         for peer in self.snapshot_sources() {
+            // Once the walk is overdue, a single source may have what it lacks.
+            if n_unwanted >= MAX_UNWANTED && !is_overdue {
+                break;
+            }
+
             match self.transfer(peer, is_overdue).await {
                 Ok(()) => return Attempt::Installed,
-                Err(Failure::Unwanted) => {}
+                Err(Failure::Unwanted) => n_unwanted += 1,
                 Err(cause) => {
                     debug!(target: "crdt", %peer, "cannot take its pinset: {cause}");
                     attempt = Attempt::Failed(peer, cause);

@@ -24,6 +24,9 @@ pub(super) const PAGE_NODES: usize = 4096;
 const MIN_MISSING_KEYS: u64 = 1000;
 const MISSING_DIVISOR: u64 = 4;
 
+/// Maximum number of missing nodes about which an offer is requested.
+const MAX_OFFER_NODES: usize = 32;
+
 /// What the log calls the listed nodes.
 const HASHES: &str = "hashes of changes";
 
@@ -32,9 +35,10 @@ impl SnapshotClient {
     pub(super) async fn check_offer(
         &self,
         peer: PeerId,
-        wanted: Vec<Cid>,
+        mut wanted: Vec<Cid>,
         is_overdue: bool,
     ) -> Result<(), Failure> {
+        wanted.truncate(MAX_OFFER_NODES);
         let request = Request::Offer(wanted);
         let mut response = Response::of_context(&self.network, peer, &request).await?;
         let Frame::Offer(offer) = response.next_context().await? else {

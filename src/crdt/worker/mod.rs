@@ -28,6 +28,7 @@ use super::snapshot::digests::Digests;
 use super::snapshot::install::{InstallProgress, WorkerRequest};
 use super::snapshot::lease::Leases;
 use super::transaction::Committed;
+use super::unannounced::UnannouncedNodes;
 use super::unfetched::UnfetchedHeads;
 
 /// Maximum number of commands in one group commit.
@@ -62,6 +63,7 @@ pub(super) struct WorkerArgs {
     pub(super) repair: Arc<Notify>,
     pub(super) replication: Replication,
     pub(super) unfetched: Arc<UnfetchedHeads>,
+    pub(super) unannounced: Arc<UnannouncedNodes>,
     pub(super) digests: Arc<Digests>,
     pub(super) leases: Arc<Leases>,
     /// Notifies the network of new blocks, because other peers may be waiting for them.
@@ -90,6 +92,7 @@ pub(super) struct Worker {
     repair: Arc<Notify>,
     replication: Replication,
     unfetched: Arc<UnfetchedHeads>,
+    unannounced: Arc<UnannouncedNodes>,
     digests: Arc<Digests>,
     leases: Arc<Leases>,
     on_stored: OnStored,
@@ -124,6 +127,7 @@ impl Worker {
             repair,
             replication,
             unfetched,
+            unannounced,
             digests,
             leases,
             on_stored,
@@ -150,6 +154,7 @@ impl Worker {
             repair,
             replication,
             unfetched,
+            unannounced,
             digests,
             leases,
             on_stored,
@@ -408,6 +413,7 @@ impl Worker {
             let heads = self.state.heads().list();
             self.replication.recent.add(self.state.heads());
             self.unfetched.on_heads(&done.made, &heads);
+            self.unannounced.on_made(&done.made);
             self.heads.send_if_modified(|announced| {
                 let is_new = *announced != heads;
                 *announced = heads;

@@ -109,7 +109,7 @@ impl Worker {
                             cid: fetch.cid,
                             data,
                         }),
-                        None => replication.want(fetch, state.unmerged_heights(&fetch)),
+                        None => replication.want(fetch, state),
                     }
                 }
 
