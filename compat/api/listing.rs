@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_types::api::phrases::INCOMPLETE_LIST;
+use cluster_types::api::phrases::{HAS_NOT_LISTED, INCOMPLETE_LIST};
 use cluster_types::{Cid, GlobalPinInfo, MAX_COUNTED_PINS, Pin, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -93,6 +93,6 @@ async fn check_failures(api: &dyn ClusterApi, failures: &BTreeMap<String, String
 /// Returns the error that ends a list to which `member` has not contributed.
 pub fn incomplete(member: &str, cause: &str) -> Error {
     Error::internal(format!(
-        "{INCOMPLETE_LIST}, because {member} has not listed all of its pins: {cause}"
+        "{INCOMPLETE_LIST}, because {member}{HAS_NOT_LISTED}{cause}"
     ))
 }

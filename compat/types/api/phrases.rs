@@ -27,6 +27,9 @@ pub const GC_REFUSED: &str = "collecting garbage is not safe yet";
 /// The start of the error that ends a list of statuses if a member has not sent all of its own.
 pub const INCOMPLETE_LIST: &str = "the list is incomplete";
 
+/// What stands between the member and the cause in that error.
+pub const HAS_NOT_LISTED: &str = " has not listed all of its pins: ";
+
 /// The error in the activity of a Go peer. No other response tells the implementations apart.
 pub const UNSUPPORTED_BY_GO_PEER: &str = "it is a Go peer, which does not report its activity";
 
@@ -50,4 +53,10 @@ pub fn is_unreachable(error: &str) -> bool {
     ]
     .iter()
     .any(|start| error.starts_with(start))
+}
+
+/// Returns whether an error says that a list lacks only the rows of unreachable members.
+pub fn lacks_only_unreachable(error: &str) -> bool {
+    let parts = error.split_once(HAS_NOT_LISTED);
+    parts.is_some_and(|(start, cause)| start.contains(INCOMPLETE_LIST) && is_unreachable(cause))
 }

@@ -228,21 +228,20 @@ impl Listing {
         }
     }
 
-    /// Fails if a member has failed whose entries may be missing.
+    /// Fails if a member has failed whose entries may be missing. A member that could not be
+    /// reached is named only if no other one has failed, because ctl merely warns of it.
     fn check_complete(&self) -> Result<()> {
-        for (peer, failure) in &self.merge.failures {
-            let RowError::Failed(cause) = failure else {
-                continue;
-            };
-            // Such a member is left out like one that is already known to be offline.
-            if is_unreachable(cause) || !self.is_needed(peer) {
-                continue;
-            }
+        let failures = self.merge.failures.iter();
+        let gaps = failures.filter_map(|(peer, failure)| match failure {
+            RowError::Failed(cause) if self.is_needed(peer) => Some((peer, cause)),
+            _ => None,
+        });
+        let Some((peer, cause)) = gaps.min_by_key(|(_, cause)| is_unreachable(cause)) else {
+            return Ok(());
+        };
 
-            let name = self.queries.placement.membership().label_of(peer);
-            return Err(listing::incomplete(&name, cause));
-        }
-        Ok(())
+        let name = self.queries.placement.membership().label_of(peer);
+        Err(listing::incomplete(&name, cause))
     }
 
     /// Returns whether the list is incomplete without a member. Anybody can become an untrusted

@@ -6,6 +6,8 @@
 use std::time::Duration;
 
 use cluster_types::Id;
+use cluster_types::api::phrases::lacks_only_unreachable;
+use cluster_types::text::one_line;
 use futures::{StreamExt as _, stream};
 
 use crate::answer::essence;
@@ -57,12 +59,19 @@ pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> R
 }
 
 /// Returns the result of a list, but prefers [`explain`] to the peer's own error if all daemons are
-/// down.
+/// down. A member that has just gone offline fails no command, as in Go.
 pub(super) async fn check(
     listed: Result<(), Failure>,
     request: &Request<'_>,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
+    if let Err(Failure::Call(cause)) = &listed
+        && lacks_only_unreachable(&cause.message)
+    {
+        output.note(&format!("Warning: {}", one_line(&cause.message)));
+        return Ok(());
+    }
+
     if matches!(&listed, Err(Failure::Call(cause)) if cause.code == 500) {
         explain(request, output).await?;
     }
