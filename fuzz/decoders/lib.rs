@@ -377,7 +377,7 @@ fn contexts() -> Vec<Vec<u8>> {
         field(4, &field(1, b"/CIQ")),
         field(4, &field(3, &floor)),
         field(5, &field(1, &node)),
-        field(9, &field(1, &field(3, &[7; 16]))),
+        field(8, &field(1, &field(3, &[7; 16]))),
     ]
 }
 

@@ -405,7 +405,6 @@ impl Crdt {
             db: self.db.clone(),
             digests: Arc::clone(&self.digests),
             leases: Arc::clone(&handles.leases),
-            trust: Arc::clone(&self.trust),
         };
         server
             .serve(network, tasks)
@@ -422,7 +421,6 @@ impl Crdt {
             client: client.clone(),
             leases: Arc::clone(&handles.leases),
             has_deferred: handles.has_deferred.clone(),
-            n_created: handles.n_created.clone(),
         };
         tasks.spawn_until_stopped("crdt taker", client.run(self.walking.clone()));
         tasks.spawn_until_stopped("crdt old hashes", history.run());

@@ -5,7 +5,7 @@
 //! one again would bring back deleted pins. So the walk holds such a node back, and a snapshot
 //! decides ([`super::negotiation`]).
 //!
-//! A trusted peer downloads the hashes in the background. It takes them only from a replica with
+//! The replica downloads the hashes in the background. It takes them only from a replica with
 //! which it has a floor in common, because every node below that floor is merged on both.
 
 use std::collections::HashSet;

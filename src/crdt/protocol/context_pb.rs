@@ -38,11 +38,8 @@ pub(crate) enum Request {
     Offer(Vec<Cid>),
     /// Asks for the header of a snapshot, and for the nodes that the receiver may lack.
     Context(Proposal),
-    /// Asks for deferred hashes. An untrusted peer needs them only if it writes.
-    History {
-        request: HistoryRequest,
-        has_written: bool,
-    },
+    /// Asks for deferred hashes.
+    History(HistoryRequest),
     /// Asks for one [`Frame::Branches`] for each of these key prefixes.
     Branches(Vec<String>),
 }
@@ -59,8 +56,6 @@ pub(crate) enum Frame {
     /// As [`set_pb::Frame::Deletes`].
     Deletes(Vec<Vec<u8>>),
     History(HistoryPage),
-    /// The requester is not trusted and has not written.
-    HistoryNotNeeded,
     Branches(Vec<Branch>),
     Refused(String),
     End,
@@ -111,14 +106,10 @@ impl Request {
                 n_nodes: proposal.n_nodes,
                 has_deferred: proposal.has_deferred,
             }),
-            Self::History {
-                request,
-                has_written,
-            } => RequestKind::History(schema::HistoryRequest {
+            Self::History(request) => RequestKind::History(schema::HistoryRequest {
                 floors: request.floors.iter().map(encode_floor).collect(),
                 below: request.below,
                 position: request.position.clone(),
-                has_written: *has_written,
             }),
             Self::Branches(prefixes) => RequestKind::Branches(schema::Prefixes {
                 prefixes: prefixes.clone(),
@@ -140,14 +131,11 @@ impl Request {
                 n_nodes: proposal.n_nodes,
                 has_deferred: proposal.has_deferred,
             }),
-            RequestKind::History(history) => Self::History {
-                request: HistoryRequest {
-                    floors: decode_floors(&history.floors)?,
-                    below: history.below,
-                    position: history.position,
-                },
-                has_written: history.has_written,
-            },
+            RequestKind::History(history) => Self::History(HistoryRequest {
+                floors: decode_floors(&history.floors)?,
+                below: history.below,
+                position: history.position,
+            }),
             RequestKind::Branches(schema::Prefixes { prefixes }) => {
                 Self::Branches(check_prefixes(prefixes)?)
             }
@@ -175,7 +163,6 @@ impl Frame {
                 nodes: Some(encode_nodes(&page.nodes)),
                 next: page.next.clone(),
             }),
-            Self::HistoryNotNeeded => FrameKind::HistoryNotNeeded(true),
             Self::Branches(branches) => FrameKind::Branches(schema::Branches {
                 branches: branches.iter().map(encode_branch).collect(),
             }),
@@ -207,7 +194,6 @@ impl Frame {
                 nodes: decode_nodes(page.nodes.unwrap_or_default())?,
                 next: page.next,
             }),
-            FrameKind::HistoryNotNeeded(_) => Self::HistoryNotNeeded,
             FrameKind::Branches(schema::Branches { branches }) => Self::Branches(
                 branches
                     .iter()

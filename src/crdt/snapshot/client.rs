@@ -65,7 +65,8 @@ pub(super) enum Failure {
     Unwanted,
     #[error(
         "it or this peer has not downloaded the hashes of old changes yet; start a trusted member \
-         that has been in the cluster for longer"
+         that has been in the cluster for longer, or if there is none, run `ipfs-cluster-service \
+         state cleanup` on the newer of the two"
     )]
     LacksHistory,
     /// The server, the connection or a local database read failed.

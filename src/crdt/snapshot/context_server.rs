@@ -15,7 +15,7 @@ use crate::core::{self, heights, snapshot_export};
 use crate::protocol::context_pb::{Frame, Request};
 
 /// Number of frames in a response with deferred hashes. It bounds the age of a read transaction.
-const HISTORY_FRAMES: usize = 16;
+const HISTORY_FRAMES: usize = 8;
 
 /// Why a response ends early.
 #[derive(Debug, thiserror::Error)]
@@ -44,12 +44,7 @@ impl SnapshotServer {
             Request::Context(proposal) => kv::read(&self.db, |view| {
                 self.send_context(peer, &proposal, view, out)
             }),
-            Request::History { has_written, .. }
-                if !has_written && !self.trust.is_trusted(&peer) =>
-            {
-                send(&Frame::HistoryNotNeeded, out)
-            }
-            Request::History { request, .. } => {
+            Request::History(request) => {
                 kv::read(&self.db, |view| send_history(&request, view, out))
             }
             Request::Branches(prefixes) => self.send_branches(&prefixes, out),

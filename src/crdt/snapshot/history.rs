@@ -1,5 +1,8 @@
-//! Downloads the hashes that a snapshot has [deferred](crate::core::deferred), so that they outlive
-//! the members that have them now.
+//! Downloads the hashes that a snapshot has [deferred](crate::core::deferred).
+//!
+//! They must outlive the members that have them now. A follower needs them too, because the trusted
+//! peers can lose their history, for example by importing a backup. Only the hashes then tell it
+//! that their low nodes are new.
 //!
 //! Until then this peer keeps all its blocks. A member with an old, unknown write could not join
 //! its snapshot, but it can fetch the blocks.
@@ -24,16 +27,11 @@ use crate::transfer_error::BadResponse;
 /// The pauses before the attempts. The first leaves the link to more urgent downloads.
 const ATTEMPTS: Policy = Policy::new(Duration::from_secs(10), Duration::from_secs(600));
 
-/// How often a peer that needs no history asks whether it has become trusted.
-const RECHECK_EVERY: Duration = Duration::from_secs(3600);
-
 /// The task that downloads deferred hashes.
 pub(crate) struct HistoryDownload {
     pub(crate) client: SnapshotClient,
     pub(crate) leases: Arc<Leases>,
     pub(crate) has_deferred: watch::Receiver<bool>,
-    /// Number of DAG nodes that this peer has written since its start.
-    pub(crate) n_created: watch::Receiver<usize>,
 }
 
 /// The outcome of a request for hashes.
@@ -43,7 +41,6 @@ enum Outcome {
     Continues,
     /// The download is complete, or cannot continue now.
     Paused,
-    NotNeeded,
 }
 
 impl HistoryDownload {
@@ -57,59 +54,43 @@ impl HistoryDownload {
     }
 
     /// Returns once no hash is missing.
-    async fn download(&mut self) {
+    async fn download(&self) {
+        info!(target: "crdt", "this peer will download the hashes of old changes in the background");
+
         let mut backoff = ATTEMPTS.start();
         while *self.has_deferred.borrow() {
             sleep(backoff.next_delay()).await;
-
-            let mut outcome = self.request_from_any().await;
-            while outcome == Outcome::Continues {
+            while self.request_from_any().await == Outcome::Continues {
                 self.leases.keep_all(true);
-                backoff = ATTEMPTS.start();
-                outcome = self.request_from_any().await;
-            }
-
-            if outcome == Outcome::NotNeeded {
-                self.leases.keep_all(false);
-                let has_written = self.n_created.wait_for(|n_created| *n_created > 0);
-                let _ = tokio::time::timeout(RECHECK_EVERY, has_written).await;
                 backoff = ATTEMPTS.start();
             }
         }
 
-        info!(target: "crdt", routine = true, "this peer now has the hashes of all old changes");
+        info!(target: "crdt", "this peer now has the hashes of all old changes");
     }
 
     async fn request_from_any(&self) -> Outcome {
-        let mut outcome = Outcome::Paused;
         let sources = self.client.snapshot_sources().into_iter();
-
         for peer in sources.filter(|peer| !self.client.is_older_release(peer)) {
             match self.request(peer).await {
-                Ok(Outcome::NotNeeded) => outcome = Outcome::NotNeeded,
-                Ok(served) => return served,
+                Ok(outcome) => return outcome,
                 Err(cause) => debug!(target: "crdt", %peer, "cannot take old hashes: {cause}"),
             }
         }
-        outcome
+        Outcome::Paused
     }
 
     async fn request(&self, peer: PeerId) -> Result<Outcome, Failure> {
         let Some(request) = self.client.read(deferred::request).await? else {
             return Ok(Outcome::Paused);
         };
-        let has_written = *self.n_created.borrow() > 0;
-        let request = Request::History {
-            request,
-            has_written,
-        };
+        let request = Request::History(request);
         let mut response = Response::of_context(&self.client.network, peer, &request).await?;
 
         let mut outcome = Outcome::Paused;
         while *self.has_deferred.borrow() {
             let page: HistoryPage = match response.next_context().await? {
                 Frame::History(page) => page,
-                Frame::HistoryNotNeeded if !has_written => return Ok(Outcome::NotNeeded),
                 Frame::End => return Ok(outcome),
                 _ => return Err(BadResponse::Missing("hashes").into()),
             };

@@ -23,7 +23,6 @@ use crate::protocol::set_pb::{
 use crate::protocol::{context_pb, set_pb};
 use crate::snapshot::digests::Digests;
 use crate::snapshot::lease::Leases;
-use crate::trust::Trust;
 
 /// Why a peer that is catching up itself serves no snapshot.
 pub(super) const NOT_WHOLE: &str = "its own pinset is not whole";
@@ -66,7 +65,6 @@ pub(crate) struct SnapshotServer {
     pub(crate) db: Db,
     pub(crate) digests: Arc<Digests>,
     pub(crate) leases: Arc<Leases>,
-    pub(crate) trust: Arc<Trust>,
 }
 
 /// Decodes a request, and sends the frames of its response. Performs blocking I/O.

@@ -67,6 +67,24 @@ impl Member {
         deferred.unwrap().is_some()
     }
 
+    async fn wait_for_old_hashes(&self) {
+        let downloaded = async {
+            while self.has_deferred() {
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(TIMEOUT, downloaded).await.unwrap();
+    }
+
+    async fn wait_for_pins(&self, n_pins: usize) {
+        let arrived = async {
+            while self.peer.pins().await != n_pins {
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(TIMEOUT, arrived).await.unwrap();
+    }
+
     async fn catch_up_with(&self, other: &Self) {
         wait_for_convergence(&[self, other]).await;
         self.wait_until_caught_up().await;
@@ -74,7 +92,7 @@ impl Member {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn follower_pays_only_for_the_pins_and_for_what_it_has_missed() {
+async fn follower_joins_and_returns_cheaply_and_outlives_a_new_history() {
     let config = || trusting(&[PeerId::random()]);
     let first = founder(LONG_HISTORY, config()).await;
     let follower = Member::start(config::Crdt::default(), &[&first]).await;
@@ -82,7 +100,7 @@ async fn follower_pays_only_for_the_pins_and_for_what_it_has_missed() {
 
     let n_bytes = follower.n_transferred();
     assert!(n_bytes < 600_000, "joining took {n_bytes} bytes");
-    assert!(follower.has_deferred());
+    follower.wait_for_old_hashes().await;
 
     let follower_dir = follower.stop().await;
     let first_dir = first.stop().await;
@@ -93,6 +111,14 @@ async fn follower_pays_only_for_the_pins_and_for_what_it_has_missed() {
 
     let n_bytes = follower.n_transferred();
     assert!(n_bytes < 40_000, "ten changes took {n_bytes} bytes");
+
+    // After the import of a backup, the trusted peer writes a new history from the lowest height.
+    first.stop().await;
+    let follower_dir = follower.stop().await;
+    let restored = Member::start(config(), &[]).await;
+    restored.pin(N_PINS + 5).await;
+    let follower = Member::start_in(follower_dir, config::Crdt::default(), &[&restored]).await;
+    follower.wait_for_pins(N_PINS as usize + 6).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,23 +135,13 @@ async fn old_write_survives_the_founder_and_brings_back_no_deleted_pin() {
     let first = Member::start_in(first_dir, config::Crdt::default(), &[]).await;
     let successor = Member::start(config::Crdt::default(), &[&first]).await;
     successor.catch_up_with(&first).await;
-
-    let downloaded = async {
-        while successor.has_deferred() {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(TIMEOUT, downloaded).await.unwrap();
+    successor.wait_for_old_hashes().await;
     assert!(successor.peer.db.len(Table::Merged).unwrap() >= LONG_HISTORY);
     first.stop().await;
 
     let absent = Member::start_in(absent_dir, config::Crdt::default(), &[&successor]).await;
-    let caught_up = async {
-        while absent.peer.pins().await != 22 || successor.peer.pins().await != 22 {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(TIMEOUT, caught_up).await.unwrap();
+    successor.wait_for_pins(22).await;
+    absent.wait_for_pins(22).await;
     absent.catch_up_with(&successor).await;
     assert!(!absent.peer.crdt.pinset().contains(&cid(7)).unwrap());
     assert_eq!(absent.peer.pins().await, 22);

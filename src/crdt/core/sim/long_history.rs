@@ -1,5 +1,5 @@
 //! Simulates clusters that outlive their founders. Members join with deferred history, return with
-//! old writes after a long absence, and leave. Followers never download the old hashes.
+//! old writes after a long absence, and leave. Followers never get the old hashes.
 //!
 //! The oracle keeps every DAG node that was ever written. After each step, a replica that lacks no
 //! ancestor of its heads must have no add that an ancestor deletes, and must have every add of an

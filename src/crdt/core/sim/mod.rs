@@ -60,7 +60,8 @@ struct World {
     deferral: Deferral,
     /// Whether a replica may write while it negotiates a snapshot.
     may_write_meanwhile: bool,
-    /// The replicas that do not write, serve snapshots or download deferred hashes.
+    /// The replicas that do not write or serve snapshots. Their download of deferred hashes never
+    /// gets its turn, so that it stays incomplete through a whole history.
     followers: BTreeSet<usize>,
     /// The blocks of all DAG nodes that have become a head where they were written.
     written: BTreeMap<Cid, Vec<u8>>,
@@ -106,7 +107,7 @@ impl World {
         let replica = &mut self.replicas[at];
         let n_made = replica.made.len();
 
-        // A trusted peer keeps its blocks until it has downloaded the deferred hashes.
+        // A peer keeps its blocks until it has the deferred hashes. A follower's lease has ended.
         let keeps_all = replica.state.has_deferred() && !self.followers.contains(&at);
         replica.state.keep_blocks_above(keeps_all.then_some(0));
 

@@ -20,7 +20,7 @@ pub(super) enum RequestKind {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Frame {
-    #[prost(oneof = "FrameKind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "FrameKind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub(super) kind: Option<FrameKind>,
 }
 
@@ -40,13 +40,11 @@ pub(super) enum FrameKind {
     Deletes(List),
     #[prost(message, tag = "7")]
     History(HistoryPage),
-    #[prost(bool, tag = "8")]
-    HistoryNotNeeded(bool),
-    #[prost(message, tag = "9")]
+    #[prost(message, tag = "8")]
     Branches(Branches),
-    #[prost(string, tag = "10")]
+    #[prost(string, tag = "9")]
     Refused(String),
-    #[prost(bool, tag = "11")]
+    #[prost(bool, tag = "10")]
     End(bool),
 }
 
@@ -88,8 +86,6 @@ pub(super) struct HistoryRequest {
     pub(super) below: u64,
     #[prost(bytes = "vec", tag = "3")]
     pub(super) position: Vec<u8>,
-    #[prost(bool, tag = "4")]
-    pub(super) has_written: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

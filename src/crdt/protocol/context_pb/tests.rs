@@ -22,14 +22,11 @@ fn proposal(floors: Vec<Floor>) -> Request {
 
 #[test]
 fn requests_round_trip() {
-    let history = Request::History {
-        request: HistoryRequest {
-            floors: vec![floor(3)],
-            below: 2,
-            position: vec![1, 2],
-        },
-        has_written: true,
-    };
+    let history = Request::History(HistoryRequest {
+        floors: vec![floor(3)],
+        below: 2,
+        position: vec![1, 2],
+    });
     let requests = [
         Request::Offer(vec![node_cid(b"wanted")]),
         Request::Context(Proposal::default()),
@@ -60,7 +57,6 @@ fn frames_round_trip() {
         Frame::Nodes(nodes.to_vec()),
         Frame::Deletes(vec![b"pair".to_vec()]),
         Frame::History(HistoryPage::default()),
-        Frame::HistoryNotNeeded,
         Frame::Branches(branches.to_vec()),
         Frame::Refused("not now".into()),
         Frame::End,
