@@ -415,7 +415,8 @@ impl PinsetSync {
                 }
             }
 
-            if !has_warned && began.elapsed() >= WARN_AFTER {
+            let is_downloading = !self.is_raft() && !self.consensus.is_keeping_up().await;
+            if !has_warned && !is_downloading && began.elapsed() >= WARN_AFTER {
                 has_warned = true;
                 warn!(target: "cluster", "{}", waiting.message);
             }
