@@ -10,7 +10,7 @@
 //!                                                                                     └──▶ Abort
 //! ```
 //!
-//! The sender usually lists only a part of its causal context ([`super::sender_context`]).
+//! The sender usually lists only a part of its causal context (see `sender_context`).
 //!
 //! The sender's nodes only count as merged after [`Step::End`]. If the transfer is interrupted,
 //! they are merged again later, from blocks or from another snapshot. That is safe because merging
