@@ -25,6 +25,8 @@ TRACING = {"observations.tracing.enable_tracing": True, "observations.tracing.sa
 EXPORT_SECONDS = 2
 # A peer learns the sizes of its pins with these requests, at a constant rate and for hours. They are not counted.
 BACKGROUND_ENDPOINT = b"files/stat"
+# In a large pinset, a peer also searches for lost pins with at most 20 of these requests a second. They are counted apart.
+SEARCH_ENDPOINT = b"pin/ls"
 # The header of a CAR file whose only root is the empty inline CID.
 CAR_HEADER = b"\xa2\x65roots\x81\xd8\x2a\x45\x00\x01\x55\x00\x00\x67version\x01"
 
@@ -54,13 +56,14 @@ class Collector(HTTPServer):
         with self.lock:
             requests, self.requests = self.requests, Counter()
         del requests[BACKGROUND_ENDPOINT]
+        n_listings = requests.pop(SEARCH_ENDPOINT, 0)
 
         # Dropped spans count too, because only a flood of requests fills the peer's queue of spans.
         n_dropped = self.member.metric("trace_spans_dropped") - self.n_dropped
         self.n_dropped += n_dropped
-        return {f"{name}: requests to the node": requests.total() + n_dropped,
+        return {f"{name}: requests to the node, without `pin/ls`": requests.total() + n_dropped,
                 f"{name}: of them `block/stat`": requests[b"block/stat"],
-                f"{name}: of them `pin/ls`": requests[b"pin/ls"]}
+                f"{name}: `pin/ls`, with the background search": n_listings}
 
 
 class SpanHandler(BaseHTTPRequestHandler):

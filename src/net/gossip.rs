@@ -5,15 +5,12 @@ mod single_stream;
 
 use std::time::Duration;
 
-use libp2p::gossipsub::{
-    self, ConfigBuilder, MessageAuthenticity, MessageId, TopicHash, ValidationMode,
-};
+use libp2p::gossipsub::{self, ConfigBuilder, MessageAuthenticity, MessageId, ValidationMode};
 use libp2p::identity::Keypair;
 
 pub(super) use self::single_stream::Gossip;
+use super::Error;
 use super::plan::GossipSettings;
-use super::worker::direct_delivery::MAX_DIRECT_PEERS;
-use super::{Error, monitor};
 
 /// Maximum size of a gossip message that Go peers accept.
 pub(super) const MAX_MESSAGE_BYTES: usize = 1 << 20;
@@ -45,16 +42,25 @@ const SEEN_TTL: Duration = Duration::from_secs(30 * 60);
 /// Minimum number of neighbours that a peer seeks in the mesh of a topic.
 const MIN_MESH: usize = 3;
 
+fn degree(settings: &GossipSettings) -> usize {
+    settings.degree_factor.clamp(1, 1000)
+}
+
+/// Returns the number of neighbours that a peer accepts in the mesh of a topic. It sends its own
+/// messages directly to this many subscribers, even if its mesh is smaller.
+pub(super) fn max_mesh(settings: &GossipSettings) -> usize {
+    degree(settings) * 16
+}
+
 /// Creates the gossipsub behaviour, which signs messages with `keypair`.
 pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<Gossip, Error> {
     let invalid = |reason: String| Error::GossipSettings { reason };
-    let degree = settings.degree_factor.clamp(1, 1000);
+    let degree = degree(settings);
 
     // A peer receives and verifies one copy of each message per mesh neighbour. So it seeks a mesh
-    // that is a sixth as dense as Go's. It still accepts as many neighbours as a Go peer does, and
-    // a message that the mesh misses is announced at the next heartbeat. The target size applies
-    // only to a mesh that has become too small or too large, and to the number of peers that get
-    // this peer's own messages directly.
+    // that is a sixth as dense as Go's. A message that the mesh misses is announced at the next
+    // heartbeat. The target size applies only to a mesh that has become too small, and to the
+    // number of peers that get this peer's own messages directly.
     let min_mesh = (degree * 3 / 4).max(MIN_MESH);
 
     let mut builder = ConfigBuilder::default();
@@ -65,9 +71,9 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .message_id_fn(message_id)
         .heartbeat_initial_delay(Duration::from_millis(100))
         .heartbeat_interval(settings.heartbeat_every)
-        .mesh_n(degree * 6)
+        .mesh_n(max_mesh(settings))
         .mesh_n_low(min_mesh)
-        .mesh_n_high(degree * 12)
+        .mesh_n_high(max_mesh(settings))
         .retain_scores(degree * 4)
         .mesh_outbound_min(1)
         .gossip_lazy(degree * 6)
@@ -93,14 +99,6 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .max_transmit_size(MAX_RECEIVE_BYTES)
         .duplicate_cache_time(SEEN_TTL)
         .connection_handler_queue_len(MAX_QUEUED_PER_PEER);
-
-    // Every peer sends several metrics per ping interval, so their topic has a smaller target.
-    let metrics = || TopicHash::from_raw(monitor::TOPIC);
-    builder
-        .mesh_n_for_topic(MAX_DIRECT_PEERS, metrics())
-        .mesh_n_low_for_topic(min_mesh, metrics())
-        .mesh_n_high_for_topic(degree * 12, metrics())
-        .mesh_outbound_min_for_topic(1, metrics());
 
     if settings.exchanges_peers {
         builder.do_px();

@@ -3,7 +3,7 @@
 mod attempt;
 mod bans;
 mod dial;
-pub(crate) mod direct_delivery;
+mod direct_delivery;
 mod identity;
 mod listen;
 mod liveness;
@@ -172,7 +172,8 @@ impl Worker {
             .with_idle_connection_timeout(IDLE_TIMEOUT)
             .with_dial_concurrency_factor(CONCURRENT_ADDRS)
             .with_max_negotiating_inbound_streams(MAX_NEGOTIATING);
-        let direct_delivery = direct_delivery::DirectDelivery::new(local_peer);
+        let max_direct_peers = plan.gossip.as_ref().map_or(0, crate::gossip::max_mesh);
+        let direct_delivery = direct_delivery::DirectDelivery::new(local_peer, max_direct_peers);
 
         Ok(Self {
             swarm: Swarm::new(transport, behaviour, local_peer, swarm_config),

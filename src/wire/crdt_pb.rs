@@ -266,6 +266,41 @@ pub fn encode_heads(heads: &[Cid]) -> Vec<u8> {
     out
 }
 
+/// The field of a broadcast's first head that holds a digest of the peers which get the broadcast
+/// directly. Go peers reject a broadcast with an unknown field, but not a head with one.
+const RECIPIENTS_FIELD: u8 = 15;
+
+/// Returns a head broadcast with the digest of its recipients, or `None` if it has no valid head.
+pub fn with_recipients(broadcast: &[u8], digest: u64) -> Option<Vec<u8>> {
+    let heads = decode_heads_message(broadcast).ok()?;
+    let (first, others) = heads.split_first()?;
+
+    let mut head = Vec::new();
+    put_bytes(&mut head, 1, &first.to_bytes());
+    put_number_if_any(&mut head, RECIPIENTS_FIELD, digest);
+
+    let mut out = Vec::new();
+    put_bytes(&mut out, 1, &head);
+    out.extend(encode_heads(others));
+    Some(out)
+}
+
+/// Returns the digest that [`with_recipients`] has added to a head broadcast.
+pub fn recipients(broadcast: &[u8]) -> Option<u64> {
+    let (1, Value::Bytes(head)) = Fields::new(broadcast).next().ok()?? else {
+        return None;
+    };
+
+    let mut fields = Fields::new(head);
+    loop {
+        if let (number, Value::Varint(digest)) = fields.next().ok()??
+            && number == u32::from(RECIPIENTS_FIELD)
+        {
+            return Some(digest);
+        }
+    }
+}
+
 /// Decodes a head broadcast. Also accepts a bare CID, which is the format of very old peers.
 pub fn decode_heads(message: &[u8]) -> Result<Vec<Cid>, Error> {
     match decode_heads_message(message) {
@@ -306,6 +341,21 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+
+    #[test]
+    fn digest_of_recipients_adds_no_field_that_go_rejects() {
+        let heads = [b"one", b"two"].map(|block| node_cid(block));
+        let plain = encode_heads(&heads);
+        assert_eq!(recipients(&plain), None);
+
+        let marked = with_recipients(&plain, u64::MAX).unwrap();
+        assert_eq!(recipients(&marked), Some(u64::MAX));
+        assert_eq!(decode_heads(&marked).unwrap(), heads);
+        let mut fields = Fields::new(&marked);
+        while let Some((number, _)) = fields.next().unwrap() {
+            assert_eq!(number, 1);
+        }
+    }
 
     /// The DAG nodes that add and remove a sample pin have the expected CIDs, which two independent
     /// encoders confirmed.

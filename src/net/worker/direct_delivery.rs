@@ -1,22 +1,25 @@
-//! Avoids relaying metrics in a small cluster whose peers all hear each other directly.
+//! Avoids relaying gossip in a cluster whose peers all hear each other directly.
 //!
-//! Gossip delivers each message once for every mesh neighbour, and that is most of the work of an
-//! idle peer. But a peer with few subscribers sends its own metrics to each of them. It then
-//! appends a digest of those peers and itself, which Go peers and older peers ignore. A receiver
-//! with the same digest knows that all of its neighbours have the message.
+//! Gossip delivers each message once for every mesh neighbour, and announces it to many other
+//! peers. That is most of the traffic of a cluster. But a peer with a few dozen subscribers sends
+//! its own messages to each of them. It then adds a digest of those peers and itself, which Go peers
+//! and older peers ignore. A receiver with the same digest knows that all of its neighbours have
+//! the message.
 //!
-//! A link can fail without closing. So a peer that misses the metrics of a subscriber stops
-//! appending the digest, and publishes again before its metrics expire on the other side. The
-//! others then relay them as usual.
+//! A link can fail without closing. So a peer that misses the metrics of a subscriber stops adding
+//! the digest, and publishes again before its metrics expire on the other side. The others then
+//! relay its messages as usual.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use cluster_types::PeerId;
 use tokio::time::Instant;
+use wire::crdt_pb;
 
-/// Maximum number of subscribers to which a peer sends each of its metrics itself.
-pub(crate) const MAX_DIRECT_PEERS: usize = 12;
+/// With up to this many subscribers, announcements of heads are always relayed. That costs little,
+/// and a link that fails without closing then delays no change.
+const MAX_PEERS_THAT_RELAY_HEADS: usize = 8;
 
 /// The start of the trailer of a metric. Eight bytes of the digest follow.
 const MAGIC: [u8; 4] = *b"\xc1dir";
@@ -25,6 +28,8 @@ const TRAILER_BYTES: usize = MAGIC.len() + size_of::<u64>();
 /// What this peer has heard from the subscribers of the metrics topic.
 pub(super) struct DirectDelivery {
     local_peer: PeerId,
+    /// Maximum number of subscribers to which gossipsub sends each message of this peer.
+    max_peers: usize,
     /// When a message last came from each subscriber. `None` if that one had no trailer, or the
     /// subscriber is overdue.
     heard_at: HashMap<PeerId, Option<Instant>>,
@@ -33,9 +38,10 @@ pub(super) struct DirectDelivery {
 }
 
 impl DirectDelivery {
-    pub(super) fn new(local_peer: PeerId) -> Self {
+    pub(super) fn new(local_peer: PeerId, max_peers: usize) -> Self {
         Self {
             local_peer,
+            max_peers,
             heard_at: HashMap::new(),
             max_silence: None,
         }
@@ -56,7 +62,7 @@ impl DirectDelivery {
 
     /// Returns the digest of this peer and its subscribers, unless it cannot send to all of them.
     fn digest(&self) -> Option<u64> {
-        if self.heard_at.len() > MAX_DIRECT_PEERS {
+        if self.heard_at.len() > self.max_peers {
             return None;
         }
 
@@ -70,23 +76,44 @@ impl DirectDelivery {
         Some(peers.map(last_bytes).fold(0, u64::wrapping_add))
     }
 
+    /// Returns the digest for this peer's messages, unless they must be relayed.
+    fn own_digest(&self) -> Option<u64> {
+        let hears_all = self.max_silence.is_some() && self.heard_at.values().all(Option::is_some);
+        self.digest().filter(|_| hears_all)
+    }
+
+    /// Returns whether a message with `digest` has been sent to all of this peer's subscribers.
+    fn has_reached_all(&self, digest: Option<u64>) -> bool {
+        digest.is_some_and(|digest| digest != 0 && Some(digest) == self.digest())
+    }
+
     /// Appends the trailer to a metric of this peer. Its digest is zero if the metric must be
     /// relayed.
     pub(super) fn append_trailer(&self, metric: &mut Vec<u8>) {
-        let hears_all = self.max_silence.is_some() && self.heard_at.values().all(Option::is_some);
-        let digest = if hears_all {
-            self.digest().unwrap_or(0)
-        } else {
-            0
-        };
-
         metric.extend(MAGIC);
-        metric.extend(digest.to_be_bytes());
+        metric.extend(self.own_digest().unwrap_or(0).to_be_bytes());
+    }
+
+    /// Adds the digest to this peer's announcement of heads, unless it must be relayed.
+    pub(super) fn mark_heads(&self, heads: Vec<u8>) -> Vec<u8> {
+        if self.heard_at.len() <= MAX_PEERS_THAT_RELAY_HEADS {
+            return heads;
+        }
+
+        let marked = self
+            .own_digest()
+            .and_then(|digest| crdt_pb::with_recipients(&heads, digest));
+        marked.unwrap_or(heads)
+    }
+
+    /// Returns whether other peers may still need an announcement of heads.
+    pub(super) fn heads_need_relay(&self, source: PeerId, from: PeerId, heads: &[u8]) -> bool {
+        source != from || !self.has_reached_all(crdt_pb::recipients(heads))
     }
 
     /// Removes the trailer from a received metric, and returns whether other peers may still need
     /// it.
-    pub(super) fn on_received(
+    pub(super) fn on_metric(
         &mut self,
         source: PeerId,
         from: PeerId,
@@ -103,14 +130,12 @@ impl DirectDelivery {
             }
         }
 
-        let has_reached_all =
-            is_direct && digest.is_some_and(|digest| digest != 0 && Some(digest) == self.digest());
-        !has_reached_all
+        !is_direct || !self.has_reached_all(digest)
     }
 
-    /// Returns when the next subscriber is overdue, as long as this peer's metrics are not relayed.
+    /// Returns when the next subscriber is overdue, as long as this peer's messages are not relayed.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        if self.heard_at.len() > MAX_DIRECT_PEERS {
+        if self.heard_at.len() > self.max_peers {
             return None;
         }
 
@@ -140,12 +165,20 @@ fn take_trailer(metric: &mut Vec<u8>) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use cluster_types::Metric;
+    use cluster_types::go::time::Time;
+
     use super::*;
+    use crate::monitor;
+    use crate::testing::{TestPeer, within};
 
     const LIFETIME: Duration = Duration::from_secs(30);
+    const MAX_PEERS: usize = 16;
 
     fn peer_among(local: PeerId, subscribers: &[PeerId], now: Instant) -> DirectDelivery {
-        let mut peer = DirectDelivery::new(local);
+        let mut peer = DirectDelivery::new(local, MAX_PEERS);
         for subscriber in subscribers {
             peer.on_joined(*subscriber, now);
         }
@@ -156,8 +189,7 @@ mod tests {
     fn is_relayed(sender: &DirectDelivery, receiver: &mut DirectDelivery, now: Instant) -> bool {
         let mut metric = b"metric".to_vec();
         sender.append_trailer(&mut metric);
-        let is_relayed =
-            receiver.on_received(sender.local_peer, sender.local_peer, &mut metric, now);
+        let is_relayed = receiver.on_metric(sender.local_peer, sender.local_peer, &mut metric, now);
         assert_eq!(metric, b"metric");
         is_relayed
     }
@@ -169,8 +201,91 @@ mod tests {
         let mut middle = peer_among(b, &[a, c], now);
         assert!(!is_relayed(&peer_among(a, &[b, c], now), &mut middle, now));
         assert!(is_relayed(&peer_among(a, &[b], now), &mut middle, now));
-        assert!(middle.on_received(c, c, &mut b"of a Go peer".to_vec(), now));
+        assert!(middle.on_metric(c, c, &mut b"of a Go peer".to_vec(), now));
         assert!(is_relayed(&middle, &mut peer_among(a, &[b, c], now), now));
+    }
+
+    #[test]
+    fn heads_are_relayed_in_small_and_huge_clusters_and_past_a_silent_link() {
+        let head = "bafkqaaa".parse().unwrap();
+        let now = Instant::now();
+        let is_relayed = |n_subscribers: usize, has_silent_link: bool| {
+            let peers: Vec<PeerId> = (0..=n_subscribers).map(|_| PeerId::random()).collect();
+            let mut sender = peer_among(peers[0], &peers[1..], now);
+            let receiver = peer_among(peers[n_subscribers], &peers[..n_subscribers], now);
+            if has_silent_link {
+                sender.take_overdue();
+            }
+
+            let heads = sender.mark_heads(crdt_pb::encode_heads(&[head]));
+            receiver.heads_need_relay(peers[0], peers[0], &heads)
+        };
+
+        assert!(!is_relayed(MAX_PEERS, false));
+        assert!(is_relayed(MAX_PEERS, true));
+        assert!(is_relayed(MAX_PEERS + 1, false));
+        assert!(is_relayed(MAX_PEERS_THAT_RELAY_HEADS, false));
+    }
+
+    #[tokio::test]
+    async fn each_member_of_a_large_cluster_receives_one_copy_of_the_heads() {
+        const N_PEERS: usize = 16;
+        const N_ROUNDS: usize = 20;
+        const HEADS: &str = "heads";
+
+        let mut peers: Vec<TestPeer> = Vec::new();
+        let mut inboxes = Vec::new();
+        for _ in 0..N_PEERS {
+            let peer = TestPeer::start().await;
+            let subscribe = |topic| peer.network.subscribe(topic, Arc::new(|_, _| true));
+            inboxes.push((
+                subscribe(HEADS).unwrap(),
+                subscribe(monitor::TOPIC).unwrap(),
+            ));
+            for other in &peers {
+                peer.knows(other);
+                peer.network.dial(other.id()).await.unwrap();
+            }
+            peers.push(peer);
+        }
+        for peer in &peers {
+            for topic in [HEADS, monitor::TOPIC] {
+                let mut subscribers = peer.network.subscribers(topic).unwrap();
+                let all = subscribers.wait_for(|n| *n == N_PEERS - 1);
+                within("the subscriptions", all).await.unwrap();
+            }
+        }
+
+        let author = &peers[0];
+        let ping = Metric {
+            name: monitor::PING.into(),
+            expire: Time::now().unix_nanos() + 3_600_000_000_000,
+            ..Metric::default()
+        };
+        let ping = wire::metric::encode(&ping);
+        author.network.publish(monitor::TOPIC, ping);
+        for (_, metrics) in &mut inboxes[1..] {
+            within("the ping", metrics.recv()).await.unwrap();
+        }
+
+        let n_sent = || {
+            let protocols = peers.iter().flat_map(|peer| peer.network.bandwidth());
+            let gossip = protocols.filter(|(protocol, _)| protocol.starts_with("/meshsub/"));
+            gossip.map(|(_, traffic)| traffic.total_out).sum::<i64>()
+        };
+        let n_before = n_sent();
+        let heads = crdt_pb::encode_heads(&[crdt_pb::node_cid(b"node")]);
+        for _ in 0..N_ROUNDS {
+            author.network.publish(HEADS, heads.clone());
+            for (inbox, _) in &mut inboxes[1..] {
+                within("the heads", inbox.recv()).await.unwrap();
+            }
+        }
+
+        // One signed announcement has about 200 bytes.
+        let n_bytes = usize::try_from(n_sent() - n_before).unwrap();
+        let per_delivery = n_bytes / (N_ROUNDS * (N_PEERS - 1));
+        assert!(per_delivery < 350, "{per_delivery} bytes for each delivery");
     }
 
     #[test]

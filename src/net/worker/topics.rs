@@ -111,6 +111,8 @@ impl Worker {
                 self.direct_delivery.set_ping_lifetime(lifetime);
             }
             self.direct_delivery.append_trailer(&mut data);
+        } else {
+            data = self.direct_delivery.mark_heads(data);
         }
 
         let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() else {
@@ -172,9 +174,12 @@ impl Worker {
             Some(source) if is_metrics(&message.topic) => {
                 let now = tokio::time::Instant::now();
                 self.direct_delivery
-                    .on_received(source, from, &mut message.data, now)
+                    .on_metric(source, from, &mut message.data, now)
             }
-            _ => true,
+            Some(source) => self
+                .direct_delivery
+                .heads_need_relay(source, from, &message.data),
+            None => true,
         };
 
         let acceptance = match self.deliver(from, message) {
@@ -208,11 +213,13 @@ impl Worker {
         }
     }
 
-    /// Has this peer's metrics published again, because a subscriber that has become silent may
-    /// lack them too.
+    /// Has this peer's metrics and heads published again, because a subscriber that has become
+    /// silent may lack them too.
     pub(super) fn on_silent_subscriber(&mut self) {
-        let subscription = self.subscriptions.get(&TopicHash::from_raw(monitor::TOPIC));
-        if let Some((peer, subscription)) = self.direct_delivery.take_overdue().zip(subscription) {
+        let Some(peer) = self.direct_delivery.take_overdue() else {
+            return;
+        };
+        for subscription in self.subscriptions.values() {
             subscription.on_missed(&peer);
         }
     }
