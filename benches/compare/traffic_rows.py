@@ -180,6 +180,8 @@ def followers(lab: Lab, plan: Plan) -> Results:
         n_started = size
         wait_for_pins(plan, members[:size], 1)
         wait_for_meshes(plan)
+        # Half a minute after its start, each follower asks once for the members' addresses.
+        time.sleep(2 * period(plan))
 
         idle = count_idle_upload(plan, [trusted])
         yield "followers", size, {

@@ -19,6 +19,7 @@ use libp2p::swarm::{
     NetworkBehaviour, NotifyHandler, SubstreamProtocol, THandler, THandlerInEvent,
     THandlerOutEvent, ToSwarm,
 };
+use tokio::time::Instant;
 
 /// The gossipsub behaviour, wrapped to choose the connection that sends.
 pub(crate) struct Gossip {
@@ -27,6 +28,8 @@ pub(crate) struct Gossip {
     connections: HashMap<PeerId, Vec<ConnectionId>>,
     /// The connections that have become the oldest, and have not been told yet.
     promoted: VecDeque<(PeerId, ConnectionId)>,
+    /// When a frame last came from each connected peer, unless that has been taken.
+    senders: HashMap<PeerId, Instant>,
 }
 
 impl Gossip {
@@ -35,7 +38,14 @@ impl Gossip {
             inner,
             connections: HashMap::new(),
             promoted: VecDeque::new(),
+            senders: HashMap::new(),
         }
+    }
+
+    /// Returns the peers that have sent a frame since the last call, and when. That includes
+    /// duplicates of messages, which gossipsub does not report.
+    pub(crate) fn take_senders(&mut self) -> impl Iterator<Item = (PeerId, Instant)> {
+        self.senders.drain()
     }
 
     /// Changes the list of connections to a peer, and promotes the oldest if that is another one
@@ -46,7 +56,10 @@ impl Gossip {
         change(connections);
 
         match connections.first() {
-            None => _ = self.connections.remove(&peer),
+            None => {
+                self.connections.remove(&peer);
+                self.senders.remove(&peer);
+            }
             Some(oldest) if sender != Some(*oldest) => self.promoted.push_back((peer, *oldest)),
             Some(_) => {}
         }
@@ -118,6 +131,11 @@ impl NetworkBehaviour for Gossip {
         id: ConnectionId,
         event: THandlerOutEvent<Self>,
     ) {
+        type HandlerEvent = THandlerOutEvent<gossipsub::Behaviour>;
+
+        if matches!(event, HandlerEvent::Message { .. }) {
+            self.senders.insert(peer, Instant::now());
+        }
         self.inner.on_connection_handler_event(peer, id, event);
     }
 

@@ -6,11 +6,11 @@
 //! and older peers ignore. A receiver with the same digest knows that all of its neighbours have
 //! the message.
 //!
-//! A link can fail without closing. So a peer that misses the metrics of a subscriber stops adding
+//! A link can fail without closing. So a peer that hears nothing from a subscriber stops adding
 //! the digest, and publishes again before its metrics expire on the other side. The others then
 //! relay its messages as usual.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use cluster_types::PeerId;
@@ -30,9 +30,10 @@ pub(super) struct DirectDelivery {
     local_peer: PeerId,
     /// Maximum number of subscribers to which gossipsub sends each message of this peer.
     max_peers: usize,
-    /// When a message last came from each subscriber. `None` if that one had no trailer, or the
-    /// subscriber is overdue.
+    /// When a frame last came from each subscriber. `None` if the subscriber is overdue.
     heard_at: HashMap<PeerId, Option<Instant>>,
+    /// The subscribers whose last metric had no trailer, such as Go peers.
+    without_trailer: HashSet<PeerId>,
     /// How long a subscriber may be silent. `None` until this peer has published a ping.
     max_silence: Option<Duration>,
 }
@@ -43,6 +44,7 @@ impl DirectDelivery {
             local_peer,
             max_peers,
             heard_at: HashMap::new(),
+            without_trailer: HashSet::new(),
             max_silence: None,
         }
     }
@@ -53,6 +55,14 @@ impl DirectDelivery {
 
     pub(super) fn on_left(&mut self, peer: &PeerId) {
         self.heard_at.remove(peer);
+        self.without_trailer.remove(peer);
+    }
+
+    /// Records that the link to a peer worked at some time.
+    pub(super) fn on_frame(&mut self, peer: &PeerId, at: Instant) {
+        if let Some(heard_at) = self.heard_at.get_mut(peer) {
+            *heard_at = Some(at);
+        }
     }
 
     /// Records the lifetime of this peer's pings. They are published after half of it.
@@ -79,7 +89,8 @@ impl DirectDelivery {
     /// Returns the digest for this peer's messages, unless they must be relayed.
     fn own_digest(&self) -> Option<u64> {
         let hears_all = self.max_silence.is_some() && self.heard_at.values().all(Option::is_some);
-        self.digest().filter(|_| hears_all)
+        self.digest()
+            .filter(|_| hears_all && self.without_trailer.is_empty())
     }
 
     /// Returns whether a message with `digest` has been sent to all of this peer's subscribers.
@@ -113,29 +124,20 @@ impl DirectDelivery {
 
     /// Removes the trailer from a received metric, and returns whether other peers may still need
     /// it.
-    pub(super) fn on_metric(
-        &mut self,
-        source: PeerId,
-        from: PeerId,
-        metric: &mut Vec<u8>,
-        now: Instant,
-    ) -> bool {
+    pub(super) fn on_metric(&mut self, source: PeerId, from: PeerId, metric: &mut Vec<u8>) -> bool {
         let digest = take_trailer(metric);
-        let is_direct = source == from;
-        if let Some(heard_at) = self.heard_at.get_mut(&source) {
-            if digest.is_none() {
-                *heard_at = None;
-            } else if is_direct {
-                *heard_at = Some(now);
-            }
+        if digest.is_some() {
+            self.without_trailer.remove(&source);
+        } else if self.heard_at.contains_key(&source) {
+            self.without_trailer.insert(source);
         }
 
-        !is_direct || !self.has_reached_all(digest)
+        source != from || !self.has_reached_all(digest)
     }
 
     /// Returns when the next subscriber is overdue, as long as this peer's messages are not relayed.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        if self.heard_at.len() > self.max_peers {
+        if self.heard_at.len() > self.max_peers || !self.without_trailer.is_empty() {
             return None;
         }
 
@@ -144,8 +146,9 @@ impl DirectDelivery {
         Some(oldest + self.max_silence?)
     }
 
-    /// Marks the subscriber as overdue whose [`Self::deadline`] has passed, and returns it.
-    pub(super) fn take_overdue(&mut self) -> Option<PeerId> {
+    /// Marks the subscriber as overdue whose [`Self::deadline`] has passed, if any, and returns it.
+    pub(super) fn take_overdue(&mut self, now: Instant) -> Option<PeerId> {
+        self.deadline().filter(|deadline| *deadline <= now)?;
         let (peer, heard_at) = self
             .heard_at
             .iter_mut()
@@ -186,10 +189,10 @@ mod tests {
         peer
     }
 
-    fn is_relayed(sender: &DirectDelivery, receiver: &mut DirectDelivery, now: Instant) -> bool {
+    fn is_relayed(sender: &DirectDelivery, receiver: &mut DirectDelivery) -> bool {
         let mut metric = b"metric".to_vec();
         sender.append_trailer(&mut metric);
-        let is_relayed = receiver.on_metric(sender.local_peer, sender.local_peer, &mut metric, now);
+        let is_relayed = receiver.on_metric(sender.local_peer, sender.local_peer, &mut metric);
         assert_eq!(metric, b"metric");
         is_relayed
     }
@@ -199,10 +202,10 @@ mod tests {
         let [a, b, c] = [(); 3].map(|()| PeerId::random());
         let now = Instant::now();
         let mut middle = peer_among(b, &[a, c], now);
-        assert!(!is_relayed(&peer_among(a, &[b, c], now), &mut middle, now));
-        assert!(is_relayed(&peer_among(a, &[b], now), &mut middle, now));
-        assert!(middle.on_metric(c, c, &mut b"of a Go peer".to_vec(), now));
-        assert!(is_relayed(&middle, &mut peer_among(a, &[b, c], now), now));
+        assert!(!is_relayed(&peer_among(a, &[b, c], now), &mut middle));
+        assert!(is_relayed(&peer_among(a, &[b], now), &mut middle));
+        assert!(middle.on_metric(c, c, &mut b"of a Go peer".to_vec()));
+        assert!(is_relayed(&middle, &mut peer_among(a, &[b, c], now)));
     }
 
     #[test]
@@ -214,7 +217,7 @@ mod tests {
             let mut sender = peer_among(peers[0], &peers[1..], now);
             let receiver = peer_among(peers[n_subscribers], &peers[..n_subscribers], now);
             if has_silent_link {
-                sender.take_overdue();
+                sender.take_overdue(now + LIFETIME);
             }
 
             let heads = sender.mark_heads(crdt_pb::encode_heads(&[head]));
@@ -294,13 +297,19 @@ mod tests {
         let now = Instant::now();
         let mut sender = peer_among(a, &[b, c], now);
         let mut middle = peer_among(b, &[a, c], now);
-        is_relayed(&middle, &mut sender, now + LIFETIME / 2);
+        sender.on_frame(&b, now + LIFETIME / 2);
+        assert_eq!(sender.take_overdue(now + LIFETIME / 2), None);
         assert!(
             sender
                 .deadline()
                 .is_some_and(|at| at > now + LIFETIME / 2 && at < now + LIFETIME * 3 / 4)
         );
-        assert_eq!((sender.take_overdue(), sender.deadline()), (Some(c), None));
-        assert!(is_relayed(&sender, &mut middle, now));
+        assert_eq!(sender.take_overdue(now + LIFETIME), Some(c));
+        assert_eq!(sender.deadline(), None);
+        assert!(is_relayed(&sender, &mut middle));
+
+        // A duplicate is enough, because relayed copies may always arrive first.
+        sender.on_frame(&c, now + LIFETIME);
+        assert!(!is_relayed(&sender, &mut middle));
     }
 }

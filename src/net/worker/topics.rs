@@ -106,6 +106,7 @@ impl Worker {
     }
 
     pub(super) fn on_publish(&mut self, topic: &Topic, mut data: Vec<u8>) {
+        self.note_senders();
         if is_metrics(&topic.ident.hash()) {
             if let Some(lifetime) = ping_lifetime(&data) {
                 self.direct_delivery.set_ping_lifetime(lifetime);
@@ -172,9 +173,8 @@ impl Worker {
     fn on_message(&mut self, from: PeerId, id: &MessageId, mut message: gossipsub::Message) {
         let needs_relay = match message.source {
             Some(source) if is_metrics(&message.topic) => {
-                let now = tokio::time::Instant::now();
                 self.direct_delivery
-                    .on_metric(source, from, &mut message.data, now)
+                    .on_metric(source, from, &mut message.data)
             }
             Some(source) => self
                 .direct_delivery
@@ -216,11 +216,21 @@ impl Worker {
     /// Has this peer's metrics and heads published again, because a subscriber that has become
     /// silent may lack them too.
     pub(super) fn on_silent_subscriber(&mut self) {
-        let Some(peer) = self.direct_delivery.take_overdue() else {
+        self.note_senders();
+        let now = tokio::time::Instant::now();
+        let Some(peer) = self.direct_delivery.take_overdue(now) else {
             return;
         };
         for subscription in self.subscriptions.values() {
             subscription.on_missed(&peer);
+        }
+    }
+
+    fn note_senders(&mut self) {
+        if let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() {
+            for (peer, at) in gossip.take_senders() {
+                self.direct_delivery.on_frame(&peer, at);
+            }
         }
     }
 
