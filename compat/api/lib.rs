@@ -471,6 +471,15 @@ pub trait ClusterApi: Send + Sync + 'static {
         Err(Error::no_health_summary())
     }
 
+    /// Returns the health summary with the codes and the headlines of its problems.
+    #[doc(hidden)]
+    async fn diagnose(&self) -> Result<cluster_types::HealthReport> {
+        let mut report = cluster_types::HealthReport::default();
+        report.health = self.health_summary().await?;
+        report.headlines = report.health.headlines();
+        Ok(report)
+    }
+
     /// Compares the actual replicas of each pin with the required ones. Fully replicated pins are
     /// listed only if `include_healthy` is set.
     fn audit(&self, _include_healthy: bool) -> Items<AuditRow> {

@@ -267,12 +267,26 @@ impl RestClient {
 
     /// Like [`Self::health_summary`], with the time of the last good archive run.
     pub async fn health_report(&self) -> Result<HealthReport> {
+        self.read_health("/health/summary").await
+    }
+
+    /// Like [`Self::health_report`], with the problems merged by their cause. If the peer is too
+    /// old to know the causes, each problem is a headline with its unchanged message.
+    pub async fn health_headlines(&self) -> Result<HealthReport> {
+        let mut report = self.read_health("/health/summary?headlines=true").await?;
+        if report.codes.is_empty() {
+            report.headlines = report.health.problems.iter().map(Into::into).collect();
+        }
+        Ok(report)
+    }
+
+    async fn read_health(&self, path: &str) -> Result<HealthReport> {
         let unsupported = || super::Error {
             code: 404,
             message: cluster_api::Error::no_health_summary().message,
         };
 
-        let report: HealthReport = match self.document(Method::GET, "/health/summary").await {
+        let report: HealthReport = match self.document(Method::GET, path).await {
             Ok(report) => report,
             Err(error) if matches!(error.code, 404 | 405) => return Err(unsupported()),
             Err(error) => return Err(error),

@@ -189,6 +189,10 @@ impl ClusterApi for RestClient {
         Ok(RestClient::health_summary(self).await?)
     }
 
+    async fn diagnose(&self) -> Result<cluster_types::HealthReport> {
+        Ok(self.health_headlines().await?)
+    }
+
     fn activity(&self, peer: String) -> Items<Activity> {
         items(RestClient::activity(self, &peer))
     }

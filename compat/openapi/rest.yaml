@@ -256,6 +256,10 @@ paths:
         - { $ref: "#/components/parameters/find-text" }
         - { $ref: "#/components/parameters/find-peer" }
         - { $ref: "#/components/parameters/differ" }
+        - name: failures
+          in: query
+          description: "`true`: the pins that have failed or were lost, with their `failures`; no other parameter counts then"
+          schema: { type: string, enum: ["true", "false"] }
         - { $ref: "#/components/parameters/find-everywhere" }
         - { $ref: "#/components/parameters/find-after" }
         - { $ref: "#/components/parameters/find-before" }
@@ -1590,6 +1594,22 @@ components:
         created: { $ref: "#/components/schemas/Time" }
         metadata: { type: object, nullable: true, additionalProperties: { type: string } }
         peer_map: { type: object, nullable: true, additionalProperties: { $ref: "#/components/schemas/PinInfo" } }
+        failures: { $ref: "#/components/schemas/Failures" }
+    Failures:
+      type: object
+      description: The cause of the failure on each peer, by the peer's ID
+      additionalProperties:
+        type: object
+        additionalProperties: false
+        required: [code, error]
+        properties:
+          code: { $ref: "#/components/schemas/FailureCode" }
+          error: { type: string, description: "The error without CIDs, peer IDs and retry counters" }
+    FailureCode:
+      type: string
+      description: >-
+        `peer_unreachable`, `peer_silent`, `daemon_unreachable`, `daemon_slow`, `no_source`, `no_space`, `queue_full`, `damaged`, `lost`
+        or `refused`. A later version may add codes
     PinInfo:
       type: object
       additionalProperties: false
@@ -1713,6 +1733,7 @@ components:
         cid: { type: string }
         pin: { nullable: true, allOf: [ { $ref: "#/components/schemas/Pin" } ] }
         peers: { type: array, items: { $ref: "#/components/schemas/WhyPeer" } }
+        failures: { $ref: "#/components/schemas/Failures" }
         choice:
           type: object
           nullable: true
@@ -2049,6 +2070,7 @@ components:
         peername: { type: string }
         status: { $ref: "#/components/schemas/Status" }
         error: { type: string }
+        failure: { $ref: "#/components/schemas/FailureCode" }
         allocations: { type: array, description: Peers that the pin is for; none is all of them, items: { $ref: "#/components/schemas/PeerId" } }
         before: { type: array, description: Peers that it was for, items: { $ref: "#/components/schemas/PeerId" } }
         metric: { type: string, description: The metric that has stopped }
@@ -2111,6 +2133,7 @@ components:
         notes: { type: array, items: { type: string } }
         checked_at: { $ref: "#/components/schemas/Time" }
         archived_at: { $ref: "#/components/schemas/Time" }
+        codes: { type: array, items: { type: string }, description: The code of each problem }
         headlines:
           type: array
           description: With `headlines=true`, the problems merged by their cause. Their wording may change
@@ -2124,6 +2147,9 @@ components:
               peers: { type: array, items: { type: string } }
               examples: { type: array, items: { type: string } }
               command: { type: string }
+              code: { type: string }
+              step: { type: string, description: Names `command` without its arguments }
+              advice_has_command: { type: boolean }
               details: { type: array, items: { type: string } }
         consensus: { type: string }
         members: { type: integer }

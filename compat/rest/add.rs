@@ -26,6 +26,9 @@ use super::{Answer, Call};
 /// Header that tells clients that results are streamed while the upload is read.
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
 
+/// Header that gives the code of a failure for which a client can offer a remedy.
+const X_CLUSTER_FAILURE: HeaderName = HeaderName::from_static("x-cluster-failure");
+
 /// Handles `POST /add`: imports the uploaded files into the cluster.
 pub(super) async fn add(call: Call) -> Answer {
     let cluster = call.cluster();
@@ -135,7 +138,12 @@ async fn buffered(mut outputs: Items<ImportEvent>) -> Answer {
                 } else {
                     StatusCode::INTERNAL_SERVER_ERROR
                 };
-                return Ok(respond::document(status, document(status, &error.message)));
+                let mut response = respond::document(status, document(status, &error.message));
+                if api::is_no_space(&error.message) {
+                    let code = HeaderValue::from_static("no_space");
+                    response.headers_mut().insert(X_CLUSTER_FAILURE, code);
+                }
+                return Ok(response);
             }
         }
     }

@@ -65,15 +65,13 @@ pub(super) async fn raft(call: Call) -> Answer {
 pub(super) async fn summary(call: Call) -> Answer {
     let archive = call.api.archive();
     let archived_at = async { archive?.archived_at().await };
-    let (health, archived_at) = tokio::join!(call.api.health_summary(), archived_at);
+    let (health, archived_at) = tokio::join!(call.api.diagnose(), archived_at);
 
     let health = match health {
-        Ok(health) => {
-            let mut report = HealthReport::default();
-            if call.flag("headlines")? {
-                report.headlines = health.headlines();
+        Ok(mut report) => {
+            if !call.flag("headlines")? {
+                report.headlines.clear();
             }
-            report.health = health;
             report.archived_at = archived_at;
             report
         }

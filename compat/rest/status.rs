@@ -1,11 +1,17 @@
 //! Handlers that report pin statuses and retry failed pins.
 
+use std::collections::BTreeMap;
+
 use cluster_api::ErrorKind;
 use cluster_http::respond;
+use cluster_types::api::failure::{ExplainedFailure, FAILED};
 use cluster_types::go::quote::quote;
-use cluster_types::{Cid, MAX_COUNTED_PINS, Purpose, TrackerStatus, parse_cid, parse_peer_id};
-use futures::{StreamExt, future, stream};
+use cluster_types::{
+    Cid, Document, MAX_COUNTED_PINS, Purpose, TrackerStatus, parse_cid, parse_peer_id,
+};
+use futures::{StreamExt, TryStreamExt as _, future, stream};
 use http::StatusCode;
+use serde::Serialize;
 
 use super::error::{Failure, document};
 use super::pins::target;
@@ -14,8 +20,23 @@ use super::{Answer, Call, query};
 /// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
 
+/// A document about one pin, with the cause of its failure on each peer, by the peer's ID.
+#[derive(Serialize)]
+struct WithFailures<T> {
+    #[serde(flatten)]
+    document: T,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    failures: BTreeMap<String, ExplainedFailure>,
+}
+
+impl<T: Serialize> Document for WithFailures<T> {}
+
 /// Handles `GET /pins`: lists pins with their status on each peer.
 pub(super) async fn status_all(call: Call) -> Answer {
+    if call.flag("failures")? {
+        return failed_pins(&call).await;
+    }
+
     let cids = call.query.get("cids");
     if !cids.is_empty() {
         return status_cids(&call, cids).await;
@@ -43,6 +64,18 @@ pub(super) async fn status_all(call: Call) -> Answer {
         Some(query) => query::statuses(call, query, filter).await,
         None => Ok(respond::stream(call.api.status_all(filter, call.is_local()), document).await),
     }
+}
+
+/// Handles `GET /pins?failures=true`.
+async fn failed_pins(call: &Call) -> Answer {
+    let failed = call.api.status_all(FAILED, false).map_ok(|document| {
+        let failures = document.peer_map.iter().filter_map(|(peer, row)| {
+            Some((peer.clone(), ExplainedFailure::of(row.status, &row.error)?))
+        });
+        let failures = failures.collect();
+        WithFailures { document, failures }
+    });
+    Ok(respond::stream(failed.boxed(), document).await)
 }
 
 /// Handles `GET /pins?cids=…`. Statuses are returned in order of completion.
@@ -109,7 +142,19 @@ pub(super) async fn status(call: Call) -> Answer {
 /// chosen.
 pub(super) async fn why(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
-    Ok(respond::json(StatusCode::OK, &call.api.why(cid).await?))
+    let document = call.api.why(cid).await?;
+
+    let failures = document.peers.iter().filter_map(|row| {
+        Some((
+            row.peer.to_string(),
+            ExplainedFailure::of(row.status, &row.error)?,
+        ))
+    });
+    let failures = failures.collect();
+    Ok(respond::json(
+        StatusCode::OK,
+        &WithFailures { document, failures },
+    ))
 }
 
 /// Handles `GET /pins/{hash}/fetching`: returns the download progress of the peers that are

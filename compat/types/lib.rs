@@ -40,10 +40,11 @@ mod version;
 pub use self::model::*;
 pub use self::version::{build, set_build_commit};
 
-/// Items that the other crates under `compat/` need, and that `cluster_compat` does not export.
+/// Items that the other crates of the workspace need, and that `cluster_compat` does not export.
 pub mod internal {
     pub use crate::model::addr::AddrsJson;
     pub use crate::model::cid::CidJson;
+    pub use crate::model::headline::{Causes, files_have, headlines, join_names};
     pub use crate::model::page_size::FirstPage;
     pub use crate::model::query::folded;
 }

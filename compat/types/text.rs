@@ -53,6 +53,17 @@ pub fn multiline(text: &str) -> Cow<'_, str> {
     escaped(text, |c| is_control(c) && !matches!(c, '\n' | '\t'))
 }
 
+/// Formats a number with the singular or the plural of a phrase, such as `1 pin has` or
+/// `2 pins have`.
+pub fn counted<N: std::fmt::Display + PartialEq + From<u8>>(
+    n: N,
+    singular: &str,
+    plural: &str,
+) -> String {
+    let phrase = if n == N::from(1) { singular } else { plural };
+    format!("{n} {phrase}")
+}
+
 /// Joins `named` with commas, and says how many of `n_items` are left out.
 pub fn enumerate_first(named: &[String], n_items: usize) -> String {
     let text = named.join(", ");

@@ -96,7 +96,7 @@ function describe(event) {
     case 'unpinned': return [...pin, ' was removed'];
     case 'reallocated': return [...pin, ' was assigned to other peers'];
     case 'state': return [...pin, ` on ${peer} `, badge(event.status ?? '')];
-    case 'error': return [...pin, ` on ${peer} `, badge(event.status ?? ''), ` ${remedy(event.status ?? '', event.error ?? '')?.cause ?? event.error ?? ''}`];
+    case 'error': return [...pin, ` on ${peer} `, badge(event.status ?? ''), ` ${remedy(event.failure)?.cause ?? event.error ?? ''}`];
     case 'peer_up': return [`${peer} is online`];
     case 'peer_down': return [`${peer} is offline`];
     case 'write': return [`The token “${event.token ?? ''}” sent ${event.name ?? ''}`];

@@ -5,6 +5,7 @@ import { isReadOnly, may } from './about.js';
 import { Refused, get, request } from './api.js';
 import { cidLink, details, el, errorText, fill, set, sure } from './dom.js';
 import { lastSearch } from './files.js';
+import { isCid } from './listing.js';
 import { cidVersion, setCidVersion, upload } from './upload.js';
 import { acceptDrops, picker, uploadReport } from './upload-controls.js';
 
@@ -95,7 +96,7 @@ function byCid(signal) {
       fill(result, 'The peers are fetching ', cidLink(cid));
       path.value = name.value = '';
     } catch (error) {
-      const isWrong = /decoding Cid/i.test(errorText(error));
+      const isWrong = error instanceof Refused && error.code === 400 && !typed.startsWith('/') && !isCid(typed);
       if (isWrong) set(path, 'aria-invalid', 'true');
       fill(result, el('span', { class: 'reason' }, isWrong
         ? `“${typed}” is neither a CID nor a path. It must start with bafy…, Qm…, /ipfs/… or /ipns/….` : errorText(error)));

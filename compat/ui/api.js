@@ -21,9 +21,9 @@ export class Refused extends Error {
   }
 }
 
-/** The end of a list to which a peer has not contributed. The earlier documents are valid. @param {unknown} error @returns {error is Refused} */
+/** The end of a list that the peer could not complete. The earlier documents are valid. @param {unknown} error @returns {error is Refused} */
 function isIncomplete(error) {
-  return error instanceof Refused && error.message.startsWith('the list is incomplete');
+  return error instanceof Refused && error.code === 500;
 }
 
 /** A network failure: the peer did not respond, or the response was cut off. */

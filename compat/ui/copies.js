@@ -1,7 +1,7 @@
 // @ts-check
 // Counts the copies of a file against those that it should have.
 
-import { label, number } from './dom.js';
+import { counted, label, number } from './dom.js';
 import { latestHealth } from './health.js';
 
 /**
@@ -27,10 +27,10 @@ export function copiesBadge(statuses, wanted, percent) {
   if (statuses.includes('sharded')) return label('', 'stored in parts');
 
   const n = statuses.filter((status) => status === 'pinned').length;
-  if (n > 0 && n >= wanted) return label('good', n === 1 ? '1 copy' : `${number(n)} copies`);
+  if (n > 0 && n >= wanted) return label('good', counted(n, 'copy', 'copies'));
 
   const isCopying = statuses.some((status) => status === 'pinning' || status === 'pin_queued');
   const progress = !isCopying ? '' : percent === undefined ? ', fetching' : `, fetching ${percent}%`;
   const total = Math.max(wanted, 1);
-  return label(n || isCopying ? 'busy' : 'bad', `${number(n)} of ${number(total)} ${total === 1 ? 'copy' : 'copies'}${progress}`);
+  return label(n || isCopying ? 'busy' : 'bad', `${number(n)} of ${counted(total, 'copy', 'copies')}${progress}`);
 }

@@ -196,6 +196,11 @@ export function number(value) {
   return numbers.format(value);
 }
 
+/** Formats a number with the singular or the plural of a phrase. @param {number} n @param {string} singular @param {string} plural */
+export function counted(n, singular, plural) {
+  return `${number(n)} ${n === 1 ? singular : plural}`;
+}
+
 const relative = new Intl.RelativeTimeFormat(undefined, { numeric: 'auto' });
 /** @type {[Intl.RelativeTimeFormatUnit, number][]} */
 const SPANS = [['year', 31557600], ['month', 2629800], ['day', 86400], ['hour', 3600], ['minute', 60], ['second', 1]];

@@ -4,7 +4,7 @@
 import { isGuest } from './about.js';
 import { Refused, collect, request } from './api.js';
 import { claimsOf, isInternalKey, isKept, otherClaims, removalWarning, visibleMetadata } from './claims.js';
-import { el, errorText, field, formDialog, note, number, peerSelect, short, sure } from './dom.js';
+import { counted, el, errorText, field, formDialog, note, peerSelect, short, sure } from './dom.js';
 import { batches, sharedNames } from './file-info.js';
 import { offerUndo } from './restore.js';
 import { apiDuration } from './values.js';
@@ -122,7 +122,7 @@ export async function moveReplica({ cid, allocations }, peers) {
 }
 
 /** @param {number} n */
-const files = (n) => (n === 1 ? '1 file' : `${number(n)} files`);
+const files = (n) => counted(n, 'file', 'files');
 
 /** @param {Set<string>} cids */
 export async function setCopies(cids) {

@@ -3,7 +3,7 @@
 
 import { hasScope } from './about.js';
 import { lines, request } from './api.js';
-import { details, el, errorText, fill, note, number, pinLink, poll, renewing } from './dom.js';
+import { counted, details, el, errorText, fill, note, number, pinLink, poll, renewing } from './dom.js';
 import { filesOf, labelOf } from './file-info.js';
 import { health } from './health.js';
 import { problemList } from './problems.js';
@@ -23,7 +23,7 @@ const MAX_NAMED = 8;
 const AT_ONCE = 4;
 
 /** @param {number} n */
-const pins = (n) => `${number(n)} ${n === 1 ? 'file' : 'files'}`;
+const pins = (n) => counted(n, 'file', 'files');
 
 /** @param {View} view */
 export function errors(view) {
@@ -54,7 +54,7 @@ export function errors(view) {
     unnamed = await filesOf(listed.filter(([, name]) => !name).map(([cid]) => cid), signal);
     isFirst = false;
     ({ groups, isWhole } = found);
-    if (!isRetrying) status.textContent = found.n ? `${isWhole ? '' : 'More than '}${pins(found.n)} ${found.n === 1 ? 'has' : 'have'} failed.` : 'No peer reports a failure.';
+    if (!isRetrying) status.textContent = found.n ? `${isWhole ? '' : 'More than '}${counted(found.n, 'file has', 'files have')} failed.` : 'No peer reports a failure.';
     all.hidden = groups.length < 2 || !hasScope('write');
     const others = groups.length - MAX_CAUSES;
     fill(list, found.gap !== '' && el('p', { class: 'soft' }, `More files may have failed: ${found.gap}`),
@@ -72,7 +72,7 @@ export function errors(view) {
     const n = group.pins.size;
     const peers = [...group.peers].sort();
     const others = peers.length - MAX_NAMED;
-    const known = remedy(group.status, group.reason);
+    const known = remedy(group.code);
     return el('section', { class: 'card' },
       el('h2', { dir: 'auto' }, known?.cause ?? group.reason),
       el('p', {}, `${pins(n)} on ${peers.slice(0, MAX_NAMED).join(', ')}${others > 0 ? ` and ${number(others)} other peers` : ''}. `, known?.advice),

@@ -71,7 +71,7 @@ function toRow(pin) {
 }
 
 /** Returns whether the text looks like a complete CID, in the alphabet that its prefix announces. @param {string} text */
-function isCid(text) {
+export function isCid(text) {
   return /^(Qm[1-9A-HJ-NP-Za-km-z]{44}|ba[a-z2-7]{39,}|BA[A-Z2-7]{39,}|z[1-9A-HJ-NP-Za-km-z]{40,}|k[0-9a-z]{40,}|[fF]01[0-9a-fA-F]{38,}|uA[\w-]{39,})$/.test(text);
 }
 

@@ -121,12 +121,12 @@ export function pin({ root, signal, argument: cid, onEvent }) {
 }
 
 /** Renders the number of copies, and each cause of a failure once. @param {Why} why @param {Map<string, number>} progress */
-function summary({ pin, peers }, progress) {
+function summary({ pin, peers, failures }, progress) {
   if (!pin) return ['This is not stored.'];
 
   const allocated = peers.filter((peer) => peer.allocated);
   const wanted = wantedCopies(pin, allocated.map(({ peer }) => peer));
-  const remedies = allocated.filter((peer) => peer.member && isBad(peer.status)).map((peer) => remedy(peer.status, peer.error));
+  const remedies = allocated.filter((peer) => peer.member && isBad(peer.status)).map((peer) => remedy(failures?.[peer.peer]?.code));
   const isOld = Date.now() - Date.parse(pin.timestamp) > SEARCH_TIME;
   const isSearched = !progress.size && allocated.length > 0 && allocated.every((peer) => peer.status === 'pinning');
   if (isPrivate() && isOld && isSearched) remedies.push({ ...notFound(), cause: 'No peer has it yet.' });

@@ -14,17 +14,17 @@ const MAX_NAMED = 3;
 /** The colour and the label of each severity. @type {Record<string, [string, string]>} */
 const SEVERITIES = { critical: ['bad', 'critical'], warning: ['busy', 'warning'] };
 
-/** The view and its link text for each ctl command that the web UI can replace. @type {Record<string, [string, string]>} */
+/** The view and its link text for each step that the web UI can take. @type {Record<string, [string, string]>} */
 const STEPS = {
   audit: ['#/replicas', 'Show files'],
   activity: ['#/files?state=queued%2Cpinning', 'Show files'],
-  'status --filter error': ['#/errors', 'Show errors'],
-  'rebalance --dry-run': ['#/replicas/rebalance', 'Preview a rebalance'],
-  'moves ls': ['#/replicas', 'Show moves'],
-  'names ls': ['#/names', 'Show names'],
-  'token ls': ['#/tokens', 'Show tokens'],
-  'peers ls': ['#/peers', 'Show peers'],
-  'health raft': ['#/peers', 'Show peers'],
+  errors: ['#/errors', 'Show errors'],
+  rebalance: ['#/replicas/rebalance', 'Preview a rebalance'],
+  moves: ['#/replicas', 'Show moves'],
+  names: ['#/names', 'Show names'],
+  tokens: ['#/tokens', 'Show tokens'],
+  peers: ['#/peers', 'Show peers'],
+  raft: ['#/peers', 'Show peers'],
 };
 
 /** @param {Headline[]} headlines */
@@ -40,14 +40,13 @@ export function problemList(headlines) {
 }
 
 /** Renders the next step as a button, or as a command if the web UI cannot do the same. @param {Headline} headline */
-function nextStep({ kind, command, peers, examples }) {
-  const own = command.replace(/^ipfs-cluster-ctl /, '');
-  if (own === 'ipfs gc' && may('admin')) return freeSpaceButton();
+function nextStep({ kind, step = '', command, peers, examples }) {
+  if (step === 'gc' && may('admin')) return freeSpaceButton();
 
-  let step = STEPS[own];
-  if (kind === 'peer_offline') step = peers.length === 1 ? [`#/peer/${peers[0]}`, 'Show peer'] : STEPS['peers ls'];
-  if (own.startsWith('why ')) step = examples.length > 1 ? STEPS.audit : [`#/pin/${own.slice('why '.length)}`, 'See why'];
-  return step ? el('a', { class: 'button', href: step[0] }, step[1]) : el('code', {}, command);
+  let view = STEPS[step];
+  if (kind === 'peer_offline') view = peers.length === 1 ? [`#/peer/${peers[0]}`, 'Show peer'] : STEPS.peers;
+  if (step === 'why') view = examples.length > 1 ? STEPS.audit : [`#/pin/${examples[0]}`, 'See why'];
+  return view ? el('a', { class: 'button', href: view[0] }, view[1]) : el('code', {}, command);
 }
 
 export function freeSpaceButton() {

@@ -4,27 +4,26 @@
 import { latestHealth } from './health.js';
 import { isPrivate } from './privacy.js';
 
-/**
- * @param {string} status
- * @param {string} error
- * @returns {{ cause: string, advice: string } | null} Null if the error is not a known one.
- */
-export function remedy(status, error) {
-  const text = error.toLowerCase();
-  /** @param {string[]} parts */
-  const holds = (...parts) => parts.some((part) => text.includes(part));
+/** @typedef {{ cause: string, advice: string }} Remedy */
 
-  if (status === 'unexpectedly_unpinned') return { cause: 'The copy was lost.', advice: '“Try again” makes a new one.' };
-  if (status === 'cluster_error') return { cause: 'The peer does not respond.', advice: 'Check that it is running, and can reach the others.' };
-  if (holds('no space left', 'maximum storage limit exceeded', 'disk quota')) {
-    return { cause: 'The peer is full.', advice: 'Remove files and free their space, or raise the limit with “up --storage”.' };
-  }
-  if (holds('connection refused', 'no such file or directory', 'connect:')) {
-    return { cause: 'The IPFS daemon does not respond.', advice: 'Start it. The cluster then tries again by itself.' };
-  }
-  if (holds('queue is full')) return { cause: 'The queue is full.', advice: 'Wait, or raise max_pin_queue_size.' };
-  if (holds('context canceled', 'deadline exceeded', 'timed out', 'no peer')) return notFound();
-  return null;
+const NO_RESPONSE = { cause: 'The peer does not respond.', advice: 'Check that it is running, and can reach the others.' };
+
+/** The words for each code of a failure. @type {Record<string, Remedy>} */
+const REMEDIES = {
+  lost: { cause: 'The copy was lost.', advice: '“Try again” makes a new one.' },
+  peer_unreachable: NO_RESPONSE,
+  peer_silent: NO_RESPONSE,
+  no_space: { cause: 'The peer is full.', advice: 'Remove files and free their space, or raise the limit with “up --storage”.' },
+  daemon_unreachable: { cause: 'The IPFS daemon does not respond.', advice: 'Start it. The cluster then tries again by itself.' },
+  queue_full: { cause: 'The queue is full.', advice: 'Wait, or raise max_pin_queue_size.' },
+};
+
+/**
+ * @param {string | undefined} code The code of the failure, which the peer has decided.
+ * @returns {Remedy | null} Null if only the error itself can explain the failure.
+ */
+export function remedy(code = '') {
+  return code === 'no_source' ? notFound() : REMEDIES[code] ?? null;
 }
 
 /** Explains that no node has sent the content. */

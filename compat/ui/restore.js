@@ -2,7 +2,7 @@
 // Restoring removed pins, and the report of the results. A restore continues while the user switches views.
 
 import { lines, parse, request } from './api.js';
-import { el, errorText, note, number, pinLink } from './dom.js';
+import { counted, el, errorText, note, number, pinLink } from './dom.js';
 import { lastLabel } from './file-info.js';
 
 /** @typedef {import('./types.js').RestoredPin} RestoredPin */
@@ -104,7 +104,7 @@ export function offerUndo(text, pins) {
 export function restoreReport() {
   if (!report) return null;
   const { nRestored, nPresent, error, groups } = report;
-  const count = `${number(nRestored)} ${nRestored === 1 ? 'file' : 'files'}`;
+  const count = counted(nRestored, 'file', 'files');
   const present = !nPresent ? '' : nPresent === nRestored ? ' All content is still there.' : ` The content of ${number(nPresent)} is still there.`;
   return el('div', { class: 'card' },
     el('p', {}, nRunning ? `Restoring: ${count} so far.` : `Restored ${count}.${present}`),

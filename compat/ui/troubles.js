@@ -2,7 +2,6 @@
 // Collects the failed pins of all peers and groups them by cause.
 
 import { linesWithGaps } from './api.js';
-import { isBad } from './dom.js';
 
 /** @typedef {import('./types.js').GlobalPinInfo} GlobalPinInfo */
 
@@ -13,20 +12,11 @@ export const MAX_LOOKED_AT = 20000;
  * The pins and peers that share one cause of failure.
  * @typedef {object} Group
  * @property {string} key
- * @property {string} status
+ * @property {string} code
  * @property {string} reason
  * @property {Set<string>} peers The names of the affected peers.
  * @property {Map<string, string>} pins The names of the affected pins, by CID.
  */
-
-/**
- * Strips CIDs, attempt counts and times from an error, so that equal causes group together.
- * @param {string} error
- * @param {string} cid
- */
-function cause(error, cid) {
-  return error.replaceAll(cid, '…').replace(/, attempt \d+/g, '').replace(/, next at [\d:]+/g, '').replace(/\s+/g, ' ').trim();
-}
 
 /**
  * @param {AbortSignal} signal
@@ -39,7 +29,7 @@ export async function troubles(signal, onProgress) {
   let isWhole = true;
   let gap = '';
   /** @type {AsyncGenerator<GlobalPinInfo, void, void>} */
-  const pins = linesWithGaps('/pins?filter=error,unexpectedly_unpinned', signal, (message) => { gap = message; });
+  const pins = linesWithGaps('/pins?failures=true', signal, (message) => { gap = message; });
   for await (const pin of pins) {
     if (n === MAX_LOOKED_AT) {
       isWhole = false;
@@ -47,14 +37,13 @@ export async function troubles(signal, onProgress) {
     }
     n += 1;
     if (n % 1000 === 0) onProgress(n);
-    for (const [peer, info] of Object.entries(pin.peer_map ?? {})) {
-      if (!isBad(info.status)) continue;
-      const reason = cause(info.error, pin.cid) || info.status.replaceAll('_', ' ');
-      const key = `${info.status} ${reason}`;
+    for (const [peer, { code, error }] of Object.entries(pin.failures ?? {})) {
+      const info = pin.peer_map?.[peer];
+      const key = `${info?.status} ${error}`;
       /** @type {Group} */
-      const group = groups.get(key) ?? { key, status: info.status, reason, peers: new Set(), pins: new Map() };
+      const group = groups.get(key) ?? { key, code, reason: error || code.replaceAll('_', ' '), peers: new Set(), pins: new Map() };
       groups.set(key, group);
-      group.peers.add(info.peername || peer);
+      group.peers.add(info?.peername || peer);
       group.pins.set(pin.cid, pin.name);
     }
   }

@@ -37,7 +37,10 @@
  * @property {string[] | null} allocations
  * @property {Record<string, string> | null} metadata
  * @property {Record<string, PinInfo> | null} peer_map
+ * @property {Failures} [failures]
  */
+
+/** @typedef {Record<string, { code: string, error: string }>} Failures The cause of a failure on each peer. */
 
 /**
  * @typedef {object} Pin
@@ -107,6 +110,7 @@
  * @property {string} cid
  * @property {Pin | null} pin
  * @property {WhyPeer[]} peers
+ * @property {Failures} [failures]
  * @property {{ at: string, by: string, preferred: string[], metrics: Metric[] } | null} choice
  * @property {Metric[]} metrics
  */
@@ -144,6 +148,7 @@
  * @property {string[]} examples
  * @property {string[]} [names] The names of the examples, which the web UI looks up.
  * @property {string} command
+ * @property {string} [step]
  * @property {string[]} details
  */
 
@@ -201,6 +206,7 @@
  * @property {string} [peername]
  * @property {string} [status]
  * @property {string} [error]
+ * @property {string} [failure]
  * @property {string[]} [allocations]
  * @property {string[]} [before]
  * @property {string} [metric]

@@ -158,7 +158,6 @@ async function work() {
       n.added += 1;
     } catch (error) {
       outcome.error = isAbort(error) ? STOPPED : errorText(error);
-      if (/^(the cluster|a peer) has no space left/.test(outcome.error)) outcome.error = NO_SPACE;
       n.failed += 1;
       if (error instanceof Unreachable) {
         n.failed += waiting.length;
@@ -214,7 +213,7 @@ async function send({ title, isNamed, isWrapped, cidVersion, items, hidden }, on
   // Check the credentials with a small request first, so that a large upload does not end in a 401.
   await request('GET', '/version', signal);
   for (;;) {
-    const { status, text, isOnOneMachine } = await new Promise((resolve, reject) => {
+    const { status, text, failure, isOnOneMachine } = await new Promise((resolve, reject) => {
       const sending = new XMLHttpRequest();
       // Once the peer has the whole request, it may pin the content even if the connection closes.
       let isSent = false;
@@ -225,6 +224,7 @@ async function send({ title, isNamed, isWrapped, cidVersion, items, hidden }, on
       sending.addEventListener('load', () => resolve({
         status: sending.status,
         text: sending.responseText,
+        failure: sending.getResponseHeader('X-Cluster-Failure'),
         isOnOneMachine: sending.getResponseHeader(ONE_MACHINE) !== null,
       }));
       sending.addEventListener('error', () => reject(new Error(isSent ? `The connection closed. ${MAY_BE_PINNED}` : 'The connection closed before the upload finished.')));
@@ -237,6 +237,7 @@ async function send({ title, isNamed, isWrapped, cidVersion, items, hidden }, on
       continue;
     }
     if (status < 400) return { added: text ? parse(text) : [], isOnOneMachine };
+    if (failure === 'no_space') throw new Error(NO_SPACE);
     let message = `The upload failed with status ${status}.`;
     try {
       message = parse(text).message || message;

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus, for peers that are scraped under the job `ipfs-cluster`: rule_files in prometheus.yml.
+# Prometheus alert rules for peers that are scraped under the job `ipfs-cluster`. List this file under rule_files in prometheus.yml.
 groups:
   - name: ipfs-cluster
     rules:
@@ -7,8 +7,8 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: Its metrics could not be read for five minutes. Its pins are repaired by the others where they may be.
+          summary: "{{ $labels.instance }} does not respond"
+          description: Prometheus has not reached this peer for five minutes. Start it again. Run ipfs-cluster-ctl health summary on another peer to see which pins are affected.
       - alert: IPFSClusterDataUnavailable
         expr: max by (job) (ipfscluster_health_pins{kind="pins_unavailable"}) > 0
         for: 2m
@@ -36,21 +36,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} pins are failing"
-          description: "The causes: ipfs-cluster-ctl status --filter pin_error, or the page Errors at /ui/ of the peer."
+          description: Run ipfs-cluster-ctl status --filter pin_error to see the causes, or open the Errors page of the web UI.
       - alert: IPFSClusterPinsUnderReplicated
         expr: max by (job) (ipfscluster_health_pins{kind="pins_under_replicated"}) > 0
         for: 1h
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} pins have too few replicas"
-          description: Which, and on whom they wait, is told by ipfs-cluster-ctl audit.
+          description: Run ipfs-cluster-ctl audit to see the pins, and the peers that lack them.
       - alert: IPFSClusterPinsStuck
         expr: ipfscluster_pins_pin_queued > 0 and rate(ipfscluster_pins_pin_add[30m]) == 0
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "Pins wait on {{ $labels.instance }} and none is begun"
-          description: The IPFS daemon beside the peer may hang.
+          summary: "Pins are queued on {{ $labels.instance }}, but none has started for 30 minutes"
+          description: The peer's IPFS daemon may be stuck. Run ipfs-cluster-ctl activity to see what it is working on.
       - alert: IPFSClusterArchiveStale
         expr: min by (job) (ipfscluster_archive_age_seconds) > 2 * 86400
         for: 15m
@@ -64,6 +64,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The IPFS repository of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
+          description: A full peer gets no new pins. Run ipfs-cluster-ctl health summary to see how to free space.
       - alert: IPFSClusterCorruptBlocks
         expr: increase(ipfscluster_blockstore_corrupt_blocks[1d]) > 0
         labels: { severity: warning }
@@ -95,25 +96,26 @@ groups:
         expr: increase(ipfscluster_add_failed_destinations[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Adds through {{ $labels.instance }} did not reach every peer"
-          description: The content is there, and peers that lack blocks fetch them from the others.
+          summary: "Uploads through {{ $labels.instance }} did not reach every peer"
+          description: The uploads succeeded, and the other peers will fetch the missing blocks. If this repeats, check the network between the peers.
       - alert: IPFSClusterHistoryIncomplete
         expr: ipfscluster_crdt_unfinished_nodes > 0
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} lacks part of the pinset's history"
-          description: No member in reach has these nodes. The peer goes on looking for them.
+          description: Its list of pins may be out of date, because no reachable member has some changes. Start the members that are offline.
       - alert: IPFSClusterNoLeader
         expr: ipfscluster_raft_has_leader == 0
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} knows no leader: pins cannot be changed"
-          description: A majority of the members has to be there, see ipfs-cluster-ctl health raft.
+          summary: "{{ $labels.instance }} has no Raft leader, so pins cannot be changed"
+          description: More than half of the members must be online and connected. Run ipfs-cluster-ctl health raft to see which are missing.
       - alert: IPFSClusterFilesRunOut
         expr: process_open_fds{job="ipfs-cluster"} / process_max_fds{job="ipfs-cluster"} > 0.8
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses most of the files that it may open"
+          summary: "{{ $labels.instance }} is close to its limit of open files"
+          description: At the limit, it cannot accept connections. Raise LimitNOFILE in its systemd unit, or ulimit -n, and restart it.

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use cluster_client::RestClient;
 use cluster_types::go::size;
-use cluster_types::{HealthState, HealthSummary, Id, Summary};
+use cluster_types::text::counted;
+use cluster_types::{Headline, HealthState, HealthSummary, Id, Summary};
 
 use crate::escape::clean;
 
@@ -21,6 +22,7 @@ struct Statistics {
     summary: Option<Summary>,
     free: Option<u64>,
     health: Option<HealthSummary>,
+    headlines: Vec<Headline>,
 }
 
 /// Returns the banner text, or a message that explains why the peer cannot be queried.
@@ -36,7 +38,7 @@ pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
             client.summary(),
             client.metrics("freespace"),
             client.capacity(None),
-            client.health_summary()
+            client.health_headlines()
         )
     };
 
@@ -59,7 +61,10 @@ pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
         let capacity = capacity.ok().filter(|capacity| capacity.peers > 0);
         let usable_free = capacity.map(|capacity| capacity.usable_free_bytes);
         statistics.free = usable_free.or(total_free);
-        statistics.health = health.ok();
+        if let Ok(report) = health {
+            statistics.health = Some(report.health);
+            statistics.headlines = report.headlines;
+        }
     }
 
     Ok(statistics.text())
@@ -73,8 +78,7 @@ impl Statistics {
             .map_or(HealthState::Unknown, |health| health.state);
         let mut lines = vec![self.identity_line(), self.status_line(state)];
 
-        let headlines = self.health.iter().flat_map(HealthSummary::headlines);
-        for headline in headlines.take(MAX_PROBLEMS) {
+        for headline in self.headlines.iter().take(MAX_PROBLEMS) {
             lines.push(format!("{}: {}", headline.severity, clean(&headline.text)));
         }
         if state != HealthState::Healthy {
@@ -108,7 +112,7 @@ impl Statistics {
         if let Some(summary) = &self.summary {
             parts.push(clean(&summary.consensus).into_owned());
         }
-        parts.push(pluralize(n_members, "peer"));
+        parts.push(statistic(n_members, "peer", "peers"));
         parts.join(" · ")
     }
 
@@ -117,7 +121,7 @@ impl Statistics {
         let summary = self.summary.as_ref();
         let mut parts = vec![
             format!("Health: {state}"),
-            pluralize(summary.map(|summary| summary.pins), "pin"),
+            statistic(summary.map(|summary| summary.pins), "pin", "pins"),
         ];
 
         let n_in_progress = summary.map_or(0, |summary| summary.queued + summary.pinning);
@@ -137,12 +141,8 @@ impl Statistics {
 }
 
 /// Formats a number with a noun. An unknown number is shown as `…`.
-fn pluralize(n: Option<u64>, noun: &str) -> String {
-    match n {
-        Some(1) => format!("1 {noun}"),
-        Some(n) => format!("{n} {noun}s"),
-        None => format!("… {noun}s"),
-    }
+fn statistic(n: Option<u64>, singular: &str, plural: &str) -> String {
+    n.map_or_else(|| format!("… {plural}"), |n| counted(n, singular, plural))
 }
 
 #[cfg(test)]

@@ -1,4 +1,8 @@
 //! A minimal reader and writer for the protobuf wire format.
+//!
+//! It serves the formats that must match Go's exactly, which `prost` cannot promise: dag-pb writes
+//! its fields out of numerical order and rejects other orders, and the errors have Go's words. It
+//! also decodes by borrowing from the block. Other messages use `prost`.
 
 /// Maximum nesting depth of protobuf groups that the reader skips.
 const MAX_GROUP_DEPTH: usize = 32;

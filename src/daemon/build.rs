@@ -16,7 +16,7 @@ use node::Node;
 use peer::informer::{Informer, QueueSize};
 use peer::memory::Memory;
 use peer::tokens::{Tokens, TokensArgs};
-use peer::{Cluster, DaemonSeen, PeerArgs, Stage};
+use peer::{Cluster, DaemonSeen, Parts, PeerArgs, Stage};
 use raft::Raft;
 use state::consensus::Consensus;
 use store::pages::Scope;
@@ -249,26 +249,27 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         streams: token_streams,
         tasks: &jobs,
     });
-    cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
-
+    let mut parts = Parts {
+        tokens: Some(tokens.map_err(Error::step("setting up API tokens"))?),
+        admission: Some(admission),
+        settings: Some(super::settings::of(config, privacy)),
+        link_addresses: Some(super::links::addresses(config, node.as_ref())),
+        denylist_fault: super::embedded::denylist_fault(config, node.as_ref()),
+        ..Parts::default()
+    };
     if consensus.kind() == "crdt" && !config.cluster.follower_mode {
         let trust = TrustMonitor::start(network.clone(), Arc::clone(&consensus), &jobs);
-        cluster.set_trust_monitor(trust);
+        parts.trust_monitor = Some(trust);
     }
-
-    cluster.set_admission(admission);
-    cluster.set_settings(super::settings::of(config, privacy));
-    cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
+    parts.attach_to(&cluster);
     if let Some(node) = &node {
         connect_node(config, &cluster, node)?;
     }
 
     cluster.watch_adopted_pins(config.folder.join(super::ADOPTED_PINS));
-    super::embedded::report_denylists(config, &cluster, node.as_ref());
     super::names::start(config, &cluster, node.as_ref());
     let is_private = node.as_ref().is_some_and(Node::has_swarm_key);
     super::names::follow(config, &cluster, is_private, &jobs);
-    super::links::start(config, &cluster, node.as_ref());
     let addresses = browser_addresses(&args, &sockets.rest, node.as_ref());
 
     let apis = Tasks::new();
@@ -318,8 +319,20 @@ fn token_domain(config: &Config, consensus: &dyn Consensus) -> String {
 /// Gives the peer and its embedded IPFS node access to each other.
 fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), Error> {
     let has_gateway = !node.gateways().is_empty();
-    cluster.set_public_hosts(super::settings::public_hosts(config, has_gateway));
-    cluster.set_embedded_content(node.stored_blocks(), node.denylist());
+    let (reported, probed) = (node.store(), node.store());
+    let connectivity = node.connectivity();
+    let parts = Parts {
+        gateways: Some(node.gateways().to_vec()),
+        public_hosts: Some(super::settings::public_hosts(config, has_gateway)),
+        embedded_content: Some((node.stored_blocks(), node.denylist())),
+        store_report: Some(Box::new(move || {
+            super::embedded::store_report(reported.status())
+        })),
+        store_probe: Some(Arc::new(move || probed.probe())),
+        network_fault: Some(Box::new(move || connectivity.status().fault().to_owned())),
+        ..Parts::default()
+    };
+    parts.attach_to(cluster);
 
     let relay = kubo::Client::new(&config.ipfshttp)
         .map_err(Error::step("creating IPFS Connector component"))?;
@@ -329,13 +342,7 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), E
     node.set_holders(Box::new(cluster.holders()));
     node.set_cluster(super::embedded::cluster_view(cluster));
     node.set_collection_gate(Box::new(cluster.collection_gate()));
-
-    let store = node.store();
-    cluster.set_store_report(move || super::embedded::store_report(store.status()));
-    let store = node.store();
-    cluster.set_store_probe(move || store.probe());
-    let connectivity = node.connectivity();
-    cluster.set_network_fault(move || connectivity.status().fault().to_owned());
+    super::links::serve_on_gateway(cluster, node);
     Ok(())
 }
 

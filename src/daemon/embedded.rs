@@ -79,17 +79,20 @@ pub(super) fn store_report(status: StoreStatus) -> StoreReport {
     }
 }
 
-/// Makes the health summary show the parts of the denylists that are not in force.
-pub(super) fn report_denylists(config: &Config, cluster: &peer::Cluster, node: Option<&Node>) {
+/// Returns the function that tells which parts of the denylists are not in force.
+pub(super) fn denylist_fault(
+    config: &Config,
+    node: Option<&Node>,
+) -> Option<Box<dyn Fn() -> String + Send + Sync>> {
     const IGNORED: &str = "ipfs_connector.network.denylists has no effect, because only the \
         embedded IPFS node applies it; give the lists to the IPFS daemon, and remove the key";
 
     match node {
-        Some(node) => cluster.set_denylist_fault(node.denylist_fault()),
-        None if config.network.denylists.is_empty() => {}
+        Some(node) => Some(Box::new(node.denylist_fault())),
+        None if config.network.denylists.is_empty() => None,
         None => {
             warn!(target: "service", "{IGNORED}");
-            cluster.set_denylist_fault(|| IGNORED.to_owned());
+            Some(Box::new(|| IGNORED.to_owned()))
         }
     }
 }

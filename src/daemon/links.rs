@@ -16,21 +16,25 @@ use peer::{Cluster, LinkAddresses};
 /// An address from the range for documentation. It only selects a route, and gets no packet.
 const ANY_OUTSIDE_HOST: &str = "192.0.2.1:9";
 
-pub(super) fn start(config: &Config, cluster: &Cluster, node: Option<&Node>) {
+pub(super) fn addresses(
+    config: &Config,
+    node: Option<&Node>,
+) -> Box<dyn Fn() -> LinkAddresses + Send + Sync> {
     let has_gateway = node.is_some_and(|node| !node.gateways().is_empty());
     let public = public_url(config).filter(|_| has_gateway);
     let may_have_domain = node.is_some_and(|node| !node.has_swarm_key());
     let listener = remote_listener(config);
-    cluster.set_link_addresses(move || LinkAddresses {
+    Box::new(move || LinkAddresses {
         public: public.clone(),
         may_have_domain,
         // The machine's address may have changed since the start.
         remote: listener
             .as_ref()
             .and_then(|(scheme, addr)| url_of(scheme, addr)),
-    });
+    })
+}
 
-    let Some(node) = node else { return };
+pub(super) fn serve_on_gateway(cluster: &Cluster, node: &Node) {
     let api = cluster.weak_api();
     node.set_link_handler(Arc::new(move |request, peer| match api() {
         Some(api) => links::handler(api)(request, peer),

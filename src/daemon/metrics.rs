@@ -10,7 +10,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::http::conn::{self, ConnOptions, Handler};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::http::respond::{self, Body, Response};
-use cluster_compat::types::{HealthState, HealthSummary, PeerId, ProblemKind, RaftHealth};
+use cluster_compat::types::{HealthReport, HealthState, PeerId, ProblemKind, RaftHealth};
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use net::{Network, rpc};
@@ -105,10 +105,8 @@ async fn scrape(sources: Sources) -> Response {
     let raft = sources.consensus.health(false).await;
     // If the summary fails, the other metrics are still served, and the health is reported as
     // unknown.
-    let (health, archived_at) = tokio::join!(
-        sources.cluster.health_summary(),
-        sources.cluster.archived_at()
-    );
+    let (health, archived_at) =
+        tokio::join!(sources.cluster.diagnose(), sources.cluster.archived_at());
     let health = health.unwrap_or_default();
 
     let render = move || page(&sources, raft.as_ref(), &health, archived_at);
@@ -158,7 +156,7 @@ fn vars() -> String {
 fn page(
     sources: &Sources,
     raft: Option<&RaftHealth>,
-    health: &HealthSummary,
+    health: &HealthReport,
     archived_at: Option<Time>,
 ) -> Result<String, store::Error> {
     let mut page = Page::default();
@@ -249,7 +247,8 @@ fn page(
 }
 
 /// Adds the metrics of the health summary, and the size of the IPFS repository of the peer `own`.
-fn add_health_metrics(page: &mut Page, health: &HealthSummary, own: &PeerId) {
+fn add_health_metrics(page: &mut Page, report: &HealthReport, own: &PeerId) {
+    let health = &report.health;
     page.family(
         "ipfscluster_health_state",
         Kind::Gauge,
@@ -267,13 +266,23 @@ fn add_health_metrics(page: &mut Page, health: &HealthSummary, own: &PeerId) {
         Kind::Gauge,
         "Number of problems of each kind",
     );
-    for kind in ProblemKind::ALL {
+    for kind in ProblemKind::ALL.into_iter().chain([ProblemKind::Other]) {
         let n_problems = health
             .problems
             .iter()
             .filter(|problem| problem.kind == kind)
             .count();
         page.sample(&[("kind", kind.as_str())], n_problems);
+    }
+
+    page.family(
+        "ipfscluster_health_causes",
+        Kind::Gauge,
+        "Number of problems with each code",
+    );
+    for code in peer::problem_codes() {
+        let n_problems = report.codes.iter().filter(|one| *one == code).count();
+        page.sample(&[("code", code)], n_problems);
     }
 
     page.family(

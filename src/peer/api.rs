@@ -592,7 +592,11 @@ impl ClusterApi for Cluster {
     }
 
     async fn health_summary(&self) -> Result<HealthSummary> {
-        self.inner.health.summary().await
+        Ok(self.inner.health.diagnose().await?.health)
+    }
+
+    async fn diagnose(&self) -> Result<cluster_types::HealthReport> {
+        self.inner.health.diagnose().await
     }
 
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {

@@ -30,7 +30,7 @@
 //! | [`informer`], [`memory`] | The metrics that this peer publishes, and its memory budget. |
 //! | `feed` | The event log. |
 //! | `lifecycle`, `readiness` | Startup, self-initiated shutdown and the readiness probe. |
-//! | `wiring`, `handles` | Building the components, and the settings and handles that they share. |
+//! | `wiring`, `handles`, `parts` | Building the components, what they share, and what the program adds later. |
 //!
 //! The main request paths are:
 //!
@@ -64,6 +64,7 @@ mod membership;
 pub mod memory;
 mod names;
 mod own;
+mod parts;
 mod pins;
 mod readiness;
 mod released;
@@ -81,9 +82,8 @@ use std::sync::Arc;
 use base::task::Tasks;
 use cluster_api::{Error, Items};
 use cluster_config as config;
-use cluster_http::admission::Admission;
 use cluster_types::{Alert, Cid, Multiaddr, Party, PeerId, Pin, Privacy, Token};
-use members::{Contacts, TrustMonitor};
+use members::Contacts;
 use net::monitor::Monitor;
 use net::rpc::RpcStream;
 use net::{Network, SharedNetwork, rpc};
@@ -93,8 +93,10 @@ use store::{Db, Storage};
 use tokio::sync::mpsc;
 use tracker::Tracker;
 
+pub use self::health::diagnosis::problem_codes;
 pub use self::links::LinkAddresses;
 pub use self::names::PublishedNames;
+pub use self::parts::Parts;
 use self::wiring::Components;
 use crate::informer::Informer;
 use crate::memory::Memory;
@@ -314,26 +316,6 @@ impl Cluster {
         *self.inner.lifecycle.end().borrow()
     }
 
-    /// Sets the source of the warning that this peer is untrusted. Only the first call has an effect.
-    pub fn set_trust_monitor(&self, monitor: Arc<TrustMonitor>) {
-        let _ = self.inner.trust.set(monitor);
-    }
-
-    /// Sets the admission control of the HTTP APIs. Only the first call has an effect.
-    pub fn set_admission(&self, admission: Admission) {
-        let _ = self.inner.admission.set(Arc::new(admission));
-    }
-
-    /// Gives the REST API the stored blocks and the denylists of the embedded IPFS node. Only the
-    /// first call has an effect.
-    pub fn set_embedded_content(
-        &self,
-        blocks: Box<dyn ipld::read::BlockSource>,
-        denylist: Option<ipld::read::NewFilter>,
-    ) {
-        self.inner.content.set_embedded_node(blocks, denylist);
-    }
-
     /// Has the embedded node serve the reads that the proxy would pass to another member, so that
     /// its denylists apply. Returns the supplier of the members' blocks for those reads, which does
     /// not keep the peer alive. Only the first call has an effect.
@@ -375,50 +357,6 @@ impl Cluster {
     /// pinset.
     pub fn watch_adopted_pins(&self, list: std::path::PathBuf) {
         self.inner.health.watch_adopted_pins(list);
-    }
-
-    /// Sets the settings of this peer's configuration that an archive names. Only the first call
-    /// has an effect.
-    pub fn set_settings(&self, settings: cluster_types::ClusterSettings) {
-        let _ = self.inner.archives.configured.set(settings);
-    }
-
-    /// Sets the host names under which the embedded IPFS node serves content. Only the first call
-    /// has an effect.
-    pub fn set_public_hosts(&self, hosts: cluster_api::PublicHosts) {
-        let _ = self.inner.files.public_hosts.set(hosts);
-    }
-
-    /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.
-    pub fn set_gateways(&self, gateways: &[Multiaddr]) {
-        let _ = self.inner.gateways.set(gateways.to_vec());
-    }
-
-    /// Sets the function that describes the embedded IPFS node's block store for the health
-    /// summary. It must not block. Only the first call has an effect.
-    pub fn set_store_report(
-        &self,
-        report: impl Fn() -> wire::health::StoreReport + Send + Sync + 'static,
-    ) {
-        self.inner.health.set_store(Box::new(report));
-    }
-
-    /// Sets the function that checks whether the embedded IPFS node's disks can store blocks. It
-    /// may block. Only the first call has an effect.
-    pub fn set_store_probe(&self, probe: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
-        let _ = self.inner.storage_probe.node.set(Arc::new(probe));
-    }
-
-    /// Sets the function that tells the health summary why the embedded IPFS node is cut off from
-    /// the IPFS network. It returns nothing if the node is not, and must not block. Only the first
-    /// call has an effect.
-    pub fn set_network_fault(&self, fault: impl Fn() -> String + Send + Sync + 'static) {
-        self.inner.health.set_network_fault(Box::new(fault));
-    }
-
-    /// Like [`Self::set_network_fault`], for the parts of the denylists that are not in force.
-    pub fn set_denylist_fault(&self, fault: impl Fn() -> String + Send + Sync + 'static) {
-        self.inner.health.set_denylist_fault(Box::new(fault));
     }
 
     /// Returns a function that names the IPFS nodes of the other members to which a pin is
@@ -479,11 +417,6 @@ impl Cluster {
                 passed.map_err(|cause| cause.message)
             })
         }
-    }
-
-    /// Sets the scoped tokens that the APIs accept. Only the first call has an effect.
-    pub fn set_tokens(&self, tokens: Tokens) {
-        let _ = self.inner.tokens.set(tokens);
     }
 
     fn token_registry(&self) -> Result<&Tokens, Error> {

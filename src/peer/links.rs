@@ -41,11 +41,6 @@ enum Reach {
 }
 
 impl Cluster {
-    /// Sets the function that finds the addresses of links. Only the first call has an effect.
-    pub fn set_link_addresses(&self, find: impl Fn() -> LinkAddresses + Send + Sync + 'static) {
-        let _ = self.inner.link_addresses.set(Box::new(find));
-    }
-
     /// Returns a function that gives the peer's API. It does not keep the peer alive.
     pub fn weak_api(&self) -> impl Fn() -> Option<Arc<dyn ClusterApi>> + Send + Sync + use<> {
         let inner = Arc::downgrade(&self.inner);

@@ -93,6 +93,7 @@ use std::sync::{Arc, OnceLock};
 use base::batch::Batcher;
 use base::task::Tasks;
 use cluster_config::{Stateless, Verify};
+use cluster_types::api::failure::QUEUE_FULL;
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{Cid, Multiaddr, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus};
 use parking_lot::{Mutex, MutexGuard};
@@ -120,10 +121,6 @@ use self::retry::{NOT_TRIED_BACKOFF, RetryPolicy};
 use self::scrub::Pace;
 use self::spill::SpillState;
 pub use self::storage::StorageFault;
-
-/// The error message for a full operation queue. Go: `pintracker/stateless/stateless.go`,
-/// ErrFullQueue.
-const QUEUE_FULL: &str = "pin/unpin operation queue is full. Try increasing max_pin_queue_size";
 
 /// The error message for a pin that the daemon has lost. Go: `pintracker/stateless/stateless.go`,
 /// errUnexpectedlyUnpinned.

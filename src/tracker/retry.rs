@@ -1,6 +1,9 @@
 //! The retry policy: failure causes, exponential backoff with jitter, and the error messages that
 //! users see.
 
+use cluster_types::api::failure::{
+    ATTEMPT, BLOCKS_ARE_DAMAGED, DAEMON_IS_LATE, NEXT_AT, NO_BLOCK_SERVED,
+};
 use cluster_types::backoff::Policy;
 use cluster_types::go::time::{Duration, Time};
 use wire::replicas::Reason;
@@ -136,24 +139,21 @@ impl RetryPolicy {
     ) -> String {
         let what = match failure.cause {
             Cause::Stalled => format!(
-                "no peer has served a block for {}",
+                "{NO_BLOCK_SERVED} for {}",
                 format_duration(self.pin_timeout)
             ),
-            Cause::Unanswered => "the IPFS daemon has not answered in time".to_owned(),
-            Cause::Damaged => format!(
-                "blocks are missing or damaged in the IPFS daemon: {}",
-                failure.text
-            ),
+            Cause::Unanswered => DAEMON_IS_LATE.to_owned(),
+            Cause::Damaged => format!("{BLOCKS_ARE_DAMAGED}: {}", failure.text),
             Cause::NotTried | Cause::Forbidden | Cause::Refused => return failure.text,
         };
 
         let attempt = if n_attempts > 0 {
-            format!(", attempt {n_attempts}")
+            format!("{ATTEMPT}{n_attempts}")
         } else {
             String::new()
         };
         let next = next_at
-            .map(|at| format!(", next at {}", format_clock(at)))
+            .map(|at| format!("{NEXT_AT}{}", format_clock(at)))
             .unwrap_or_default();
         format!("{what}{attempt}{next}")
     }
@@ -240,6 +240,41 @@ mod tests {
         }
         assert_eq!(cause(unreachable("connection refused")), Cause::NotTried);
         assert_eq!(cause(kubo::Error::UnpinDisabled), Cause::Forbidden);
+    }
+
+    #[test]
+    fn clients_recognise_each_cause_in_its_message() {
+        use cluster_types::TrackerStatus;
+        use cluster_types::api::failure::PinFailure;
+
+        let words = "connect: no such file or directory";
+        let unreachable = kubo::Error::Unreachable {
+            method: "Post",
+            url: "http://127.0.0.1:5001".into(),
+            cause: words.into(),
+        };
+        let returned = |status| kubo::Error::Daemon {
+            path: "pin/add".into(),
+            status,
+            message: words.into(),
+        };
+        let aborted = |cause| Failure::from(kubo::Error::Limit(cause));
+
+        for (failure, expected) in [
+            (unreachable.into(), PinFailure::DaemonUnreachable),
+            (returned(200).into(), PinFailure::Refused),
+            (returned(500).into(), PinFailure::Refused),
+            (aborted(kubo::Cause::Canceled), PinFailure::NoSource),
+            (
+                aborted(kubo::Cause::DeadlineExceeded),
+                PinFailure::DaemonSlow,
+            ),
+            (Failure::damaged(words.into()), PinFailure::Damaged),
+        ] {
+            let message = retry().message(failure, 2, Some(NOW));
+            let found = PinFailure::of(TrackerStatus::PIN_ERROR, &message);
+            assert_eq!(found, Some(expected), "{message}");
+        }
     }
 
     #[test]

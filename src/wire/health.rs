@@ -9,9 +9,21 @@ use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 use super::text::shorten;
 
-const KEYS: [&str; 24] = [
+const KEYS: [&str; 25] = [
     "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a", "r",
-    "o", "j", "y", "h", "v",
+    "o", "j", "y", "h", "v", "z",
+];
+
+/// The keys under which older peers send and expect some faults, with the codes of those.
+pub const OLD_FAULT_KEYS: [(&str, &str); 8] = [
+    ("m", "mfs_incomplete"),
+    ("o", "mfs_unpinned"),
+    ("w", "node_cut_off"),
+    ("i", "ipns_failing"),
+    ("h", "follow_failing"),
+    ("l", "denylist_fault"),
+    ("j", "jobs_waiting"),
+    ("y", "memory_exhausted"),
 ];
 
 /// Maximum number of failing operations in a report.
@@ -24,7 +36,7 @@ const MAX_UNREACHABLE: usize = 1000;
 /// Maximum number of characters in each text of a decoded report.
 pub const MAX_TEXT_CHARS: usize = 300;
 
-/// Maximum number of block store faults in a decoded report.
+/// Maximum number of faults in each list of a decoded report.
 const MAX_FAULTS: usize = 16;
 /// Maximum number of characters in each fault of a decoded report. A fault names a path and ends
 /// with its remedy.
@@ -54,34 +66,25 @@ pub struct Report {
     pub gap: String,
     /// Whether the peer's own database has no space left.
     pub is_database_full: bool,
-    /// The paths in the daemon's MFS that are not replicated because no daemon has all of their
-    /// blocks, separated by commas. Empty if there are none.
-    pub mfs_gaps: String,
-    /// Why the root of the daemon's MFS could not be added to the pinset. Empty if it could.
-    pub mfs_fault: String,
+    /// The faults that need no more than a code and a text.
+    pub faults: Vec<Fault>,
     /// A pinned root with files that the daemon's MFS may have lost.
     pub lost_mfs_root: Option<Cid>,
     /// The state of the embedded IPFS node's block store. It has the default value if the peer uses
     /// another daemon.
     pub store: StoreReport,
-    /// Why the embedded IPFS node is cut off from the IPFS network, as complete sentences with a
-    /// remedy. Empty if it is connected, is private on purpose, or does not exist.
-    pub network_fault: String,
-    /// The published names whose IPNS records the peer cannot publish, each with the reason. Empty
-    /// if there are none.
-    pub ipns_fault: String,
-    /// The followed names that need the operator, each with the reason. Empty if there are none.
-    pub follow_fault: String,
-    /// Which parts of the peer's denylists are not in force, and why. Empty if all are.
-    pub denylist_fault: String,
-    /// Which jobs of the peer wait because it cannot rely on its pinset, and why. Empty if none.
-    pub waits: String,
-    /// The client that uses the most memory, if a request has waited long for some. Empty if none
-    /// has.
-    pub largest_memory_user: String,
     pub adopted: Adopted,
     /// The members whose IPFS daemons run, but do not respond to the peer's daemon.
     pub unreachable: Vec<UnreachableDaemon>,
+}
+
+/// A fault of a peer.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Fault {
+    /// The code of the health problem. A newer peer may send an unknown one.
+    pub code: String,
+    /// What the message of that problem quotes.
+    pub detail: String,
 }
 
 /// Another member's IPFS daemon that a peer's daemon cannot reach.
@@ -91,6 +94,8 @@ pub struct UnreachableDaemon {
     pub member: PeerId,
     /// How the last attempt failed, as a clause for the operator.
     pub cause: String,
+    /// Whether pings pass, and only downloads stall.
+    pub is_connected: bool,
 }
 
 /// The pins that a peer has adopted from a Kubo, and that are not in the pinset.
@@ -187,16 +192,16 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("e", &report.last_error);
         record.text("g", &report.gap);
         record.bool("s", report.is_database_full);
-        record.text("m", &report.mfs_gaps);
-        record.text("o", &report.mfs_fault);
         record.cid("v", report.lost_mfs_root.as_ref());
-        record.text("w", &report.network_fault);
-        record.text("i", &report.ipns_fault);
-        record.text("h", &report.follow_fault);
-        record.text("l", &report.denylist_fault);
-        record.text("j", &report.waits);
-        record.text("y", &report.largest_memory_user);
 
+        for (key, code) in OLD_FAULT_KEYS {
+            if let Some(fault) = report.faults.iter().find(|fault| fault.code == code) {
+                record.text(key, &fault.detail);
+            }
+        }
+        if !report.faults.is_empty() {
+            write_faults(record.field("z"), &report.faults);
+        }
         if report.store != StoreReport::default() {
             write_store(record.field("k"), &report.store);
         }
@@ -221,6 +226,8 @@ pub fn encode(report: &Report) -> Vec<u8> {
 pub fn decode(data: &[u8]) -> Result<Report, Error> {
     let mut report = Report::default();
     let mut unconfirmed = None;
+    let mut faults = None;
+    let mut old_faults = Vec::new();
     Reader::new(data).record(&KEYS, |r, index| {
         match KEYS[index] {
             "n" => report.name = read_text(r)?,
@@ -234,22 +241,18 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "c" => unconfirmed = Some(read_unconfirmed(r)?),
             "g" => report.gap = read_text(r)?,
             "s" => report.is_database_full = r.bool()?,
-            "m" => report.mfs_gaps = read_text(r)?,
-            "o" => report.mfs_fault = read_fault_text(r)?,
             "v" => report.lost_mfs_root = r.cid()?,
-            "i" => report.ipns_fault = read_fault_text(r)?,
-            "h" => report.follow_fault = read_fault_text(r)?,
-            "l" => report.denylist_fault = read_fault_text(r)?,
-            "j" => report.waits = read_fault_text(r)?,
-            "y" => report.largest_memory_user = read_text(r)?,
             "a" => report.adopted = read_adopted(r)?,
             "r" => report.unreachable = read_unreachable(r)?,
             "k" => report.store = read_store(r)?,
-            "w" => report.network_fault = read_fault_text(r)?,
-            _ => r.skip()?,
+            "z" => faults = Some(read_faults(r)?),
+            key => old_faults.extend(read_old_fault(r, key)?),
         }
         Ok(())
     })?;
+
+    old_faults.truncate(MAX_FAULTS);
+    report.faults = faults.unwrap_or(old_faults);
 
     if let Some(unconfirmed) = &mut unconfirmed
         && unconfirmed.len() > MAX_UNCONFIRMED
@@ -276,6 +279,49 @@ fn write_unconfirmed(out: &mut Writer, unconfirmed: &[Unconfirmed]) {
         out.uint(number_of(pin.replica));
         out.bool(pin.has_failed);
     }
+}
+
+fn write_faults(out: &mut Writer, faults: &[Fault]) {
+    out.list(faults.len());
+    for fault in faults {
+        let mut record = out.record();
+        record.text("c", &fault.code);
+        record.text("d", &fault.detail);
+        record.end();
+    }
+}
+
+fn read_faults(reader: &mut Reader<'_>) -> Result<Vec<Fault>, Error> {
+    let mut faults = Vec::new();
+    reader.list(|r| {
+        let mut fault = Fault::default();
+        r.record(&["c", "d"], |r, index| {
+            match index {
+                0 => fault.code = read_text(r)?,
+                _ => fault.detail = read_fault_text(r)?,
+            }
+            Ok(())
+        })?;
+
+        if faults.len() < MAX_FAULTS {
+            faults.push(fault);
+        }
+        Ok(())
+    })?;
+    Ok(faults)
+}
+
+/// Reads the value of `key` if that is one of [`OLD_FAULT_KEYS`], and skips it otherwise.
+fn read_old_fault(reader: &mut Reader<'_>, key: &str) -> Result<Option<Fault>, Error> {
+    let Some((_, code)) = OLD_FAULT_KEYS.iter().find(|(old, _)| *old == key) else {
+        return reader.skip().map(|()| None);
+    };
+
+    let fault = Fault {
+        code: (*code).to_owned(),
+        detail: read_fault_text(reader)?,
+    };
+    Ok(Some(fault).filter(|fault| !fault.detail.is_empty()))
 }
 
 fn write_adopted(out: &mut Writer, adopted: &Adopted) {
@@ -305,6 +351,7 @@ fn write_unreachable(out: &mut Writer, daemons: &[UnreachableDaemon]) {
         let mut record = out.record();
         record.peer("p", Some(&daemon.member));
         record.text("c", &daemon.cause);
+        record.bool("k", daemon.is_connected);
         record.end();
     }
 }
@@ -314,10 +361,12 @@ fn read_unreachable(reader: &mut Reader<'_>) -> Result<Vec<UnreachableDaemon>, E
     reader.list(|r| {
         let mut member = None;
         let mut cause = String::new();
-        r.record(&["p", "c"], |r, index| {
+        let mut is_connected = false;
+        r.record(&["p", "c", "k"], |r, index| {
             match index {
                 0 => member = r.peer()?,
-                _ => cause = read_text(r)?,
+                1 => cause = read_text(r)?,
+                _ => is_connected = r.bool()?,
             }
             Ok(())
         })?;
@@ -325,7 +374,12 @@ fn read_unreachable(reader: &mut Reader<'_>) -> Result<Vec<UnreachableDaemon>, E
         if let Some(member) = member
             && daemons.len() < MAX_UNREACHABLE
         {
-            daemons.push(UnreachableDaemon { member, cause });
+            daemons.push(UnreachableDaemon {
+                member,
+                // An older peer tells it only by these words.
+                is_connected: is_connected || cause.starts_with("pings pass, "),
+                cause,
+            });
         }
         Ok(())
     })?;
@@ -442,6 +496,36 @@ mod tests {
 
     use super::*;
 
+    fn fault(code: &str) -> Fault {
+        Fault {
+            code: code.into(),
+            detail: format!("detail of {code}"),
+        }
+    }
+
+    #[test]
+    fn older_peers_send_and_get_faults_under_their_own_keys() {
+        for (key, code) in OLD_FAULT_KEYS {
+            let fault = fault(code);
+            let of_older_peer = Writer::one(|out| {
+                let mut record = out.record();
+                record.text(key, &fault.detail);
+                record.end();
+            });
+            let report = decode(&of_older_peer).unwrap();
+            assert_eq!(report.faults, std::slice::from_ref(&fault));
+
+            let mut detail = String::new();
+            let sent = encode(&report);
+            let read = Reader::new(&sent).record(&[key], |r, _| {
+                detail = read_text(r)?;
+                Ok(())
+            });
+            read.unwrap();
+            assert_eq!(detail, fault.detail);
+        }
+    }
+
     #[test]
     fn reports_survive_a_round_trip_and_long_lists_are_truncated() {
         let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
@@ -468,10 +552,8 @@ mod tests {
             unconfirmed: Some(vec![lost; MAX_UNCONFIRMED]),
             gap: String::new(),
             is_database_full: true,
-            mfs_gaps: "/a".into(),
-            mfs_fault: "not enough peers".into(),
+            faults: vec![fault("mfs_incomplete"), fault("of_a_newer_peer")],
             lost_mfs_root: Some(crate::crdt_pb::node_cid(b"root")),
-            denylist_fault: "a.deny:1".into(),
             adopted: Adopted {
                 n_pins: 2,
                 examples: vec![cid],
@@ -480,12 +562,8 @@ mod tests {
             unreachable: vec![UnreachableDaemon {
                 member: PeerId::from_multihash(*cid.hash()).unwrap(),
                 cause: "the connection is refused".into(),
+                is_connected: true,
             }],
-            ipns_fault: "docs: no key".into(),
-            follow_fault: "maps: too large".into(),
-            waits: "garbage collection waits".into(),
-            largest_memory_user: "token \"anna\"".into(),
-            network_fault: "No bootstrap node responds.".into(),
             store: StoreReport {
                 n_corrupt_blocks: 1,
                 n_damaged_pins: 2,

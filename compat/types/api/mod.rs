@@ -5,6 +5,7 @@
 
 mod class;
 mod error;
+pub mod failure;
 pub mod phrases;
 mod proxied;
 pub mod space;

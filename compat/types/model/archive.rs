@@ -64,14 +64,17 @@ impl ClusterSettings {
     }
 }
 
-/// A [`HealthSummary`] with the time of the last good archive run.
+/// A [`HealthSummary`] with the causes of its problems, and the time of the last good archive run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HealthReport {
     /// The state of the cluster and its problems.
     #[serde(flatten)]
     pub health: HealthSummary,
-    /// See [`HealthSummary::headlines`]. It is empty unless the request asks for it.
+    /// The code of each problem, such as `link_broken`. It is empty if the peer is too old to tell.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub codes: Vec<String>,
+    /// The problems, merged by their cause. It is empty unless the request asks for it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub headlines: Vec<super::Headline>,
     /// See [`ArchiveState::archived_at`].

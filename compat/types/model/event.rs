@@ -13,6 +13,7 @@ use super::cid::{CidJson, deserialize_cid};
 use super::misc::or_default;
 use super::peer::{PeerJson, PeersJson, deserialize_peer, deserialize_peers};
 use super::{Cid, Metric, PeerId, Pin, TrackerStatus, excerpt, parse_cid, parse_peer_id};
+use crate::api::failure::PinFailure;
 use crate::go::json;
 use crate::go::quote::quote;
 use crate::go::time::Time;
@@ -399,13 +400,25 @@ pub struct EventBatch {
     sse: OnceLock<Bytes>,
 }
 
+/// An event as subscribers get it.
+#[derive(Serialize)]
+struct EventLine<'a> {
+    #[serde(flatten)]
+    event: &'a Event,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<PinFailure>,
+}
+
 impl EventBatch {
     /// Encodes `events` into a batch.
     pub fn new(events: Vec<Event>) -> Self {
         let mut lines = Vec::with_capacity(events.len() * 256);
         let mut ends = Vec::with_capacity(events.len());
         for event in &events {
-            json::write_into(&mut lines, event);
+            let failure = event
+                .status
+                .and_then(|status| PinFailure::of(status, &event.error));
+            json::write_into(&mut lines, &EventLine { event, failure });
             lines.push(b'\n');
             ends.push(lines.len());
         }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::cid::{CidJson, deserialize_cid};
 use super::peer::{PeerJson, deserialize_some_peer};
 use super::{Cid, PeerId};
+use crate::text::counted;
 
 /// Deserialises a field, mapping `null` to the default value as Go does.
 pub(super) fn or_default<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(
@@ -92,16 +93,10 @@ pub struct KeptBlocks {
 
 impl std::fmt::Display for KeptBlocks {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let plural = |n: u64| if n == 1 { "" } else { "s" };
-        write!(
-            out,
-            "{} block{} ({}) of {} incomplete pin{}",
-            self.blocks,
-            plural(self.blocks),
-            crate::go::size::bytes(self.bytes),
-            self.pins,
-            plural(self.pins)
-        )
+        let blocks = counted(self.blocks, "block", "blocks");
+        let pins = counted(self.pins, "incomplete pin", "incomplete pins");
+        let size = crate::go::size::bytes(self.bytes);
+        write!(out, "{blocks} ({size}) of {pins}")
     }
 }
 

@@ -1,108 +1,71 @@
-//! The problems of a cluster as people read them: one line for each cause, with all its peers.
+//! The headlines of a summary that comes without diagnoses, which earlier releases made public.
+//! They are guessed from the messages of those releases.
 
-use serde::{Deserialize, Serialize};
-
-use super::health::{read_cids, write_cids};
-use super::{
-    Cid, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, PeerId, ProblemKind,
-    Severity,
-};
+use super::headline::{Causes, files_have, headlines, join_names};
+use super::{Headline, HealthProblem, HealthSummary, ProblemKind, Severity};
 use crate::api::space::{MAKE_ROOM, SpaceRemedy};
-use crate::text::enumerate_first;
-
-/// Maximum number of peers that one headline names.
-const MAX_NAMED: usize = 5;
-
-/// One cause of trouble, which stands for one or more [`HealthProblem`]s.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct Headline {
-    /// The kind of the cause.
-    pub kind: ProblemKind,
-    /// How urgent the cause is.
-    pub severity: Severity,
-    /// What is wrong, in a few words.
-    pub text: String,
-    /// What the operator can do beyond `command`. It may be empty.
-    pub advice: String,
-    /// The IDs of the peers that have the problem.
-    pub peers: Vec<String>,
-    /// Up to [`MAX_HEALTH_EXAMPLES`] of the affected pins.
-    #[serde(serialize_with = "write_cids", deserialize_with = "read_cids")]
-    pub examples: Vec<Cid>,
-    /// The command to run next.
-    pub command: String,
-    /// The messages of the problems.
-    pub details: Vec<String>,
-}
-
-/// The problems that share a headline.
-struct Group<'a> {
-    /// The same problem on each of its peers. It is never empty.
-    causes: Vec<&'a HealthProblem>,
-    consequences: Vec<&'a HealthProblem>,
-}
 
 impl HealthSummary {
-    /// Merges the problems by their cause. The most urgent comes first.
+    /// Merges the problems by their cause. The most urgent comes first. The headlines in a peer's
+    /// [`HealthReport`](super::HealthReport) are more reliable.
     pub fn headlines(&self) -> Vec<Headline> {
-        let mut groups: Vec<Group<'_>> = Vec::new();
-        let mut consequences = Vec::new();
-        for problem in &self.problems {
-            if let Some(cause) = self.root_cause(problem) {
-                consequences.push((cause, problem));
-            } else if let Some(group) = groups.iter_mut().find(|group| group.takes(problem)) {
-                group.causes.push(problem);
-            } else {
-                groups.push(Group {
-                    causes: vec![problem],
-                    consequences: Vec::new(),
-                });
-            }
-        }
-
-        for (cause, problem) in consequences {
-            if let Some(group) = groups.iter_mut().find(|one| one.causes.contains(&cause)) {
-                group.consequences.push(problem);
-            }
-        }
-        groups.iter().map(|group| group.headline(self)).collect()
-    }
-
-    fn root_cause(&self, problem: &HealthProblem) -> Option<&HealthProblem> {
-        let mut causes = self.problems.iter().filter(|one| explains(one, problem));
-        causes.find(|cause| self.root_cause(cause).is_none())
-    }
-
-    fn is_full(&self, id: Option<PeerId>) -> bool {
-        let peer = self.peers.iter().find(|peer| Some(peer.id) == id);
-        peer.is_some_and(|peer| peer.used_bytes >= peer.total_bytes)
+        headlines(self, &Messages(self))
     }
 }
 
-/// Returns whether `cause` accounts for `problem`. The rules have no cycle.
-fn explains(cause: &HealthProblem, problem: &HealthProblem) -> bool {
-    use ProblemKind::{
-        DaemonDown, PeerOffline, PinsFailing, PinsFetching, PinsUnavailable, PinsUnderReplicated,
-        RepairPaused,
-    };
+struct Messages<'a>(&'a HealthSummary);
 
-    if cause.severity == Severity::Info {
-        return false;
+impl Causes for Messages<'_> {
+    fn are_alike(&self, first: usize, other: usize) -> bool {
+        let (first, other) = (&self.0.problems[first], &self.0.problems[other]);
+        (lacks_space(first) && first.command == other.command)
+            || (first.kind == ProblemKind::PinsFailing && first.pins.and(other.pins).is_some())
+            || message_about(first, "") == message_about(other, "")
     }
 
-    match (cause.kind, problem.kind) {
-        (PeerOffline | DaemonDown, PinsUnderReplicated | RepairPaused) => true,
-        (PinsUnavailable | PinsFetching | PinsUnderReplicated, PinsFailing) => {
-            let is_shared = |cid| cause.examples.contains(cid);
-            // Two samples of many pins need not overlap.
-            let is_sample =
-                cause.kind == PinsFetching && cause.examples.len() == MAX_HEALTH_EXAMPLES;
-            let are_same_pins = is_sample || problem.examples.iter().all(is_shared);
-            problem.pins.is_some() && problem.pins <= cause.pins && are_same_pins
+    fn describe(&self, problems: &[usize], headline: &mut Headline) {
+        let problems: Vec<_> = problems.iter().map(|at| &self.0.problems[*at]).collect();
+        let first = problems[0];
+        headline.text = self.cause_in_words(&problems);
+
+        let advice = match first.kind {
+            ProblemKind::PinsFailing if first.pins.is_some() => "",
+            ProblemKind::PeerOffline if first.message.ends_with("if it is lost.") => {
+                "Start it again. If it is lost, use \"peers rm\" or \"peers replace OLD NEW\"."
+            }
+            _ if first.message.ends_with(SpaceRemedy::Grow.advice()) => MAKE_ROOM,
+            _ => split(&first.message).1,
+        };
+        advice.clone_into(&mut headline.advice);
+    }
+}
+
+impl Messages<'_> {
+    fn cause_in_words(&self, problems: &[&HealthProblem]) -> String {
+        let first = problems[0];
+        let names: Vec<String> = problems.iter().filter_map(|one| peer_name(one)).collect();
+        let names = join_names(&names);
+        let are = if problems.len() == 1 { "is" } else { "are" };
+
+        match first.kind {
+            ProblemKind::PeerOffline if first.severity == Severity::Warning => {
+                format!("{names} {are} offline.")
+            }
+            ProblemKind::DiskFull if lacks_space(first) => {
+                let are_full = problems.iter().all(|one| self.is_full(one));
+                let state = if are_full { "full" } else { "nearly full" };
+                format!("{names} {are} {state}.")
+            }
+            ProblemKind::PinsFailing if first.pins.is_some() => {
+                format!("Some files cannot be stored on {names}.")
+            }
+            _ => in_plain_words(split(&message_about(first, &names)).0, first),
         }
-        _ => false,
+    }
+
+    fn is_full(&self, problem: &HealthProblem) -> bool {
+        let peer = self.0.peers.iter().find(|one| Some(one.id) == problem.peer);
+        peer.is_some_and(|peer| peer.used_bytes >= peer.total_bytes)
     }
 }
 
@@ -143,118 +106,13 @@ fn split(message: &str) -> (&str, &str) {
     }
 }
 
-fn files_have(problem: &HealthProblem, what: &str) -> String {
-    match problem.pins {
-        Some(1) => format!("1 file has {what}."),
-        Some(n) => format!("{n} files have {what}."),
-        None => format!("Some files have {what}."),
-    }
-}
-
-impl Group<'_> {
-    /// Returns whether `problem` is the same as the group's, on another peer.
-    fn takes(&self, problem: &HealthProblem) -> bool {
-        let first = self.causes[0];
-        let is_alike = first.kind == problem.kind && first.severity == problem.severity;
-        if !is_alike || first.peer.is_none() || problem.peer.is_none() {
-            return false;
-        }
-
-        (lacks_space(first) && first.command == problem.command)
-            || (first.kind == ProblemKind::PinsFailing && first.pins.and(problem.pins).is_some())
-            || message_about(first, "") == message_about(problem, "")
-    }
-
-    fn headline(&self, health: &HealthSummary) -> Headline {
-        let first = self.causes[0];
-        let problems = || self.causes.iter().chain(&self.consequences);
-
-        let mut text = self.cause_in_words(health);
-        for problem in &self.consequences {
-            match problem.kind {
-                ProblemKind::PinsUnderReplicated => {
-                    let what = if health.state == HealthState::Degraded {
-                        "too few copies, but can still be read"
-                    } else {
-                        "too few copies"
-                    };
-                    text = format!("{text} {}", files_have(problem, what));
-                }
-                ProblemKind::RepairPaused if problem.severity == Severity::Warning => {
-                    text.push_str(" Repair is paused.");
-                }
-                _ => {}
-            }
-        }
-
-        let mut examples = Vec::new();
-        for cid in problems().flat_map(|problem| &problem.examples) {
-            if examples.len() < MAX_HEALTH_EXAMPLES && !examples.contains(cid) {
-                examples.push(*cid);
-            }
-        }
-
-        let advice = match first.kind {
-            // The rest of this message is an error of the daemon, which `why` explains.
-            ProblemKind::PinsFailing if first.pins.is_some() => "",
-            ProblemKind::PeerOffline if first.message.ends_with("if it is lost.") => {
-                "Start it again. If it is lost, use \"peers rm\" or \"peers replace OLD NEW\"."
-            }
-            _ if first.message.ends_with(SpaceRemedy::Grow.advice()) => MAKE_ROOM,
-            _ => split(&first.message).1,
-        };
-        let peers = self.causes.iter().filter_map(|problem| problem.peer);
-        Headline {
-            kind: first.kind,
-            severity: first.severity,
-            text,
-            advice: advice.to_owned(),
-            peers: peers.map(|peer| peer.to_string()).collect(),
-            examples,
-            command: first.command.clone(),
-            details: problems().map(|problem| problem.message.clone()).collect(),
-        }
-    }
-
-    fn cause_in_words(&self, health: &HealthSummary) -> String {
-        let first = self.causes[0];
-        let names = self.names();
-        let are = if self.causes.len() == 1 { "is" } else { "are" };
-
-        match first.kind {
-            ProblemKind::PeerOffline if first.severity == Severity::Warning => {
-                format!("{names} {are} offline.")
-            }
-            ProblemKind::DiskFull if lacks_space(first) => {
-                let are_full = self.causes.iter().all(|one| health.is_full(one.peer));
-                let state = if are_full { "full" } else { "nearly full" };
-                format!("{names} {are} {state}.")
-            }
-            ProblemKind::PinsFailing if first.pins.is_some() => {
-                format!("Some files cannot be stored on {names}.")
-            }
-            _ => in_plain_words(split(&message_about(first, &names)).0, first),
-        }
-    }
-
-    fn names(&self) -> String {
-        let names: Vec<String> = self.causes.iter().filter_map(|it| peer_name(it)).collect();
-        match &names[..] {
-            [others @ .., last] if (2..=MAX_NAMED).contains(&names.len()) => {
-                format!("{} and {last}", others.join(", "))
-            }
-            _ => enumerate_first(&names[..names.len().min(MAX_NAMED)], names.len()),
-        }
-    }
-}
-
 /// Words a sentence about pins and replicas as one about files and copies.
 fn in_plain_words(sentence: &str, problem: &HealthProblem) -> String {
     let about_pins = sentence.split_once(" pin has ");
     match about_pins.or_else(|| sentence.split_once(" pins have ")) {
         Some((_, what)) if problem.peer.is_none() && problem.pins.is_some() => {
             let what = what.trim_end_matches('.').replacen("replicas", "copies", 1);
-            files_have(problem, &what.replacen("replica", "copy", 1))
+            files_have(problem.pins, &what.replacen("replica", "copy", 1))
         }
         _ => sentence.to_owned(),
     }

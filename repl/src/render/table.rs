@@ -7,8 +7,9 @@
 use std::fmt::Write as _;
 
 use crate::answer::{CARD, Cell, Rows};
+use crate::render::colour::Tone;
 use crate::render::columns::Selection;
-use crate::render::view::{Tone, View, truncate, truncate_middle, width};
+use crate::render::view::{View, truncate, truncate_middle, width};
 
 /// Number of rows that are buffered to determine the column widths.
 const N_MEASURED: usize = 64;

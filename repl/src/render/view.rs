@@ -8,13 +8,13 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use cluster_types::PeerId;
 use cluster_types::go::size;
 use cluster_types::go::time::Time;
 use cluster_types::values::{format_duration, format_size};
-use cluster_types::{PeerId, TrackerStatus};
-use crossterm::style::{Color, Stylize as _};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
+use super::colour::Tone;
 use crate::answer::Cell;
 use crate::escape::clean;
 
@@ -42,47 +42,6 @@ pub(crate) struct View {
     pub(crate) names: Names,
     /// The time from which relative times are computed.
     pub(crate) now: Time,
-}
-
-/// The category that determines the colour of a piece of text, such as good, waiting or bad.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tone {
-    Plain,
-    Good,
-    Waiting,
-    Bad,
-    Faint,
-}
-
-impl Tone {
-    /// Returns the colour in which a pin status is displayed.
-    pub(crate) fn of(status: TrackerStatus) -> Self {
-        let is = |other: TrackerStatus| status.0 & other.0 != 0;
-        if is(TrackerStatus::ERROR) || is(TrackerStatus::UNEXPECTEDLY_UNPINNED) {
-            Self::Bad
-        } else if is(TrackerStatus::PINNED) || is(TrackerStatus::SHARDED) {
-            Self::Good
-        } else if is(TrackerStatus::REMOTE) || is(TrackerStatus::UNPINNED) {
-            Self::Faint
-        } else if status == TrackerStatus::UNDEFINED {
-            Self::Plain
-        } else {
-            Self::Waiting
-        }
-    }
-
-    /// Returns `text` wrapped in this colour's escape codes, or unchanged if `colour` is `false`.
-    pub(crate) fn paint(self, text: &str, colour: bool) -> String {
-        let colour = match self {
-            _ if !colour => return text.to_owned(),
-            Self::Plain => return text.to_owned(),
-            Self::Good => Color::DarkGreen,
-            Self::Waiting => Color::DarkYellow,
-            Self::Bad => Color::DarkRed,
-            Self::Faint => Color::DarkGrey,
-        };
-        text.with(colour).to_string()
-    }
 }
 
 /// Returns the width of the terminal.

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster_client::RestClient;
-use crossterm::style::Stylize as _;
 use parking_lot::Mutex;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
@@ -16,6 +15,7 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Editor, Helper};
 use tokio::runtime::Handle;
 
+use crate::render::colour::Tone;
 use crate::shell::cache::Cache;
 use crate::shell::completion::{self, Context};
 use crate::shell::{listing, parse};
@@ -113,7 +113,7 @@ impl Hinter for ShellHelper {
 impl Highlighter for ShellHelper {
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         if self.colour {
-            Cow::Owned(hint.dark_grey().to_string())
+            Cow::Owned(Tone::Faint.paint(hint, true))
         } else {
             Cow::Borrowed(hint)
         }

@@ -1,6 +1,7 @@
 //! Checks that precede a command: argument validation and confirmation of risky operations.
 
 use cluster_client::RestClient;
+use cluster_types::text::counted;
 use cluster_types::{parse_cid, parse_peer_id};
 
 use crate::cli::ctl::lookup::labels;
@@ -85,15 +86,6 @@ pub(crate) fn check_stages(run: &Run, stages: &[Vec<Word>]) -> CommandResult {
     )))
 }
 
-/// Formats a count with its noun, for example `1 pin` or `3 pins`.
-pub(crate) fn pluralize(n: usize, what: &str) -> String {
-    if n == 1 {
-        format!("{n} {what}")
-    } else {
-        format!("{n} {what}s")
-    }
-}
-
 /// Returns the confirmation question for a command, or `None` if the command needs no confirmation.
 fn question(run: &Run, names: &Names) -> Option<String> {
     if run.flags.bool(catalog::DRY_RUN) {
@@ -110,7 +102,7 @@ fn question(run: &Run, names: &Names) -> Option<String> {
     match run.path[..] {
         ["pin", "rm"] if run.args.len() > 1 => Some(format!(
             "Unpin {} and allow their content to be deleted",
-            pluralize(run.args.len(), "item")
+            counted(run.args.len(), "item", "items")
         )),
         ["pin", "restore"] if run.flags.is_set("since") => {
             let since = excerpt(run.flags.string("since"), 40);
@@ -119,7 +111,7 @@ fn question(run: &Run, names: &Names) -> Option<String> {
             ))
         }
         ["pin", "forget"] => {
-            let pins = pluralize(run.args.len(), "removed pin");
+            let pins = counted(run.args.len(), "removed pin", "removed pins");
             Some(format!(
                 "Forget {pins} on every peer, which cannot be undone"
             ))
@@ -236,7 +228,7 @@ impl Confirmer<'_> {
         let question = format!(
             "Run {} for {}",
             run.path.join(" "),
-            pluralize(cids.len(), "pin")
+            counted(cids.len(), "pin", "pins")
         );
         self.confirm_pins(client, run, &question, cids).await
     }
@@ -287,7 +279,7 @@ impl Confirmer<'_> {
     pub(crate) fn confirm_all(self, app: &App, words: &[Word], n_hosts: usize) -> CommandResult {
         match catalog::resolve(app, words) {
             Ok(Action::Run(run)) if catalog::is_write(&run) => {
-                let n = pluralize(n_hosts, "peer");
+                let n = counted(n_hosts, "peer", "peers");
                 self.confirm(&format!("Run {} through each of {n}", run.path.join(" ")))
             }
             _ => Ok(()),

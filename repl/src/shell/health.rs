@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_client::RestClient;
-use cluster_types::{HealthProblem, HealthSummary};
+use cluster_types::{HealthProblem, HealthReport, HealthSummary};
 
 use crate::escape::clean;
 use crate::shell::error::describe_call_error;
@@ -12,7 +12,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the health summary, or the reason why there is none.
 pub(crate) async fn fetch(client: &RestClient) -> Result<HealthSummary, String> {
-    match tokio::time::timeout(TIMEOUT, client.health_summary()).await {
+    Ok(diagnose(client).await?.health)
+}
+
+/// Like [`fetch`], with the headlines.
+pub(crate) async fn diagnose(client: &RestClient) -> Result<HealthReport, String> {
+    match tokio::time::timeout(TIMEOUT, client.health_headlines()).await {
         Ok(Ok(health)) => Ok(health),
         Ok(Err(error)) if error.code == 404 => Err("this peer has no health summary".to_owned()),
         Ok(Err(error)) => Err(describe_call_error(&error)),

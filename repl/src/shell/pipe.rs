@@ -14,10 +14,11 @@ use regex::{Regex, RegexBuilder};
 
 use crate::answer::{Answer, CARD, Cell, Rows, Sink, Wants};
 use crate::escape::clean;
+use crate::render::colour::Tone;
 use crate::render::columns::{Selection, position, select};
 use crate::render::csv::field;
 use crate::render::table::Table;
-use crate::render::view::{Tone, View, excerpt};
+use crate::render::view::{View, excerpt};
 use crate::shell::destination::{Delivery, Destination};
 use crate::shell::error::CommandError;
 use crate::shell::parse::{Redirect, Word};

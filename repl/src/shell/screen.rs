@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 use crate::escape::clean;
-use crate::render::view::{Tone, terminal_columns};
+use crate::render::colour::Tone;
+use crate::render::view::terminal_columns;
 
 /// Terminal height to assume if it cannot be detected.
 const DEFAULT_LINES: usize = 24;

@@ -1,6 +1,7 @@
 //! The `blockstore` commands, which maintain the block store of a stopped embedded IPFS node.
 
 use cluster_compat::go::size;
+use cluster_types::text::counted;
 
 use super::{Context, help, release_lock};
 use crate::cli::exit::{Failure, failed, print};
@@ -50,9 +51,9 @@ async fn rebuild(context: &Context) -> Result<(), Failure> {
         .map_err(failed(OPERATION))?;
     let (n_blocks, n_bytes) = rebuilt.map_err(failed(OPERATION))?;
 
-    let blocks = if n_blocks == 1 { "block" } else { "blocks" };
+    let blocks = counted(n_blocks, "block", "blocks");
     print(&format!(
-        "Rebuilt the index: {n_blocks} {blocks}, {}.\n",
+        "Rebuilt the index: {blocks}, {}.\n",
         size::bytes(n_bytes)
     ));
     Ok(())

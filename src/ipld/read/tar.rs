@@ -1,5 +1,9 @@
 //! Streams a UnixFS tree as a tar archive. Headers are POSIX ustar, with PAX records for values
 //! that do not fit.
+//!
+//! The crate `tar` does not serve here. It writes to a blocking writer and reads each file through a
+//! blocking reader, while this stream awaits blocks and passes them on without a copy. It also
+//! writes long names as GNU extensions, where Kubo writes PAX records.
 
 mod paths;
 

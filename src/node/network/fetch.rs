@@ -72,9 +72,10 @@ const MAX_ESTIMATE_KIB: u32 = (net::MAX_BLOCK_BYTES >> 10) as u32;
 const STALL_AFTER: Duration = Duration::from_secs(1);
 
 /// The delays between two searches of a stalled session. The first is short, because the content
-/// may just have been added. The others are those of Go: boxo's `RebroadcastDelay`.
+/// may just have been added. The second is that of Go: boxo's `RebroadcastDelay`. The later ones are
+/// longer, so that a pin without providers costs other nodes no more than with Kubo.
 const SEARCH_BACKOFF: Policy =
-    Policy::new(Duration::from_secs(10), Duration::from_secs(60)).with_factor(6.0);
+    Policy::new(Duration::from_secs(10), Duration::from_secs(90)).with_factor(6.0);
 
 /// The same delays while providers are known, but none has sent a block. A dial may fail by chance,
 /// and the second search can come before it has.

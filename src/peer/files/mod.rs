@@ -171,7 +171,7 @@ impl FileInfoApi for Files {
     }
 
     async fn capacity(&self, replicas: Option<u64>) -> Result<Capacity> {
-        let mut peers = self.health.summary().await?.peers;
+        let mut peers = self.health.diagnose().await?.health.peers;
         peers.retain(|peer| peer.online && !peer.drained && self.consensus.is_trusted(&peer.id));
         let disks: Vec<_> = peers
             .iter()

@@ -8,6 +8,7 @@ use placement::RepairState;
 use state::census::Census;
 use wire::health::{FaultKind, Report};
 
+use super::problem::Problem;
 use super::reports::Outcome;
 
 /// Everything that the summary is computed from.
@@ -150,6 +151,16 @@ impl Member {
 
     pub(super) fn label(&self) -> String {
         self.label.clone()
+    }
+
+    /// Makes a problem that of this member.
+    pub(super) fn has(&self, problem: Problem) -> Problem {
+        Problem {
+            peer: Some(self.id),
+            name: self.name.clone(),
+            label: self.label(),
+            ..problem
+        }
     }
 
     /// Returns the used bytes of the member's repository, and its limit if it has one. Both are

@@ -7,17 +7,20 @@
 //!   placement, consensus, monitor (who is online, quorum) ────┘
 //! ```
 //!
-//! `replicas` and `assess` are pure. Apart from `sources`, nothing is read or requested until
-//! somebody asks for the summary. `docs/reference/health.md` and `docs/design/placement.md`
+//! `assess` finds diagnoses, and `diagnosis` has all their words. `replicas` and `assess` are pure.
+//! Apart from `sources`, nothing is read or requested until somebody asks for the summary.
+//! `docs/reference/health.md` and `docs/design/placement.md`
 //! describe the rules.
 
 mod adopted;
 mod assess;
 mod confirmations;
+pub(crate) mod diagnosis;
 mod facts;
 mod go_losses;
+mod problem;
 mod replicas;
-mod reports;
+pub(crate) mod reports;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -30,7 +33,7 @@ use std::time::Duration;
 use cluster_api::Result;
 use cluster_api::listing::Confirmations;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, HealthSummary, PeerId, PinAtRisk, Replica};
+use cluster_types::{Cid, HealthReport, PeerId, PinAtRisk, Replica};
 use members::{PinsetSync, PinsetUse};
 use net::monitor::Monitor;
 use placement::Placement;
@@ -41,7 +44,7 @@ use wire::health::Report;
 use self::assess::assess;
 use self::facts::{Facts, Member};
 use self::replicas::{CouldSpread, Replicas};
-use self::reports::{FaultReporter, Outcome, Reports, StoreReporter};
+use self::reports::{Outcome, Reports};
 use self::sources::SourceWatch;
 use super::handles::Handles;
 use super::internal_error;
@@ -69,7 +72,7 @@ pub(crate) struct Health {
     placement: Placement,
     sync: Arc<PinsetSync>,
     readiness: Arc<Readiness>,
-    reports: Arc<Reports>,
+    pub(super) reports: Arc<Reports>,
     sources: Arc<SourceWatch>,
     n_changes: AtomicU64,
     pub(super) shard_keeper: Arc<ShardKeeper>,
@@ -126,21 +129,6 @@ impl Health {
             .map_err(internal_error)?
     }
 
-    /// Sets the source of the IPFS node's network fault. Only the first call has an effect.
-    pub(super) fn set_network_fault(&self, fault: FaultReporter) {
-        let _ = self.reports.network_fault.set(fault);
-    }
-
-    /// Sets the source of the denylists' fault. Only the first call has an effect.
-    pub(super) fn set_denylist_fault(&self, fault: FaultReporter) {
-        let _ = self.reports.denylist_fault.set(fault);
-    }
-
-    /// Sets the source of the block store's state. Only the first call has an effect.
-    pub(super) fn set_store(&self, store: StoreReporter) {
-        let _ = self.reports.store.set(store);
-    }
-
     pub(super) fn watch_adopted_pins(&self, list: std::path::PathBuf) {
         self.reports.adopted.watch(list);
     }
@@ -168,7 +156,7 @@ impl Health {
     }
 
     /// Returns the cluster's health. Waits at most [`COLD_WAIT`] for other members.
-    pub(super) async fn summary(self: &Arc<Self>) -> Result<HealthSummary> {
+    pub(super) async fn diagnose(self: &Arc<Self>) -> Result<HealthReport> {
         self.placement.membership().refresh().await;
         let asked = self.peers_to_ask();
         let ((), raft) = tokio::join!(self.reports.refresh(&asked), self.consensus.health(false));

@@ -28,6 +28,7 @@ use wire::health::{Adopted, MAX_LISTED, MAX_UNCONFIRMED, Report, StoreReport, Un
 use wire::replicas::{Position, encode_position};
 
 use super::adopted::AdoptedPins;
+use super::diagnosis::Fault;
 use super::{COLD_WAIT, WARM_WAIT, go_losses};
 use crate::handles::Handles;
 use crate::ipfs::daemon_connector::DaemonConnector;
@@ -99,7 +100,7 @@ struct Slot {
 }
 
 /// Produces this peer's report, and caches those of all members.
-pub(super) struct Reports {
+pub(crate) struct Reports {
     peer: PeerId,
     name: String,
     reuse_for: Duration,
@@ -118,10 +119,10 @@ pub(super) struct Reports {
     /// The pool of `memory_limit`, if there is a limit.
     memory: Option<Pool>,
     /// Unset if the peer has no embedded IPFS node.
-    pub(super) store: OnceLock<StoreReporter>,
+    pub(crate) store: OnceLock<StoreReporter>,
     /// Unset if the peer has no embedded IPFS node.
-    pub(super) network_fault: OnceLock<FaultReporter>,
-    pub(super) denylist_fault: OnceLock<FaultReporter>,
+    pub(crate) network_fault: OnceLock<FaultReporter>,
+    pub(crate) denylist_fault: OnceLock<FaultReporter>,
     pub(super) adopted: Arc<AdoptedPins>,
     tasks: Tasks,
     /// The lock is never held across an await.
@@ -211,32 +212,34 @@ impl Reports {
         }
 
         report.store = self.store.get().map(|report| report()).unwrap_or_default();
-        report.network_fault = self
-            .network_fault
-            .get()
-            .map(|fault| fault())
-            .unwrap_or_default();
-        report.denylist_fault = self
-            .denylist_fault
-            .get()
-            .map(|fault| fault())
-            .unwrap_or_default();
-        report.waits = self.sync.waits();
-        if let Some(wait) = self.memory.as_ref().and_then(Pool::longest_wait)
-            && wait.duration >= LONG_MEMORY_WAIT
-        {
-            report.largest_memory_user = wait.largest_user;
-        }
-        report.mfs_gaps = self.mfs.gaps();
-        report.mfs_fault = self.mfs.fault();
+        report.faults = self.faults();
         report.lost_mfs_root = self.mfs.lost_root();
-        report.ipns_fault = self.ipns.fault();
-        report.follow_fault = self.followed.fault();
         report.unreachable = self.daemon_connector.unreachable();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
 
         self.add_failures(&mut report);
         report
+    }
+
+    /// Returns this peer's faults. A source without a fault gives no detail.
+    fn faults(&self) -> Vec<wire::health::Fault> {
+        let ask = |source: &OnceLock<FaultReporter>| source.get().map_or_else(String::new, |f| f());
+        let memory_wait = self.memory.as_ref().and_then(Pool::longest_wait);
+        let long_wait = memory_wait.filter(|wait| wait.duration >= LONG_MEMORY_WAIT);
+        let largest_user = long_wait.map_or_else(String::new, |wait| wait.largest_user);
+
+        let details = [
+            (Fault::MfsIncomplete, self.mfs.gaps()),
+            (Fault::MfsUnpinned, self.mfs.fault()),
+            (Fault::NodeCutOff, ask(&self.network_fault)),
+            (Fault::IpnsFailing, self.ipns.fault()),
+            (Fault::FollowFailing, self.followed.fault()),
+            (Fault::DenylistFault, ask(&self.denylist_fault)),
+            (Fault::JobsWaiting, self.sync.waits()),
+            (Fault::MemoryExhausted, largest_user),
+        ];
+        let present = details.into_iter().filter(|(_, detail)| !detail.is_empty());
+        present.map(|(fault, detail)| fault.with(detail)).collect()
     }
 
     /// Fills in the size of the IPFS repository and the unconfirmed replicas, or why they are

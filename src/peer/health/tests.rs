@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use cluster_types::go::time::{self, Time};
 use cluster_types::{
-    Cid, HealthState, HealthSummary, IpfsRepoStat, PeerId, Pin, PinType, ProblemKind, Replica,
+    Cid, Headline, HealthState, HealthSummary, IpfsRepoStat, PeerId, Pin, PinType, ProblemKind,
+    Replica,
 };
 use placement::RepairState;
 use state::census::{Allocation, Census};
 use wire::health::{FaultKind, Report, StoreFault, StoreReport, Unconfirmed};
 
 use super::assess::assess;
+use super::diagnosis::{Fault, problem_codes};
 use super::facts::{Facts, Member};
 use super::replicas::Replicas;
 use super::reports::MemberReport;
@@ -91,7 +93,22 @@ fn lack(member: &mut Member, pin: &Pin, replica: Replica, has_failed: bool) {
 }
 
 fn summary(facts: &Facts) -> HealthSummary {
-    assess(facts, &|_| false)
+    assess(facts, &|_| false).health
+}
+
+fn codes(facts: &Facts) -> Vec<String> {
+    assess(facts, &|_| false).codes
+}
+
+fn headlines(facts: &Facts) -> Vec<Headline> {
+    assess(facts, &|_| false).headlines
+}
+
+fn set_report(member: &mut Member, report: Report) {
+    member.report = Ok(Arc::new(MemberReport {
+        report,
+        ..MemberReport::default()
+    }));
 }
 
 fn kinds(facts: &Facts) -> Vec<ProblemKind> {
@@ -198,14 +215,9 @@ fn pin_for_every_peer_is_never_stored_only_if_no_peer_may_have_had_it() {
             Replicas::of(&facts, &|_| false).first_downloads.len(),
             usize::from(is_new)
         );
-        let says = |text| {
-            summary(&facts)
-                .problems
-                .iter()
-                .any(|problem| problem.message.contains(text))
-        };
+        let says = |code| codes(&facts).iter().any(|found| found == code);
         assert_eq!(
-            (says("never been stored"), says("was lost")),
+            (says("pins_never_stored"), says("pins_maybe_lost")),
             (has_failed && is_new, has_failed && !is_new)
         );
     }
@@ -431,7 +443,7 @@ fn damaged_pins_and_faults_degrade_the_cluster_but_repaired_damage_does_not() {
 fn a_node_that_is_cut_off_is_listed_and_leaves_the_cluster_healthy() {
     let mut facts = facts(&[PeerId::random()], &[]);
     let report = Report {
-        network_fault: "Check DNS.".into(),
+        faults: vec![Fault::NodeCutOff.with("Check DNS.".into())],
         ..report_with_space()
     };
     facts.members[0].report = Ok(Arc::new(MemberReport {
@@ -452,7 +464,7 @@ fn a_node_that_is_cut_off_is_listed_and_leaves_the_cluster_healthy() {
 fn long_wait_for_memory_is_a_warning_that_names_the_largest_user() {
     let mut facts = facts(&[PeerId::random()], &[]);
     let report = Report {
-        largest_memory_user: "token \"anna\"".into(),
+        faults: vec![Fault::MemoryExhausted.with("token \"anna\"".into())],
         ..report_with_space()
     };
     facts.members[0].report = Ok(Arc::new(MemberReport {
@@ -475,4 +487,94 @@ fn pin_without_a_type_or_peers_is_unavailable() {
         summary(&facts(&[PeerId::random()], &[untyped])).state,
         HealthState::DataUnavailable
     );
+}
+
+#[test]
+fn every_code_is_in_the_manual() {
+    let manual = include_str!("../../../docs/reference/health.md");
+    let rows = manual.lines().filter(|line| line.starts_with('|'));
+    let cells: String = rows.filter_map(|row| row.split('|').nth(2)).collect();
+    for code in problem_codes() {
+        assert!(cells.contains(&format!("`{code}`")), "{code}");
+    }
+}
+
+#[test]
+fn faults_of_older_and_newer_peers_are_diagnosed() {
+    let of_older = wire::health::OLD_FAULT_KEYS.map(|(_, code)| (code, code));
+    for (sent, expected) in of_older.into_iter().chain([("new", "unknown_fault")]) {
+        let mut facts = facts(&[PeerId::random()], &[]);
+        let fault = wire::health::Fault {
+            code: sent.into(),
+            detail: "the detail".into(),
+        };
+        let report = Report {
+            faults: vec![fault],
+            ..report_with_space()
+        };
+        set_report(&mut facts.members[0], report);
+
+        assert_eq!(codes(&facts), [expected]);
+        assert!(summary(&facts).problems[0].message.contains("the detail"));
+    }
+}
+
+#[test]
+fn full_stop_in_a_name_or_an_error_changes_nothing_else() {
+    let changes: [fn(&mut Member); 4] = [
+        |member| member.is_online = false,
+        |member| member.is_exposed = true,
+        |member| member.clock_skew = Some(time::Duration::from_mins(5)),
+        |member| {
+            let report = Report {
+                daemon_error: "Code: 500. Message: no".into(),
+                ..Report::default()
+            };
+            set_report(member, report);
+        },
+    ];
+
+    for change in changes {
+        let peer = PeerId::random();
+        let headline_of = |name: &str| {
+            let mut facts = facts(&[peer], &[]);
+            facts.members[0].name = name.into();
+            facts.members[0].label = name.into();
+            change(&mut facts.members[0]);
+            headlines(&facts).remove(0)
+        };
+
+        let (plain, dotted) = (headline_of("Paris"), headline_of("St. Louis"));
+        assert!(dotted.text.contains("St. Louis"), "{}", dotted.text);
+        assert_eq!(dotted.text, plain.text.replace("Paris", "St. Louis"));
+        assert_eq!(dotted.advice, plain.advice);
+        assert!(!dotted.advice.contains("Message"), "{}", dotted.advice);
+    }
+}
+
+#[test]
+fn one_cause_on_several_peers_is_one_headline_with_its_consequences() {
+    let peers = [(); 5].map(|()| PeerId::random());
+    let mut facts = facts(&peers, &[pin(0, 2, &peers[1..3])]);
+    facts.members[0].is_online = false;
+    facts.members[1].is_online = false;
+    for (member, repo_size) in facts.members[2..].iter_mut().zip([95, 100, 99]) {
+        let mut report = report_with_space();
+        report.repo.repo_size = repo_size;
+        set_report(member, report);
+    }
+
+    let headlines = headlines(&facts);
+    let shapes: Vec<_> = headlines
+        .iter()
+        .map(|one| (&*one.code, &*one.step, one.peers.len(), one.details.len()))
+        .collect();
+    assert_eq!(
+        shapes,
+        [
+            ("peer_offline", "audit", 2, 3),
+            ("repository_full", "gc", 3, 3)
+        ]
+    );
+    assert!(headlines.iter().all(|one| one.advice_has_command));
 }

@@ -120,6 +120,7 @@ impl DaemonConnector {
             unreachable.push(UnreachableDaemon {
                 member: *member,
                 cause,
+                is_connected: link.fault().is_none(),
             });
         }
         unreachable

@@ -7,6 +7,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_api::{Error, Items, Result};
 use cluster_config as config;
+use cluster_types::text::counted;
 use cluster_types::{Cid, PeerId, Pin, PinAtRisk};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::SharedNetwork;
@@ -245,14 +246,14 @@ impl PeerRemoval {
 
     /// Logs how many `pins` may have their last replica on `peer`.
     async fn warn_about(&self, peer: PeerId, pins: Items<PinAtRisk>) {
-        let counted = pins.try_fold((0_u64, None), |(n_pins, example), pin| {
+        let last_replicas = pins.try_fold((0_u64, None), |(n_pins, example), pin| {
             future::ok((n_pins + 1, example.or(Some(pin.cid))))
         });
 
         let (done, finished) = oneshot::channel();
         self.tasks
             .spawn_until_stopped("count last replicas", async move {
-                log_last_replicas(peer, counted.await);
+                log_last_replicas(peer, last_replicas.await);
                 let _ = done.send(());
             });
         let _ = tokio::time::timeout(COUNT_TIMEOUT, finished).await;
@@ -278,16 +279,16 @@ async fn have_all_blocks_of(peer: PeerId, pin: &Pin, staying: &BlockSurvey) -> R
     Ok(walk.unreadable_node().is_none())
 }
 
-/// Logs how many pins may have their last replica on a removed peer. `counted` has their number
-/// and one example.
-fn log_last_replicas(peer: PeerId, counted: Result<(u64, Option<Cid>)>) {
-    match counted {
+/// Logs how many pins may have their last replica on a removed peer. `last_replicas` has their
+/// number and one example.
+fn log_last_replicas(peer: PeerId, last_replicas: Result<(u64, Option<Cid>)>) {
+    match last_replicas {
         Ok((_, None)) => {}
         Ok((n_pins, Some(example))) => warn!(
             target: "cluster",
-            "the removed peer {peer} may have the last replica of {n_pins} {}, for example \
+            "the removed peer {peer} may have the last replica of {}, for example \
              {example}; keep its IPFS repository",
-            if n_pins == 1 { "pin" } else { "pins" }
+            counted(n_pins, "pin", "pins")
         ),
         Err(cause) => warn!(
             target: "cluster",

@@ -602,12 +602,17 @@ async fn published_name_is_rolled_back_with_a_token_for_publishing() {
 /// Middleware that reports two problems, and a file of 1 GiB that a peer is fetching.
 fn with_large_file(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
-        let problem = |command: &str| {
+        let problem = |(step, command): (&str, &str)| {
             json!({
-                "severity": "warning", "examples": ["big"], "command": command, "details": [],
+                "severity": "warning", "examples": ["big"], "details": [],
+                "step": step, "command": command,
             })
         };
-        let problems = ["ipfs-cluster-ctl why big", "ipfs-cluster-service doctor"].map(problem);
+        let problems = [
+            ("why", "ipfs-cluster-ctl why big"),
+            ("doctor", "ipfs-cluster-service doctor"),
+        ]
+        .map(problem);
         let pin = json!({
             "cid": "big", "name": "", "replication_factor_max": -1, "expire_at": "0001-01-01T00:00:00Z",
             "file": { "name": "film.mkv", "other_names": [], "kind": "file", "size": 1 << 30 },

@@ -27,6 +27,8 @@ use crate::{{Complete, Minimal, any, require_send}};
 IMPORTABLE = re.compile(r"‹(.*?)›")
 # The generated code gives these names another meaning.
 RESERVED_NAMES = {"This", "Complete", "Minimal"}
+LAST_RELEASE = Path(__file__).parent.parent / "signatures.rs"
+BLOCK = re.compile(r"^fn (\w+)\(\) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 
 
 def mentioned_ids(node: Json) -> Iterator[int]:
@@ -108,6 +110,38 @@ def shorten_paths(code: str) -> str:
     return uses + "\n" + IMPORTABLE.sub(lambda match: names.get(match[1], match[1]), code)
 
 
+def additions(api: Api, last_release: str) -> Iterator[str]:
+    """Yields the public paths that the checks of the last release do not name."""
+    blocks = {title: set(re.findall(r"\w+", code)) for title, code in BLOCK.findall(last_release)}
+    # A gap is listed only at the end of the file.
+    gaps = last_release.rpartition("// What this file cannot check")[2]
+    impls = impls_by_item(api)
+
+    for item, paths in sorted(api.paths.items(), key=lambda entry: entry[1]):
+        titles = [path.replace("::", "__") for path in paths]
+        own = [blocks[title] for title in titles if title in blocks]
+        if own:
+            known = set().union(*own)
+            new = [name for name in member_names(item, impls[item]) if name not in known]
+            yield from (f"{paths[0]}::{name}" for name in new if f"::{name}:" not in gaps)
+        elif not any(item.name in blocks.get(title.rpartition("__")[0], ()) for title in titles):
+            yield paths[0]
+
+
+def member_names(item: Item, impls: list[Item]) -> list[str]:
+    """Returns the public methods, constants, variants and named fields of a type or a trait."""
+    if item.kind == "trait":
+        return [member.name for member in item.children(item.inner["items"])]
+
+    members = item.children(item.inner["variants"]) if item.kind == "enum" else []
+    if item.kind == "struct" and isinstance(item.inner["kind"], dict) and "plain" in item.inner["kind"]:
+        members = item.children(item.inner["kind"]["plain"]["fields"])
+    for impl in impls:
+        if impl.inner["trait"] is None:
+            members += impl.children(impl.inner["items"])
+    return [member.name for member in members]
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("release", help="the commit of the release")
@@ -119,9 +153,15 @@ def main() -> None:
         metavar="PATH",
         help="a public module or item to leave out, because it was added after the release",
     )
+    parser.add_argument("--additions", action="store_true", help="only list what the last release lacks")
     arguments = parser.parse_args()
 
-    code, gaps = write_checks(Api(arguments.directory, arguments.unreleased))
+    api = Api(arguments.directory, arguments.unreleased)
+    if arguments.additions:
+        print("\n".join(additions(api, LAST_RELEASE.read_text())))
+        return
+
+    code, gaps = write_checks(api)
     print(HEADER.format(release=arguments.release) + shorten_paths(code))
 
     print("// What this file cannot check:\n//")

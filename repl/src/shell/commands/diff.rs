@@ -1,5 +1,6 @@
 //! The `diff` command: lists the pins whose status differs between two peers.
 
+use cluster_types::text::counted;
 use cluster_types::text::one_line;
 use cluster_types::{GlobalPinInfo, PeerId, TrackerStatus, parse_peer_id};
 use futures::StreamExt as _;
@@ -8,7 +9,6 @@ use crate::answer::{Answer, Cell, Rows, Sink as _};
 use crate::cli::ctl::lookup::peer_names::PeerResolver;
 use crate::render::view::Names;
 use crate::shell::error::{CommandError, CommandResult};
-use crate::shell::guard::pluralize;
 use crate::shell::host::Host;
 use crate::shell::pipe::Pipe;
 
@@ -70,7 +70,7 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
     host.report_omissions(pipe)?;
     pipe.note(&match n_differing {
         0 => "the peers agree on all pins".to_owned(),
-        n => format!("the peers disagree on {}", pluralize(n, "pin")),
+        n => format!("the peers disagree on {}", counted(n, "pin", "pins")),
     });
     Ok(())
 }

@@ -1,14 +1,14 @@
 //! The `errors` command: shows health problems, groups failed pins by cause and retries them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
 
 use cluster_client::{RestClient, status_filter};
+use cluster_types::api::failure::{FAILED, without_details};
 use cluster_types::api::phrases::INCOMPLETE_LIST;
+use cluster_types::text::counted;
 use cluster_types::text::one_line;
 use cluster_types::{Cid, HealthState, TrackerStatus};
 use futures::{StreamExt as _, stream};
-use regex::Regex;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
 use crate::cli::ctl::cluster::headlines;
@@ -17,7 +17,7 @@ use crate::escape::{clean, quote};
 use crate::render::view::{excerpt, relative};
 use crate::shell::catalog::DRY_RUN;
 use crate::shell::error::{CommandError, CommandResult};
-use crate::shell::guard::{self, Confirmer};
+use crate::shell::guard::Confirmer;
 use crate::shell::health;
 use crate::shell::host::Host;
 use crate::shell::pipe::Pipe;
@@ -31,10 +31,6 @@ const MAX_STORED_CIDS: usize = 100_000;
 
 /// Maximum number of concurrent recover requests.
 const MAX_CONCURRENT_RETRIES: usize = 16;
-
-/// Status filter for pins that failed, were unexpectedly unpinned, or whose state is unknown.
-const FAILED: TrackerStatus =
-    TrackerStatus(TrackerStatus::ERROR.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
 
 /// The pins that failed on one peer with the same status and cause.
 #[derive(Debug, Clone, Default)]
@@ -108,7 +104,7 @@ async fn fetch_groups(host: &mut Host) -> Result<(Vec<ErrorGroup>, CommandResult
             } else {
                 &short.peername
             };
-            let mut key = (peer.clone(), short.status.0, cause(&short.error));
+            let mut key = (peer.clone(), short.status.0, without_details(&short.error));
             if groups.len() >= MAX_GROUPS && !groups.contains_key(&key) {
                 key.2 = "other causes".to_owned();
             }
@@ -134,24 +130,6 @@ async fn fetch_groups(host: &mut Host) -> Result<(Vec<ErrorGroup>, CommandResult
     let mut groups: Vec<ErrorGroup> = groups.into_values().collect();
     groups.sort_by_key(|group| std::cmp::Reverse(group.n_pins));
     Ok((groups, completeness))
-}
-
-/// Removes the pin-specific parts of an error message (CIDs, peer IDs and retry counters), so that
-/// errors can be grouped.
-fn cause(error: &str) -> String {
-    static IDS: LazyLock<Option<Regex>> = LazyLock::new(|| {
-        Regex::new(r"\b(Qm[1-9A-HJ-NP-Za-km-z]{44}|ba[a-z2-7]{50,}|12D3Koo\w{45,})\b").ok()
-    });
-    static TRIES: LazyLock<Option<Regex>> =
-        LazyLock::new(|| Regex::new(r"(, attempt \d+)?(, next at \d\d:\d\d)?$").ok());
-
-    let error = TRIES
-        .as_ref()
-        .map_or(error.into(), |tries| tries.replace(error, ""));
-    match &*IDS {
-        Some(ids) => ids.replace_all(&error, "…").into_owned(),
-        None => error.into_owned(),
-    }
 }
 
 fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
@@ -196,18 +174,19 @@ fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
 /// Prints the problems of the health summary. If other programs or stages read the output, they go
 /// to standard error.
 async fn report_health(host: &Host, has_no_groups: bool, pipe: &mut Pipe) {
-    let summary = match health::fetch(&host.client).await {
-        Ok(summary) => summary,
+    let report = match health::diagnose(&host.client).await {
+        Ok(report) => report,
         Err(cause) => return report_without_summary(host, &cause, pipe).await,
     };
 
+    let summary = &report.health;
     let is_healthy = summary.state == HealthState::Healthy;
     let mut lines = Vec::new();
     if !is_healthy {
         lines.push(format!("Health: {}", summary.state));
     }
     if pipe.is_terminal_table() {
-        lines.extend(headlines::lines(&host.client, &summary).await);
+        lines.extend(headlines::lines(&host.client, &report).await);
     } else {
         lines.extend(summary.problems.iter().flat_map(health::details));
     }
@@ -293,7 +272,7 @@ async fn retry(
     }
 
     if which.is_none() {
-        confirmer.confirm(&format!("Retry {}", guard::pluralize(cids.len(), "pin")))?;
+        confirmer.confirm(&format!("Retry {}", counted(cids.len(), "pin", "pins")))?;
     }
     recover_all(&host.client, cids, pipe).await
 }
@@ -348,22 +327,7 @@ async fn recover_all(client: &RestClient, cids: BTreeSet<Cid>, pipe: &mut Pipe) 
 
     pipe.print_line(&format!(
         "Retrying {}. To follow the progress: watch errors",
-        guard::pluralize(n_tried, "pin")
+        counted(n_tried, "pin", "pins")
     ));
     failure.map_or(Ok(()), |error| Err(error.into()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn error_causes_omit_the_cid() {
-        let cid = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
-        assert_eq!(
-            cause(&format!("pin/add?arg={cid}: no")),
-            "pin/add?arg=…: no"
-        );
-        assert_eq!(cause("no route to host"), "no route to host");
-    }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cluster_api::ClusterApi;
 use cluster_client::{Items, RestClient, status_filter};
 use cluster_types::go::time::Time;
+use cluster_types::text::counted;
 use cluster_types::{Cid, Claim, FilePin, Metric, PinEdit, PinQuery, WhyPeer, parse_cid};
 use futures::{Stream, StreamExt as _, stream};
 
@@ -368,10 +369,10 @@ async fn print_matches(
 
 /// Prints the number of matching pins below the table.
 fn footer(pipe: &mut Pipe, n_found: u64, n_seen: Option<u64>) {
-    let pins = if n_found == 1 { "pin" } else { "pins" };
+    let pins = counted(n_found, "pin", "pins");
     match n_seen {
-        Some(n_seen) if n_seen != n_found => pipe.note(&format!("{n_found} {pins} of {n_seen}")),
-        _ => pipe.note(&format!("{n_found} {pins}")),
+        Some(n_seen) if n_seen != n_found => pipe.note(&format!("{pins} of {n_seen}")),
+        _ => pipe.note(&pins),
     }
 }
 

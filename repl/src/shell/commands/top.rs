@@ -19,7 +19,7 @@ use futures::StreamExt as _;
 use ratatui::Frame;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
-use ratatui::style::{Color, Modifier, Style};
+use ratatui::style::{Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 use tokio::sync::watch;
@@ -27,7 +27,8 @@ use tokio::task::JoinSet;
 
 use crate::cli::ctl::lookup::peer_names::ping_names;
 use crate::escape::clean;
-use crate::render::view::{Tone, relative, width};
+use crate::render::colour::Tone;
+use crate::render::view::{relative, width};
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::health;
 use crate::shell::screen::Screen;
@@ -444,23 +445,6 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
     }
 }
 
-/// Returns the style of a tone, or the plain style if colours are off.
-fn paint(tone: Tone, colour: bool) -> Style {
-    let style = Style::default();
-    if !colour {
-        return style;
-    }
-
-    match tone {
-        Tone::Plain => style,
-        Tone::Good => style.fg(Color::Green),
-        Tone::Waiting => style.fg(Color::Yellow),
-        Tone::Bad => style.fg(Color::Red),
-        Tone::Faint => style.fg(Color::DarkGray),
-    }
-}
-
-/// Draws the screen: two lines about the cluster, the lists or an opened page, and the keys.
 fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: bool) {
     let areas = Layout::vertical([
         Constraint::Length(2),
@@ -486,7 +470,7 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         draw_lists(frame, body, sample, controls, colour);
         list_keys(controls)
     };
-    frame.render_widget(Line::styled(keys, paint(Tone::Faint, colour)), bottom);
+    frame.render_widget(Line::styled(keys, Tone::Faint.style(colour)), bottom);
 }
 
 /// Returns the line with the health, the number of peers, the traffic and the state of the polling.
@@ -496,7 +480,7 @@ fn health_line(sample: &Sample, is_paused: bool, colour: bool) -> Line<'static> 
         HealthState::DataUnavailable => Tone::Bad,
         HealthState::Degraded | HealthState::Unknown => Tone::Waiting,
     };
-    let health = Span::styled(format!("Health: {}", sample.health), paint(tone, colour));
+    let health = Span::styled(format!("Health: {}", sample.health), tone.style(colour));
 
     let n_online = sample.peers.iter().filter(|peer| peer.is_online).count();
     let mut numbers = format!(" · {n_online} of {} peers", sample.peers.len());
@@ -510,9 +494,9 @@ fn health_line(sample: &Sample, is_paused: bool, colour: bool) -> Line<'static> 
     }
 
     let state = if let Some(failure) = &sample.failure {
-        Span::styled(format!(" · {}", clean(failure)), paint(Tone::Bad, colour))
+        Span::styled(format!(" · {}", clean(failure)), Tone::Bad.style(colour))
     } else if is_paused {
-        Span::styled(" · paused", paint(Tone::Waiting, colour))
+        Span::styled(" · paused", Tone::Waiting.style(colour))
     } else if sample.at.is_zero() {
         Span::raw(" · …")
     } else {
@@ -534,7 +518,7 @@ fn pins_line(sample: &Sample, colour: bool) -> Line<'static> {
             .find(|known| known.name() == Some(state))
             .map_or(Tone::Plain, Tone::of);
         spans.push(Span::raw(" · "));
-        spans.push(Span::styled(format!("{n} {state}"), paint(tone, colour)));
+        spans.push(Span::styled(format!("{n} {state}"), tone.style(colour)));
     }
     Line::from(spans)
 }
@@ -606,9 +590,9 @@ fn peer_table(shown: &[&PeerRow], now: Time, colour: bool) -> Table<'static> {
 
         Row::new(vec![
             Span::raw(clean(&peer.name).into_owned()),
-            Span::styled(state, paint(tone, colour)),
+            Span::styled(state, tone.style(colour)),
             Span::raw(peer.queue.to_string()),
-            Span::styled(peer.errors.to_string(), paint(errors, colour)),
+            Span::styled(peer.errors.to_string(), errors.style(colour)),
             Span::raw(peer.free.map_or("…".to_owned(), size::bytes)),
             Span::raw(if peer.seen_at.is_zero() {
                 "…".to_owned()

@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_compat::client::{Options, RestClient};
 use cluster_compat::config::{Config, Consensus, peerstore};
 use cluster_compat::types::{Id, Metric, Multiaddr, PeerId};
-use cluster_types::api::phrases::{NEVER_SYNCED, OTHER_CLUSTER_NAME};
+use cluster_types::api::phrases::NEVER_SYNCED;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use libp2p::multiaddr::Protocol;
@@ -225,12 +225,11 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
         members.extend(missing.iter().map(|peer| peer.id));
     }
 
-    let summary = client
-        .health_summary()
-        .await
-        .map_err(|cause| cause.message)?;
-    let mut messages = summary.problems.into_iter().map(|problem| problem.message);
-    let mismatch = messages.find(|message| message.contains(OTHER_CLUSTER_NAME));
+    let report = client.health_report().await;
+    let report = report.map_err(|cause| cause.message)?;
+    let mut problems = report.codes.iter().zip(report.health.problems);
+    let mismatch = problems.find(|(code, _)| *code == "other_cluster_name");
+    let mismatch = mismatch.map(|(_, problem)| problem.message);
 
     let view = View {
         id,

@@ -2,101 +2,54 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::api::phrases::OTHER_CLUSTER_NAME;
-use cluster_types::{HealthProblem, PeerId, ProblemKind, Severity};
+use cluster_types::PeerId;
 use placement::RepairState;
 
-use super::words::{counted, doctor_problem, enumerate, problem};
+use crate::health::diagnosis::Diagnosis;
 use crate::health::facts::Facts;
+use crate::health::problem::Problem;
 use crate::health::replicas::Replicas;
 
 /// Returns the problems of consensus, repair and rebalancing.
-pub(super) fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
+pub(super) fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<Problem> {
     let mut problems = Vec::new();
     if facts.lacks_leader {
-        let message = "This peer knows no Raft leader, so pins cannot be changed. A majority of \
-                       the members must be online and connected.";
-        problems.push(problem(
-            ProblemKind::QuorumLost,
-            Severity::Critical,
-            message.into(),
-            "health raft",
-        ));
+        problems.push(Problem::new(Diagnosis::NoLeader));
     }
 
-    problems.extend(isolation_problem(facts));
-    problems.extend(repair_problem(facts, replicas));
-    problems.extend(twin_problems(facts));
-    problems.extend(foreign_problem(facts));
+    if facts.has_waited_for_pings && facts.never_synced.is_none() {
+        problems.extend(about_strangers(
+            &facts.isolated_from,
+            Diagnosis::NoMemberMet,
+        ));
+    }
+    problems.extend(repair(facts, replicas).map(Problem::new));
+    problems.extend(shared_daemons(facts).map(Problem::new));
+
+    // Connections to another cluster can be intended, unless this peer was told to join it.
+    let foreign = about_strangers(&facts.foreign, Diagnosis::OtherClusterName);
+    problems.extend(foreign.map(|problem| problem.expected_if(!facts.has_foreign_bootstrap)));
 
     if facts.n_moves > 0 {
-        let subject = counted(facts.n_moves, "replica is", "replicas are");
-        let message = format!("{subject} moving to other peers.");
-        problems.push(HealthProblem {
-            pins: Some(facts.n_moves),
-            ..problem(
-                ProblemKind::RebalanceRunning,
-                Severity::Info,
-                message,
-                "moves ls",
-            )
-        });
+        problems.push(Problem::new(Diagnosis::ReplicasMoving).with_pins(Some(facts.n_moves), &[]));
     }
     problems
 }
 
-/// Returns a problem if this peer has a pinset and addresses, but has met nobody.
-fn isolation_problem(facts: &Facts) -> Option<HealthProblem> {
-    let first = *facts.isolated_from.first()?;
-    if !facts.has_waited_for_pings || facts.never_synced.is_some() {
-        return None;
-    }
-
-    let ids: Vec<String> = facts.isolated_from.iter().map(PeerId::to_string).collect();
-    let message = format!(
-        "This peer has the address of {}, but has met no member. It may be cut off, so it repairs \
-         nothing and confirms no backup. Start a member, or check the network. Use \"health \
-         assume-synced\" only if this peer runs alone.",
-        enumerate(&ids)
-    );
-
-    let command = "health assume-synced";
-    Some(HealthProblem {
+/// Returns a problem about peers that are not known as members, if there are any.
+fn about_strangers(peers: &[PeerId], diagnosis: fn(Vec<String>) -> Diagnosis) -> Option<Problem> {
+    let first = *peers.first()?;
+    let ids = peers.iter().map(PeerId::to_string).collect();
+    Some(Problem {
         peer: Some(first),
-        ..problem(
-            ProblemKind::PeerOffline,
-            Severity::Warning,
-            message,
-            command,
-        )
+        label: first.to_string(),
+        ..Problem::new(diagnosis(ids))
     })
 }
 
-/// Returns a problem if peers of another cluster are connected. That can be intended, unless
-/// this peer was told to join one of them.
-fn foreign_problem(facts: &Facts) -> Option<HealthProblem> {
-    let first = *facts.foreign.first()?;
-    let ids: Vec<String> = facts.foreign.iter().map(PeerId::to_string).collect();
-    let each = if ids.len() > 1 { "Each of" } else { "Peer" };
-    let message = format!(
-        "{each} {} {OTHER_CLUSTER_NAME}, so it is no member and shares no pins.",
-        enumerate(&ids)
-    );
-
-    let severity = if facts.has_foreign_bootstrap {
-        Severity::Warning
-    } else {
-        Severity::Info
-    };
-    Some(HealthProblem {
-        peer: Some(first),
-        ..doctor_problem(severity, message)
-    })
-}
-
-/// Returns a problem for each IPFS daemon that several trusted members use. Several members on one
-/// lower cluster are no mistake, and matter only if a pin has too few replicas.
-fn twin_problems(facts: &Facts) -> Vec<HealthProblem> {
+/// Finds the IPFS daemons that several trusted members use. Several members on one lower cluster
+/// are no mistake, and matter only if a pin has too few replicas.
+fn shared_daemons(facts: &Facts) -> impl Iterator<Item = Diagnosis> {
     let mut users = BTreeMap::<PeerId, Vec<String>>::new();
     for member in &facts.members {
         let is_in_use = member.is_trusted && member.is_online && !member.is_drained();
@@ -108,57 +61,26 @@ fn twin_problems(facts: &Facts) -> Vec<HealthProblem> {
         }
     }
 
-    let shared = users.into_iter().filter(|(_, names)| names.len() > 1);
-    let problems = shared.map(|(daemon, mut names)| {
-        names.sort();
-        let message = format!(
-            "The peers {} use the same IPFS daemon, {daemon}, so they have one replica between \
-             them. Give each a daemon with its own identity, or drain all but one.",
-            enumerate(&names)
-        );
-        problem(ProblemKind::Other, Severity::Warning, message, "peers ls")
-    });
-    problems.collect()
+    let shared = users.into_iter().filter(|(_, peers)| peers.len() > 1);
+    shared.map(|(daemon, mut peers)| {
+        peers.sort();
+        Diagnosis::DaemonShared { peers, daemon }
+    })
 }
 
-/// Returns a problem if repair is suspended, or is disabled although pins need it.
-fn repair_problem(facts: &Facts, replicas: &Replicas) -> Option<HealthProblem> {
+/// Finds whether repair is suspended, or is disabled although pins need it.
+const fn repair(facts: &Facts, replicas: &Replicas) -> Option<Diagnosis> {
     let needs_repair = replicas.unavailable.n_pins + replicas.under_replicated.n_pins > 0;
 
-    let (severity, message, command) = match facts.repair {
-        RepairState::Suspended {
-            n_failed: 1,
-            n_members,
-        } => {
-            let message = format!(
-                "Repair is paused because 1 of {n_members} members has failed, which leaves no \
-                 majority. Start it again, or remove it if it is lost."
-            );
-            (Severity::Warning, message, "peers ls")
-        }
+    match facts.repair {
         RepairState::Suspended {
             n_failed,
             n_members,
-        } => {
-            let message = format!(
-                "Repair is paused because {n_failed} of {n_members} members failed at once, \
-                 which suggests a network partition. Start them again, or remove those that are \
-                 lost."
-            );
-            (Severity::Warning, message, "peers ls")
-        }
-        RepairState::Disabled if needs_repair => {
-            let message = "This peer does not replace lost replicas. To enable repair, set \
-                           disable_repinning (true by default) and repair.dry_run to false in its \
-                           configuration.";
-            (Severity::Info, message.to_owned(), "audit")
-        }
-        RepairState::Disabled | RepairState::Active => return None,
-    };
-    Some(problem(
-        ProblemKind::RepairPaused,
-        severity,
-        message,
-        command,
-    ))
+        } => Some(Diagnosis::RepairSuspended {
+            n_failed,
+            n_members,
+        }),
+        RepairState::Disabled if needs_repair => Some(Diagnosis::RepairDisabled),
+        RepairState::Disabled | RepairState::Active => None,
+    }
 }

@@ -2,16 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use cluster_types::{HealthProblem, PeerId, Severity};
+use cluster_types::PeerId;
 
-use super::words::{doctor_problem, enumerate};
+use crate::health::diagnosis::{Diagnosis, LinkFailure};
 use crate::health::facts::Member;
-use crate::ipfs::daemon_link::REMEDY;
-use crate::ipfs::download_watch::{NO_BLOCKS, NO_BLOCKS_REMEDY};
+use crate::health::problem::Problem;
 
 /// Returns problems that cover each broken link once. The member with the most broken links comes
 /// first, so a daemon that nobody reaches is one problem.
-pub(super) fn link_problems(members: &[&Member]) -> Vec<HealthProblem> {
+pub(super) fn link_problems(members: &[&Member]) -> Vec<Problem> {
     let mut members = members.to_vec();
     members.retain(|member| needs_links(member));
     let mut broken = broken_links(&members);
@@ -57,44 +56,26 @@ fn broken_links(members: &[&Member]) -> BTreeMap<usize, BTreeSet<usize>> {
     broken
 }
 
-fn link_problem(member: &Member, others: &[&Member]) -> HealthProblem {
-    let names: Vec<String> = others.iter().map(|other| other.label()).collect();
-    let pronoun = if names.len() == 1 { "that" } else { "those" };
-    let mut sentences = vec![format!(
-        "The IPFS daemon of {} cannot exchange content with {pronoun} of {}.",
-        member.label(),
-        enumerate(&names)
-    )];
-
+fn link_problem(member: &Member, others: &[&Member]) -> Problem {
     // Often only one end knows the cause, such as its own address filter.
-    let outbound = others.iter().find_map(|other| cause(member, other));
-    let inbound = others.iter().find_map(|other| cause(other, member));
-    let mut causes: Vec<_> = outbound.into_iter().chain(inbound).collect();
-    causes.dedup_by_key(|(_, cause)| *cause);
-    for (direction, cause) in &causes {
-        sentences.push(format!("{direction}, {cause}."));
-    }
+    let outbound = others.iter().find_map(|other| failure(member, other));
+    let inbound = others.iter().find_map(|other| failure(other, member));
+    let mut failures: Vec<_> = outbound.into_iter().chain(inbound).collect();
+    failures.dedup_by(|a, b| a.cause == b.cause);
 
-    let is_connected = causes.iter().all(|(_, cause)| *cause == NO_BLOCKS);
-    let remedy = if is_connected {
-        NO_BLOCKS_REMEDY
-    } else {
-        REMEDY
-    };
-    sentences.push(remedy.to_owned());
-
-    HealthProblem {
-        peer: Some(member.id),
-        peer_name: Some(member.name.clone()).filter(|name| !name.is_empty()),
-        ..doctor_problem(Severity::Warning, sentences.join(" "))
-    }
+    let others = others.iter().map(|other| other.label()).collect();
+    member.has(Problem::new(Diagnosis::LinkBroken { others, failures }))
 }
 
-/// Returns the words for one direction of a link, and the cause that its starting end reports.
-fn cause<'a>(from: &'a Member, to: &Member) -> Option<(String, &'a str)> {
+/// Returns the failure that the starting end of a link reports.
+fn failure(from: &Member, to: &Member) -> Option<LinkFailure> {
     let unreachable = &from.report()?.unreachable;
     let daemon = unreachable.iter().find(|daemon| daemon.member == to.id)?;
 
-    let direction = format!("From {} to {}", from.label(), to.label());
-    Some((direction, &daemon.cause))
+    Some(LinkFailure {
+        from: from.label(),
+        to: to.label(),
+        cause: daemon.cause.clone(),
+        is_connected: daemon.is_connected,
+    })
 }

@@ -6,10 +6,10 @@ mod links;
 mod members;
 mod notes;
 mod pins;
-mod words;
 
 use cluster_api::SpaceRemedy;
-use cluster_types::{HealthPeer, HealthProblem, HealthState, HealthSummary, Severity};
+use cluster_types::internal::headlines;
+use cluster_types::{HealthPeer, HealthReport, HealthState, HealthSummary, Severity};
 
 use self::cluster::cluster_problems;
 use self::links::link_problems;
@@ -17,10 +17,11 @@ use self::members::member_problems;
 use self::notes::notes;
 use self::pins::pin_problems;
 use super::facts::{Facts, Member};
+use super::problem::{Problem, Problems};
 use super::replicas::{CouldSpread, Replicas};
 
 /// Computes the health summary.
-pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSummary {
+pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthReport {
     let replicas = Replicas::of(facts, could_spread);
     let mut members: Vec<&Member> = facts.members.iter().collect();
     members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
@@ -41,15 +42,16 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
             problems.extend(member_problems(member, peer.pins, is_drained, remedy));
         }
     }
-    problems.sort_by_key(|problem| (problem.severity, problem.kind));
+    problems.sort_by_key(|problem| (problem.severity, problem.diagnosis.classify().0));
 
     members.retain(|member| member.is_trusted || replicas.n_allocated.contains_key(&member.id));
     let notes = notes(facts, &members, &replicas);
     let state = overall_state(facts, &replicas, &problems, &notes);
 
-    HealthSummary {
+    let mut report = HealthReport::default();
+    report.health = HealthSummary {
         state,
-        problems,
+        problems: problems.iter().map(Problem::render).collect(),
         peers,
         pins: Some(facts.n_pins),
         used_bytes: members
@@ -63,7 +65,11 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
         complete: notes.is_empty(),
         notes,
         checked_at: facts.now,
-    }
+    };
+    let codes = problems.iter().map(|problem| problem.diagnosis.code());
+    report.codes = codes.map(str::to_owned).collect();
+    report.headlines = headlines(&report.health, &Problems(&problems));
+    report
 }
 
 fn describe_peer(facts: &Facts, replicas: &Replicas, member: &Member) -> HealthPeer {
@@ -88,7 +94,7 @@ fn describe_peer(facts: &Facts, replicas: &Replicas, member: &Member) -> HealthP
 fn overall_state(
     facts: &Facts,
     replicas: &Replicas,
-    problems: &[HealthProblem],
+    problems: &[Problem],
     notes: &[String],
 ) -> HealthState {
     let is_data_unavailable = replicas.unavailable.n_pins > 0 || !facts.broken_roots.is_empty();

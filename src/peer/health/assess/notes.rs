@@ -1,9 +1,10 @@
 //! The notes that say what the summary may have missed.
 
 use cluster_types::PeerId;
+use cluster_types::text::counted;
 
-use super::words::{counted, enumerate};
 use crate::health::facts::{Facts, Member};
+use crate::health::problem::enumerate;
 use crate::health::replicas::Replicas;
 
 /// Says what the summary may have missed. `members` are the members that the cluster relies on.

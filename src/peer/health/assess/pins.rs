@@ -1,10 +1,11 @@
 //! The problems of pins that lack replicas.
 
 use cluster_types::text::enumerate_first;
-use cluster_types::{HealthProblem, PeerId, ProblemKind, Replica, Severity};
+use cluster_types::{PeerId, Replica};
 
-use super::words::{MAX_NAMED, counted, problem, why_command};
+use crate::health::diagnosis::Diagnosis;
 use crate::health::facts::Facts;
+use crate::health::problem::{MAX_NAMED, Problem};
 use crate::health::replicas::{Affected, Holder, Replicas};
 
 /// Says what is wrong with the peers of the affected pins.
@@ -47,95 +48,24 @@ fn cause_of_peer(facts: &Facts, peer: &PeerId, holder: &Holder) -> String {
 }
 
 /// Returns one problem for each way in which pins lack replicas.
-pub(super) fn pin_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
-    let Replicas {
-        unavailable,
-        under_replicated,
-        in_one_zone,
-        fetching,
-        never_stored,
-        maybe_lost,
-        ..
-    } = replicas;
+pub(super) fn pin_problems(facts: &Facts, replicas: &Replicas) -> Vec<Problem> {
     let mut broken = Affected::default();
     broken.add(facts.broken_roots.len() as u64, &facts.broken_roots, &[]);
+    let unavailable = Diagnosis::PinsUnavailable(cause(facts, &replicas.unavailable));
+    let too_few = Diagnosis::PinsUnderReplicated(cause(facts, &replicas.under_replicated));
 
-    let problems = [
-        // An offline peer may never have had the content, so its state is not presented as the
-        // cause.
-        pin_problem(
-            ProblemKind::PinsUnavailable,
-            Severity::Critical,
-            unavailable,
-            &format!("no available replica ({})", cause(facts, unavailable)),
-            &why_command(&unavailable.examples, "audit"),
-        ),
-        pin_problem(
-            ProblemKind::PinsUnavailable,
-            Severity::Critical,
-            &broken,
-            "shards that are missing or incomplete; add the content again, or remove the pin",
-            "audit",
-        ),
-        pin_problem(
-            ProblemKind::PinsFetching,
-            Severity::Warning,
-            never_stored,
-            "never been stored, because no peer could fetch the content",
-            &why_command(&never_stored.examples, "audit"),
-        ),
-        pin_problem(
-            ProblemKind::PinsFetching,
-            Severity::Warning,
-            maybe_lost,
-            "no replica, because the content was lost or has never arrived",
-            &why_command(&maybe_lost.examples, "audit"),
-        ),
-        pin_problem(
-            ProblemKind::PinsUnderReplicated,
-            Severity::Warning,
-            under_replicated,
-            &format!(
-                "too few replicas because {}",
-                cause(facts, under_replicated)
-            ),
-            "audit",
-        ),
-        pin_problem(
-            ProblemKind::PinsInOneZone,
-            Severity::Warning,
-            in_one_zone,
-            "replicas in the same failure domain, although another domain could hold one",
-            "rebalance --dry-run",
-        ),
-        pin_problem(
-            ProblemKind::PinsFetching,
-            Severity::Info,
-            fetching,
-            "no replica yet, because the content is still being fetched",
-            "activity",
-        ),
+    let ways = [
+        (unavailable, &replicas.unavailable),
+        (Diagnosis::ShardsMissing, &broken),
+        (Diagnosis::PinsNeverStored, &replicas.never_stored),
+        (Diagnosis::PinsMaybeLost, &replicas.maybe_lost),
+        (too_few, &replicas.under_replicated),
+        (Diagnosis::PinsInOneZone, &replicas.in_one_zone),
+        (Diagnosis::PinsFetching, &replicas.fetching),
     ];
-    problems.into_iter().flatten().collect()
-}
-
-/// Returns the problem of the affected pins, if there are any. `what` completes the sentence "2
-/// pins have".
-fn pin_problem(
-    kind: ProblemKind,
-    severity: Severity,
-    affected: &Affected,
-    what: &str,
-    command: &str,
-) -> Option<HealthProblem> {
-    if affected.n_pins == 0 {
-        return None;
-    }
-
-    let subject = counted(affected.n_pins, "pin has", "pins have");
-    Some(HealthProblem {
-        pins: Some(affected.n_pins),
-        examples: affected.examples.clone(),
-        ..problem(kind, severity, format!("{subject} {what}."), command)
-    })
+    let present = ways.into_iter().filter(|(_, pins)| pins.n_pins > 0);
+    let problem = |(diagnosis, pins): (Diagnosis, &Affected)| {
+        Problem::new(diagnosis).with_pins(Some(pins.n_pins), &pins.examples)
+    };
+    present.map(problem).collect()
 }

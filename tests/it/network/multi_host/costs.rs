@@ -24,6 +24,9 @@ const DEAD_SERVERS: u32 = 30;
 /// The number of pins or files in each kind of work.
 const N_JOBS: u32 = 10;
 
+/// How long the node may search more often than Kubo.
+const FIRST_MINUTES: Duration = Duration::from_secs(100);
+
 /// The dials and DNS queries that one lookup more or less can cause.
 const NOISE: u64 = 20;
 
@@ -36,6 +39,8 @@ enum Work {
     Stalled,
     /// Nobody has the content.
     Searching,
+    /// The same, measured after [`FIRST_MINUTES`].
+    StillSearching,
     Announcing,
 }
 
@@ -44,7 +49,8 @@ impl Work {
     fn max_percent(self) -> u64 {
         match self {
             // The node repeats its first search after 10 s, and Kubo only after a minute.
-            Self::Searching => 250,
+            Self::Searching => 190,
+            Self::StillSearching => 120,
             Self::Starting | Self::Idle | Self::Fetching | Self::Stalled | Self::Announcing => 120,
         }
     }
@@ -71,6 +77,7 @@ async fn node_costs_strangers_no_more_than_kubo() {
         Work::Fetching,
         Work::Stalled,
         Work::Searching,
+        Work::StillSearching,
         Work::Announcing,
     ] {
         let costs = tokio::join!(node.measure(work, length), kubo.measure(work, length));
@@ -120,10 +127,23 @@ impl<'a> Side<'a> {
     }
 
     async fn measure(&self, work: Work, length: Duration) -> Cost {
-        let jobs = (0..N_JOBS).map(|n| self.run_job(work, n, length));
-        tokio::join!(join_all(jobs), sleep(length));
-
         let Network { crowd, internet } = self.network;
+        let unmeasured = match work {
+            Work::StillSearching => FIRST_MINUTES,
+            _ => Duration::ZERO,
+        };
+
+        let jobs = (0..N_JOBS).map(|n| self.run_job(work, n, unmeasured + length));
+        let measurement = async {
+            if !unmeasured.is_zero() {
+                sleep(unmeasured).await;
+                internet.take_traffic(&self.home.public_ip).await;
+                crowd.take_message_count(&self.daemon.id).await;
+            }
+            sleep(length).await;
+        };
+        tokio::join!(join_all(jobs), measurement);
+
         Cost {
             sent: internet.take_traffic(&self.home.public_ip).await,
             n_bitswap_messages: crowd.take_message_count(&self.daemon.id).await,
@@ -147,7 +167,7 @@ impl<'a> Side<'a> {
                 let root = crowd.provide(provider, 1000).await;
                 self.pin_in_vain(&root, length).await;
             }
-            Work::Searching => {
+            Work::Searching | Work::StillSearching => {
                 let absent = format!("f01551220{:064x}", rand::random::<u128>());
                 self.pin_in_vain(&absent, length).await;
             }

@@ -111,8 +111,3 @@ impl archive::Progress for Reporter {
         );
     }
 }
-
-/// Formats a number with a noun, such as `2 pins`.
-pub(super) fn count(n: u64, noun: &str) -> String {
-    format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
-}

@@ -8,12 +8,13 @@ use archive::{
     Archive, Context, CreateOptions, Env, Error, Progress as _, PruneOptions, RestoreOptions,
 };
 use cluster_client::RestClient;
+use cluster_types::text::counted;
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use super::reporter::{Reporter, count};
+use super::reporter::Reporter;
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::{DialerOf, connect};
@@ -361,13 +362,13 @@ impl<'a> Command<'a, '_> {
         } else {
             format!(
                 "damage in {} and {}",
-                count(found.damaged_files, "file"),
-                count(found.damaged_pins, "pin")
+                counted(found.damaged_files, "file", "files"),
+                counted(found.damaged_pins, "pin", "pins")
             )
         };
 
-        let runs = count(found.runs, "run");
-        let files = count(found.car_files, "CAR file");
+        let runs = counted(found.runs, "run", "runs");
+        let files = counted(found.car_files, "CAR file", "CAR files");
         let size = self.output.size(found.bytes);
         self.print(
             &found,
@@ -394,7 +395,7 @@ impl<'a> Command<'a, '_> {
             .map_err(failure)?;
 
         if done.under_replicated_pins > 0 {
-            let pins = count(done.under_replicated_pins, "pin");
+            let pins = counted(done.under_replicated_pins, "pin", "pins");
             self.reporter.warn(&format!(
                 "the cluster has too few peers for the minimum of replicas of {pins}; add peers"
             ));
@@ -402,7 +403,7 @@ impl<'a> Command<'a, '_> {
 
         let mut text = format!(
             "Restored {} from run {}",
-            count(done.restored_pins, "pin"),
+            counted(done.restored_pins, "pin", "pins"),
             done.run
         );
         for (n, state) in [
@@ -533,9 +534,9 @@ impl<'a> Command<'a, '_> {
             }
         }
 
-        let removed = count(pruned.removed_runs.len() as u64, "run");
+        let removed = counted(pruned.removed_runs.len() as u64, "run", "runs");
         let freed = self.output.size(pruned.freed_bytes);
-        let kept = count(pruned.kept_runs.len() as u64, "run");
+        let kept = counted(pruned.kept_runs.len() as u64, "run", "runs");
         self.print(
             &pruned,
             &format!("{remove} {removed}, {free} {freed} and {keep} {kept}"),
@@ -605,7 +606,7 @@ fn describe(run: &archive::Run, output: &Output<'_>) -> String {
     format!(
         "{} | {}{notes} | {} added{unconfirmed}",
         run.id,
-        count(run.pins, "pin"),
+        counted(run.pins, "pin", "pins"),
         output.size(run.added_bytes)
     )
 }

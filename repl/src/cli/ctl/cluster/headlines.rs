@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use cluster_client::RestClient;
-use cluster_types::{Cid, Headline, HealthSummary};
+use cluster_types::{Cid, Headline, HealthReport};
 
 use crate::cli::ctl::lookup::labels;
 use crate::escape::{clean, quote};
@@ -12,8 +12,8 @@ use crate::escape::{clean, quote};
 const MAX_NAMED: usize = 3;
 
 /// Returns the escaped lines that describe the problems of a summary.
-pub(crate) async fn lines(client: &RestClient, health: &HealthSummary) -> Vec<String> {
-    let headlines = health.headlines();
+pub(crate) async fn lines(client: &RestClient, report: &HealthReport) -> Vec<String> {
+    let headlines = &report.headlines;
     let examples = headlines
         .iter()
         .flat_map(|one| one.examples.iter().take(MAX_NAMED));
@@ -49,14 +49,11 @@ fn describe(headline: &Headline, names: &HashMap<Cid, &str>) -> Vec<String> {
         lines.push(format!("  Files: {}{others}", files.join(", ")));
     }
 
-    let command = headline.command.trim_start_matches("ipfs-cluster-ctl ");
-    // Advice that quotes a command needs no other.
-    let explained = command
-        .strip_prefix("why ")
-        .and_then(|text| text.parse().ok());
-    if let Some(name) = explained.and_then(|cid| names.get(&cid)) {
+    let explained = headline.examples.first().filter(|_| headline.step == "why");
+    if let Some(name) = explained.and_then(|cid| names.get(cid)) {
         lines.push(format!("  Next: why {}", quote(name)));
-    } else if !headline.advice.contains('"') {
+    } else if !headline.advice_has_command {
+        let command = headline.command.trim_start_matches("ipfs-cluster-ctl ");
         lines.push(format!("  Next: {command}"));
     }
     lines

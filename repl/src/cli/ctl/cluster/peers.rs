@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cluster_client::{self as client, RestClient};
 use cluster_types::go::time::Time;
+use cluster_types::text::counted;
 use cluster_types::text::one_line;
 use cluster_types::values::PeerError;
 use cluster_types::{Cid, MAX_COUNTED_PINS, PeerId, Purpose, Threshold, parse_peer_id};
@@ -224,13 +225,12 @@ impl LastReplicas {
         }
 
         let at_least = if is_incomplete { "at least " } else { "" };
-        let pins = if self.n_pins == 1 { "pin" } else { "pins" };
+        let pins = counted(self.n_pins, "pin", "pins");
         let example = self.cids.first().or(self.mfs_root.as_ref());
         let example = example.map(|cid| format!(", for example {cid}"));
         output.note(&format!(
-            "Warning: {name} may have the last replica of {at_least}{} {pins}{}. Keep its IPFS \
+            "Warning: {name} may have the last replica of {at_least}{pins}{}. Keep its IPFS \
              repository until \"audit\" shows that other peers have the content.",
-            self.n_pins,
             example.unwrap_or_default()
         ));
     }

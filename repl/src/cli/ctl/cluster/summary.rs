@@ -42,6 +42,7 @@ pub(crate) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> R
     if output.is_for_person() {
         show_to_person(&request.client, &report, output).await?;
     } else {
+        report.headlines.clear();
         output.show(&report)?;
     }
     let health = report.health;
@@ -75,7 +76,7 @@ async fn show_to_person(
     }
 
     let mut lines = vec![first];
-    lines.extend(headlines::lines(client, health).await);
+    lines.extend(headlines::lines(client, report).await);
     lines.extend(
         health
             .notes
@@ -124,7 +125,7 @@ pub(crate) async fn hint_at_missing_copies(client: &RestClient, output: &mut Out
 }
 
 async fn read_report(client: &RestClient) -> client::Result<HealthReport> {
-    let report = client.health_report();
+    let report = client.health_headlines();
     let silence = client::Error {
         code: 0,
         message: format!(

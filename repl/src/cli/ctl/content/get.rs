@@ -12,6 +12,7 @@ use std::{fs, io};
 use cluster_types::FileKind;
 use cluster_types::go::system::error_text;
 use cluster_types::go::time::Time;
+use cluster_types::text::counted;
 use indicatif::ProgressBar;
 use ipld::read::tree::{Step, Tree};
 use ipld::read::unixfs::EntryKind;
@@ -384,10 +385,9 @@ fn unwritable(path: &Path) -> impl Fn(io::Error) -> Failure {
 
 impl Text for Saved {
     fn text(&self, _: Time, out: &mut Lines) {
-        let files = if self.files == 1 { "file" } else { "files" };
+        let files = counted(self.files, "file", "files");
         out.line(format_args!(
-            "Saved {} {files} ({}) to {}",
-            self.files,
+            "Saved {files} ({}) to {}",
             out.size(self.bytes),
             self.path
         ));

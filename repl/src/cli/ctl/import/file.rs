@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ffi::OsStr;
 
+use cluster_types::text::counted;
 use cluster_types::text::to_utf8;
 use cluster_types::{Cid, PinMode};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -151,11 +152,8 @@ fn name_fields(labels: &Labels, listing: &Listing, note: &mut dyn FnMut(&str)) {
 
     for ((is_excluded, field), n) in counts.iter().take(MAX_NAMED_FIELDS) {
         let verb = if *is_excluded { "excluded" } else { "supplied" };
-        let noun = if *n == 1 { "CID" } else { "CIDs" };
-        note(&format!(
-            "The field {} {verb} {n} {noun}",
-            excerpt(field, 120)
-        ));
+        let cids = counted(*n, "CID", "CIDs");
+        note(&format!("The field {} {verb} {cids}", excerpt(field, 120)));
     }
     if counts.len() > MAX_NAMED_FIELDS {
         note(&format!(

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_types::go::time::Time;
+use cluster_types::text::counted;
 use cluster_types::{
     AddedOutput, Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, Multiaddr, Pin,
     PinMode, PinType, RaftHealth, RaftMember, TrackerStatus, parse_peer_id,
@@ -71,10 +72,7 @@ pub(crate) fn id(id: &Id, is_alone: bool) -> Rows {
         ("version", Cell::text(&id.version)),
         (
             "sees",
-            Cell::text(format!(
-                "{sees} other {}",
-                if sees == 1 { "peer" } else { "peers" }
-            )),
+            Cell::text(counted(sees, "other peer", "other peers")),
         ),
     ];
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use cluster_types::backup::{Verifier, may_hold_pins};
 use cluster_types::file::AtomicFile;
 use cluster_types::go::system::error_text;
+use cluster_types::text::counted;
 use cluster_types::text::one_line;
 use futures::StreamExt as _;
 
@@ -110,12 +111,8 @@ pub(crate) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         }
     }
     output.inform(NO_CONTENT);
-    let pins = if summary.n_pins == 1 { "pin" } else { "pins" };
-    output.print_summary(&format!(
-        "Saved {} {pins} to {}",
-        summary.n_pins,
-        path.display()
-    ))
+    let pins = counted(summary.n_pins, "pin", "pins");
+    output.print_summary(&format!("Saved {pins} to {}", path.display()))
 }
 
 /// Fails if `path` is the user's own data, and not a place for a backup.

@@ -2,6 +2,7 @@
 
 use cluster_types::go::query::Query;
 use cluster_types::go::time::Time;
+use cluster_types::text::counted;
 use cluster_types::values::format_size;
 use cluster_types::{
     Capacity, FileInfo, FileKind, FilePin, FileQuery, HealthPeer, Page, Pin, PinQuery, PinTypes,
@@ -222,10 +223,7 @@ pub(crate) async fn capacity(
         return output.show(&capacity);
     }
 
-    let copies = match capacity.replicas {
-        1 => "1 copy".to_owned(),
-        n => format!("{n} copies"),
-    };
+    let copies = counted(capacity.replicas, "copy", "copies");
     let free = usable_space(&capacity, output);
     output.raw(&format!("Free: {free}, with {copies} of each file\n"))?;
 
@@ -262,14 +260,17 @@ impl Text for Capacity {
         }
 
         let space = |free, total| format!("{} free of {}", out.size(free), out.size(total));
-        let count = |n, what| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
         let raw = space(self.raw_free_bytes, self.raw_total_bytes);
         let usable = space(self.usable_free_bytes, self.usable_total_bytes);
-        put_line!(out, "Raw:    {raw} on {}", count(self.peers, "peer"));
+        put_line!(
+            out,
+            "Raw:    {raw} on {}",
+            counted(self.peers, "peer", "peers")
+        );
         put_line!(
             out,
             "Usable: {usable} with {}",
-            count(self.replicas, "replica")
+            counted(self.replicas, "replica", "replicas")
         );
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_client::RestClient;
+use cluster_types::api::failure::PinFailure;
 use cluster_types::{Cid, TrackerStatus};
 
 /// How long a command waits for the first block before it looks for this cause.
@@ -26,24 +27,13 @@ pub(crate) async fn is_out_of_reach(client: &RestClient, cid: Cid) -> bool {
 
     let mut is_searched = false;
     for info in status.peer_map.values() {
+        let has_no_source = PinFailure::of(info.status, &info.error) == Some(PinFailure::NoSource);
         match info.status {
             TrackerStatus::PINNING => is_searched = true,
-            TrackerStatus::PIN_ERROR if is_timeout(&info.error) => is_searched = true,
+            TrackerStatus::PIN_ERROR if has_no_source => is_searched = true,
             TrackerStatus::REMOTE | TrackerStatus::PIN_QUEUED => {}
             _ => return false,
         }
     }
     is_searched && fetches.iter().all(|fetch| fetch.blocks == 0)
-}
-
-/// Returns whether the error of a pin says that no node has sent the content.
-pub(super) fn is_timeout(error: &str) -> bool {
-    let error = error.to_lowercase();
-    let signs = [
-        "context canceled",
-        "deadline exceeded",
-        "timed out",
-        "no peer",
-    ];
-    signs.iter().any(|sign| error.contains(sign))
 }

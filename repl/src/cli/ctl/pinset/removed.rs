@@ -3,6 +3,7 @@
 
 use cluster_client as client;
 use cluster_types::go::time::{Duration, Time};
+use cluster_types::text::counted;
 use cluster_types::{Cid, ContentState, FilePin, Pin, RemovedPin, RestoredPin, cid_begins};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -202,7 +203,10 @@ pub(crate) async fn forget(request: &Request<'_>, output: &mut Output<'_>) -> Re
     }
     let failure = exit::Failure::new(
         "forgetting pins",
-        format!("{} could not be forgotten", pins(n_failed)),
+        format!(
+            "{} could not be forgotten",
+            counted(n_failed, "pin", "pins")
+        ),
     );
     Err(Failure::Line(failure.with_code(NOT_FORGOTTEN)))
 }
@@ -288,14 +292,6 @@ fn is_meant(record: &RemovedPin, text: &str) -> bool {
         || text.contains('…') && cid_begins(&record.pin.cid, text)
 }
 
-fn pins(n: usize) -> String {
-    if n == 1 {
-        "1 pin".to_owned()
-    } else {
-        format!("{n} pins")
-    }
-}
-
 /// The numbers of results that make `pin restore` fail.
 #[derive(Default)]
 struct Totals {
@@ -313,11 +309,14 @@ impl Totals {
     }
 
     fn failure(&self) -> Option<exit::Failure> {
-        let failed = format!("{} could not be restored", pins(self.n_failed));
+        let failed = format!(
+            "{} could not be restored",
+            counted(self.n_failed, "pin", "pins")
+        );
         let missing = format!(
             "the content of {} is missing; add it again with add --no-pin, or with add --shard if \
              it was sharded",
-            pins(self.n_missing)
+            counted(self.n_missing, "pin", "pins")
         );
 
         let (cause, code) = match (self.n_failed, self.n_missing) {

@@ -6,8 +6,9 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use cluster_api::{ClusterApi, SpaceRemedy, is_no_space};
+use cluster_api::{ClusterApi, SpaceRemedy};
 use cluster_client::RestClient;
+use cluster_types::api::failure::PinFailure;
 use cluster_types::go::time::Time;
 use cluster_types::values::format_duration;
 use cluster_types::{
@@ -24,8 +25,9 @@ use crate::cli::ctl::output::rows::{factors, replication_factor};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::{Request, cid};
 use crate::escape::clean;
+use crate::render::colour::Tone;
 use crate::render::table::{Table, wrap};
-use crate::render::view::{Tone, View, excerpt, relative};
+use crate::render::view::{View, excerpt, relative};
 
 /// Width of the label column of the report.
 const LABEL_WIDTH: usize = 10;
@@ -610,16 +612,7 @@ fn was_seen_recently(peer: &WhyPeer, view: &View) -> bool {
 /// Suggests a remedy for an allocated peer that does not hold the pin. `has_replica` says whether
 /// another peer does.
 fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) -> String {
-    let error = peer.error.to_lowercase();
-    let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
-    let is_daemon_down = mentions(&[
-        "connection refused",
-        "no such file or directory",
-        "connect:",
-    ]);
-    let has_responded = peer.status != TrackerStatus::CLUSTER_ERROR;
-    let is_content_unavailable = has_responded && private::is_timeout(&peer.error);
-
+    let failure = PinFailure::of(peer.status, &peer.error);
     let next = match peer.next_try {
         Some(at) if at.unix() > view.now.unix() => {
             format!(
@@ -636,12 +629,12 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
         ""
     };
 
-    match peer.status {
-        TrackerStatus::PINNED => format!("run status {} in its lower cluster", pin.cid),
-        TrackerStatus::PIN_QUEUED => {
+    match (peer.status, failure) {
+        (TrackerStatus::PINNED, _) => format!("run status {} in its lower cluster", pin.cid),
+        (TrackerStatus::PIN_QUEUED, _) => {
             format!("is queued; in the shell: watch status {cid} --until pinned")
         }
-        TrackerStatus::PINNING => {
+        (TrackerStatus::PINNING, _) => {
             format!("is being fetched; in the shell: watch status {cid} --until pinned")
         }
         _ if !peer.member && was_seen_recently(peer, view) => {
@@ -650,41 +643,35 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
                 .to_owned()
         }
         _ if !peer.member => offline_remedy(peer, pin, cid, has_replica, view),
-        TrackerStatus::UNEXPECTEDLY_UNPINNED => {
+        (_, Some(PinFailure::Lost)) => {
             format!("the IPFS daemon has lost it; recover {cid} pins it again")
         }
-        // A Raft peer stays a member while it is down. The refused connection is to the peer, not
-        // to its daemon.
-        TrackerStatus::CLUSTER_ERROR if mentions(&["failed to dial"]) => {
+        // A Raft peer stays a member while it is down.
+        (_, Some(PinFailure::PeerUnreachable)) => {
             "the peer cannot be reached. Start it, or run peers replace if it is lost".to_owned()
         }
-        _ if is_daemon_down => {
-            format!(
-                "the IPFS daemon does not respond. Start it; {next}. To retry now, run recover \
-                {cid}"
-            )
-        }
-        // The health summary has no advice for a peer that has room, but too little for this pin.
-        _ if is_no_space(&peer.error) => {
-            format!(
-                "it has no space left. {} Afterwards, run recover {cid}",
-                SpaceRemedy::Grow.advice()
-            )
-        }
-        _ if mentions(&["queue is full"]) => {
-            format!("its pin queue is full; wait, or raise max_pin_queue_size; {next}")
-        }
-        _ if is_content_unavailable => {
-            format!(
-                "no reachable IPFS node has the content. Start a peer that has it, or add the \
-                 files again with add --no-pin; {next}. To retry now, run recover {cid}. To \
-                 remove the pin{for_whom}, run pin rm {cid}"
-            )
-        }
-        TrackerStatus::CLUSTER_ERROR => {
+        (_, Some(PinFailure::PeerSilent)) => {
             "the peer does not respond; peers shows whether it is online".to_owned()
         }
-        _ => format!("{next}. To retry now, run recover {cid}"),
+        (_, Some(PinFailure::DaemonUnreachable)) => format!(
+            "the IPFS daemon does not respond. Start it; {next}. To retry now, run recover {cid}"
+        ),
+        // The health summary has no advice for a peer that has room, but too little for this pin.
+        (_, Some(PinFailure::NoSpace)) => format!(
+            "it has no space left. {} Afterwards, run recover {cid}",
+            SpaceRemedy::Grow.advice()
+        ),
+        (_, Some(PinFailure::QueueFull)) => {
+            format!("its pin queue is full; wait, or raise max_pin_queue_size; {next}")
+        }
+        (_, Some(PinFailure::NoSource)) => format!(
+            "no reachable IPFS node has the content. Start a peer that has it, or add the files \
+             again with add --no-pin; {next}. To retry now, run recover {cid}. To remove the \
+             pin{for_whom}, run pin rm {cid}"
+        ),
+        (_, Some(PinFailure::DaemonSlow | PinFailure::Damaged | PinFailure::Refused) | None) => {
+            format!("{next}. To retry now, run recover {cid}")
+        }
     }
 }
 

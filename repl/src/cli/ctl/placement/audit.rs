@@ -1,6 +1,7 @@
 //! The `audit` command: lists pins that have too few or too many replicas.
 
 use cluster_types::go::time::Time;
+use cluster_types::text::counted;
 use cluster_types::{AuditPeer, AuditRow, PeerId, TrackerStatus};
 use futures::TryStreamExt as _;
 
@@ -92,8 +93,7 @@ pub(crate) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
     } else if output.view().is_some() || totals.missing == 0 {
         output.print_summary(&match totals.missing {
             0 => "No copy is missing.".to_owned(),
-            1 => "1 copy is missing.".to_owned(),
-            n => format!("{n} copies are missing."),
+            n => format!("{} missing.", counted(n, "copy is", "copies are")),
         })?;
     }
 
@@ -104,9 +104,8 @@ pub(crate) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
             code: COPIES_ARE_MISSING,
         })),
         n => {
-            let replicas = if n == 1 { "replica is" } else { "replicas are" };
-            let failure =
-                exit::Failure::new("auditing the pins", format!("{n} {replicas} missing"));
+            let replicas = counted(n, "replica is", "replicas are");
+            let failure = exit::Failure::new("auditing the pins", format!("{replicas} missing"));
             Err(Failure::Line(failure.with_code(COPIES_ARE_MISSING)))
         }
     }

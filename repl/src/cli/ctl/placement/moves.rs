@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use cluster_types::go::size;
 use cluster_types::go::time::Time;
+use cluster_types::text::counted;
 use cluster_types::{Drain, MoveProgress, PinMove};
 
 use super::caveats;
@@ -219,11 +220,8 @@ pub(crate) async fn rebalance(
     output.stream(moves).await?;
 
     let verb = if is_dry_run { "would move" } else { "move" };
-    let pins = if n_moves == 1 { "copy" } else { "copies" };
-    output.print_summary(&format!(
-        "{n_moves} {pins} {verb}, {}",
-        size::bytes(n_bytes)
-    ))
+    let copies = counted(n_moves, "copy", "copies");
+    output.print_summary(&format!("{copies} {verb}, {}", size::bytes(n_bytes)))
 }
 
 /// Returns the required peer name or ID at argument index `n`.
@@ -240,13 +238,7 @@ pub(crate) fn line(drain: &Drain) -> String {
 }
 
 fn progress(drain: &Drain) -> String {
-    let pins = |n: u64| {
-        if n == 1 {
-            "1 pin".to_owned()
-        } else {
-            format!("{n} pins")
-        }
-    };
+    let pins = |n: u64| counted(n, "pin", "pins");
 
     // Scripts, including those of released Helm charts, search this line for "drained".
     let mut text = match drain.left {

@@ -3,6 +3,7 @@
 use cluster_client::{self as client, RestClient};
 use cluster_types::api::space::{MAKE_ROOM, SpaceRemedy};
 use cluster_types::go::size;
+use cluster_types::text::counted;
 use cluster_types::{Cid, TrackerStatus};
 use parking_lot::Mutex;
 
@@ -18,12 +19,8 @@ pub(super) async fn line(
 ) -> String {
     let added = {
         let tally = tally.lock();
-        let files = if tally.n_files == 1 { "file" } else { "files" };
-        format!(
-            "Added {} {files} ({})",
-            tally.n_files,
-            size::bytes(tally.n_bytes)
-        )
+        let files = counted(tally.n_files, "file", "files");
+        format!("Added {files} ({})", size::bytes(tally.n_bytes))
     };
 
     let Some(cid) = awaited else {
@@ -35,8 +32,7 @@ pub(super) async fn line(
         .filter(|info| info.status == TrackerStatus::PINNED);
     match holders.count() {
         0 => format!("{added}."),
-        1 => format!("{added}, with 1 copy."),
-        n => format!("{added}, with {n} copies."),
+        n => format!("{added}, with {}.", counted(n, "copy", "copies")),
     }
 }
 

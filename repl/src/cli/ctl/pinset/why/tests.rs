@@ -125,7 +125,8 @@ next      beta: no reachable IPFS node has the content. Start a peer that has
 
 #[test]
 fn report_lists_the_claims_of_a_pin_with_marks() {
-    let failed = r#""allocated":true,"member":true,"status":"pin_error","error":"timed out""#;
+    let failed =
+        r#""allocated":true,"member":true,"status":"pin_error","error":"context canceled""#;
     let mut why = why(true, &[peer(0, "a", failed)]);
     let pin = why.pin.as_mut().unwrap();
     let mut claims = pin.claims();
@@ -218,6 +219,12 @@ fn advice_depends_on_the_peer_status() {
                 r#"{here}"status":"cluster_error","error":"failed to dial b: connection refused""#
             ),
             "b: the peer cannot be reached. Start it, or run peers replace if it is lost",
+        ),
+        (
+            format!(
+                r#"{here}"status":"pin_error","error":"pin: open /a/blocks: no such file or directory""#
+            ),
+            "b: the pin will be retried. To retry now, run recover $_",
         ),
         (
             format!(r#"{here}"status":"cluster_error","error":"context deadline exceeded""#),
