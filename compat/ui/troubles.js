@@ -37,13 +37,16 @@ export async function troubles(signal, onProgress) {
     }
     n += 1;
     if (n % 1000 === 0) onProgress(n);
-    for (const [peer, { code, error }] of Object.entries(pin.failures ?? {})) {
-      const info = pin.peer_map?.[peer];
-      const key = `${info?.status} ${error}`;
+    for (const [peer, { status, peername }] of Object.entries(pin.peer_map ?? {})) {
+      const failure = pin.failures?.[peer];
+      if (!failure) continue;
+
+      const key = `${status} ${failure.error}`;
+      const reason = failure.error || status.replaceAll('_', ' ');
       /** @type {Group} */
-      const group = groups.get(key) ?? { key, code, reason: error || code.replaceAll('_', ' '), peers: new Set(), pins: new Map() };
+      const group = groups.get(key) ?? { key, code: failure.code, reason, peers: new Set(), pins: new Map() };
       groups.set(key, group);
-      group.peers.add(info?.peername || peer);
+      group.peers.add(peername || peer);
       group.pins.set(pin.cid, pin.name);
     }
   }

@@ -70,7 +70,12 @@ async fn events_stream_as_json_lines_or_sse_with_names_escaped() {
         }
         log.add(vec![pinned(6, name), Event { id: 7, ..failed }]);
     };
-    let lines = read(&server, "/events", "", "\"error\":\"no\"}");
+    let lines = read(
+        &server,
+        "/events",
+        "",
+        "\"error\":\"no\",\"failure\":\"refused\"}",
+    );
     let sse = read(
         &server,
         "/events?type=pinned",
