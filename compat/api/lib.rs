@@ -307,6 +307,11 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn unpin_path(&self, path: &str) -> Result<Pin>;
     /// Resolves an IPFS path to a CID with the IPFS daemon.
     async fn resolve(&self, path: &str) -> Result<Cid>;
+    /// Like [`Self::resolve`], for an `/ipns/` path and without the daemon's cache.
+    #[doc(hidden)]
+    async fn resolve_afresh(&self, path: &str) -> Result<Cid> {
+        self.resolve(path).await
+    }
 
     /// Lists the pins of the given types in storage order.
     fn allocations(&self, types: PinTypes) -> Items<Pin>;

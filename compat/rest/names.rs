@@ -90,7 +90,7 @@ pub(super) async fn publish(call: Call) -> Answer {
     let content = if query.contains("cid") {
         let text = query.get("cid");
         let cid = if text.starts_with("/ipns/") {
-            api.resolve(text).await?
+            api.resolve_afresh(text).await?
         } else {
             parse_cid(text).map_err(|cause| {
                 Failure::bad_request(format!("parameter cid is {}: {cause}", quote(text)))

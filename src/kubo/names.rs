@@ -31,6 +31,14 @@ impl Client {
         self.resolve(&resolved.path).await
     }
 
+    /// Returns the path in the DNSLink record of a domain, without the daemon's cache.
+    pub async fn dnslink(&self, domain: &str) -> Result<String, Error> {
+        let domain = escape(domain);
+        let command = format!("name/resolve?arg=/ipns/{domain}&nocache=true&recursive=false");
+        let resolved: Resolved = self.call(&command).await?;
+        Ok(resolved.path)
+    }
+
     /// Returns the signed record of an IPNS name.
     pub async fn ipns_record(&self, name: &str, is_offline: bool) -> Result<Vec<u8>, Error> {
         let name = escape(name);

@@ -648,8 +648,13 @@ impl Names {
             ));
         }
 
-        self.store_record(*name, signed.clone(), signed.record.remaining_lifetime(now))
-            .await?;
+        // If this node has the key, it renews the record with the lifetime that it was published with.
+        let (repo, row) = (self.repo.clone(), name.to_bytes());
+        let published_with = blocking(move || Ok(repo.name_lifetime(&row)?)).await?;
+        let remaining = signed.record.remaining_lifetime(now);
+        let lifetime = remaining.max(published_with.unwrap_or_default());
+
+        self.store_record(*name, signed.clone(), lifetime).await?;
         if is_offline {
             return Ok(());
         }

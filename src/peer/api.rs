@@ -414,6 +414,11 @@ impl ClusterApi for Cluster {
         })
     }
 
+    async fn resolve_afresh(&self, path: &str) -> Result<Cid> {
+        let resolved = self.inner.ipfs.resolve_afresh(path).await;
+        resolved.map_err(internal_error)
+    }
+
     fn allocations(&self, types: PinTypes) -> Items<Pin> {
         self.inner.reader.allocations(types)
     }

@@ -69,6 +69,7 @@ pub(super) struct Components {
     pub(super) peer: PeerId,
     pub(super) config: Arc<config::Cluster>,
     pub(super) consensus: Arc<dyn Consensus>,
+    pub(super) db: Arc<dyn store::Storage>,
     pub(super) network: SharedNetwork,
     pub(super) monitor: Monitor,
     pub(super) placement: Placement,
@@ -293,7 +294,7 @@ impl Components {
         let archives = Archives::new(&handles, Arc::clone(&args.db));
         let health = Health::new(
             &handles,
-            args.db,
+            Arc::clone(&args.db),
             &members,
             &readiness,
             &mfs,
@@ -371,6 +372,7 @@ impl Components {
             peer,
             config: handles.config,
             consensus: handles.consensus,
+            db: args.db,
             network: handles.network,
             monitor: handles.monitor,
             placement: handles.placement,

@@ -86,6 +86,10 @@ pub const ARCHIVE_RUNS: &[u8] = b"archive/runs";
 /// [`crate::archive_runs`]: when the state was last cleaned, in Unix seconds (`i64`).
 pub const ARCHIVE_CLEANED_AT: &[u8] = b"archive/cleaned";
 
+/// Followed names: key prefix, followed by a name. Value: JSON with the `source`, what it `last`
+/// pointed to, and the highest `sequences` of its IPNS keys.
+pub const FOLLOWED_SOURCE_PREFIX: &[u8] = b"followed source/";
+
 // The following keys belong to the pin tracker and the Kubo client.
 
 /// Tracker: the pinset key after which the background comparison with the IPFS daemon resumes.

@@ -30,7 +30,7 @@ pub enum FollowState {
     UpToDate,
     /// A version waits for its replicas.
     Pending,
-    /// The source points to a kept version that is not current.
+    /// The operator has chosen another version since the source last changed.
     Differs,
     /// The content of the source is too large or too small.
     Refused,

@@ -14,6 +14,16 @@ use cluster_compat::types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use serde_json::{Value, json};
 
+/// The global option that keeps the secrets of links out of Caddy's log of failed requests.
+const HIDE_LINKS: &str = "\tlog default {\n\
+    \t\tformat filter {\n\
+    \t\t\twrap json\n\
+    \t\t\tfields {\n\
+    \t\t\t\trequest>uri regexp ^/share/[^/]+ /share/SECRET\n\
+    \t\t\t}\n\
+    \t\t}\n\
+    \t}\n";
+
 /// The port of a new WebSocket listener, unless it is in use.
 const WEBSOCKET_PORT: u16 = 4002;
 /// The directory of the denylists, in the configuration directory.
@@ -120,6 +130,7 @@ impl Domain {
             return format!(
                 "To serve the public, point {host} at this machine, open ports 80, 443 and 4001, \
                  and put this into /etc/caddy/Caddyfile:\n\n\
+                 {{\n{HIDE_LINKS}}}\n\n\
                  {host} {{\n{routes}}}\n\n"
             );
         };
@@ -131,6 +142,7 @@ impl Domain {
              put this into /etc/caddy/Caddyfile:\n\n\
              {{\n\
              \tdefault_sni {ip}\n\
+             {HIDE_LINKS}\
              }}\n\n\
              {host} {{\n\
              \ttls {{\n\

@@ -218,7 +218,7 @@ async fn query_dns(resolvers: &Resolvers, domain: &str) -> Result<Resolution, Er
 
     for query_name in [format!("_dnslink.{fqdn}"), fqdn.clone()] {
         let response = tokio::time::timeout(DNS_TIMEOUT, resolvers.txt(&query_name)).await;
-        let Ok(response) = response else { continue };
+        let response = response.map_err(|_| failed("the name server does not respond"))?;
         let records = response.map_err(|cause| failed(&cause.to_string()))?;
 
         let min_ttl = records.iter().map(|record| record.ttl).min();
@@ -242,15 +242,23 @@ async fn query_dns(resolvers: &Resolvers, domain: &str) -> Result<Resolution, Er
     Err(failed(missing))
 }
 
-/// Returns the content path of a TXT record of the form `dnslink=PATH`, if the path is valid.
+/// Returns the content path of a TXT record. Go also accepts a bare CID in place of the path, and
+/// either without `dnslink=`.
 fn linked_path(record: &RData) -> Option<String> {
     let RData::TXT(text) = record else {
         return None;
     };
 
     let text = String::from_utf8(text.txt_data.concat()).ok()?;
-    let path = text.strip_prefix("dnslink=")?;
-    parse(path).is_ok().then(|| path.to_owned())
+    let target = text.strip_prefix("dnslink=").unwrap_or(&text);
+    if let Ok(cid) = cluster_types::parse_cid(target)
+        && !target.starts_with('/')
+    {
+        return Some(format!("/ipfs/{cid}"));
+    }
+
+    let is_content = target.starts_with("/ipfs/") || target.starts_with("/ipns/");
+    (is_content && parse(target).is_ok()).then(|| target.to_owned())
 }
 
 #[cfg(test)]
@@ -277,6 +285,25 @@ mod tests {
             &"a.".repeat(200),
         ] {
             assert!(!links.has(host).await, "{host}");
+        }
+    }
+
+    #[test]
+    fn records_have_the_forms_that_kubo_accepts() {
+        use hickory_resolver::proto::rr::rdata::TXT;
+
+        let path = Some("/ipfs/bafkqaaa");
+        for (text, expected) in [
+            ("dnslink=/ipfs/bafkqaaa", path),
+            ("dnslink=bafkqaaa", path),
+            ("/ipfs/bafkqaaa", path),
+            ("bafkqaaa", path),
+            ("dnslink=/ipns/a.example/b", Some("/ipns/a.example/b")),
+            ("dnslink=/ipld/bafkqaaa", None),
+            ("v=spf1 -all", None),
+        ] {
+            let record = RData::TXT(TXT::new(vec![text.to_owned()]));
+            assert_eq!(linked_path(&record).as_deref(), expected, "{text}");
         }
     }
 

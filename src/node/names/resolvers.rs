@@ -17,7 +17,7 @@ const DNS_MESSAGE: &str = "application/dns-message";
 /// Maximum size of a DNS message.
 const MAX_MESSAGE_BYTES: usize = 65_535;
 
-/// Why a service gave no usable response.
+/// Why a resolver gave no usable response.
 #[derive(Debug, thiserror::Error)]
 #[error("the resolver {origin} failed: {cause}")]
 pub(super) struct ServiceError {
@@ -66,7 +66,10 @@ impl Resolvers {
     /// Returns the answers to a query for the TXT records of a fully qualified name.
     pub(super) async fn txt(&self, name: &str) -> Result<Vec<Record>, ServiceError> {
         let Some(url) = self.service_for(name) else {
-            return Ok(ask_system(name).await.unwrap_or_default());
+            return ask_system(name).await.map_err(|cause| ServiceError {
+                origin: "of the system".to_owned(),
+                cause,
+            });
         };
 
         let answers = self.ask_service(url, name).await;
@@ -122,11 +125,19 @@ impl Resolvers {
     }
 }
 
-/// Returns `None` if the name has no such records, or the system cannot tell.
-async fn ask_system(name: &str) -> Option<Vec<Record>> {
-    let resolver = TokioResolver::builder_tokio().ok()?.build().ok()?;
-    let response = resolver.txt_lookup(name).await.ok()?;
-    Some(response.answers().to_vec())
+/// Only NXDOMAIN or an empty answer means that the name has no records.
+async fn ask_system(name: &str) -> Result<Vec<Record>, String> {
+    let Ok(name) = Name::from_utf8(name) else {
+        return Ok(Vec::new());
+    };
+    let builder = TokioResolver::builder_tokio().map_err(|cause| cause.to_string())?;
+    let resolver = builder.build().map_err(|cause| cause.to_string())?;
+
+    match resolver.txt_lookup(name).await {
+        Ok(response) => Ok(response.answers().to_vec()),
+        Err(cause) if cause.is_no_records_found() => Ok(Vec::new()),
+        Err(cause) => Err(cause.to_string()),
+    }
 }
 
 fn describe(error: reqwest::Error) -> String {

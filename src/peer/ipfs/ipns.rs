@@ -55,27 +55,65 @@ impl Target {
 
 /// What an existing record says.
 #[derive(Default)]
-struct Record {
-    value: String,
-    sequence: u64,
+pub(crate) struct Record {
+    pub(crate) value: String,
+    pub(crate) sequence: u64,
+    pub(crate) bytes: Vec<u8>,
 }
 
 impl Record {
-    /// Reads the protobuf fields `value` and `sequence`. The daemon has verified them against the
-    /// signed data.
+    /// Returns the newer of the records that the daemon finds in the network and in its repository.
+    pub(crate) async fn newest(ipfs: &kubo::Client, id: &str) -> Result<Self, kubo::Error> {
+        let read = async |is_offline| {
+            let record = Self::decode(&ipfs.ipns_record(id, is_offline).await?);
+            record.ok_or_else(|| kubo::Error::Reply("it is malformed".to_owned()))
+        };
+
+        match (read(false).await, read(true).await) {
+            (Ok(found), Ok(stored)) if stored.sequence > found.sequence => Ok(stored),
+            (Err(_), Ok(stored)) => Ok(stored),
+            (found, _) => found,
+        }
+    }
+
+    /// Reads a record that the daemon has verified. A newer one has its fields only in the signed
+    /// data.
     fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields::new(bytes);
-        let mut record = Self::default();
+        let mut record = Self {
+            bytes: bytes.to_vec(),
+            ..Self::default()
+        };
+
         while let Some(field) = fields.next().ok()? {
             match field {
-                (1, Value::Bytes(value)) => {
-                    record.value = String::from_utf8_lossy(value).into_owned();
-                }
+                (1, Value::Bytes(value)) => record.set_value(value),
                 (5, Value::Varint(sequence)) => record.sequence = sequence,
+                (9, Value::Bytes(data)) => record.read_signed(data)?,
                 _ => {}
             }
         }
         Some(record)
+    }
+
+    fn read_signed(&mut self, data: &[u8]) -> Option<()> {
+        let data = ipld::decode_cbor(data, true).ok()?;
+        if let Some(ipld::Value::Bytes(value)) = data.step("Value") {
+            self.set_value(value);
+        }
+        if let Some(ipld::Value::Int(sequence)) = data.step("Sequence") {
+            // Go writes the number as a signed one.
+            self.sequence = i64::try_from(*sequence).ok()?.cast_unsigned();
+        }
+        Some(())
+    }
+
+    /// A very old record has a binary CID in place of a path.
+    fn set_value(&mut self, value: &[u8]) {
+        self.value = match Cid::try_from(value) {
+            Ok(cid) if cid.encoded_len() == value.len() => format!("/ipfs/{cid}"),
+            _ => String::from_utf8_lossy(value).into_owned(),
+        };
     }
 
     /// Fails unless the daemon may choose the sequence number for `target` itself. It keeps the
@@ -265,19 +303,9 @@ impl IpnsPublisher {
         Ok(())
     }
 
-    /// Returns the newer of the records that the daemon finds in the network and in its repository.
     async fn record(&self, id: &str) -> Result<Record, String> {
-        let mut records = Vec::new();
-        let mut fault = "it is malformed".to_owned();
-        for is_offline in [false, true] {
-            match self.ipfs.ipns_record(id, is_offline).await {
-                Ok(bytes) => records.extend(Record::decode(&bytes)),
-                Err(cause) => fault = describe(cause),
-            }
-        }
-
-        let newest = records.into_iter().max_by_key(|record| record.sequence);
-        newest.ok_or_else(|| {
+        Record::newest(&self.ipfs, id).await.map_err(|cause| {
+            let fault = describe(cause);
             format!("cannot tell whether the existing record stands for a later version: {fault}")
         })
     }
@@ -297,6 +325,22 @@ pub(crate) fn describe(error: kubo::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn record_without_the_old_fields_is_read_from_its_signed_data() {
+        let cid: Cid = "bafkqaaa".parse().unwrap();
+        for value in [b"/ipfs/bafkqaaa".to_vec(), cid.to_bytes()] {
+            let data = ipld::encode_cbor(&ipld::Value::Map(vec![
+                (b"Value".to_vec(), ipld::Value::Bytes(value)),
+                (b"Sequence".to_vec(), ipld::Value::Int(7)),
+            ]));
+            let mut bytes = Vec::new();
+            base::protobuf::put_bytes(&mut bytes, 9, &data);
+
+            let record = Record::decode(&bytes).unwrap();
+            assert_eq!((&*record.value, record.sequence), ("/ipfs/bafkqaaa", 7));
+        }
+    }
 
     #[test]
     fn record_of_a_later_version_is_never_outbid() {

@@ -75,8 +75,11 @@ impl NameApi for Cluster {
 
         let publisher = &self.inner.names;
         let draft = match content {
-            Publication::Cid(pin) => {
+            Publication::Cid(mut pin) => {
                 let draft = Draft::begin(publisher, name, keep, &pin.options).await?;
+                if self.inner.reader.get_local(&pin.cid)?.is_none() {
+                    draft.prefer_holders(&mut pin.options);
+                }
                 let request = Request::claim(self.party.clone(), *pin, Options::Replace);
                 let pin = draft
                     .write(Request {
@@ -91,7 +94,7 @@ impl NameApi for Cluster {
                     .await?;
                 draft
             }
-            Publication::Upload(params, options, upload) => {
+            Publication::Upload(mut params, options, upload) => {
                 refuse(&[
                     ("shard", params.shard),
                     ("no-pin", params.no_pin),
@@ -99,6 +102,7 @@ impl NameApi for Cluster {
                 ])?;
 
                 let draft = Draft::begin(publisher, name, keep, &params.options).await?;
+                draft.prefer_holders(&mut params.options);
                 let client = self.client(Options::Replace, LocalBlocks::IfAllocated);
                 let client = Client {
                     draft: Some(Arc::clone(&draft)),

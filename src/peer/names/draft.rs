@@ -3,7 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use cluster_api::{Error, Result};
-use cluster_types::{DEFAULT_KEEP, MAX_KEEP, NameVersion, Pin, PinMode, PinOptions, VersionClaim};
+use cluster_types::{
+    DEFAULT_KEEP, MAX_KEEP, NameVersion, PeerId, Pin, PinMode, PinOptions, VersionClaim,
+};
 use state::consensus::operation;
 
 use super::publisher::{Publisher, now_micros};
@@ -21,6 +23,8 @@ pub(crate) struct Draft {
     /// The claim without its number and ID. Its stamp is taken first, so a slow upload overrides no
     /// later request.
     claim: VersionClaim,
+    /// The peers that the current version is allocated to.
+    holders: Vec<PeerId>,
     pub(super) written: OnceLock<NameVersion>,
 }
 
@@ -67,11 +71,38 @@ impl Draft {
             .or(found.as_ref().map(|found| found.keep))
             .unwrap_or(DEFAULT_KEEP);
         claim.stamp = publisher.stamp_after(found.as_ref());
+
+        let earlier = found.as_ref().and_then(|found| {
+            let latest = found.versions.iter().max_by_key(|version| version.stamp);
+            found.current.as_ref().or(latest)
+        });
+        let pin = match earlier {
+            Some(earlier) => publisher.writer.reader.get_local(&earlier.cid)?,
+            None => None,
+        };
         Ok(Arc::new(Self {
             publisher: Arc::clone(publisher),
             claim,
+            holders: pin.and_then(|pin| pin.allocations).unwrap_or_default(),
             written: OnceLock::new(),
         }))
+    }
+
+    /// Makes the version prefer the peers of the current one, which have the blocks that both
+    /// share. Peers that the user has named win. A preferred peer would not be replaced if it is
+    /// unreachable, so only connected ones count.
+    pub(super) fn prefer_holders(&self, options: &mut PinOptions) {
+        if options.user_allocations.iter().flatten().next().is_some() {
+            return;
+        }
+
+        let network = &self.publisher.network;
+        let mut reachable = network.connected_peers();
+        reachable.push(network.local_peer());
+        reachable.retain(|peer| self.holders.contains(peer));
+        if !reachable.is_empty() {
+            options.user_allocations = Some(reachable);
+        }
     }
 
     /// Applies a client's request for a pin as the claim of the next version.

@@ -1,8 +1,9 @@
 //! Publishes the content of an IPNS or DNSLink source as the versions of a name.
 //!
-//! The follower only adds versions. The switcher activates each one once it has its replicas, and
-//! releases old ones, so a source that vanishes costs nothing. Content is measured before it is
-//! claimed, which protects the disks of all members, including Go peers.
+//! The follower acts once on each change of the source: it adds a version, or claims a kept one
+//! again. The switcher activates a version once it has its replicas, and releases old ones, so a
+//! source that vanishes costs nothing. Content is measured before it is claimed, which protects the
+//! disks of all members, including Go peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,18 +13,20 @@ use cluster_config as config;
 use cluster_types::backoff::Policy;
 use cluster_types::go::size;
 use cluster_types::{
-    Cid, FileKind, FollowState, NameVersion, Party, PeerId, Pin, PinOptions, PublishedName,
-    VersionState, parse_peer_id,
+    Cid, FileKind, FollowState, NameVersion, Party, PeerId, Pin, PinOptions, Privacy,
+    PublishedName, VersionState,
 };
 use kubo::DagSize;
 use placement::{Placement, n_closer};
 use state::consensus::operation;
+use store::Storage;
 use tokio::time::{sleep, timeout};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::draft::Draft;
 use super::followed::{FollowedNames, Outcome, Subscription};
 use super::publisher::Publisher;
+use super::source::{LastSeen, SourceMemory, Unresolved};
 use super::switcher::TURN;
 use crate::Cluster;
 use crate::ipfs::ipns::describe;
@@ -44,11 +47,24 @@ enum Error {
     Unavailable(Cid, String),
     #[error("{}", .0.message)]
     Cluster(#[from] cluster_api::Error),
+    #[error("cannot store what the source points to: {0}")]
+    Database(#[from] store::Error),
 }
 
 impl Error {
-    fn unresolved(cause: kubo::Error) -> Self {
-        Self::Unresolved(explain(cause))
+    fn unresolved(cause: Unresolved, privacy: Privacy) -> Self {
+        Self::Unresolved(match cause {
+            Unresolved::Daemon(cause) if privacy == Privacy::Private => format!(
+                "{}; this cluster is private, so it cannot reach public sources",
+                explain(cause)
+            ),
+            Unresolved::Daemon(cause) => explain(cause),
+            Unresolved::Outdated { key, found, seen } => format!(
+                "the record of {key} has the sequence number {found}, but this peer has seen \
+                 {seen}; if the publisher has started anew, stop following and follow again"
+            ),
+            Unresolved::TooDeep => "its names point to each other in a loop".to_owned(),
+        })
     }
 
     fn unavailable(cid: Cid, cause: kubo::Error) -> Self {
@@ -85,9 +101,10 @@ impl Cluster {
 
         let inner = &self.inner;
         for (subscription, stop) in inner.followed.replace(subscriptions.collect()) {
-            let follower = Follower {
+            let mut follower = Follower {
                 subscription,
                 peer: inner.peer,
+                db: Arc::clone(&inner.db),
                 ipfs: inner.ipfs.clone(),
                 placement: inner.placement.clone(),
                 publisher: Arc::clone(&inner.names),
@@ -99,6 +116,7 @@ impl Cluster {
                 .tasks
                 .spawn_until_stopped("following a name", async move {
                     stop.run_until_cancelled(follower.run()).await;
+                    follower.forget_unless_followed().await;
                 });
         }
     }
@@ -107,6 +125,7 @@ impl Cluster {
 struct Follower {
     subscription: Subscription,
     peer: PeerId,
+    db: Arc<dyn Storage>,
     ipfs: kubo::Client,
     placement: Placement,
     publisher: Arc<Publisher>,
@@ -116,7 +135,7 @@ struct Follower {
 }
 
 impl Follower {
-    async fn run(mut self) {
+    async fn run(&mut self) {
         let interval = self.subscription.interval;
         let mut backoff = Policy::new(FIRST_RETRY.min(interval), interval).start();
         let mut changes = self.publisher.directory.all.subscribe();
@@ -127,11 +146,11 @@ impl Follower {
             let before = changes.borrow_and_update().get(&name).cloned();
 
             let pause = match self.check().await {
-                Ok(outcome) => {
+                Ok((outcome, records)) => {
                     let is_up_to_date = outcome.state == FollowState::UpToDate;
                     self.followed.record(&self.subscription, outcome);
                     if is_up_to_date {
-                        self.republish_record().await;
+                        self.republish(records).await;
                     }
 
                     backoff.reset();
@@ -155,15 +174,72 @@ impl Follower {
         }
     }
 
-    async fn check(&mut self) -> Result<Outcome, Error> {
-        let resolved = self.ipfs.resolve_afresh(&self.subscription.source).await;
-        let cid = resolved.map_err(Error::unresolved)?;
-
-        let found = self.read_name().await?;
-        match outcome_without_publishing(&found, cid) {
-            Some(outcome) => Ok(outcome),
-            None => self.take_over(cid, &found).await,
+    async fn forget_unless_followed(&self) {
+        let name = &self.subscription.name;
+        if self.followed.source_of(name).is_none()
+            && let Err(cause) = SourceMemory::delete(&self.db, name).await
+        {
+            warn!(target: "cluster", "cannot forget the source of {name}: {cause}");
         }
+    }
+
+    /// Returns the outcome, and the IPNS records that lead to the source's content.
+    async fn check(&mut self) -> Result<(Outcome, Vec<(String, Vec<u8>)>), Error> {
+        let Subscription { name, source, .. } = self.subscription.clone();
+        let stored = SourceMemory::load(&*self.db, &name, &source)?;
+        let mut memory = stored.clone();
+
+        let resolved = memory.resolve(&self.ipfs).await;
+        let privacy = self.placement.privacy().of(&self.peer);
+        let resolved = resolved.map_err(|cause| Error::unresolved(cause, privacy))?;
+        let outcome = self.follow(resolved.cid, &mut memory.last).await;
+
+        if memory != stored {
+            memory.save(&self.db, &name).await?;
+        }
+        Ok((outcome?, resolved.records))
+    }
+
+    /// Acts on a source that points to `cid`, and updates `last` if that deals with its change.
+    async fn follow(&mut self, cid: Cid, last: &mut Option<LastSeen>) -> Result<Outcome, Error> {
+        let found = self.read_name().await?;
+        if let Some(outcome) = pending_outcome(&found) {
+            return Ok(outcome);
+        }
+
+        let outcome = match decide(&found, cid, last.as_ref()) {
+            Action::Nothing => Outcome::new(FollowState::UpToDate, ""),
+            Action::Respect => Outcome::new(FollowState::Differs, how_to_switch(&found, cid)),
+            Action::SwitchBack(version) => self.switch_back(version, &found).await?,
+            Action::Publish => self.take_over(cid, &found).await?,
+        };
+        if !matches!(outcome.state, FollowState::Refused | FollowState::Checking) {
+            *last = Some(LastSeen {
+                cid: cid.to_string(),
+                stamp: latest_stamp(&found).unwrap_or(0),
+            });
+        }
+        Ok(outcome)
+    }
+
+    /// Waits for this member's turn. Returns false if another member or the operator has changed
+    /// the name meanwhile, which causes the next check.
+    async fn take_turn(&self, cid: Cid, found: &PublishedName) -> Result<bool, Error> {
+        let members = self.placement.membership().live_members();
+        sleep(TURN * n_closer(&cid, &self.peer, &members)).await;
+        Ok(latest_stamp(&self.read_name().await?) == latest_stamp(found))
+    }
+
+    async fn switch_back(&self, to: &NameVersion, found: &PublishedName) -> Result<Outcome, Error> {
+        if !self.take_turn(to.cid, found).await? {
+            return Ok(Outcome::new(FollowState::Checking, ""));
+        }
+
+        let Subscription { name, source, .. } = &self.subscription;
+        operation(self.publisher.rollback(name, Some(&to.id), String::new())).await?;
+        info!(target: "cluster", "{source} has gone back to version {} of {name}", to.version);
+        let detail = format!("{} waits for its replicas", to.cid);
+        Ok(Outcome::new(FollowState::Pending, detail))
     }
 
     async fn read_name(&self) -> Result<PublishedName, Error> {
@@ -191,14 +267,11 @@ impl Follower {
             return Ok(Outcome::new(FollowState::Refused, detail));
         }
 
-        let members = self.placement.membership().live_members();
-        sleep(TURN * n_closer(&cid, &self.peer, &members)).await;
-        let now = self.read_name().await?;
-        if latest_stamp(&now) != latest_stamp(found) {
-            // Another member or the operator was quicker. That change causes the next check.
+        if !self.take_turn(cid, found).await? {
             return Ok(Outcome::new(FollowState::Checking, ""));
         }
 
+        draft.prefer_holders(&mut options);
         let pin = Pin::with_options(cid, options);
         let request = Request::claim(Party::users(), pin, Options::Replace);
         draft.write(request).await?;
@@ -291,54 +364,72 @@ impl Follower {
         }
     }
 
-    /// Keeps the record of an IPNS key findable until it expires, even if its publisher is offline.
-    async fn republish_record(&self) {
-        let source = &self.subscription.source;
-        let key = source.split('/').nth(2).unwrap_or_default();
-        if parse_peer_id(key).is_err() {
-            return;
-        }
-
-        let sent = match self.ipfs.ipns_record(key, false).await {
-            Ok(record) => self.ipfs.put_ipns_record(key, &record).await,
-            Err(cause) => Err(cause),
-        };
-        if let Err(cause) = sent {
-            debug!(target: "cluster", "cannot republish the record of {source}: {cause}");
+    /// Keeps the records findable until they expire, even if their publisher is offline. A gateway
+    /// that serves only the cluster's names needs them too.
+    async fn republish(&self, records: Vec<(String, Vec<u8>)>) {
+        for (key, record) in records {
+            if let Err(cause) = self.ipfs.put_ipns_record(&key, &record).await {
+                debug!(target: "cluster", "cannot republish the record of {key}: {cause}");
+            }
         }
     }
 }
 
-/// Returns the outcome of a check if the name takes no new version for a source that points to
-/// `cid`. A kept version is never published again, so a rollback lasts until the source changes,
-/// and stale DNS caches cannot switch the name back and forth.
-fn outcome_without_publishing(found: &PublishedName, cid: Cid) -> Option<Outcome> {
-    let name = &found.name;
+/// What a follower does about the content of its source.
+enum Action<'a> {
+    /// It is the current version.
+    Nothing,
+    /// The operator has chosen another version since the source last changed.
+    Respect,
+    /// The source has gone back to a kept version.
+    SwitchBack(&'a NameVersion),
+    Publish,
+}
+
+fn decide<'a>(found: &'a PublishedName, cid: Cid, last: Option<&LastSeen>) -> Action<'a> {
+    let Some(current) = &found.current else {
+        return Action::Publish;
+    };
+    let kept = found.versions.iter().find(|version| version.cid == cid);
+
+    match (last, kept) {
+        _ if current.cid == cid => Action::Nothing,
+        (Some(last), _) if last.cid == cid.to_string() => Action::Respect,
+        (_, None) => Action::Publish,
+        (Some(last), Some(kept)) if kept.stamp <= last.stamp => Action::SwitchBack(kept),
+        // Another follower has dealt with this change, or nothing shows that there was one.
+        (_, Some(_)) => Action::Respect,
+    }
+}
+
+/// Returns the outcome of a check while a version waits for its replicas.
+fn pending_outcome(found: &PublishedName) -> Option<Outcome> {
     let mut versions = found.versions.iter();
-    if let Some(pending) = versions.find(|version| version.state == VersionState::Pending) {
-        let number = pending.version;
-        let detail = format!(
-            "version {number} waits for its replicas; \"why {}\" explains the delay, and \"names \
-             rm {name} {number}\" gives it up",
-            pending.cid
-        );
-        return Some(Outcome {
-            since: Some(pending.published_at),
-            ..Outcome::new(FollowState::Pending, detail)
-        });
-    }
+    let pending = versions.find(|version| version.state == VersionState::Pending)?;
 
-    if found.current.as_ref().is_some_and(|one| one.cid == cid) {
-        return Some(Outcome::new(FollowState::UpToDate, ""));
-    }
-
-    let kept = found.versions.iter().find(|version| version.cid == cid)?;
-    let number = kept.version;
+    let (name, number) = (&found.name, pending.version);
     let detail = format!(
-        "the source points to version {number}; to switch to it, run \"names rollback {name} \
-         {number}\""
+        "version {number} waits for its replicas; \"why {}\" explains the delay, and \"names rm \
+         {name} {number}\" gives it up",
+        pending.cid
     );
-    Some(Outcome::new(FollowState::Differs, detail))
+    Some(Outcome {
+        since: Some(pending.published_at),
+        ..Outcome::new(FollowState::Pending, detail)
+    })
+}
+
+fn how_to_switch(found: &PublishedName, cid: Cid) -> String {
+    let name = &found.name;
+    match found.versions.iter().find(|version| version.cid == cid) {
+        Some(NameVersion { version, .. }) => format!(
+            "the source points to version {version}; to switch to it, run \"names rollback {name} \
+             {version}\""
+        ),
+        None => format!(
+            "the source points to {cid}; to switch to it, run \"publish {name} --cid {cid}\""
+        ),
+    }
 }
 
 fn latest_stamp(name: &PublishedName) -> Option<u64> {

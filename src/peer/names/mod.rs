@@ -15,6 +15,7 @@ pub(super) mod followed;
 mod follower;
 mod handle;
 pub(super) mod publisher;
+mod source;
 mod switcher;
 
 pub use self::handle::PublishedNames;

@@ -31,6 +31,7 @@ const MAX_REMOVALS: usize = 4;
 pub(crate) struct Publisher {
     config: Arc<config::Cluster>,
     pub(super) sync: Arc<PinsetSync>,
+    pub(super) network: net::SharedNetwork,
     pub(super) tasks: Tasks,
     pub(crate) directory: Arc<NameDirectory>,
     pub(super) writer: Arc<PinWriter>,
@@ -53,6 +54,7 @@ impl Publisher {
         let this = Arc::new(Self {
             config: Arc::clone(&handles.config),
             sync: Arc::clone(&handles.sync),
+            network: Arc::clone(&handles.network),
             tasks: handles.tasks.clone(),
             directory: Arc::clone(directory),
             writer: Arc::clone(writer),

@@ -130,6 +130,81 @@ fn rollback_lasts_until_the_source_changes() {
 }
 
 #[test]
+fn mirror_goes_back_with_its_source_even_if_that_happens_during_a_restart() {
+    simulate(0, async {
+        let mut sim = following(&[]).await;
+        until_state(&sim, FollowState::UpToDate).await;
+        let first = Content::new(0);
+        let second = offer(&sim, 1, USUAL);
+        until_current(&sim, &second).await;
+
+        sim.ipfs.point_source(Some(&first));
+        until_current(&sim, &first).await;
+        sleep(mins(2)).await;
+
+        for at in FOLLOWERS {
+            sim.crash(at).await;
+        }
+        sim.ipfs.point_source(Some(&second));
+        sim.start_all(&FOLLOWERS).await;
+        until_current(&sim, &second).await;
+        assert_eq!(docs(&sim, 0).await.versions.len(), 2);
+    });
+}
+
+#[test]
+fn returning_follower_does_not_undo_a_rollback() {
+    simulate(0, async {
+        let mut sim = following(&[]).await;
+        sleep(mins(2)).await;
+        sim.crash(0).await;
+        until_current(&sim, &offer(&sim, 1, USUAL)).await;
+        sim.peer(1).rollback("docs", None).await.unwrap();
+        until_current(&sim, &Content::new(0)).await;
+
+        sim.start_all(&[0]).await;
+        until_state(&sim, FollowState::Differs).await;
+        sleep(mins(10)).await;
+        let current = docs(&sim, 0).await.current.unwrap();
+        assert_eq!(current.cid, Content::new(0).cid);
+    });
+}
+
+#[test]
+fn older_record_is_never_followed_but_a_newer_one_may_go_back() {
+    simulate(0, async {
+        let sim = following(&[]).await;
+        sim.ipfs.number_record(2);
+        let second = offer(&sim, 1, USUAL);
+        until_current(&sim, &second).await;
+        sleep(mins(2)).await;
+
+        sim.ipfs.number_record(1);
+        sim.ipfs.point_source(Some(&Content::new(0)));
+        let detail = until_state(&sim, FollowState::Failed).await;
+        assert!(detail.contains("has seen 2"), "{detail}");
+        sleep(mins(10)).await;
+        assert_eq!(docs(&sim, 0).await.current.unwrap().cid, second.cid);
+
+        sim.ipfs.number_record(3);
+        until_current(&sim, &Content::new(0)).await;
+    });
+}
+
+#[test]
+fn new_versions_stay_on_the_peers_of_the_current_one() {
+    simulate(0, async {
+        let sim = following(&[]).await;
+        let holders = sim.ipfs.holders(&Content::new(0));
+        for n in 1..5 {
+            let next = offer(&sim, n, USUAL);
+            until_current(&sim, &next).await;
+            assert_eq!(sim.ipfs.holders(&next), holders);
+        }
+    });
+}
+
+#[test]
 fn source_that_lies_about_its_size_is_read_once_up_to_the_limit() {
     simulate(0, async {
         let sim = following(&[]).await;

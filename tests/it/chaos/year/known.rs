@@ -7,10 +7,6 @@ use super::growth::Quantity;
 
 pub(super) const KNOWN_VIOLATIONS: &[(Finding, &str)] = &[
     (
-        Finding::MirrorKeepsWithdrawnVersion,
-        "A mirror does not follow its source back to an earlier version.",
-    ),
-    (
         Finding::LinkEndsWithItsVersion,
         "A link into a published name ends when newer versions push its version out.",
     ),

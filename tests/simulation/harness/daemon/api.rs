@@ -232,6 +232,7 @@ impl Api {
                 Ok((200, walk.refs(command.is_offline())))
             }
             "name/resolve" => world.resolve_name(),
+            "routing/get" => world.find_record(),
             "resolve" => {
                 let path = format!("/ipfs/{}", dag.trim_start_matches("%2Fipfs%2F"));
                 body(200, json!({ "Path": path }).to_string())
