@@ -271,10 +271,10 @@ impl RestClient {
     }
 
     /// Like [`Self::health_report`], with the problems merged by their cause. If the peer is too
-    /// old to know the causes, each problem is a headline with its unchanged message.
+    /// old to merge them, each problem is a headline with its unchanged message.
     pub async fn health_headlines(&self) -> Result<HealthReport> {
         let mut report = self.read_health("/health/summary?headlines=true").await?;
-        if report.codes.is_empty() {
+        if report.headlines.is_empty() {
             report.headlines = report.health.problems.iter().map(Into::into).collect();
         }
         Ok(report)

@@ -23,7 +23,12 @@ pub enum TransportFailure<'a> {
 impl<'a> TransportFailure<'a> {
     /// Classifies a message of the form `Get "<url>": <cause>`.
     pub fn of(message: &'a str) -> Option<Self> {
-        if let Some((_request, dialled)) = message.split_once("\": dial ") {
+        if let Some((request, dialled)) = message.split_once("\": dial ") {
+            // A peer that says this of its IPFS daemon has responded.
+            if request.contains("/api/v0/") {
+                return None;
+            }
+
             let cause = dialled
                 .strip_prefix("tcp ")
                 .or_else(|| dialled.strip_prefix("unix "))

@@ -1608,8 +1608,8 @@ components:
     FailureCode:
       type: string
       description: >-
-        `peer_unreachable`, `peer_silent`, `daemon_unreachable`, `daemon_slow`, `no_source`, `no_space`, `queue_full`, `damaged`, `lost`
-        or `refused`. A later version may add codes
+        `peer_unreachable`, `peer_silent`, `daemon_unreachable`, `daemon_slow`, `disk_failed`, `no_source`, `no_space`, `queue_full`,
+        `damaged`, `lost` or `refused`. A later version may add codes
     PinInfo:
       type: object
       additionalProperties: false

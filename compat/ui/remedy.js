@@ -15,6 +15,8 @@ const REMEDIES = {
   peer_silent: NO_RESPONSE,
   no_space: { cause: 'The peer is full.', advice: 'Remove files and free their space, or raise the limit with “up --storage”.' },
   daemon_unreachable: { cause: 'The IPFS daemon does not respond.', advice: 'Start it. The cluster then tries again by itself.' },
+  disk_failed: { cause: 'A disk of the peer has failed.', advice: 'Repair the disk, or replace the peer.' },
+  damaged: { cause: 'The copy is damaged.', advice: 'The peer fetches it again. If nobody else has it, upload it again.' },
   queue_full: { cause: 'The queue is full.', advice: 'Wait, or raise max_pin_queue_size.' },
 };
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::task::spawn_blocking;
+use cluster_types::api::failure::THE_DISK_OF;
 use kubo::Probed;
 use parking_lot::Mutex;
 use store::Storage;
@@ -216,9 +217,9 @@ impl StorageProbe {
         match target {
             Target::Database => {
                 let dir = self.db.scratch_directory().display();
-                format!("the disk of the database in {dir}")
+                format!("{THE_DISK_OF}database in {dir}")
             }
-            Target::Daemon => "the disk of the IPFS daemon".to_owned(),
+            Target::Daemon => format!("{THE_DISK_OF}IPFS daemon"),
         }
     }
 

@@ -15,12 +15,18 @@ pub const DAEMON_IS_LATE: &str = "the IPFS daemon has not answered in time";
 pub const BLOCKS_ARE_DAMAGED: &str = "blocks are missing or damaged in the IPFS daemon";
 pub const QUEUE_FULL: &str = "pin/unpin operation queue is full. Try increasing max_pin_queue_size";
 
+/// The start of the message of a peer that has probed one of its disks in vain.
+pub const THE_DISK_OF: &str = "the disk of the ";
+
 /// What the tracker appends to a message, before the number of attempts and the time of the next.
 pub const ATTEMPT: &str = ", attempt ";
 pub const NEXT_AT: &str = ", next at ";
 
 /// How Go's HTTP client, and ours, begin the error of a request that got no response.
 const NO_RESPONSE: [&str; 3] = ["Post \"", "Get \"", "dial "];
+
+/// How they begin an error that the daemon has returned.
+const RETURNED: [&str; 2] = ["IPFS error (", "IPFS request failed "];
 
 /// How Go says that it has given up waiting.
 const TIMEOUTS: [&str; 2] = ["context canceled", "context deadline exceeded"];
@@ -39,6 +45,7 @@ pub enum PinFailure {
     PeerSilent,
     DaemonUnreachable,
     DaemonSlow,
+    DiskFailed,
     /// No IPFS node has sent the content.
     NoSource,
     NoSpace,
@@ -60,11 +67,14 @@ impl PinFailure {
 
         let has_timed_out = TIMEOUTS.iter().any(|words| error.contains(words));
         let has_no_response = NO_RESPONSE.iter().any(|start| error.starts_with(start));
+        let is_returned = RETURNED.iter().any(|start| error.starts_with(start));
         let failure = match status {
             TrackerStatus::UNEXPECTEDLY_UNPINNED => Self::Lost,
             TrackerStatus::CLUSTER_ERROR if is_unreachable(error) => Self::PeerUnreachable,
             _ if has_no_response && !has_timed_out => Self::DaemonUnreachable,
             _ if is_no_space(error) => Self::NoSpace,
+            _ if error.starts_with(THE_DISK_OF) => Self::DiskFailed,
+            TrackerStatus::CLUSTER_ERROR if is_returned => Self::Refused,
             TrackerStatus::CLUSTER_ERROR => Self::PeerSilent,
             _ if error.starts_with(DAEMON_IS_LATE) => Self::DaemonSlow,
             _ if error.starts_with(BLOCKS_ARE_DAMAGED) => Self::Damaged,
@@ -153,6 +163,24 @@ mod tests {
             assert_eq!(failure, Some(expected), "{error}");
         }
         assert_eq!(PinFailure::of(TrackerStatus::PINNING, post), None);
+    }
+
+    #[test]
+    fn peer_that_has_sent_an_error_is_not_silent() {
+        for (error, expected) in [
+            (
+                "the disk of the database in /a has failed: no",
+                PinFailure::DiskFailed,
+            ),
+            (
+                "IPFS request failed (is it running?) (pin/ls). Code 403: no",
+                PinFailure::Refused,
+            ),
+            ("context deadline exceeded", PinFailure::PeerSilent),
+        ] {
+            let failure = PinFailure::of(TrackerStatus::CLUSTER_ERROR, error);
+            assert_eq!(failure, Some(expected), "{error}");
+        }
     }
 
     #[test]

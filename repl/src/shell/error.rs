@@ -141,6 +141,8 @@ mod tests {
             "the peer cannot be reached at 127.0.0.1:9094: connection refused; is it running?"
         );
         assert_eq!(with_suggestion("no"), "no");
+        let of_daemon = refused.replace("9094/id", "5001/api/v0/pin/ls");
+        assert_eq!(with_suggestion(&of_daemon), of_daemon);
         let reset = "Get \"http://127.0.0.1:1/id\": connection reset by peer".to_owned();
         assert_eq!(
             describe_call_error(&client::Error {

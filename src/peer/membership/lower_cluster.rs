@@ -23,7 +23,7 @@ use crate::handles::Handles;
 const MAX_CONCURRENT_LOOKUPS: usize = 8;
 
 /// The fields of a ping that describe its sender's lower cluster. Go peers ignore them.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Announcement {
     #[serde(rename = "lower_cluster", skip_serializing_if = "Option::is_none")]

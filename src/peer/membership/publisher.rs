@@ -1,5 +1,6 @@
 //! Publishes this peer's pings and the metrics of its informers.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +10,11 @@ use cluster_types::go::time::Time;
 use cluster_types::{Metric, Multiaddr, PeerId, Privacy};
 use libp2p::multiaddr::Protocol;
 use net::monitor::Monitor;
+use parking_lot::Mutex;
 use placement::Placement;
 use serde::Serialize;
 use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
 use tracker::Tracker;
 
 use super::PING;
@@ -38,6 +41,9 @@ const GREETING_DELAY: Duration = Duration::from_millis(500);
 /// cluster starts.
 const GREETING_PAUSE_PER_PEER: Duration = Duration::from_millis(500);
 
+/// What a ping says about the IPFS daemon, apart from its identity.
+type DaemonFacts = (Privacy, Announcement);
+
 /// Publishes the metrics of this peer.
 pub(crate) struct MetricPublisher {
     peer: PeerId,
@@ -49,6 +55,8 @@ pub(crate) struct MetricPublisher {
     placement: Placement,
     lower_cluster: LowerCluster,
     daemon_seen: DaemonSeen,
+    /// `None` before the first ping. The lock is never held across an await.
+    daemon_facts: Mutex<Option<DaemonFacts>>,
     tasks: Tasks,
     informers: Vec<Arc<Informer>>,
     /// Number of times that this peer has published metrics. Uploads watch it to wait for the first
@@ -69,6 +77,7 @@ impl MetricPublisher {
             placement: handles.placement.clone(),
             lower_cluster: LowerCluster::new(handles),
             daemon_seen: handles.daemon_seen.clone(),
+            daemon_facts: Mutex::default(),
             tasks: handles.tasks.clone(),
             informers: informers.into_iter().map(Arc::new).collect(),
             n_publications: watch::channel(0).0,
@@ -82,8 +91,29 @@ impl MetricPublisher {
     }
 
     /// Publishes this peer's heartbeat, which includes the identity of its IPFS daemon. While the
-    /// daemon does not respond, its last known identity is repeated.
+    /// daemon does not respond, what was last known about it is repeated. Otherwise the members
+    /// would take a daemon that hangs for a peer that is offline.
     pub(crate) async fn ping(&self) {
+        let interval = self.config.monitor_ping_interval.to_std();
+        let mut asked = pin!(self.ask_daemon());
+        let mut limit = interval / 2;
+
+        let facts = loop {
+            if let Ok(facts) = timeout(limit.max(MIN_INFORMER_PAUSE), &mut asked).await {
+                break facts;
+            }
+            let last = self.daemon_facts.lock().clone();
+            if let Some(last) = last {
+                self.publish_ping(last);
+            }
+            limit = interval;
+        };
+
+        *self.daemon_facts.lock() = Some(facts.clone());
+        self.publish_ping(facts);
+    }
+
+    async fn ask_daemon(&self) -> DaemonFacts {
         let daemon = self.ipfs.id().await;
         self.tracker
             .on_daemon_id(daemon.as_ref().ok().and_then(|daemon| daemon.id));
@@ -102,6 +132,10 @@ impl MetricPublisher {
 
         let privacy = self.placement.privacy().to_announce().await;
         let lower_cluster = Box::pin(self.lower_cluster.to_announce()).await;
+        (privacy, lower_cluster)
+    }
+
+    fn publish_ping(&self, (privacy, lower_cluster): DaemonFacts) {
         let (ipfs_id, ipfs_addresses) = self.daemon_seen.get();
         let value = PingValue {
             peer_name: &self.config.peername,

@@ -52,12 +52,32 @@ fn repair_time(fault: impl AsyncFnOnce(&mut Sim)) -> Duration {
 }
 
 #[test]
+fn peer_whose_daemon_is_frozen_is_not_called_offline() {
+    simulate(0, async {
+        let sim = Sim::started(3).await;
+        stored_on(&sim, 0, &[0, 2]).await;
+        sim.ipfs.fail_disk(2, DiskFault::Freezes);
+
+        for minute in 1..=8 {
+            sleep(mins(1)).await;
+            let problems = sim.health(0).await.problems;
+            let has = |kind| problems.iter().any(|problem| problem.kind == kind);
+            assert!(
+                has(ProblemKind::DaemonDown) && !has(ProblemKind::PeerOffline),
+                "minute {minute}: {problems:?}"
+            );
+        }
+    });
+}
+
+#[test]
 fn peer_with_a_failed_disk_is_replaced_as_soon_as_a_dead_one() {
     let after_crash = repair_time(async |sim| sim.crash(2).await);
     let after_faults = [
         repair_time(async |sim| sim.disk(2).set_failed(true)),
         repair_time(async |sim| sim.ipfs.fail_disk(2, DiskFault::Errors)),
         repair_time(async |sim| sim.ipfs.fail_disk(2, DiskFault::Hangs)),
+        repair_time(async |sim| sim.ipfs.fail_disk(2, DiskFault::Freezes)),
         repair_time(async |sim| {
             sim.ipfs.fail_disk(2, DiskFault::Errors);
             sim.ipfs.set_stalling(2);

@@ -111,10 +111,11 @@ impl InProcessDaemon for Api {
             return future::err(refused).boxed();
         }
 
-        let needs_disk = !IN_MEMORY.contains(&command.name);
+        let is_frozen = matches!(daemon.disk_fault, Some(DiskFault::Freezes));
+        let needs_disk = is_frozen || !IN_MEMORY.contains(&command.name);
         match daemon.disk_fault.filter(|_| needs_disk) {
             Some(DiskFault::Errors) => return future::ready(error(IO_ERROR)).boxed(),
-            Some(DiskFault::Hangs) => return self.clone().hang().boxed(),
+            Some(DiskFault::Hangs | DiskFault::Freezes) => return self.clone().hang().boxed(),
             None => {}
         }
 

@@ -17,6 +17,8 @@ const WRITEBACK_DELAY: Duration = Duration::from_secs(30);
 pub(crate) enum DiskFault {
     Errors,
     Hangs,
+    /// Even the commands that need no disk hang, as in a stopped process.
+    Freezes,
 }
 
 impl Daemon {

@@ -669,6 +669,13 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
              again with add --no-pin; {next}. To retry now, run recover {cid}. To remove the \
              pin{for_whom}, run pin rm {cid}"
         ),
+        (_, Some(PinFailure::DiskFailed)) => {
+            "it cannot store content. Repair its disk, or run peers replace".to_owned()
+        }
+        (_, Some(PinFailure::Damaged)) if !has_replica => format!(
+            "blocks are damaged, and no other peer has a replica. Add the files again, and check \
+             its disk; {next}"
+        ),
         (_, Some(PinFailure::DaemonSlow | PinFailure::Damaged | PinFailure::Refused) | None) => {
             format!("{next}. To retry now, run recover {cid}")
         }
