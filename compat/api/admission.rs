@@ -1,9 +1,10 @@
 //! The middleware that names the principal of a request for [`Admission`].
 
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use cluster_http::admission::Admission;
-use cluster_http::conn::{Handler, PeerAddr};
+use cluster_http::conn::{Handler, PeerAddr, Request};
 use cluster_http::respond::Response;
 use futures::FutureExt as _;
 use http::header::RETRY_AFTER;
@@ -51,4 +52,31 @@ fn principal(caller: Option<&Caller>, peer: &PeerAddr) -> String {
         Some(Caller::Secret(secret)) => format!("secret {:?}", secret.name()),
         Some(Caller::Anonymous) | None => format!("the anonymous client at {peer}"),
     }
+}
+
+/// Returns the address by which memory is shared. A reverse proxy on this machine appends its
+/// client to `X-Forwarded-For`. An IPv6 client has a whole /64 network.
+#[doc(hidden)]
+pub fn client_of(request: &Request, peer: PeerAddr) -> PeerAddr {
+    let PeerAddr::Ip(direct) = peer else {
+        return peer;
+    };
+
+    let proxied = if direct.to_canonical().is_loopback() {
+        forwarded_client(request)
+    } else {
+        None
+    };
+    let client = match proxied.unwrap_or(direct).to_canonical() {
+        IpAddr::V6(ip) if !ip.is_loopback() => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+        ip => ip,
+    };
+    PeerAddr::Ip(client)
+}
+
+/// Returns the last address in `X-Forwarded-For`.
+fn forwarded_client(request: &Request) -> Option<IpAddr> {
+    let lines = request.headers().get_all("x-forwarded-for");
+    let last_line = lines.into_iter().next_back()?.to_str().ok()?;
+    last_line.rsplit(',').next()?.trim().parse().ok()
 }

@@ -2,6 +2,7 @@
 //! the embedded node's gateway both have this handler.
 //!
 //! - A request reads only below the shared path. `NAME` stands for that path, and may be anything.
+//! - Visitors are the public. They have a budget of memory, and not the limits of the link's token.
 //! - No response names the pin around the shared path, so errors are fixed texts.
 //! - Shared pages run no scripts, have no origin, and load nothing from other hosts. They can
 //!   therefore neither use the API nor pass the secret on.
@@ -9,9 +10,11 @@
 mod listing;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_api::access::{self, Caller, Reject};
 use cluster_api::{ClusterApi, ErrorKind, admission};
+use cluster_http::admission::allow_pauses;
 use cluster_http::conn::{Handler, PeerAddr, Request};
 use cluster_http::respond::{self, Body, Response};
 use cluster_http::{file_type, mux};
@@ -23,6 +26,7 @@ use http::header::{
     X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderName, HeaderValue, Method, StatusCode};
+use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::Answer;
@@ -31,6 +35,22 @@ use super::error::Failure;
 
 const ENDED: &str = "This link has expired, has been withdrawn, or is incomplete.";
 const UNAVAILABLE: &str = "This file cannot be read at the moment. Try again later.";
+const BUSY: &str = "This link has too many downloads. Try again later.";
+
+/// The principal of all visitors in the pools that they share with the operator.
+const VISITORS: &str = "the visitors of links";
+
+/// A response up to this size needs no share, because the socket's buffer takes it at once.
+const FREE_BYTES: u64 = 32 << 10;
+/// The most that a response holds: the blocks that are read ahead, which have up to 1 MiB.
+const MAX_HELD_BYTES: u64 = 8 << 20;
+/// What a connection holds beside the content.
+const CONNECTION_BYTES: u64 = 128 << 10;
+
+/// How long a request waits for memory, and how long a new visitor may acknowledge nothing. The
+/// gateway has the same times.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(25);
+const FIRST_PAUSE: Duration = Duration::from_secs(20);
 
 const SANDBOX: &str = "sandbox allow-downloads; default-src 'self' data:; script-src 'none'; \
     style-src 'self' 'unsafe-inline'; form-action 'none'";
@@ -85,7 +105,7 @@ pub fn handler(cluster: Arc<dyn ClusterApi>) -> Handler {
     })
 }
 
-/// Verifies a link, and serves it within the limits of its token.
+/// Verifies a link, and serves it.
 async fn open(cluster: Arc<dyn ClusterApi>, mut request: Request, peer: PeerAddr) -> Response {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "A link can only be read.");
@@ -107,24 +127,36 @@ async fn open(cluster: Arc<dyn ClusterApi>, mut request: Request, peer: PeerAddr
     };
     request.extensions_mut().insert(Shared::new(path, target));
 
-    let admitted = cluster.admission();
-    let serve: Handler = Arc::new(move |request: Request, _| {
-        let answer = answer(Caller::api_for(&request, &cluster), request);
+    let serve: Handler = Arc::new(move |request: Request, peer| {
+        // A request without a token is never refused.
+        let admission = cluster.admission();
+        let _ = admission.map(|admission| admission.admit(VISITORS.to_owned(), None));
+
+        let visitor = admission::client_of(&request, peer);
+        let answer = answer(Caller::api_for(&request, &cluster), request, visitor);
         async { answer.await.unwrap_or_else(|cause| refuse(&cause)) }.boxed()
     });
-    let serve = admission::layer(serve, admitted, text);
     let reject: Reject = Arc::new(|_| text(StatusCode::NOT_FOUND, ENDED));
     access::handle_link(session, request, peer, &serve, &reject).await
 }
 
-async fn answer(api: Arc<dyn ClusterApi>, mut request: Request) -> Answer {
+async fn answer(api: Arc<dyn ClusterApi>, mut request: Request, visitor: PeerAddr) -> Answer {
     let Some(shared) = request.extensions_mut().remove::<Shared>() else {
         return Ok(text(StatusCode::NOT_FOUND, ENDED));
     };
     let Shared { path, name, .. } = &shared;
     let entry = api.content_stat(path).await.map_err(failure)?;
 
-    if entry.kind != FileKind::Directory {
+    let is_file = entry.kind != FileKind::Directory;
+    let size = if is_file { entry.size } else { MAX_HELD_BYTES };
+    if timeout(WAIT_TIMEOUT, reserve(&*api, visitor, size))
+        .await
+        .is_err()
+    {
+        return Ok(text(StatusCode::SERVICE_UNAVAILABLE, BUSY));
+    }
+
+    if is_file {
         let response = file_range(&*api, &request, path, &entry).await?;
         return Ok(with_media_type(response, name));
     }
@@ -146,6 +178,18 @@ async fn answer(api: Arc<dyn ClusterApi>, mut request: Request) -> Answer {
     let html = HeaderValue::from_static("text/html; charset=utf-8");
     response.headers_mut().insert(CONTENT_TYPE, html);
     Ok(response)
+}
+
+/// Waits for the memory of a response with up to `size` bytes.
+async fn reserve(api: &dyn ClusterApi, visitor: PeerAddr, size: u64) {
+    let Some(admission) = api.admission().filter(|_| size > FREE_BYTES) else {
+        return;
+    };
+
+    allow_pauses(FIRST_PAUSE);
+    let n_bytes = size.min(MAX_HELD_BYTES) + CONNECTION_BYTES;
+    let address = format!("the visitor at {visitor}");
+    admission.reserve_for_visitor(address, n_bytes).await;
 }
 
 /// Lets a browser show a file if it can. The web UI trusts the scripts of its origin, so a script is

@@ -3,6 +3,13 @@
 use std::fs::read_to_string;
 use std::path::Path;
 
+/// The budget for the public is `memory_limit` divided by this number.
+const LIMIT_DIVISOR: u64 = 2;
+/// Without that setting, it is the memory of the machine or container divided by this number.
+const MACHINE_DIVISOR: u64 = 4;
+/// The budget on a system that does not tell its memory.
+const UNKNOWN_MACHINE_BYTES: u64 = 1 << 30;
+
 /// Returns the machine's memory in bytes, if the system tells it.
 pub fn total_memory_bytes() -> Option<u64> {
     let text = read_to_string("/proc/meminfo").ok()?;
@@ -18,6 +25,15 @@ pub fn usable_memory_bytes() -> Option<u64> {
     let groups = read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limit = cgroup_limit(Path::new("/sys/fs/cgroup"), &groups);
     total_memory_bytes().into_iter().chain(limit).min()
+}
+
+/// Returns the memory for the responses to the public of a peer with the given `memory_limit`, which
+/// is 0 if there is none. The gateway has this much, and so have the visitors of links.
+pub fn public_budget_bytes(memory_limit: u64) -> u64 {
+    if memory_limit > 0 {
+        return memory_limit / LIMIT_DIVISOR;
+    }
+    usable_memory_bytes().map_or(UNKNOWN_MACHINE_BYTES, |n_bytes| n_bytes / MACHINE_DIVISOR)
 }
 
 /// Returns the lowest memory limit of the listed cgroups and their ancestors. A container may see

@@ -202,6 +202,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     };
     let memory = Memory::new(config.cluster.memory_limit - queue_bytes);
     let admission = Admission::new(memory.pool(), config.limits.value.clone())
+        .with_visitors_budget(base::machine::public_budget_bytes(
+            config.cluster.memory_limit,
+        ))
         .spilling_to(store::Storage::scratch_directory(&db));
     let peer_args = PeerArgs {
         config: config.cluster.clone(),

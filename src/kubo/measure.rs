@@ -1,11 +1,18 @@
 //! Measures a DAG by reading it, because the sizes that its blocks state may be false.
 
 use cluster_types::Cid;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 
 use super::json::{self, Documents};
 use super::request::Limit;
 use super::upload::Outgoing;
 use super::{Client, Error};
+
+/// Maximum number of blocks that Kubo is asked for at a time. Each takes two round trips, and a pin
+/// has 32 in flight that take one.
+const MAX_IN_FLIGHT: usize = 64;
 
 json::object! {
     /// A line of `dag/stat`. Only the last one has the number of blocks.
@@ -26,6 +33,11 @@ impl Client {
     /// Makes the daemon read a DAG, and fetch what it lacks. Stops and returns `None` once the DAG
     /// exceeds `max_bytes`. There is no deadline as long as blocks arrive.
     pub async fn measure(&self, root: &Cid, max_bytes: u64) -> Result<Option<DagSize>, Error> {
+        // The embedded node fetches ahead by itself.
+        if !self.is_embedded() && self.fetch_ahead(*root, max_bytes).await? > max_bytes {
+            return Ok(None);
+        }
+
         let command = format!("dag/stat?arg={root}&progress=true");
         let stall_limit = || Limit::after(self.pin_timeout());
         let daemon = &self.inner.daemon;
@@ -58,5 +70,41 @@ impl Client {
             return Err(Error::Reply("dag/stat ended without a total".to_owned()));
         }
         Ok(Some(size))
+    }
+
+    /// Makes Kubo fetch a DAG with many blocks in flight, because its `dag/stat` takes one at a time.
+    /// Returns the bytes so far once they exceed `max_bytes`. What cannot be decoded or read here
+    /// is left to `dag/stat`, which knows more codecs and gives the error.
+    async fn fetch_ahead(&self, root: Cid, max_bytes: u64) -> Result<u64, Error> {
+        let mut seen = Visited::with_limit(MAX_VISITED);
+        let mut todo = LinkList::new();
+        let mut running = FuturesUnordered::new();
+        let mut n_bytes = 0;
+
+        let fetch = |cid| async move { (cid, self.block_get(&cid).await) };
+        running.push(fetch(root));
+        while n_bytes <= max_bytes
+            && let Some((cid, fetched)) = running.next().await
+        {
+            let block = match fetched {
+                Ok(block) => block,
+                Err(cause) if cause.is_late() => return Err(cause),
+                Err(_) => break,
+            };
+            n_bytes += block.len() as u64;
+
+            let links = LinkList::of_block(&cid, &block, ());
+            if links.and_then(|links| todo.push_reversed(links)).is_err() {
+                break;
+            }
+            while running.len() < MAX_IN_FLIGHT
+                && let Ok(Some((link, ()))) = todo.pop()
+            {
+                if matches!(seen.insert(Fingerprint::of(&link.cid), ()), Ok(true)) {
+                    running.push(fetch(link.cid));
+                }
+            }
+        }
+        Ok(n_bytes)
     }
 }

@@ -21,7 +21,7 @@ pub const OLD_FAULT_KEYS: [(&str, &str); 8] = [
     ("w", "node_cut_off"),
     ("i", "ipns_failing"),
     ("h", "follow_failing"),
-    ("l", "denylist_fault"),
+    ("l", "denylist_failing"),
     ("j", "jobs_waiting"),
     ("y", "memory_exhausted"),
 ];

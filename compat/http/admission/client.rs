@@ -103,6 +103,11 @@ impl Client {
         self.0.admission.request.lock().principal.clone()
     }
 
+    /// Charges what the request takes from now on to another principal. Returns the earlier one.
+    pub(super) fn replace_principal(&self, principal: Principal) -> Principal {
+        std::mem::replace(&mut self.0.admission.request.lock().principal, principal)
+    }
+
     /// Returns when the current request arrived.
     pub(super) fn began_at(&self) -> Option<Instant> {
         self.0.admission.request.lock().began_at

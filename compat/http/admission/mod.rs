@@ -8,6 +8,7 @@
 //!
 //! - A *principal* is a token, a user, a secret, or the address of an anonymous client. Each
 //!   [`Pool`] is shared fairly among principals.
+//! - The visitors of links are one principal, except in their own pool, which is shared by address.
 //! - The task of a connection knows its client, so a pool finds the principal without an argument.
 //!   Work in any other task counts as the peer's own, and is never ended.
 //! - Work of a known size waits for a share of that size. An upload's share grows with what it
@@ -43,6 +44,7 @@ use super::respond::Response;
 /// The admission state that all APIs of a peer share.
 pub struct Admission {
     memory: Option<Pool>,
+    visitors: Option<Pool>,
     spill_area: Option<SpillArea>,
     tokens: TokenLimiter,
 }
@@ -53,6 +55,7 @@ impl Admission {
     pub fn new(memory: Option<Pool>, limits: config::Limits) -> Self {
         Self {
             memory,
+            visitors: None,
             spill_area: None,
             tokens: TokenLimiter::new(limits),
         }
@@ -66,6 +69,29 @@ impl Admission {
             spill_area: Some(SpillArea::new(directory)),
             ..self
         }
+    }
+
+    /// Gives the visitors of links this much memory. Without it, they have no limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_visitors_budget(self, n_bytes: u64) -> Self {
+        Self {
+            visitors: Some(Pool::new("the memory of links", n_bytes)),
+            ..self
+        }
+    }
+
+    /// Waits until the current request, which is that of a link's visitor at `address`, may hold
+    /// `n_bytes` until its response is complete.
+    #[doc(hidden)]
+    pub async fn reserve_for_visitor(&self, address: String, n_bytes: u64) {
+        let (Some(pool), Some(client)) = (&self.visitors, Client::current()) else {
+            return;
+        };
+
+        let visitors = client.replace_principal(Principal(Some(address.into())));
+        let _kept_by_the_request = pool.reserve(n_bytes).await;
+        client.replace_principal(visitors);
     }
 
     /// Charges the current request to `principal`, and counts it against the limits of `token`.

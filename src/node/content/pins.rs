@@ -29,7 +29,7 @@ const MAX_CHUNK_BYTES: usize = 4 << 20;
 const MAX_WANTS: usize = 512;
 /// A pin begins with as many concurrent fetches as in Go, and each block that arrives allows some
 /// more (slow start). A provider that has only the root thus gets few wants.
-const FIRST_WANTS: usize = 32;
+pub(crate) const FIRST_WANTS: usize = 32;
 const WANTS_PER_BLOCK: usize = 16;
 /// Time after a write during which a new pin does not read the block again, so that an upload is
 /// hashed only once.

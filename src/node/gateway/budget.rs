@@ -8,11 +8,11 @@
 //! - A share lasts until the last byte of its response has left the process. A request that waits
 //!   for one closes the connections of clients that have stopped reading, and no others.
 
-use std::net::{IpAddr, Ipv6Addr};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_api::admission::client_of;
 use cluster_config::Limits;
 use cluster_http::admission::{self, Admission, Pool};
 use cluster_http::conn::{Handler, PeerAddr, Request};
@@ -24,12 +24,6 @@ use tokio::sync::Semaphore;
 use super::reservation::{CONNECTION_BYTES, HELD_BLOCKS, Kind, Pace, Reservation};
 use super::response::{GatewayError, text_response};
 
-/// The budget is `memory_limit` divided by this number.
-const LIMIT_DIVISOR: u64 = 2;
-/// Without that setting, it is the memory of the machine or container divided by this number.
-const MACHINE_DIVISOR: u64 = 4;
-/// The budget on a system that does not tell its memory.
-const UNKNOWN_MACHINE_BYTES: u64 = 1 << 30;
 /// Short responses get the budget divided by this number.
 const SHORT_DIVISOR: u64 = 4;
 
@@ -80,13 +74,7 @@ pub(super) enum Need<'a> {
 impl Budget {
     /// Creates the budget of a peer with the given `memory_limit`, which is 0 if there is none.
     pub(crate) fn new(memory_limit: u64) -> Self {
-        let n_bytes = if memory_limit == 0 {
-            let machine = base::machine::usable_memory_bytes();
-            machine.map_or(UNKNOWN_MACHINE_BYTES, |n_bytes| n_bytes / MACHINE_DIVISOR)
-        } else {
-            memory_limit / LIMIT_DIVISOR
-        };
-
+        let n_bytes = base::machine::public_budget_bytes(memory_limit);
         let resource = "the gateway's memory";
         let n_short = n_bytes / SHORT_DIVISOR;
         let n_long = n_bytes - n_short;
@@ -149,32 +137,6 @@ pub(super) fn layer(handler: Handler) -> Handler {
         let client = client_of(&request, peer);
         handler(request, client)
     })
-}
-
-/// Returns the address by which memory is shared. A reverse proxy on this machine appends its
-/// client to `X-Forwarded-For`. An IPv6 client has a whole /64 network.
-fn client_of(request: &Request, peer: PeerAddr) -> PeerAddr {
-    let PeerAddr::Ip(direct) = peer else {
-        return peer;
-    };
-
-    let proxied = if direct.to_canonical().is_loopback() {
-        forwarded_client(request)
-    } else {
-        None
-    };
-    let client = match proxied.unwrap_or(direct).to_canonical() {
-        IpAddr::V6(ip) if !ip.is_loopback() => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
-        ip => ip,
-    };
-    PeerAddr::Ip(client)
-}
-
-/// Returns the last address in `X-Forwarded-For`.
-fn forwarded_client(request: &Request) -> Option<IpAddr> {
-    let lines = request.headers().get_all("x-forwarded-for");
-    let last_line = lines.into_iter().next_back()?.to_str().ok()?;
-    last_line.rsplit(',').next()?.trim().parse().ok()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The `dag/get`, `dag/put`, `dag/resolve` and `dag/stat` endpoints.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use blockstore::{Pin, PinKind};
 use bytes::Bytes;
@@ -19,8 +20,8 @@ use super::block::{HARD_LIMIT, check_size, next_file};
 use super::options::first_arg;
 use super::reads::{Returns, guarded};
 use super::refs::async_rows;
-use crate::content::pins::{self, Progress};
-use crate::content::source::compute;
+use crate::content::pins::{self, FIRST_WANTS, Leaves, Progress};
+use crate::content::source::{Source, compute};
 use crate::error::Error;
 use crate::{Core, blocking};
 
@@ -243,9 +244,43 @@ fn write_ratio<S: serde::Serializer>(ratio: &f32, out: S) -> Result<S::Ok, S::Er
 const PROGRESS_BLOCKS: u64 = 256;
 const PROGRESS_BYTES: u64 = 256 << 10;
 
+/// Interval at which the progress of a fetch is looked at.
+const PROGRESS_PAUSE: Duration = Duration::from_millis(50);
+
+/// Fetches the missing blocks of a DAG as a pin does, because counting takes one block at a time.
+/// Passes the bytes so far to `report`, and stops if that returns false. An error is left to the
+/// count, in which it recurs.
+async fn fetch_ahead<F: Future<Output = bool>>(
+    source: &Source,
+    root: Cid,
+    report: impl Fn(u64) -> F,
+) -> bool {
+    let progress = Progress::default();
+    let walk = pins::walk(source, root, Leaves::Trust, FIRST_WANTS, &progress);
+    let mut walk = std::pin::pin!(walk);
+    let mut reported = (0, 0);
+
+    while tokio::time::timeout(PROGRESS_PAUSE, &mut walk)
+        .await
+        .is_err()
+    {
+        let (n_blocks, n_bytes) = progress.get();
+        if n_blocks < reported.0 + PROGRESS_BLOCKS && n_bytes < reported.1 + PROGRESS_BYTES {
+            continue;
+        }
+
+        reported = (n_blocks, n_bytes);
+        if !report(n_bytes).await {
+            return false;
+        }
+    }
+    true
+}
+
 /// Handles the `dag/stat` endpoint.
 pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let source = core.source(call.is_offline());
+    let is_offline = call.is_offline();
+    let source = core.source(is_offline);
     let encoder = call.encoder()?;
     let shows_progress = call.flag("progress");
     let args = call.take_args().await?;
@@ -266,6 +301,16 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
                 cid: encoder.text(&root),
                 ..DagStat::default()
             });
+
+            let report = |n_fetched: u64| {
+                let mut line = summary.clone();
+                line.total_size += n_fetched;
+                let rows = &rows;
+                async move { !shows_progress || rows.send(Ok(line)).await.is_ok() }
+            };
+            if !is_offline && !fetch_ahead(&source, root, report).await {
+                return Ok(());
+            }
 
             let mut walk = Distinct::new(source.reader(), MAX_LINK_BYTES);
             let mut next = Some(root);

@@ -103,11 +103,11 @@ pub(super) enum Fault {
     NodeCutOff,
     IpnsFailing,
     FollowFailing,
-    DenylistFault,
+    DenylistFailing,
     JobsWaiting,
     MemoryExhausted,
     /// A fault that only a newer peer knows.
-    UnknownFault,
+    Unknown,
 }
 
 /// Why one direction of a link between two daemons fails.
@@ -405,11 +405,11 @@ impl Fault {
 
         match self {
             Self::MfsIncomplete => (Kind::PinsFetching, Warning, Step::Activity),
-            Self::MfsUnpinned | Self::UnknownFault => (Kind::Other, Warning, Step::Peers),
+            Self::MfsUnpinned | Self::Unknown => (Kind::Other, Warning, Step::Peers),
             // The cluster still stores and replicates its pins.
             Self::NodeCutOff => (Kind::Other, Info, Step::Doctor),
             Self::IpnsFailing | Self::FollowFailing => (Kind::Other, Warning, Step::Names),
-            Self::DenylistFault => (Kind::Other, Warning, Step::Doctor),
+            Self::DenylistFailing => (Kind::Other, Warning, Step::Doctor),
             // What they wait for is a problem of its own.
             Self::JobsWaiting => (Kind::Other, Info, Step::Peers),
             Self::MemoryExhausted => (Kind::Other, Warning, Step::Tokens),
@@ -439,7 +439,7 @@ impl Fault {
                 "{name} cannot publish the IPNS record of {clause}."
             )),
             Self::FollowFailing => Words::only(format!("{name} cannot update {clause}.")),
-            Self::DenylistFault => {
+            Self::DenylistFailing => {
                 Words::only(format!("The denylists of {name} need attention: {detail}."))
             }
             Self::JobsWaiting => Words::only(format!("On {name}, {detail}.")),
@@ -447,7 +447,7 @@ impl Fault {
                 format!("Requests to {name} wait for memory, of which {detail} uses the most."),
                 "If that persists, raise cluster.memory_limit.",
             ),
-            Self::UnknownFault => Words::new(
+            Self::Unknown => Words::new(
                 format!("{name} has a fault that only its newer version knows: {clause}."),
                 "Ask that peer for its health summary.",
             ),

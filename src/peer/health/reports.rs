@@ -234,7 +234,7 @@ impl Reports {
             (Fault::NodeCutOff, ask(&self.network_fault)),
             (Fault::IpnsFailing, self.ipns.fault()),
             (Fault::FollowFailing, self.followed.fault()),
-            (Fault::DenylistFault, ask(&self.denylist_fault)),
+            (Fault::DenylistFailing, ask(&self.denylist_fault)),
             (Fault::JobsWaiting, self.sync.waits()),
             (Fault::MemoryExhausted, largest_user),
         ];

@@ -502,7 +502,7 @@ fn every_code_is_in_the_manual() {
 #[test]
 fn faults_of_older_and_newer_peers_are_diagnosed() {
     let of_older = wire::health::OLD_FAULT_KEYS.map(|(_, code)| (code, code));
-    for (sent, expected) in of_older.into_iter().chain([("new", "unknown_fault")]) {
+    for (sent, expected) in of_older.into_iter().chain([("new", "unknown")]) {
         let mut facts = facts(&[PeerId::random()], &[]);
         let fault = wire::health::Fault {
             code: sent.into(),

@@ -36,7 +36,7 @@ pub(super) fn member_problems(
         diagnoses.extend(remedy.and_then(|remedy| lack_of_space(member, remedy)));
         diagnoses.extend(report.is_database_full.then_some(Diagnosis::DatabaseFull));
         for fault in &report.faults {
-            let known = fault.code.parse().unwrap_or(Fault::UnknownFault);
+            let known = fault.code.parse().unwrap_or(Fault::Unknown);
             diagnoses.push(Diagnosis::Reported(known, fault.detail.clone()));
         }
         problems.extend(diagnoses.into_iter().map(Problem::new));

@@ -120,6 +120,50 @@ async fn link_reads_its_own_content_and_nothing_around_it() {
 }
 
 #[tokio::test]
+async fn visitors_share_a_budget_by_address_and_not_the_limits_of_a_token() {
+    // The budget is half of the limit. One address may take three quarters of that.
+    const MEMORY_LIMIT: u64 = 128_000_000;
+    const N_DOWNLOADS: usize = 5;
+
+    let daemon = FakeKubo::start().await.unwrap();
+    let (peer, _) = peer_with_papers(&daemon, |config| {
+        config["cluster"]["memory_limit"] = format!("{MEMORY_LIMIT}B").into();
+        config["api"]["limits"] = json!({ "max_concurrent_requests": 1 });
+    })
+    .await;
+    fs::write(peer.path("film"), crate::node::cluster::content(30 << 20)).unwrap();
+    let film = run(&peer, "--basic-auth admin:secret add -Q --wait film");
+    let link = share(&peer, &film);
+    let visit = |address: &str| {
+        let request = request(&peer, "rest", &format!("GET {link}"), "");
+        request.header("x-forwarded-for", address).send()
+    };
+
+    let mut unread = Vec::new();
+    for _ in 0..N_DOWNLOADS {
+        unread.push(visit("192.0.2.1").await.unwrap());
+    }
+    assert!(unread.iter().all(|response| response.status() == 200));
+
+    let mut one_more = std::pin::pin!(visit("192.0.2.1"));
+    let others = async {
+        let of_other = visit("192.0.2.2").await.unwrap();
+        assert_eq!(of_other.status(), 200);
+        assert_eq!(
+            call(&peer, "rest", "GET /allocations", ADMIN).await.status,
+            200
+        );
+    };
+    tokio::select! {
+        _ = &mut one_more => panic!("one address has got more than its share"),
+        () = others => {}
+    }
+
+    drop(unread);
+    assert_eq!(one_more.await.unwrap().status(), 200);
+}
+
+#[tokio::test]
 async fn link_ends_with_its_token_its_pin_or_a_denylist() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let (peer, root) = peer_with_papers(&daemon, |_| ()).await;

@@ -50,7 +50,8 @@ impl Work {
         match self {
             // The node repeats its first search after 10 s, and Kubo only after a minute.
             Self::Searching => 190,
-            Self::StillSearching => 120,
+            // It then searches less often, but each search dials more servers.
+            Self::StillSearching => 150,
             Self::Starting | Self::Idle | Self::Fetching | Self::Stalled | Self::Announcing => 120,
         }
     }
