@@ -58,16 +58,19 @@ fn principal(caller: Option<&Caller>, peer: &PeerAddr) -> String {
 /// client to `X-Forwarded-For`. An IPv6 client has a whole /64 network.
 #[doc(hidden)]
 pub fn client_of(request: &Request, peer: PeerAddr) -> PeerAddr {
-    let PeerAddr::Ip(direct) = peer else {
+    let address = match peer {
+        PeerAddr::Ip(direct) if direct.to_canonical().is_loopback() => {
+            forwarded_client(request).or(Some(direct))
+        }
+        PeerAddr::Ip(direct) => Some(direct),
+        PeerAddr::Unix => forwarded_client(request),
+        PeerAddr::Libp2p(_) => None,
+    };
+    let Some(address) = address else {
         return peer;
     };
 
-    let proxied = if direct.to_canonical().is_loopback() {
-        forwarded_client(request)
-    } else {
-        None
-    };
-    let client = match proxied.unwrap_or(direct).to_canonical() {
+    let client = match address.to_canonical() {
         IpAddr::V6(ip) if !ip.is_loopback() => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
         ip => ip,
     };
