@@ -125,10 +125,12 @@ impl Proxy {
             command.args(["run", "--config"]).arg(&path);
             command
                 .envs(["HOME", "XDG_DATA_HOME", "XDG_CONFIG_HOME"].map(|name| (name, dir.path())));
-            format!(
-                "{{\nadmin off\nlocal_certs\nskip_install_trust\nauto_https disable_redirects\ndefault_bind 127.0.0.1\n\
-                 https_port {port}\n}}\n{sites}"
-            )
+            let options = format!(
+                "\n{{\nadmin off\nlocal_certs\nskip_install_trust\nauto_https disable_redirects\n\
+                 default_bind 127.0.0.1\nhttps_port {port}\n"
+            );
+            // A file has one block of global options.
+            sites.replacen("\n{\n", &options, 1)
         };
         fs::write(&path, config).unwrap();
         Self {
