@@ -322,7 +322,8 @@ fn token_domain(config: &Config, consensus: &dyn Consensus) -> String {
 /// Gives the peer and its embedded IPFS node access to each other.
 fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), Error> {
     let has_gateway = !node.gateways().is_empty();
-    let (reported, probed) = (node.store(), node.store());
+    let reported = node.store();
+    let probed = node.store();
     let connectivity = node.connectivity();
     let parts = Parts {
         gateways: Some(node.gateways().to_vec()),

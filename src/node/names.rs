@@ -649,7 +649,8 @@ impl Names {
         }
 
         // If this node has the key, it renews the record with the lifetime that it was published with.
-        let (repo, row) = (self.repo.clone(), name.to_bytes());
+        let repo = self.repo.clone();
+        let row = name.to_bytes();
         let published_with = blocking(move || Ok(repo.name_lifetime(&row)?)).await?;
         let remaining = signed.record.remaining_lifetime(now);
         let lifetime = remaining.max(published_with.unwrap_or_default());

@@ -79,7 +79,8 @@ struct Group {
 pub fn headlines(health: &HealthSummary, causes: &dyn Causes) -> Vec<Headline> {
     let problems = &health.problems;
     let are_alike = |first: usize, other: usize| {
-        let (a, b) = (&problems[first], &problems[other]);
+        let a = &problems[first];
+        let b = &problems[other];
         let have_peers = a.peer.is_some() && b.peer.is_some();
         have_peers && (a.kind, a.severity) == (b.kind, b.severity) && causes.are_alike(first, other)
     };

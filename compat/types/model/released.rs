@@ -17,7 +17,8 @@ struct Messages<'a>(&'a HealthSummary);
 
 impl Causes for Messages<'_> {
     fn are_alike(&self, first: usize, other: usize) -> bool {
-        let (first, other) = (&self.0.problems[first], &self.0.problems[other]);
+        let first = &self.0.problems[first];
+        let other = &self.0.problems[other];
         (lacks_space(first) && first.command == other.command)
             || (first.kind == ProblemKind::PinsFailing && first.pins.and(other.pins).is_some())
             || message_about(first, "") == message_about(other, "")

@@ -407,7 +407,8 @@ fn pending_outcome(found: &PublishedName) -> Option<Outcome> {
     let mut versions = found.versions.iter();
     let pending = versions.find(|version| version.state == VersionState::Pending)?;
 
-    let (name, number) = (&found.name, pending.version);
+    let name = &found.name;
+    let number = pending.version;
     let detail = format!(
         "version {number} waits for its replicas; \"why {}\" explains the delay, and \"names rm \
          {name} {number}\" gives it up",
