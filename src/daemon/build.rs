@@ -102,6 +102,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         start_tracing(&args.config, &trace_tasks).map_err(Error::step("setting up Tracing"))?;
 
     let node = super::embedded::start(&mut args).await?;
+    let turn = net::ports::Turn::wait(&args.config.cluster.listen_multiaddress).await;
     if args.follows {
         ports::take_free("the follower", &mut args.config.cluster.listen_multiaddress);
     }
@@ -122,6 +123,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     })
     .await
     .map_err(Error::step("creating libp2p host"))?;
+    drop(turn);
 
     let monitor_tasks = Tasks::new();
     let consensus_tasks = Tasks::new();

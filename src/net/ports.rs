@@ -1,11 +1,14 @@
 //! Detects listen ports that are in use and finds free replacements.
 
+mod turn;
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
 use cluster_types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 
+pub use self::turn::Turn;
 use super::Error;
 
 /// How many of the next higher ports to try if a port is in use. Trying them in order picks the

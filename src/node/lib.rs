@@ -341,7 +341,6 @@ impl Node {
         }
         let peer_lists = Arc::new(PeerLists::open(&config.path(&dir), &config.bootstrap)?);
 
-        config.swarm_listen_multiaddress = listen::swarm(&config.swarm_listen_multiaddress);
         let api_listeners = listen::exactly(&config.api_listen_multiaddress).await?;
         let site_listeners = listen::exactly(&site_listeners).await?;
         let gateway_listeners = listen::gateways(&config.gateway_listen_multiaddress).await?;
@@ -353,11 +352,15 @@ impl Node {
 
         let tasks = Tasks::new();
         let collection_gate = CollectionGate::start(&repo, has_collection_check, &tasks);
+        let options = swarm_options::load(&config, &network, &dir, &tasks).await?;
+
+        let turn = net::ports::Turn::wait(&config.swarm_listen_multiaddress).await;
+        config.swarm_listen_multiaddress = listen::swarm(&config.swarm_listen_multiaddress);
         let swarm_args = SwarmArgs {
             keypair: keypair.clone(),
             secret,
             listen: config.swarm_listen_multiaddress.clone(),
-            options: swarm_options::load(&config, &network, &dir, &tasks).await?,
+            options,
             peer_lists: Arc::clone(&peer_lists),
             is_alone,
             mdns: config.mdns,
@@ -375,6 +378,7 @@ impl Node {
         let swarm = Swarm::start(swarm_args)
             .await
             .map_err(|cause| error::Error::Start(cause.to_string()))?;
+        drop(turn);
 
         let effective = Embedded {
             bootstrap: peer_lists.get().bootstrap,
