@@ -11,7 +11,7 @@ pub trait LinkApi: Send + Sync {
     /// Creates a link and its token. Fails if the peer has no address that others can reach.
     async fn create(&self, request: LinkRequest, creator: &str) -> Result<CreatedLink>;
 
-    /// Verifies the secret of a link, and that its content is still pinned. Returns the path below
+    /// Verifies the secret of a link, and that the link has not ended. Returns the path below
     /// which the caller must keep the session's reads.
     async fn open(&self, secret: &str) -> Result<(Session, ContentPath)>;
 }

@@ -1028,6 +1028,8 @@ paths:
         - { name: filename, in: query, description: "With `share`, the name at the end of the link", schema: { type: string } }
         - { name: address, in: query, description: "With `share`, the URL with which the link starts", schema: { type: string } }
         - { name: reached-at, in: query, description: "With `share`, the URL at which the client reaches this API. It is used if the peer has no public domain.", schema: { type: string } }
+        - { name: published, in: query, description: "With `share`, the published name of which the CID is a version. The link ends with that name.", schema: { type: string } }
+        - { name: latest, in: query, description: "With `share`, show the path in the current version of the name, whichever that is", schema: { type: boolean } }
       responses:
         "200":
           description: The token. Its secret is not shown again.
@@ -1924,7 +1926,8 @@ components:
         revoked_at: { type: string, format: date-time, nullable: true }
         created_by: { type: string, description: "Only in the list of tokens, if known: user:NAME, token:NAME or anonymous" }
         own: { type: boolean, description: "If present, the token has the scope `own`, and its `scope` is `add`" }
-        share: { type: string, description: "If present, the token is a link to this path, and its scope does not apply" }
+        share: { type: string, description: "If present, the token is a link to this path, and its scope does not apply. With `latest`, the path starts with a published name." }
+        ended: { type: boolean, description: "If present, the link's content has been removed or has expired" }
         publish: { type: array, items: { type: string }, description: "If present, the token can only publish these names, and its scope does not apply" }
     PublishedName:
       type: object

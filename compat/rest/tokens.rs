@@ -98,6 +98,8 @@ async fn create_link(call: Call) -> Answer {
         "filename",
         "address",
         "reached-at",
+        "published",
+        "latest",
         "expire-in",
     ];
     refuse_unknown(query, &known)?;
@@ -116,6 +118,17 @@ async fn create_link(call: Call) -> Answer {
     request.file_name = query.get("filename").to_owned();
     request.address = query.get("address").to_owned();
     request.reached_at = query.get("reached-at").to_owned();
+    request.published_name = query.get("published").to_owned();
+    request.is_latest = match query.get("latest") {
+        "" | "false" => false,
+        "true" => true,
+        other => {
+            let shown = quote(&excerpt(other));
+            return Err(Failure::bad_request(format!(
+                "latest must be true or false, not {shown}"
+            )));
+        }
+    };
 
     let links = call.api.links();
     let links = links.ok_or_else(|| Failure::bad_request("this peer offers no links"))?;

@@ -19,7 +19,8 @@ const SCOPES = {
 };
 
 /** @param {Token} token */
-function scopeOf({ scope, publish, own, share }) {
+function scopeOf({ scope, publish, own, share, ended }) {
+  if (ended) return 'link (ended)';
   if (share) return el('a', { href: `#/browse/${share}` }, 'link');
   if (publish?.length) return `publish: ${publish.join(', ')}`;
   return own ? 'own' : scope;

@@ -179,7 +179,7 @@
 
 /** @typedef {{ cid: string | null, peer: string, peername: string, from_cluster: boolean, error: string }} Orphan */
 
-/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null, created_by?: string, publish?: string[], own?: boolean, share?: string }} Token */
+/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null, created_by?: string, publish?: string[], own?: boolean, share?: string, ended?: boolean }} Token */
 
 /**
  * @typedef {object} Activity

@@ -350,11 +350,11 @@ impl ClusterApi for Cluster {
     }
 
     async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {
-        self.inner.content.stat(self.caller.as_deref(), path).await
+        self.inner.content.stat(self.reading(), path).await
     }
 
     async fn content_list(&self, path: &ContentPath) -> Result<Items<ContentEntry>> {
-        self.inner.content.list(self.caller.as_deref(), path).await
+        self.inner.content.list(self.reading(), path).await
     }
 
     async fn content_read(
@@ -362,17 +362,11 @@ impl ClusterApi for Cluster {
         path: &ContentPath,
         format: ContentFormat,
     ) -> Result<Items<bytes::Bytes>> {
-        self.inner
-            .content
-            .read(self.caller.as_deref(), path, format)
-            .await
+        self.inner.content.read(self.reading(), path, format).await
     }
 
     async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<bytes::Bytes>> {
-        self.inner
-            .content
-            .tree(self.caller.as_deref(), path, from)
-            .await
+        self.inner.content.tree(self.reading(), path, from).await
     }
 
     fn on_read(&self) {
@@ -765,7 +759,9 @@ impl ClusterApi for Cluster {
     }
 
     async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
-        Ok(self.token_registry()?.list())
+        let mut tokens = self.token_registry()?.list();
+        self.inner.links.mark_ended(&mut tokens).await?;
+        Ok(tokens)
     }
 
     async fn revoke_token(&self, name_or_id: &str) -> Result<Revocation> {
@@ -787,6 +783,7 @@ impl ClusterApi for Cluster {
             party: Party::of_token(&token),
             publishable: crate::tokens::publishable_names(secret),
             is_own_only: false,
+            link: None,
         };
 
         let api: Arc<dyn ClusterApi> = if crate::tokens::is_own_only(secret) {

@@ -223,6 +223,8 @@ pub struct Cluster {
     publishable: Vec<String>,
     /// Whether the caller's token has the scope `own`.
     is_own_only: bool,
+    /// What the caller's token shares, if it is a link.
+    link: Option<Arc<links::OpenLink>>,
 }
 
 impl Cluster {
@@ -267,6 +269,7 @@ impl Cluster {
             party: Party::users(),
             publishable: Vec::new(),
             is_own_only: false,
+            link: None,
         }
     }
 

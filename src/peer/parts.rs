@@ -52,6 +52,7 @@ impl Parts {
         let peer = &cluster.inner;
         fill(&peer.tokens, self.tokens);
         fill(&peer.trust, self.trust_monitor);
+        peer.links.on_change(None);
         fill(&peer.admission, self.admission.map(Arc::new));
         fill(&peer.archives.configured, self.settings);
         fill(&peer.link_addresses, self.link_addresses);

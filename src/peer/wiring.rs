@@ -61,6 +61,7 @@ use super::writes::PinWriter;
 use super::writes::fetch::PinFetcher;
 use super::{Contacts, DEFAULT_LIST_MEMORY_BYTES, PeerArgs};
 use crate::acknowledgement::Acknowledger;
+use crate::links::Links;
 use crate::memory::Memory;
 use crate::tokens::Tokens;
 
@@ -90,7 +91,8 @@ pub(super) struct Components {
     pub(super) files: Arc<Files>,
     pub(super) names: Arc<Publisher>,
     pub(super) daemons: Arc<Daemons>,
-    pub(super) content: Content,
+    pub(super) content: Arc<Content>,
+    pub(super) links: Arc<Links>,
     pub(super) fetcher: Arc<PinFetcher>,
     pub(super) mfs: Arc<MfsReplicator>,
     pub(super) uploads: Arc<Uploads>,
@@ -222,6 +224,7 @@ impl Components {
         let successors = Successors::start(&handles, &writer);
         let name_directory = NameDirectory::start(&handles);
         let names = Publisher::start(&handles, &name_directory, &writer);
+        let links = Links::start(&handles, &writer, &name_directory, &content);
         let undo = Undo::start(
             &handles,
             undo,
@@ -229,7 +232,7 @@ impl Components {
             &members,
             &daemons,
             &writer,
-            &name_directory,
+            &links,
         );
 
         let block_sender = BlockSender::new(&handles, &members, &daemons, &acknowledger);
@@ -310,7 +313,7 @@ impl Components {
             &writer,
             &learner,
             &successors,
-            &name_directory,
+            &links,
         );
         let backups = Backups::new(&handles, &writer, scratch.clone());
 
@@ -394,6 +397,7 @@ impl Components {
             files,
             daemons,
             content,
+            links,
             fetcher,
             mfs,
             uploads,

@@ -9,7 +9,7 @@
 //!                ◄──────────  true       when they are stored
 //! ```
 
-use cluster_types::Token;
+use cluster_types::{Party, Token};
 use serde::{Deserialize, Serialize};
 
 /// Protocol id of the token exchange. Go peers do not support it.
@@ -32,9 +32,54 @@ pub struct Record {
     pub publish: Vec<String>,
     /// What the token of a link may read, as a CID and a percent-encoded path. It is no part of the
     /// secret, because the CID of a directory would reveal all of it. A peer that has the record
-    /// without this key refuses the link.
+    /// without this key refuses the link. A link to the current version of a name has that name in
+    /// place of the CID, which earlier releases refuse.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub share: String,
+    /// What keeps a link alive. Earlier releases neither set this key nor pass it on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<LinkState>,
+}
+
+/// What keeps a link alive, and whether it has ended. Of two states, the greater one wins.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LinkState {
+    /// Counts the changes. It is 0 if another peer than the link's creator has derived the state.
+    pub revision: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ending: Option<LinkEnding>,
+    pub source: LinkSource,
+}
+
+/// What a link was shared from.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LinkSource {
+    /// A pin, which the party `owner` or the users must keep.
+    Pin { owner: Party },
+    /// A version of a name. A claim of the link keeps the shared file or directory, whose CID is
+    /// `content`. Only rollbacks with a higher stamp than `stamp` concern the link.
+    Version {
+        name: String,
+        content: String,
+        stamp: u64,
+    },
+    /// Whatever version of a name is current.
+    Latest { name: String },
+}
+
+/// The removal that has ended a link, so that undoing it can bring the link back.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LinkEnding {
+    /// The pin that kept the content was removed.
+    Pin,
+    /// The versions with these IDs and those between them were removed.
+    Versions { first: u64, last: u64 },
+    /// The change with this `stamp` has left the version `from` for one without the link's path.
+    Path { from: String, stamp: u64 },
+    /// The removal can no longer be undone.
+    Final,
 }
 
 /// The first message of a token exchange, sent by the initiator.

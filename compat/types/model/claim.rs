@@ -144,6 +144,10 @@ impl Claim {
 
     /// Names the party for a reader, as in `the token "ci"`.
     pub fn describe(&self) -> String {
+        if let Some((name, _)) = self.party.as_link() {
+            return format!("a link into the published name {name:?}");
+        }
+
         let id = self.party.id();
         match self.party.kind() {
             PartyKind::Users => "the cluster's users".to_owned(),

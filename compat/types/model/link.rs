@@ -33,6 +33,11 @@ pub struct LinkRequest {
     pub address: String,
     /// The URL at which the client reaches the REST API, or empty.
     pub reached_at: String,
+    /// The published name of which the root of `path` is a version. If it is empty, the link belongs
+    /// to the pin, unless nothing but a name keeps that.
+    pub published_name: String,
+    /// Whether the link shows the current version of the published name, whichever that is.
+    pub is_latest: bool,
 }
 
 impl LinkRequest {
@@ -45,6 +50,8 @@ impl LinkRequest {
             expire_in: DEFAULT_LINK_LIFETIME,
             address: String::new(),
             reached_at: String::new(),
+            published_name: String::new(),
+            is_latest: false,
         }
     }
 }

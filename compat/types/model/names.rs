@@ -128,6 +128,17 @@ impl NameVersion {
         (can_win && !latest.is_active).then_some(latest)
     }
 
+    /// Returns whether the version has ever been current.
+    pub fn was_current(&self) -> bool {
+        self.active().is_some()
+    }
+
+    /// Returns whether the version was last made current by a rollback. A publication takes its
+    /// stamp before its ID.
+    pub fn is_rolled_back_to(&self) -> bool {
+        self.active().is_some_and(|claim| claim.stamp > claim.id)
+    }
+
     fn active(&self) -> Option<&VersionClaim> {
         self.claims.iter().find(|claim| claim.is_active)
     }

@@ -53,6 +53,7 @@ const KINDS: [(&str, PartyKind); 9] = [
 
 const HANDOVER: &str = "successor/handover";
 const SHARDED_ROOT: &str = "successor/root";
+const LINK: &str = "successor/link/";
 
 /// Returns whether a text names a party of a known kind.
 pub(super) fn is_known(text: &str) -> bool {
@@ -129,6 +130,23 @@ impl Party {
     /// Returns whether [`Party::sharded_root`] returns this party.
     pub fn is_sharded_root(&self) -> bool {
         self.0.starts_with(SHARDED_ROOT)
+    }
+
+    /// Returns the party that keeps what a link into the published name `name` shares. Earlier
+    /// releases take it for a successor, and leave it alone.
+    pub fn link(name: &str, token_id: &str) -> Self {
+        Self(format!("{LINK}{name}/{token_id}"))
+    }
+
+    /// Returns the name and the token's ID that [`Party::link`] was given.
+    pub fn as_link(&self) -> Option<(&str, &str)> {
+        self.0.strip_prefix(LINK)?.split_once('/')
+    }
+
+    /// Returns the beginning of the metadata keys that mark the claims of links.
+    #[doc(hidden)]
+    pub fn link_key_prefix() -> String {
+        format!("{}{LINK}", crate::CLAIM_PREFIX)
     }
 
     /// Returns the party of a sharded upload with a random ID.

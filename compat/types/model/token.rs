@@ -118,10 +118,13 @@ pub struct ListedToken {
     /// releases can read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own: bool,
-    /// The content that the token shares as a link, as a CID and a percent-encoded path. If there
-    /// is any, the scope does not apply.
+    /// The content that the token shares as a link, as a CID or a published name, and a
+    /// percent-encoded path. If there is any, the scope does not apply.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub share: String,
+    /// Whether the token is a link whose content has been removed, or whose pin has expired.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ended: bool,
 }
 
 impl ListedToken {
@@ -133,6 +136,16 @@ impl ListedToken {
             publish: Vec::new(),
             own: false,
             share: String::new(),
+            ended: false,
+        }
+    }
+
+    /// Returns the state at `now`: that of [`Token::state`], or `ended`.
+    pub fn state(&self, now: Time) -> &'static str {
+        if self.ended && self.details.is_active(now) {
+            "ended"
+        } else {
+            self.details.state(now)
         }
     }
 }

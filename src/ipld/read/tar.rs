@@ -47,6 +47,24 @@ pub fn pack(
     name: Vec<u8>,
     times: Times,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
+    pack_with(source, entry, name, times, OnDenied::Fail)
+}
+
+/// What an entry that the source's filter denies does to an archive.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum OnDenied {
+    Fail,
+    Skip,
+}
+
+/// Like [`pack`], with a choice about denied entries.
+pub fn pack_with(
+    source: Source,
+    entry: Entry,
+    name: Vec<u8>,
+    times: Times,
+    on_denied: OnDenied,
+) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
     let is_valid = paths::check_name(&name, 0).is_ok() && paths::depth(&name) == 0;
     let name = if is_valid {
         name
@@ -64,6 +82,7 @@ pub fn pack(
         padding: 0,
         is_done: false,
         times,
+        on_denied,
     };
     stream::try_unfold(state, |mut state| async move {
         let piece = state.next().await?;
@@ -96,6 +115,7 @@ struct State {
     padding: usize,
     is_done: bool,
     times: Times,
+    on_denied: OnDenied,
 }
 
 impl State {
@@ -111,7 +131,7 @@ impl State {
             }
         }
 
-        let Some((cid, path)) = self.next_entry().await? else {
+        let Some((cid, path)) = self.next_allowed().await? else {
             if self.is_done {
                 return Ok(None);
             }
@@ -119,13 +139,6 @@ impl State {
             self.is_done = true;
             return Ok(Some(Bytes::from(vec![0; 2 * BLOCK])));
         };
-
-        // The first segment is the name of the archive's root.
-        if let Some(filter) = self.source.filter()
-            && let Some(at) = path.iter().position(|byte| *byte == b'/')
-        {
-            filter.check_entry(&path[at + 1..], &cid)?;
-        }
 
         let entry = unixfs::stat(&self.source, cid).await?;
         self.check(&entry, &path).map_err(|why| {
@@ -145,6 +158,29 @@ impl State {
             EntryKind::Symlink(_) => {}
         }
         Ok(Some(Bytes::from(header)))
+    }
+
+    /// Like [`Self::next_entry`], after applying the filter.
+    async fn next_allowed(&mut self) -> Result<Option<(Cid, Vec<u8>)>, Error> {
+        while let Some((cid, path)) = self.next_entry().await? {
+            match self.check_filter(&cid, &path) {
+                Err(Error::Denied) if self.on_denied == OnDenied::Skip => {
+                    tokio::task::coop::consume_budget().await;
+                }
+                checked => return checked.map(|()| Some((cid, path))),
+            }
+        }
+        Ok(None)
+    }
+
+    fn check_filter(&self, cid: &Cid, path: &[u8]) -> Result<(), Error> {
+        // The first segment is the name of the archive's root.
+        if let Some(filter) = self.source.filter()
+            && let Some(at) = path.iter().position(|byte| *byte == b'/')
+        {
+            filter.check_entry(&path[at + 1..], cid)?;
+        }
+        self.source.check_block(cid)
     }
 
     /// Returns the CID and path of the next archive entry in depth-first order.

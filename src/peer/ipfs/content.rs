@@ -6,13 +6,16 @@ use std::sync::{Arc, OnceLock};
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_api::{DaemonResponse, Error, Items, Result};
-use cluster_types::{ContentEntry, ContentFormat, ContentPath, PeerId, Pin, PinType, Scope, Token};
+use cluster_types::{
+    Cid, ContentEntry, ContentFormat, ContentPath, PeerId, Pin, PinType, Scope, Token,
+};
 use ipld::read::{BlockSource, NewBlockSource, NewFilter};
 
 use super::daemons::{Daemons, returns_content, run_on};
 use super::holders::{Fetchable, Holders};
 use super::reader::Reader;
 use crate::handles::Handles;
+use crate::links::OpenLink;
 use crate::memory::{Memory, Share};
 use crate::pins::reader::PinReader;
 use crate::transfers::holding;
@@ -20,6 +23,13 @@ use crate::transfers::holding;
 /// Memory reserved for one request: the blocks that are read ahead, and the buffers towards the
 /// client.
 const READ_BYTES: u64 = 8 << 20;
+
+/// Who reads content. The default is the peer itself, or a client without a token.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Caller<'a> {
+    pub(crate) token: Option<&'a Token>,
+    pub(crate) link: Option<&'a OpenLink>,
+}
 
 /// The content of the cluster's daemons.
 pub(crate) struct Content {
@@ -35,8 +45,12 @@ pub(crate) struct Content {
 }
 
 impl Content {
-    pub(crate) fn new(handles: &Handles, pins: &Arc<PinReader>, daemons: &Arc<Daemons>) -> Self {
-        Self {
+    pub(crate) fn new(
+        handles: &Handles,
+        pins: &Arc<PinReader>,
+        daemons: &Arc<Daemons>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             denylist: OnceLock::new(),
             relay: OnceLock::new(),
             is_follower: handles.config.follower_mode,
@@ -44,7 +58,7 @@ impl Content {
             daemons: Arc::clone(daemons),
             memory: handles.memory.clone(),
             tasks: handles.tasks.clone(),
-        }
+        })
     }
 
     pub(crate) fn set_embedded_node(
@@ -103,28 +117,33 @@ impl Content {
 
     pub(crate) async fn stat(
         &self,
-        caller: Option<&Token>,
+        caller: Caller<'_>,
         path: &ContentPath,
     ) -> Result<ContentEntry> {
         let _memory = self.admit(caller).await?;
-        self.reader(path, self.pins.get_local(&path.root)?, false)
-            .stat()
-            .await
+        self.reader(caller, path, false)?.stat().await
+    }
+
+    /// Returns the CID at a path, or `None` if there is no such path. Denylists do not apply.
+    pub(crate) async fn find(&self, path: &ContentPath) -> Result<Option<Cid>> {
+        let mut reader = self.reader(Caller::default(), path, false)?;
+        reader.filter = None;
+        reader.find().await
     }
 
     pub(crate) async fn list(
         &self,
-        caller: Option<&Token>,
+        caller: Caller<'_>,
         path: &ContentPath,
     ) -> Result<Items<ContentEntry>> {
         let memory = self.admit(caller).await?;
-        let reader = self.reader(path, self.pins.get_local(&path.root)?, false);
+        let reader = self.reader(caller, path, false)?;
         Ok(holding(memory, reader.list().await?))
     }
 
     pub(crate) async fn read(
         &self,
-        caller: Option<&Token>,
+        caller: Caller<'_>,
         path: &ContentPath,
         mut format: ContentFormat,
     ) -> Result<Items<Bytes>> {
@@ -135,11 +154,11 @@ impl Content {
         if format == ContentFormat::Car && is_root && pin.as_ref().is_some_and(is_direct) {
             format = ContentFormat::Blocks(vec![path.root]);
         }
-        let mut reader = self.reader(path, pin, matches!(format, ContentFormat::Blocks(_)));
+        let mut reader = self.reader(caller, path, matches!(format, ContentFormat::Blocks(_)))?;
 
         // Denied content stays pinned, so the operators must be able to archive it. An archive
         // names no paths.
-        let is_admin = caller.is_none_or(|token| token.scope == Scope::Admin);
+        let is_admin = caller.token.is_none_or(|token| token.scope == Scope::Admin);
         let is_archive_format = matches!(
             format,
             ContentFormat::Car | ContentFormat::Blocks(_) | ContentFormat::Raw
@@ -153,18 +172,18 @@ impl Content {
 
     pub(crate) async fn tree(
         &self,
-        caller: Option<&Token>,
+        caller: Caller<'_>,
         path: &ContentPath,
         from: &[u32],
     ) -> Result<Items<Bytes>> {
         let memory = self.admit(caller).await?;
-        let reader = self.reader(path, self.pins.get_local(&path.root)?, false);
+        let reader = self.reader(caller, path, false)?;
         Ok(holding(memory, reader.tree(from).await?))
     }
 
     /// Checks that the caller may read content, and waits for the memory of its request.
-    async fn admit(&self, caller: Option<&Token>) -> Result<Share> {
-        if self.is_follower && caller.is_some() {
+    async fn admit(&self, caller: Caller<'_>) -> Result<Share> {
+        if self.is_follower && caller.token.is_some() {
             return Err(Error::forbidden(
                 "the daemon of a follower has content of its owner, which a token may not read",
             ));
@@ -173,7 +192,14 @@ impl Content {
     }
 
     /// `names_blocks` says that the client names blocks, which need not belong to the pin.
-    fn reader(&self, path: &ContentPath, pin: Option<Pin>, names_blocks: bool) -> Reader {
+    fn reader(&self, caller: Caller<'_>, path: &ContentPath, names_blocks: bool) -> Result<Reader> {
+        let shared_as = caller.link.map(|_| path.clone());
+        let path = match caller.link {
+            Some(link) if self.pins.get_local(&path.root)?.is_none() => link.stored_path(path),
+            _ => path.clone(),
+        };
+
+        let pin = self.pins.get_local(&path.root)?;
         let mut peers = self.daemons.peers();
         let fetchable = match &pin {
             None => Fetchable::Nothing,
@@ -192,11 +218,12 @@ impl Content {
             self.tasks.clone(),
         );
         let filter = self.denylist.get().map(|new_filter| new_filter());
-        Reader {
+        Ok(Reader {
             blocks: Arc::new(holders),
-            path: path.clone(),
+            path,
             filter,
-        }
+            shared_as,
+        })
     }
 }
 

@@ -34,6 +34,19 @@ pub(super) struct Reader {
     pub(super) blocks: Arc<dyn BlockSource>,
     pub(super) path: ContentPath,
     pub(super) filter: Option<Arc<dyn Filter>>,
+    /// If a link's visitor reads, the path under which the content was shared. The filter applies
+    /// to that too, and an archive leaves out what the filter denies.
+    pub(super) shared_as: Option<ContentPath>,
+}
+
+fn ipfs_path(path: &ContentPath) -> Path {
+    let names = path.segments.iter();
+    Path::Immutable {
+        namespace: Namespace::Ipfs,
+        root: path.root,
+        inlined: None,
+        segments: names.map(|name| byte_text::from_bytes(name)).collect(),
+    }
 }
 
 impl Reader {
@@ -41,8 +54,9 @@ impl Reader {
     async fn open(self) -> Result<(Source, Cid), Error> {
         let Self {
             blocks,
-            path: ContentPath { root, segments },
+            path,
             filter,
+            shared_as,
         } = self;
         let source = Source::new(Arc::new(Blocks {
             blocks,
@@ -50,17 +64,11 @@ impl Reader {
         }))
         .filtered(filter);
 
-        let segments = segments
-            .iter()
-            .map(|name| byte_text::from_bytes(name))
-            .collect();
-        let path = Path::Immutable {
-            namespace: Namespace::Ipfs,
-            root,
-            inlined: None,
-            segments,
-        };
+        if let Some(shared_as) = shared_as.filter(|shared_as| *shared_as != path) {
+            source.enter(&ipfs_path(&shared_as))?;
+        }
 
+        let path = ipfs_path(&path);
         path::check_limits(&path.to_string())?;
         source.enter(&path)?;
         let resolved = path::resolve(&source, &path).await?;
@@ -79,6 +87,19 @@ impl Reader {
         let name = self.path.name();
         let (source, cid) = self.open().await.map_err(api_error)?;
         describe(&source, cid, &name).await.map_err(api_error)
+    }
+
+    /// Returns the CID at the path, or `None` if there is no such path. Fails if no peer has the
+    /// block.
+    pub(super) async fn find(self) -> api::Result<Option<Cid>> {
+        match self.open().await {
+            Ok((source, cid)) => {
+                source.size(cid).await.map_err(api_error)?;
+                Ok(Some(cid))
+            }
+            Err(Error::NoPath(_)) => Ok(None),
+            Err(cause) => Err(api_error(cause)),
+        }
     }
 
     /// Lists the directory at the path.
@@ -115,6 +136,10 @@ impl Reader {
     /// Streams the content at the path.
     pub(super) async fn read(self, format: ContentFormat) -> api::Result<Items<Bytes>> {
         let name = self.path.name();
+        let on_denied = match self.shared_as {
+            Some(_) => tar::OnDenied::Skip,
+            None => tar::OnDenied::Fail,
+        };
         let (source, cid) = self.open().await.map_err(api_error)?;
 
         match format {
@@ -137,7 +162,8 @@ impl Reader {
                     now: Time::now().unix(),
                     has_fractions: false,
                 };
-                Ok(items(tar::pack(source, entry, root_name, times)))
+                let archive = tar::pack_with(source, entry, root_name, times, on_denied);
+                Ok(items(archive))
             }
             ContentFormat::Car => {
                 // The header needs no block, so a missing root would otherwise be noticed only

@@ -19,6 +19,7 @@ use crate::files::Learner;
 use crate::handles::Handles;
 use crate::health::Health;
 use crate::ipfs::mfs::MfsReplicator;
+use crate::links::Links;
 use crate::names::directory::NameDirectory;
 use crate::writes::pending::PendingWrites;
 use crate::writes::{Change, PinWriter, Request};
@@ -33,6 +34,7 @@ pub(crate) struct EventDispatcher {
     learner: Arc<Learner>,
     successors: Arc<Successors>,
     names: Arc<NameDirectory>,
+    links: Arc<Links>,
     tasks: Tasks,
     conflicts: Conflicts,
     health: Arc<Health>,
@@ -48,7 +50,7 @@ impl EventDispatcher {
         writer: &Arc<PinWriter>,
         learner: &Arc<Learner>,
         successors: &Arc<Successors>,
-        names: &Arc<NameDirectory>,
+        links: &Arc<Links>,
     ) -> Arc<Self> {
         Arc::new(Self {
             tracker: handles.tracker.clone(),
@@ -58,7 +60,8 @@ impl EventDispatcher {
             writer: Arc::clone(writer),
             learner: Arc::clone(learner),
             successors: Arc::clone(successors),
-            names: Arc::clone(names),
+            names: Arc::clone(&links.names),
+            links: Arc::clone(links),
             tasks: handles.tasks.clone(),
             conflicts,
             health: Arc::clone(health),
@@ -116,6 +119,7 @@ impl EventDispatcher {
                 self.learner.on_pinned(Some(&pin));
                 self.mfs.on_pinned(Some(&pin));
                 self.names.on_change(pin.cid, Some(&pin));
+                self.links.on_change(Some(&pin.cid));
 
                 let token = self.match_write(pin.cid, Some(&pin));
                 // The write that gives up a claim is only the first half of its removal.
@@ -140,6 +144,7 @@ impl EventDispatcher {
                 self.learner.on_pinned(None);
                 self.mfs.on_pinned(None);
                 self.names.on_bulk_load();
+                self.links.on_change(None);
                 self.health.on_change();
 
                 self.feed.record(Event::new(EventKind::Missed));
@@ -148,6 +153,7 @@ impl EventDispatcher {
             PinsetEvent::Unpinned(cid) => {
                 self.health.on_change();
                 self.names.on_change(cid, None);
+                self.links.on_change(Some(&cid));
                 self.shard_keeper.on_unpinned(&cid);
 
                 let token = self.match_write(cid, None);

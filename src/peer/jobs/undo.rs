@@ -22,6 +22,7 @@ use tracing::warn;
 
 use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;
+use crate::links::Links;
 use crate::membership::members::{MemberClient, REQUEST_TIMEOUT};
 use crate::names::directory::NameDirectory;
 use crate::pins::parts;
@@ -60,6 +61,7 @@ pub(crate) struct Undo {
     daemons: Arc<Daemons>,
     writer: Arc<PinWriter>,
     names: Arc<NameDirectory>,
+    links: Arc<Links>,
 }
 
 impl Undo {
@@ -70,7 +72,7 @@ impl Undo {
         members: &Arc<MemberClient>,
         daemons: &Arc<Daemons>,
         writer: &Arc<PinWriter>,
-        names: &Arc<NameDirectory>,
+        links: &Arc<Links>,
     ) -> Arc<Self> {
         let this = Arc::new(Self {
             peer: handles.peer,
@@ -82,7 +84,8 @@ impl Undo {
             members: Arc::clone(members),
             daemons: Arc::clone(daemons),
             writer: Arc::clone(writer),
-            names: Arc::clone(names),
+            names: Arc::clone(&links.names),
+            links: Arc::clone(links),
         });
 
         let trimming = Arc::clone(&this);
@@ -343,7 +346,8 @@ impl Undo {
             }
             _ => vec![cid],
         };
-        let (pin, was_expired) = self.write_back(record.pin, author).await?;
+        let (pin, was_expired) = self.write_back(record.pin.clone(), author).await?;
+        Box::pin(self.links.on_restored(&record.pin)).await?;
 
         let is_direct = pin.pin_type == PinType::Data && pin.max_depth == 0;
         let content = self.content_state(&roots, is_direct).await;

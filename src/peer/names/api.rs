@@ -156,6 +156,7 @@ impl NameApi for Cluster {
             .names
             .remove(name, version, &self.author())
             .await?;
+        Box::pin(self.inner.links.on_removed(name, &removed)).await?;
 
         let acknowledger = &self.inner.writer.acknowledger;
         let waits = removed

@@ -45,7 +45,7 @@ pub(crate) struct NameDirectory {
     /// time.
     n_scanned_gaps: tokio::sync::Mutex<u64>,
     changed: Notify,
-    pub(super) all: watch::Sender<BTreeMap<String, PublishedName>>,
+    pub(crate) all: watch::Sender<BTreeMap<String, PublishedName>>,
     pub(super) current: watch::Sender<CurrentVersions>,
 }
 
@@ -98,13 +98,18 @@ impl NameDirectory {
         self.changed.notify_one();
     }
 
+    /// Returns whether this peer knows the pinset.
+    pub(crate) fn is_known(&self) -> bool {
+        self.sync.check(PinsetUse::Read).is_ok()
+    }
+
     /// Returns all names. Fails if this peer does not know the pinset.
     pub(super) async fn list(&self) -> Result<Vec<PublishedName>> {
         Ok(PublishedName::from_pins(&self.pins(None).await?))
     }
 
     /// Returns one name. Fails if this peer does not know the pinset.
-    pub(super) async fn get(&self, name: &str) -> Result<Option<PublishedName>> {
+    pub(crate) async fn get(&self, name: &str) -> Result<Option<PublishedName>> {
         let names = PublishedName::from_pins(&self.pins(Some(name)).await?);
         Ok(names.into_iter().find(|found| found.name == name))
     }

@@ -124,7 +124,7 @@ impl Draft {
 
         let mut claim = self.claim.clone();
         claim.number = last_number.saturating_add(1);
-        claim.id = now_micros().max(last_id.saturating_add(1));
+        claim.id = now_micros().max(last_id.saturating_add(1)).max(claim.stamp);
         if let Change::Claim(pin, _) = &mut request.change {
             pin.options.name = format!("{}@{}", claim.name, claim.number);
         }

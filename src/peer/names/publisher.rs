@@ -247,7 +247,7 @@ impl Publisher {
     }
 }
 
-pub(super) fn now_micros() -> u64 {
+pub(crate) fn now_micros() -> u64 {
     u64::try_from(Time::now().unix_nanos() / 1000).unwrap_or(0)
 }
 

@@ -8,6 +8,7 @@
 //! - A peer accepts records only from the peers whose writes to the pinset it accepts.
 //! - A change is durable on this peer before it is acknowledged.
 
+mod links;
 mod registry;
 mod revocations;
 mod set;
@@ -23,8 +24,7 @@ use cluster_api::{Error, ErrorKind, Result};
 use cluster_types::go::quote::quote;
 use cluster_types::go::time::Time;
 use cluster_types::{
-    ContentPath, CreatedToken, ListedToken, Party, PeerId, Revocation, Token, TokenRequest,
-    parse_content_path, token_id_of,
+    CreatedToken, ListedToken, Party, PeerId, Revocation, Token, TokenRequest, token_id_of,
 };
 use net::{Network, Stream};
 use state::consensus::Consensus;
@@ -34,6 +34,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::info;
 use wire::tokens::Record;
 
+pub(crate) use self::links::NewLink;
 use self::registry::Registry;
 use self::revocations::Revocations;
 pub(crate) use self::set::{MAX_SHARE_BYTES, is_own_only, publishable_names};
@@ -149,26 +150,13 @@ impl Tokens {
         Ok(created)
     }
 
-    /// Creates the token of a link, which can do nothing but read `path`.
-    pub(crate) async fn create_link(
-        &self,
-        request: TokenRequest,
-        path: &ContentPath,
-        creator: &str,
-    ) -> Result<CreatedToken> {
-        let issued = set::into_link(issue(&request, &[], creator), path.to_string());
-        let created = self.store(issued).await?;
-
-        info!(target: "cluster", "created the link {} to {path}", created.details.name);
-        Ok(created)
-    }
-
     async fn store(&self, (record, secret): (Record, String)) -> Result<CreatedToken> {
         let details = record.token.clone();
 
         let (_, warning) = self
             .change(move |set| {
                 check_room_for(&record.token.name, set)?;
+                links::check_room_for(&record, set)?;
                 Ok(vec![record])
             })
             .await?;
@@ -284,20 +272,6 @@ impl Tokens {
         self.find_active(secret).await
     }
 
-    /// Like [`Self::verify`], for nothing but a link. Also returns what the link shares.
-    pub(crate) async fn verify_link(&self, secret: &str) -> Result<(Token, ContentPath)> {
-        if !set::is_link(secret) {
-            return Err(unauthorized("this is not the secret of a link"));
-        }
-        let token = self.find_active(secret).await?;
-
-        let snapshot = self.registry.snapshot();
-        let share = snapshot.set.share_of(&token.id).unwrap_or_default();
-        let path = parse_content_path(share)
-            .map_err(|_| unauthorized("this peer does not know what the link shares"))?;
-        Ok((token, path))
-    }
-
     async fn find_active(&self, secret: &str) -> Result<Token> {
         if !*self.syncer.is_current.borrow() {
             let mut is_current = self.syncer.is_current.subscribe();
@@ -312,13 +286,22 @@ impl Tokens {
         verified.map_err(unauthorized)
     }
 
-    /// Waits until the token with this id is revoked or has expired, and returns the message for
-    /// its client.
+    /// Waits until the token with this id is revoked, has expired or is a link that has ended, and
+    /// returns the message for its client.
     pub async fn ended(self, id: String) -> String {
         let mut changes = self.registry.subscribe();
         loop {
             let now = Time::now();
-            let expires_at = match active(changes.borrow_and_update().set.get(&id), now) {
+            let snapshot = Arc::clone(&changes.borrow_and_update());
+            let link = snapshot
+                .set
+                .record(&id)
+                .and_then(|record| record.link.as_ref());
+            if link.is_some_and(|state| state.ending.is_some()) {
+                return "the link has ended".to_owned();
+            }
+
+            let expires_at = match active(snapshot.set.get(&id), now) {
                 Ok(token) => token.expires_at,
                 Err(message) => return message,
             };
@@ -330,6 +313,7 @@ impl Tokens {
                 }
                 _ => Duration::MAX,
             };
+            drop(snapshot);
             let _ = timeout(left.min(EXPIRY_CHECK_INTERVAL), changes.changed()).await;
         }
     }

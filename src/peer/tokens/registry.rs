@@ -1,8 +1,10 @@
 //! This peer's copy of the token set: in memory for requests, and in the database for restarts.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use cluster_api as api;
+use cluster_types::Cid;
 use cluster_types::go::time::Time;
 use parking_lot::Mutex;
 use store::{Kv, kv};
@@ -11,11 +13,14 @@ use wire::tokens::Record;
 
 use super::revocations::Revocations;
 use super::set::TokenSet;
+use crate::links::Link;
 
 /// An immutable version of the token set, with its digest.
 pub(super) struct Snapshot {
     pub(super) set: TokenSet,
     pub(super) digest: String,
+    /// The CIDs of the pins on which links depend.
+    pub(super) linked: HashSet<Cid>,
 }
 
 /// A handle to the token set. A change is durable before any reader sees it.
@@ -29,8 +34,10 @@ pub(super) struct Registry {
 
 impl Snapshot {
     fn of(set: TokenSet) -> Arc<Self> {
+        let links = set.records().filter_map(Link::of);
         Arc::new(Self {
             digest: set.digest(),
+            linked: links.filter_map(|link| link.anchor()).collect(),
             set,
         })
     }

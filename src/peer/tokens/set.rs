@@ -1,7 +1,7 @@
 //! The set of tokens, as a state-based CRDT. It reads no clock and no disk.
 //!
 //! A record never changes, except that it becomes revoked or its unknown creator, names or
-//! shared path become known. None of that is ever undone.
+//! shared path become known, or its link gets a greater state. None of that is ever undone.
 //! Merging is therefore commutative and idempotent, and peers converge in whatever order they
 //! exchange their sets.
 
@@ -24,7 +24,7 @@ const OWN_SUFFIX: &str = "own";
 /// The end of the secret of a link. It is not hexadecimal either.
 const LINK_SUFFIX: &str = "link";
 
-/// Maximum length of the path that a link shares. With it, [`MAX_TOKENS`] links fit into a message.
+/// Maximum length of the path that a link shares.
 pub(crate) const MAX_SHARE_BYTES: usize = 600;
 
 /// Number of records at which creating a token is refused. Revoked tokens count until they expire.
@@ -78,6 +78,7 @@ pub(super) fn issue(
         created_by: creator.to_owned(),
         publish: publish.to_vec(),
         share: String::new(),
+        link: None,
     };
     (record, secret)
 }
@@ -182,11 +183,16 @@ fn merge_record(existing: &mut Record, other: Record) -> bool {
         existing.share = other.share;
     }
 
+    let learns_state = other.link > existing.link;
+    if learns_state {
+        existing.link = other.link;
+    }
+
     let before = existing.token.revoked_at;
     let revoked_at = before.into_iter().chain(other.token.revoked_at).min();
     existing.token.revoked_at = revoked_at;
 
-    learns_creator || learns_names || learns_share || revoked_at != before
+    learns_creator || learns_names || learns_share || learns_state || revoked_at != before
 }
 
 impl TokenSet {
@@ -198,9 +204,8 @@ impl TokenSet {
         self.0.get(id).map(|record| &record.token)
     }
 
-    /// Returns the path that a link shares.
-    pub(super) fn share_of(&self, id: &str) -> Option<&str> {
-        self.0.get(id).map(|record| record.share.as_str())
+    pub(super) fn record(&self, id: &str) -> Option<&Record> {
+        self.0.get(id)
     }
 
     /// Looks up a token by its secret, even if it is revoked or expired. Only hashes are compared,
@@ -249,12 +254,15 @@ impl TokenSet {
             .collect()
     }
 
-    /// Returns a hash that is equal for sets with the same tokens and the same revocations.
+    /// Returns a hash that is equal for sets with the same tokens, revocations and states of links.
     pub(super) fn digest(&self) -> String {
         let mut digest = Sha256::new();
-        for Record { token, .. } in self.records() {
+        for Record { token, link, .. } in self.records() {
             digest.update(&token.id);
             digest.update(token.revoked_at.map_or(0, Time::unix).to_be_bytes());
+            if let Some(state) = link {
+                digest.update(cluster_types::go::json::to_vec(state));
+            }
         }
         hex::encode(digest.finalize())
     }

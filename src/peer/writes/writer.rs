@@ -201,8 +201,14 @@ impl PinWriter {
                 Change::Remove(_) | Change::RemoveClaim(_) => existing.cloned(),
                 _ => None,
             };
+            let tokens = self.tokens.get().filter(|tokens| tokens.has_links_to(&cid));
+            let linked = tokens.and_then(|tokens| Some((tokens, existing?.clone())));
             if !self.commit(request, read, &pin, action).await? {
                 continue;
+            }
+            if let Some((tokens, before)) = linked {
+                let after = (!is_removal).then_some(&pin);
+                Box::pin(tokens.end_links_of_pin(&before, after)).await?;
             }
 
             // A guest's claim is marked as given up first, and ends in the next round.

@@ -42,6 +42,7 @@ fn request(blocks: &[&Block], path: &[u8]) -> Reader {
         blocks,
         path,
         filter: None,
+        shared_as: None,
     }
 }
 

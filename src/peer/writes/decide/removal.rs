@@ -75,12 +75,18 @@ pub(super) fn supersede(
 
 /// Ends all claims but those of published names and of recent links in MFS. A pin that only such
 /// links keep is removed too, because their peer may be lost.
+///
+/// A link into a published name keeps its content against the removal of a namesake's pin, but not
+/// against a takedown.
 pub(super) fn remove(claims: &mut Vec<Claim>, guests: Guests, existing: &Pin) -> Result<()> {
     let n_claims = claims.len();
+    let spares_shared =
+        existing.has_versions() || guests == Guests::Spared && !existing.is_internal();
     claims.retain(|claim| {
         let is_kept_link = claim.party.kind() == PartyKind::MfsLink && !existing.is_internal();
         let is_version = VersionClaim::of(&claim.party, &existing.cid).is_some();
-        is_kept_link || is_version || claim.is_guest && guests == Guests::Spared
+        let is_shared = claim.party.as_link().is_some() && spares_shared;
+        is_kept_link || is_version || is_shared || claim.is_guest && guests == Guests::Spared
     });
     if claims.len() < n_claims {
         return Ok(());

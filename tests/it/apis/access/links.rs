@@ -1,5 +1,7 @@
 //! Tests the links that share one file or directory.
 
+mod lifetime;
+
 use std::fs;
 
 use reqwest::Response;
@@ -199,6 +201,9 @@ async fn link_ends_with_its_token_its_pin_or_a_denylist() {
     fs::write(peer.path("lists/a.deny"), rule).unwrap();
     wait_for_status(&peer, &format!("{link}beach.txt"), 410).await;
     assert_eq!(open(&peer, &link).await.status(), 200);
+    let all = open(&peer, &format!("{link}?format=tar")).await;
+    let all = all.text().await.unwrap();
+    assert!(all.contains("Postcard") && !all.contains("sand and sea"));
 
     admin(&format!("pin rm {root}"));
     assert_eq!(open(&peer, &link).await.status(), 404);

@@ -7,14 +7,6 @@ use super::growth::Quantity;
 
 pub(super) const KNOWN_VIOLATIONS: &[(Finding, &str)] = &[
     (
-        Finding::LinkEndsWithItsVersion,
-        "A link into a published name ends when newer versions push its version out.",
-    ),
-    (
-        Finding::EndedLinkWorksAgain,
-        "A link that a removal has ended works again once somebody stores the same file.",
-    ),
-    (
         Finding::Growth(Quantity::DatabaseKib),
         "The database keeps the history of all changes until that is very large.",
     ),

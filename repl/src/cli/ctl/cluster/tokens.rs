@@ -283,28 +283,19 @@ fn expiry(token: &Token) -> String {
         .map_or("never".to_owned(), |at| at.truncate_to_secs().to_string())
 }
 
-fn line(token: &Token, scope: &str, now: Time) -> String {
+fn line(token: &Token, scope: &str, state: &str) -> String {
     let Token { id, name, .. } = token;
-    format!(
-        "{id} | {name} | {scope} | {} | Expires: {}",
-        token.state(now),
-        expiry(token)
-    )
+    let expiry = expiry(token);
+    format!("{id} | {name} | {scope} | {state} | Expires: {expiry}")
 }
 
 /// The table columns of a token. Only a [`ListedToken`] has the last one.
 const COLUMNS: [&str; 6] = ["name", "scope", "state", "expires", "id", "creator"];
 
-fn cells(token: &Token, scope: &str) -> Vec<Cell> {
-    [
-        &token.name,
-        scope,
-        token.state(Time::now()),
-        &expiry(token),
-        &token.id,
-    ]
-    .map(Cell::text)
-    .into()
+fn cells(token: &Token, scope: &str, state: &str) -> Vec<Cell> {
+    [&token.name, scope, state, &expiry(token), &token.id]
+        .map(Cell::text)
+        .into()
 }
 
 fn scope(token: &ListedToken) -> String {
@@ -335,11 +326,14 @@ struct RevokedToken {
 
 impl Text for RevokedToken {
     fn text(&self, now: Time, out: &mut Lines) {
-        put_line!(out, "{}", line(&self.details, &self.scope, now));
+        let state = self.details.state(now);
+        put_line!(out, "{}", line(&self.details, &self.scope, state));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        Some(Rows::one(&COLUMNS[..5], cells(&self.details, &self.scope)))
+        let state = self.details.state(Time::now());
+        let cells = cells(&self.details, &self.scope, state);
+        Some(Rows::one(&COLUMNS[..5], cells))
     }
 }
 
@@ -348,13 +342,13 @@ impl Text for ListedToken {
         put_line!(
             out,
             "{} | Created by: {}",
-            line(&self.details, &scope(self), now),
+            line(&self.details, &scope(self), self.state(now)),
             creator(self)
         );
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        let mut cells = cells(&self.details, &scope(self));
+        let mut cells = cells(&self.details, &scope(self), self.state(Time::now()));
         cells.push(Cell::text(creator(self)));
         Some(Rows::one(&COLUMNS, cells))
     }
@@ -371,7 +365,7 @@ impl Text for ListedToken {
         let cells = vec![
             Cell::text(&token.name),
             Cell::text(scope),
-            Cell::text(token.state(Time::now())),
+            Cell::text(self.state(Time::now())),
             expires_at.map_or(Cell::Empty, Cell::Time),
             match self.created_by.as_str() {
                 "anonymous" => Cell::Empty,

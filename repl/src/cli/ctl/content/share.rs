@@ -5,6 +5,7 @@ use cluster_types::{CreatedLink, LinkRequest, parse_cid, parse_lifetime, text};
 
 use super::source;
 use crate::cli::ctl::cluster::tokens::withdraw;
+use crate::cli::ctl::lookup::names;
 use crate::cli::ctl::output::format::{Lines, Text};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
@@ -18,8 +19,9 @@ pub(in crate::cli::ctl) fn share_command() -> Command {
         "Print a link to a stored file or directory",
         "
 Whoever has the link can open that file or directory in a browser, and nothing else.
-The link ends when it expires or its pin is removed. It is a token, so \"token ls\"
-shows it and \"token revoke\" ends it. The names are those that \"ls\" accepts.
+The link ends when it expires, or when its pin or its published name is removed. It is
+a token, so \"token ls\" shows it and \"token revoke\" ends it. The names are those that
+\"ls\" accepts.
 
 The link starts with the peer's public domain, the address in --host, or that of
 api.remote, whichever is the first that other machines can reach.
@@ -30,6 +32,10 @@ api.remote, whichever is the first that other machines can reach.
                 "address",
                 "Start the link with this `URL`, such as that of a reverse proxy",
                 "",
+            ),
+            Flag::bool(
+                "latest",
+                "Always show the current version of a published name, and not today's",
             ),
         ],
     )
@@ -48,6 +54,10 @@ pub(in crate::cli::ctl) async fn share(
     let mut wanted = LinkRequest::new(path);
     wanted.expire_in = lifetime.unwrap_or(wanted.expire_in);
     wanted.address = request.flags.string("address").to_owned();
+    wanted.is_latest = request.flags.bool("latest");
+    if let Some(published) = published_name(request).await? {
+        wanted.published_name = published;
+    }
     let name = String::from_utf8_lossy(&name);
     if is_top && parse_cid(&name).is_err() {
         wanted.file_name = name.into_owned();
@@ -65,6 +75,16 @@ pub(in crate::cli::ctl) async fn share(
 
     output.inform(&text::one_line(&describe(&created)));
     Ok(())
+}
+
+/// Returns the published name with which the argument starts, if it does.
+async fn published_name(request: &Request<'_>) -> Result<Option<String>, Failure> {
+    let argument = request.args.first().map(|text| text.to_string_lossy());
+    let argument = argument.unwrap_or_default();
+    let first = argument.split('/').next().unwrap_or_default();
+
+    let current = names::published(&request.client, first).await?;
+    Ok(current.map(|_| first.to_owned()))
 }
 
 fn describe(created: &CreatedLink) -> String {

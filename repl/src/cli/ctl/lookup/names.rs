@@ -305,7 +305,7 @@ async fn is_in_any(client: &RestClient, roots: &[Cid], path: &[u8]) -> bool {
 }
 
 /// Returns the current version of a published name.
-async fn published(client: &RestClient, name: &str) -> Result<Option<Cid>, Failure> {
+pub(crate) async fn published(client: &RestClient, name: &str) -> Result<Option<Cid>, Failure> {
     let Ok(names) = ClusterApi::names(client) else {
         return Ok(None);
     };

@@ -1,0 +1,167 @@
+//! Implements `LinkApi` for [`Cluster`].
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use cluster_api::{ClusterApi, Error, ErrorKind, LinkApi, Result, Session};
+use cluster_types::{
+    ContentEntry, ContentPath, CreatedLink, FileKind, LINK_PREFIX, LinkRequest, Pin, Scope,
+    TokenRequest, check_token_name, link_segment,
+};
+use macros::outline_futures;
+use wire::tokens::{LinkSource, LinkState};
+
+use super::address::{self, Reach};
+use super::link::{expiry_of, share_text};
+use crate::ipfs::content::Caller;
+use crate::tokens::NewLink;
+use crate::{Cluster, refuse_follower};
+
+/// Maximum number of characters of a file name in the name of a token.
+const MAX_NAME_CHARS: usize = 40;
+
+impl Cluster {
+    /// Returns a function that gives the peer's API. It does not keep the peer alive.
+    pub fn weak_api(&self) -> impl Fn() -> Option<Arc<dyn ClusterApi>> + Send + Sync + use<> {
+        let inner = Arc::downgrade(&self.inner);
+        move || Some(Arc::new(Self::of(inner.upgrade()?)))
+    }
+
+    /// Returns on whose behalf this handle reads content.
+    pub(crate) fn reading(&self) -> Caller<'_> {
+        Caller {
+            token: self.caller.as_deref(),
+            link: self.link.as_deref(),
+        }
+    }
+
+    /// Returns the name at the end of a link, from which a browser takes the type of a file.
+    async fn link_name(&self, request: &LinkRequest, is_file: bool) -> Result<Vec<u8>> {
+        let path = &request.path;
+        let given = request.file_name.as_str();
+        if !path.segments.is_empty() && given.is_empty() {
+            return Ok(path.name());
+        }
+
+        let lacks_type = is_file && !given.contains('.') && path.segments.is_empty();
+        let mut names = vec![given.to_owned()];
+        if given.is_empty() || lacks_type {
+            let stored = cluster_api::FileInfoApi::file(&*self.inner.files, path.root).await?;
+            names = vec![stored.file.name, given.to_owned(), stored.pin.options.name];
+        }
+
+        let usable = names
+            .iter()
+            .filter_map(|name| name.rsplit('/').next())
+            .find(|name| !matches!(*name, "" | "." | ".."));
+        Ok(usable.unwrap_or("shared").as_bytes().to_vec())
+    }
+
+    /// Returns the pin that has a path, and the entry at the path. Fails unless it is a pinned file
+    /// or directory.
+    async fn check_shareable(&self, path: &ContentPath) -> Result<(Pin, ContentEntry)> {
+        let pin = match self.submitted_allocation(path.root).await {
+            Err(cause) if cause.kind == ErrorKind::NotFound => {
+                return Err(Error::bad_request(format!(
+                    "{} is not pinned; share a pin, or PIN/PATH for something in it",
+                    path.root
+                )));
+            }
+            pinned => pinned?,
+        };
+
+        let entry = self.content_stat(path).await?;
+        match entry.kind {
+            FileKind::File | FileKind::Directory => Ok((pin, entry)),
+            _ => Err(Error::bad_request(format!(
+                "{path} is neither a file nor a directory"
+            ))),
+        }
+    }
+}
+
+#[async_trait]
+#[outline_futures]
+impl LinkApi for Cluster {
+    async fn create(&self, request: LinkRequest, creator: &str) -> Result<CreatedLink> {
+        refuse_follower(&self.inner.config)?;
+        let (address, reach) = address::choose(&request, self.inner.link_addresses.get())?;
+        let (pin, entry) = self.check_shareable(&request.path).await?;
+        let links = &self.inner.links;
+        let source = links.source_for(&request, &pin, entry.cid).await?;
+        let is_file = entry.kind == FileKind::File;
+        let file_name = self.link_name(&request, is_file).await?;
+
+        let name = match request.token_name.as_str() {
+            "" => token_name(&file_name),
+            given => given.to_owned(),
+        };
+        check_token_name(&name).map_err(Error::bad_request)?;
+        let wanted = TokenRequest {
+            name,
+            scope: Scope::Read,
+            expire_in: Some(request.expire_in),
+        };
+        let tokens = self.token_registry()?;
+        let new = NewLink::issue(&wanted, share_text(&source, &request.path)?, creator);
+
+        // A token without its claim would look like a link whose content has been removed.
+        if let LinkSource::Version { name, .. } = &source {
+            links.holds.make(new.token(), name, entry.cid, &pin).await?;
+        }
+        let pin_ends_at = expiry_of(&source, &pin);
+        let state = LinkState {
+            revision: 1,
+            ending: None,
+            source,
+        };
+        let created = tokens.create_link(new, state).await?;
+
+        let secret = created.token;
+        let segment = link_segment(&file_name);
+        let end = if is_file { "" } else { "/" };
+        let link = format!("{address}{LINK_PREFIX}{secret}/{segment}{end}");
+
+        let mut warnings = Vec::new();
+        if reach != Reach::Internet && request.address.is_empty() {
+            warnings.push("the link works only in your own network".to_owned());
+        }
+        if let Some(at) = pin_ends_at.filter(|at| Some(*at) < created.details.expires_at) {
+            let at = at.truncate_to_secs();
+            warnings.push(format!("it ends earlier, when its pin expires at {at}"));
+        }
+        Ok(CreatedLink::new(
+            link,
+            secret,
+            created.details,
+            warnings.join(", and "),
+        ))
+    }
+
+    async fn open(&self, secret: &str) -> Result<(Session, ContentPath)> {
+        let link = self.token_registry()?.verify_link(secret).await?;
+        let token = link.token.clone();
+        let opened = self.inner.links.open(link).await?;
+        let path = opened.path.clone();
+
+        let api = Arc::new(Self {
+            caller: Some(Arc::new(token.clone())),
+            party: cluster_types::Party::of_token(&token),
+            link: Some(Arc::new(opened)),
+            ..Self::of(Arc::clone(&self.inner))
+        });
+        Ok((Session { token, api }, path))
+    }
+}
+
+/// Returns a name for the token of a link, by which its creator can recognise it.
+fn token_name(file_name: &[u8]) -> String {
+    let is_plain = |c: &char| c.is_ascii_alphanumeric() || "-_.".contains(*c);
+    let plain: String = String::from_utf8_lossy(file_name)
+        .chars()
+        .map(|c| if c == ' ' { '-' } else { c })
+        .filter(is_plain)
+        .take(MAX_NAME_CHARS)
+        .collect();
+    format!("link-{plain}-{}", hex::encode(rand::random::<[u8; 3]>()))
+}

@@ -1,0 +1,103 @@
+//! The claims by which links into published names keep their content.
+
+use std::sync::Arc;
+
+use base::task::spawn_blocking;
+use cluster_api::{ErrorKind, Result};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Claim, Party, Pin, PinOptions, Token};
+use futures::TryStreamExt as _;
+use state::consensus::{Consensus, operation};
+
+use crate::handles::Handles;
+use crate::internal_error;
+use crate::writes::{Change, PinWriter, Request};
+
+/// The claim of one link.
+pub(super) struct Hold {
+    pub(super) cid: Cid,
+    pub(super) name: String,
+    pub(super) token_id: String,
+}
+
+/// Makes, lists and ends the claims of links.
+pub(super) struct Holds {
+    consensus: Arc<dyn Consensus>,
+    writer: Arc<PinWriter>,
+}
+
+impl Holds {
+    pub(super) fn new(handles: &Handles, writer: &Arc<PinWriter>) -> Self {
+        Self {
+            consensus: Arc::clone(&handles.consensus),
+            writer: Arc::clone(writer),
+        }
+    }
+
+    /// Keeps `cid` until the link expires, on the peers of the `version` of `name` that has it.
+    pub(super) async fn make(
+        &self,
+        token: &Token,
+        name: &str,
+        cid: Cid,
+        version: &Pin,
+    ) -> Result<()> {
+        let mut options = PinOptions {
+            name: token.name.clone(),
+            expire_at: token.expires_at.unwrap_or_default(),
+            ..PinOptions::default()
+        };
+        options.set_factors(version.options.factors());
+
+        let mut pin = Pin::new(cid);
+        pin.timestamp = Time::now();
+        pin.allocations.clone_from(&version.allocations);
+        pin.set_claims(vec![Claim::new(Party::link(name, &token.id), options)]);
+
+        // Unlike a new claim, a restore succeeds while some of those peers are offline.
+        let request = Request::new(cid, Party::users(), Change::Restore(Box::new(pin)));
+        operation(self.writer.apply(request)).await?;
+        self.writer.acknowledger.wait_for_record(cid).await
+    }
+
+    pub(super) async fn release(&self, hold: &Hold) -> Result<()> {
+        let party = Party::link(&hold.name, &hold.token_id);
+        let request = Request::new(hold.cid, party, Change::Release);
+        match operation(self.writer.apply(request)).await {
+            Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn list(&self) -> Result<Vec<Hold>> {
+        let pinset = self.consensus.pinset();
+        let indexed = spawn_blocking(move || pinset.with_key_prefix(&Party::link_key_prefix()));
+        let indexed = indexed.await.map_err(internal_error)?;
+        if let Some(pins) = indexed.map_err(internal_error)? {
+            return Ok(pins.iter().flat_map(holds_on).collect());
+        }
+
+        let mut holds = Vec::new();
+        let mut pages = self.consensus.pinset().pages();
+        while let Some(pins) = pages.try_next().await.map_err(internal_error)? {
+            holds.extend(pins.iter().flat_map(holds_on));
+        }
+        Ok(holds)
+    }
+}
+
+fn holds_on(pin: &Pin) -> Vec<Hold> {
+    if !pin.options.has_marks() {
+        return Vec::new();
+    }
+
+    let hold_of = |claim: &Claim| {
+        let (name, token_id) = claim.party.as_link()?;
+        Some(Hold {
+            cid: pin.cid,
+            name: name.to_owned(),
+            token_id: token_id.to_owned(),
+        })
+    };
+    pin.claims().iter().filter_map(hold_of).collect()
+}

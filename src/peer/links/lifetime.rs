@@ -1,0 +1,361 @@
+//! Decides whether a link works, ends it with its content, and brings it back with that.
+//!
+//! A peer that removes something ends its links before it responds. The [`review`] covers the
+//! removals through Go peers and earlier releases.
+
+mod review;
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use cluster_api::{Error, ErrorKind, Result};
+use cluster_types::go::time::Time;
+use cluster_types::{
+    Cid, LinkRequest, ListedToken, NameVersion, PartyKind, Pin, PublishedName, VersionClaim,
+};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tracing::debug;
+use wire::tokens::{LinkEnding, LinkSource, LinkState};
+
+use super::holds::Holds;
+use super::link::{Link, OpenLink, Root};
+use crate::handles::Handles;
+use crate::ipfs::content::Content;
+use crate::names::directory::NameDirectory;
+use crate::pins::reader::PinReader;
+use crate::tokens::Tokens;
+use crate::writes::PinWriter;
+
+/// The lifetimes of links.
+pub(crate) struct Links {
+    tokens: Arc<OnceLock<Tokens>>,
+    is_follower: bool,
+    reader: Arc<PinReader>,
+    content: Arc<Content>,
+    pub(crate) names: Arc<NameDirectory>,
+    pub(super) holds: Holds,
+    /// For each name, the stamp of the last rollback that has been applied to its links. The lock is
+    /// never held across an await.
+    applied_rollbacks: Mutex<HashMap<String, u64>>,
+    changed: Notify,
+}
+
+impl Links {
+    pub(crate) fn start(
+        handles: &Handles,
+        writer: &Arc<PinWriter>,
+        names: &Arc<NameDirectory>,
+        content: &Arc<Content>,
+    ) -> Arc<Self> {
+        let this = Arc::new(Self {
+            tokens: Arc::clone(&handles.tokens),
+            is_follower: handles.config.follower_mode,
+            reader: Arc::clone(&writer.reader),
+            content: Arc::clone(content),
+            names: Arc::clone(names),
+            holds: Holds::new(handles, writer),
+            applied_rollbacks: Mutex::default(),
+            changed: Notify::new(),
+        });
+
+        if !this.is_follower {
+            let review = review::Review::new(handles, &this);
+            handles.tasks.spawn_until_stopped("links", review.run());
+        }
+        this
+    }
+
+    /// Records that a pin has changed. `None` means that anything may have.
+    pub(crate) fn on_change(&self, cid: Option<&Cid>) {
+        let tokens = self.tokens.get();
+        if tokens.is_some_and(|tokens| cid.is_none_or(|cid| tokens.has_links_to(cid))) {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Returns what a new link belongs to. `content` is the CID at its path in `pin`.
+    pub(super) async fn source_for(
+        &self,
+        request: &LinkRequest,
+        pin: &Pin,
+        content: Cid,
+    ) -> Result<LinkSource> {
+        let wanted = request.published_name.as_str();
+        let mut claims = pin.claims();
+        claims.retain(|claim| claim.party.kind() != PartyKind::Name && !claim.is_given_up());
+        let owner = claims.first().map(|claim| claim.party.clone());
+        let has_owner = claims.iter().any(|claim| !claim.party.is_internal());
+
+        let mut versions: Vec<VersionClaim> = pin.version_claims().collect();
+        versions.retain(|version| wanted.is_empty() || version.name == wanted);
+        let latest = versions.into_iter().max_by_key(|version| version.stamp);
+        let needs_name = request.is_latest || !wanted.is_empty();
+
+        match (latest, owner) {
+            (Some(VersionClaim { name, .. }), _) if request.is_latest => {
+                Ok(LinkSource::Latest { name })
+            }
+            (Some(VersionClaim { name, .. }), _) if needs_name || !has_owner => {
+                let current = self.names.get(&name).await?.and_then(|name| name.current);
+                Ok(LinkSource::Version {
+                    name,
+                    content: content.to_string(),
+                    stamp: current.map_or(0, |current| current.stamp),
+                })
+            }
+            (_, Some(owner)) if !needs_name => Ok(LinkSource::Pin { owner }),
+            _ if wanted.is_empty() => Err(Error::bad_request(format!(
+                "{} belongs to no published name, so it has no latest version",
+                pin.cid
+            ))),
+            _ => Err(Error::bad_request(format!(
+                "{} is not a version of the name {wanted:?}",
+                pin.cid
+            ))),
+        }
+    }
+
+    /// Returns what a link's visitor may read. Fails with [`ErrorKind::NotFound`] if it has ended.
+    pub(super) async fn open(&self, link: Link) -> Result<OpenLink> {
+        let name = self.name_of(&link).await?;
+        let link = match (&name, self.tokens.get()) {
+            (Some(name), Some(tokens)) => {
+                // The review tries again, and meanwhile the link gives what was shared.
+                if let Err(cause) = self.apply_rollback(name).await {
+                    debug!(target: "cluster", "cannot apply a rollback to links: {cause}");
+                }
+                tokens.link(&link.token.id).unwrap_or(link)
+            }
+            _ => link,
+        };
+        if !self.works(&link, name.as_ref()).await? {
+            return Err(Error::not_found());
+        }
+
+        let root = match &link.root {
+            Root::Cid(root) => *root,
+            Root::Name(_) => {
+                let current = name.and_then(|name| name.current);
+                current.ok_or_else(Error::not_found)?.cid
+            }
+        };
+        Ok(OpenLink {
+            path: link.path_in(root),
+            content: link.content(),
+        })
+    }
+
+    /// Marks the links of a list that do not work although their tokens are active.
+    pub(crate) async fn mark_ended(&self, listed: &mut [ListedToken]) -> Result<()> {
+        let Some(tokens) = self.tokens.get() else {
+            return Ok(());
+        };
+
+        let now = Time::now();
+        let mut names: HashMap<Option<String>, Option<PublishedName>> = HashMap::new();
+        for token in listed.iter_mut().filter(|one| one.details.is_active(now)) {
+            let Some(link) = tokens.link(&token.details.id) else {
+                continue;
+            };
+            token.ended = link.ending().is_some();
+            if token.ended || !self.names.is_known() {
+                continue;
+            }
+
+            if !names.contains_key(&link.name()) {
+                names.insert(link.name(), self.name_of(&link).await?);
+            }
+            let name = names.get(&link.name()).and_then(Option::as_ref);
+            token.ended = !self.works(&link, name).await?;
+        }
+        Ok(())
+    }
+
+    async fn name_of(&self, link: &Link) -> Result<Option<PublishedName>> {
+        match link.name() {
+            Some(name) => self.names.get(&name).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Returns whether a link works. `name` is its published name, if that exists.
+    async fn works(&self, link: &Link, name: Option<&PublishedName>) -> Result<bool> {
+        if link.ending().is_some() || link.name().is_some() && name.is_none() {
+            return Ok(false);
+        }
+        let Some(anchor) = link.anchor() else {
+            return Ok(true);
+        };
+
+        let now = Time::now();
+        let pin = self.reader.get_submitted(&anchor).await?;
+        let claims = pin.map(|pin| link.claims_on(&pin)).unwrap_or_default();
+        Ok(claims.iter().any(|claim| !claim.is_expired_at(now)))
+    }
+
+    /// Ends the links of the versions that a client has removed from a name.
+    pub(crate) async fn on_removed(&self, name: &str, removed: &[NameVersion]) -> Result<()> {
+        let mut links = self.links_of(name);
+        if links.is_empty() {
+            return Ok(());
+        }
+
+        if let Some(left) = self.names.get(name).await? {
+            let has = |versions: &[NameVersion], cid: &Cid| versions.iter().any(|v| v.cid == *cid);
+            links.retain(|link| match &link.root {
+                Root::Cid(root) => has(removed, root) && !has(&left.versions, root),
+                Root::Name(_) => false,
+            });
+        }
+
+        let claims = removed.iter().flat_map(|version| &version.claims);
+        let ids = claims.map(|claim| claim.id);
+        let ending = LinkEnding::Versions {
+            first: ids.clone().min().unwrap_or(0),
+            last: ids.max().unwrap_or(0),
+        };
+        self.end(links, &ending).await
+    }
+
+    /// Brings back the links that the removal of a pin had ended. `restored` has only the claims
+    /// that were removed.
+    pub(crate) async fn on_restored(&self, restored: &Pin) -> Result<()> {
+        let is_undone = |link: &Link| match link.ending() {
+            Some(LinkEnding::Pin) => {
+                link.anchor() == Some(restored.cid)
+                    && (link.content().is_some() || link.is_kept_by(restored))
+            }
+            Some(LinkEnding::Versions { first, last }) => restored.version_claims().any(|claim| {
+                (*first..=*last).contains(&claim.id) && link.name() == Some(claim.name)
+            }),
+            _ => false,
+        };
+
+        let links = self.tokens.get().map(Tokens::active_links);
+        let links = links.into_iter().flatten().filter(is_undone);
+        self.revive(links.collect()).await
+    }
+
+    /// If the current version of a name is the result of a rollback, ends the links whose path that
+    /// has dropped, and brings back those whose version it has returned to.
+    async fn apply_rollback(&self, name: &PublishedName) -> Result<()> {
+        let Some(current) = name.current.as_ref().filter(|it| it.is_rolled_back_to()) else {
+            return Ok(());
+        };
+        let applied = self.applied_rollbacks.lock().get(&name.name).copied();
+        if self.is_follower || applied == Some(current.stamp) {
+            return Ok(());
+        }
+
+        let mut links = self.links_of(&name.name);
+        let is_undone = |link: &mut Link| {
+            matches!(link.ending(), Some(LinkEnding::Path { from, stamp })
+                if *from == current.id && *stamp < current.stamp)
+        };
+        let undone = links.extract_if(.., is_undone).collect();
+        Box::pin(self.revive(undone)).await?;
+
+        let earlier = name.versions.iter().filter(|it| it.was_current());
+        let earlier = earlier.filter(|version| version.stamp < current.stamp);
+        if let Some(left) = earlier.max_by_key(|version| version.stamp) {
+            links.retain(|link| {
+                matches!(link.source(), LinkSource::Version { stamp, .. } if stamp < current.stamp)
+            });
+            Box::pin(self.end_dropped(links, left, current)).await?;
+        }
+
+        let mut applied = self.applied_rollbacks.lock();
+        applied.insert(name.name.clone(), current.stamp);
+        Ok(())
+    }
+
+    /// Ends those of `links` whose path the version `left` has, and `current` has not.
+    async fn end_dropped(
+        &self,
+        links: Vec<Link>,
+        left: &NameVersion,
+        current: &NameVersion,
+    ) -> Result<()> {
+        let mut dropped = Vec::new();
+        for link in links.into_iter().filter(|link| link.ending().is_none()) {
+            let has_path = self.content.find(&link.path_in(current.cid)).await?;
+            if has_path.is_none() && self.content.find(&link.path_in(left.cid)).await?.is_some() {
+                dropped.push(link);
+            }
+        }
+
+        let ending = LinkEnding::Path {
+            from: left.id.clone(),
+            stamp: current.stamp,
+        };
+        self.end(dropped, &ending).await
+    }
+
+    fn links_of(&self, name: &str) -> Vec<Link> {
+        let mut links = self
+            .tokens
+            .get()
+            .map(Tokens::active_links)
+            .unwrap_or_default();
+        links.retain(|link| link.name().as_deref() == Some(name));
+        links
+    }
+
+    /// Ends those of `links` that have not ended yet, and lets their content go.
+    async fn end(&self, mut links: Vec<Link>, ending: &LinkEnding) -> Result<()> {
+        links.retain(|link| link.ending().is_none());
+        let ended = links.iter().cloned();
+        let ended = ended.map(|link| link.with_ending(Some(ending.clone())));
+        self.set_states(ended.collect()).await?;
+
+        for hold in links.iter().filter_map(Link::hold) {
+            self.holds.release(&hold).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes links work again, unless their content or their name is gone.
+    async fn revive(&self, links: Vec<Link>) -> Result<()> {
+        let mut revived = Vec::new();
+        for link in links {
+            let (link, mut state) = link.with_ending(None);
+            if let (Some(hold), LinkSource::Version { stamp, .. }) =
+                (link.hold(), &mut state.source)
+            {
+                let Some((pin, latest_stamp)) = self.latest_version(&hold.name).await? else {
+                    continue;
+                };
+                match self.content.find(&hold.cid.into()).await {
+                    Err(cause) if cause.kind == ErrorKind::NotFound => continue,
+                    found => found?,
+                };
+
+                let token = &link.token;
+                self.holds.make(token, &hold.name, hold.cid, &pin).await?;
+                *stamp = latest_stamp;
+            }
+            revived.push((link, state));
+        }
+        self.set_states(revived).await
+    }
+
+    /// Returns the pin and the stamp of the version that was requested last.
+    async fn latest_version(&self, name: &str) -> Result<Option<(Pin, u64)>> {
+        let versions = self.names.get(name).await?.map(|name| name.versions);
+        let latest = versions.into_iter().flatten().max_by_key(|it| it.stamp);
+        let Some(latest) = latest else {
+            return Ok(None);
+        };
+
+        let pin = self.reader.get_local(&latest.cid)?;
+        Ok(pin.map(|pin| (pin, latest.stamp)))
+    }
+
+    async fn set_states(&self, changes: Vec<(Link, LinkState)>) -> Result<()> {
+        match self.tokens.get() {
+            Some(tokens) => tokens.set_link_states(changes).await,
+            None => Ok(()),
+        }
+    }
+}

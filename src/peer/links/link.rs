@@ -1,0 +1,238 @@
+//! A link as its token's record describes it. There is no I/O here.
+
+use cluster_api::{Error, Result};
+use cluster_types::go::query::path_escape_raw;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Claim, ContentPath, Party, Pin, Token, parse_cid, parse_content_path};
+use wire::tokens::{LinkEnding, LinkSource, LinkState, Record};
+
+use super::holds::Hold;
+use crate::tokens::MAX_SHARE_BYTES;
+
+/// A link.
+#[derive(Debug, Clone)]
+pub(crate) struct Link {
+    pub(crate) token: Token,
+    /// `None` if an earlier release has created the link or passed it on.
+    pub(crate) state: Option<LinkState>,
+    pub(super) root: Root,
+    /// The names that lead from the root to what is shared.
+    pub(super) segments: Vec<Vec<u8>>,
+}
+
+/// Where the path of a link starts.
+#[derive(Debug, Clone)]
+pub(super) enum Root {
+    Cid(Cid),
+    /// The current version of a published name.
+    Name(String),
+}
+
+/// What the visitor of a link may read.
+pub(crate) struct OpenLink {
+    pub(super) path: ContentPath,
+    /// The CID at `path`, if the link keeps it by a claim.
+    pub(super) content: Option<Cid>,
+}
+
+impl OpenLink {
+    /// Returns where to find a path below the shared one, if the pin of its root is gone.
+    pub(crate) fn stored_path(&self, path: &ContentPath) -> ContentPath {
+        let below = path.segments.strip_prefix(&self.path.segments[..]);
+        match self.content.zip(below) {
+            Some((root, below)) => ContentPath {
+                root,
+                segments: below.to_vec(),
+            },
+            None => path.clone(),
+        }
+    }
+}
+
+impl Link {
+    /// Returns `None` if the record is not that of a link.
+    pub(crate) fn of(record: &Record) -> Option<Self> {
+        let share = record.share.as_str();
+        let (first, below) = share.split_once('/').unwrap_or((share, ""));
+        let root = match parse_cid(first) {
+            _ if first.is_empty() => return None,
+            Ok(cid) => Root::Cid(cid),
+            Err(_) => Root::Name(first.to_owned()),
+        };
+
+        let path = parse_content_path(&format!("bafkqaaa/{below}")).ok()?;
+        Some(Self {
+            token: record.token.clone(),
+            state: record.link.clone(),
+            root,
+            segments: path.segments,
+        })
+    }
+
+    /// Returns what the link was shared from. Until a peer has derived more, that is its pin.
+    pub(super) fn source(&self) -> LinkSource {
+        match (&self.state, &self.root) {
+            (Some(state), _) => state.source.clone(),
+            (None, Root::Name(name)) => LinkSource::Latest { name: name.clone() },
+            (None, Root::Cid(_)) => LinkSource::Pin {
+                owner: Party::users(),
+            },
+        }
+    }
+
+    pub(crate) fn ending(&self) -> Option<&LinkEnding> {
+        self.state.as_ref()?.ending.as_ref()
+    }
+
+    /// Returns the published name with which the link ends.
+    pub(super) fn name(&self) -> Option<String> {
+        match self.source() {
+            LinkSource::Pin { .. } => None,
+            LinkSource::Version { name, .. } | LinkSource::Latest { name } => Some(name),
+        }
+    }
+
+    /// Returns the CID that the link keeps by a claim of its own.
+    pub(super) fn content(&self) -> Option<Cid> {
+        match &self.state.as_ref()?.source {
+            LinkSource::Version { content, .. } => parse_cid(content).ok(),
+            _ => None,
+        }
+    }
+
+    /// Returns the claim that the link needs while it works.
+    pub(super) fn hold(&self) -> Option<Hold> {
+        Some(Hold {
+            cid: self.content()?,
+            name: self.name()?,
+            token_id: self.token.id.clone(),
+        })
+    }
+
+    /// Returns the CID of the pin that must keep the link's content.
+    pub(crate) fn anchor(&self) -> Option<Cid> {
+        match &self.root {
+            Root::Cid(root) => self.content().or(Some(*root)),
+            Root::Name(_) => None,
+        }
+    }
+
+    /// Returns the link's path in a version, or in its pin.
+    pub(super) fn path_in(&self, root: Cid) -> ContentPath {
+        ContentPath {
+            root,
+            segments: self.segments.clone(),
+        }
+    }
+
+    /// Returns the claims on the pin of the link's anchor that keep the link alive.
+    pub(super) fn claims_on(&self, pin: &Pin) -> Vec<Claim> {
+        let mut claims = pin.claims();
+        match self.state.as_ref().map(|state| &state.source) {
+            Some(LinkSource::Pin { owner }) => claims.retain(|claim| is_owner(claim, owner)),
+            Some(LinkSource::Version { name, .. }) => {
+                let own = Party::link(name, &self.token.id);
+                claims.retain(|claim| claim.party == own);
+            }
+            Some(LinkSource::Latest { .. }) => claims.clear(),
+            None => {}
+        }
+        claims
+    }
+
+    pub(crate) fn is_kept_by(&self, pin: &Pin) -> bool {
+        !self.claims_on(pin).is_empty()
+    }
+
+    /// Returns the link with the state that follows its present one.
+    pub(crate) fn with_ending(self, ending: Option<LinkEnding>) -> (Self, LinkState) {
+        let revision = self.state.as_ref().map_or(0, |state| state.revision);
+        let state = LinkState {
+            // The creator's own state, which may still arrive, has the revision 1.
+            revision: revision.max(1).saturating_add(1),
+            ending,
+            source: self.source(),
+        };
+        (self, state)
+    }
+}
+
+fn is_owner(claim: &Claim, owner: &Party) -> bool {
+    let has_party = claim.party == *owner || claim.party == Party::users();
+    has_party && !claim.is_given_up()
+}
+
+/// Returns when the expiry of `pin` ends a link, if it does.
+pub(super) fn expiry_of(source: &LinkSource, pin: &Pin) -> Option<Time> {
+    let LinkSource::Pin { owner } = source else {
+        return None;
+    };
+
+    let mut claims = pin.claims();
+    claims.retain(|claim| is_owner(claim, owner));
+    let times = claims.iter().map(|claim| claim.options.expire_at);
+    times
+        .reduce(cluster_types::later_expiry)
+        .filter(|at| at.unix() > 0)
+}
+
+/// Returns the text by which a record says what its link shares.
+pub(super) fn share_text(source: &LinkSource, path: &ContentPath) -> Result<String> {
+    let root = match source {
+        LinkSource::Latest { name } => name.clone(),
+        _ => path.root.to_string(),
+    };
+
+    for escape in [path_escape_raw, escape_ascii] {
+        let names = path.segments.iter().map(|name| escape(name));
+        let parts: Vec<String> = [root.clone()].into_iter().chain(names).collect();
+        let text = parts.join("/");
+        if text.len() <= MAX_SHARE_BYTES {
+            return Ok(text);
+        }
+    }
+
+    Err(Error::bad_request(format!(
+        "the path of a link has at most {MAX_SHARE_BYTES} bytes; share a directory above it"
+    )))
+}
+
+/// Escapes a name, but leaves its letters outside ASCII, which would take three times the space.
+fn escape_ascii(name: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in name.utf8_chunks() {
+        for letter in chunk.valid().chars() {
+            if letter.is_ascii() || !letter.is_alphanumeric() {
+                text += &path_escape_raw(letter.to_string().as_bytes());
+            } else {
+                text.push(letter);
+            }
+        }
+        text += &path_escape_raw(chunk.invalid());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::testing::chance::Chance;
+
+    use super::*;
+
+    #[test]
+    fn long_path_is_read_as_it_was_written() {
+        let source = LinkSource::Pin {
+            owner: Party::users(),
+        };
+        let mut chance = Chance::new(134);
+        for _ in 0..1000 {
+            let mut relative = "文".repeat(70).into_bytes();
+            relative.extend((0..12).map(|_| chance.pick(b"/%2Ff a+?\xff\xe6\x96\x87")));
+            let path = ContentPath::below("bafkqaaa".parse().unwrap(), &relative);
+
+            let text = share_text(&source, &path).unwrap();
+
+            assert_eq!(parse_content_path(&text), Ok(path));
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! Links that share one file or directory. A link is a token, so its state is replicated with the
+//! tokens. `docs/design/writes.md` explains when it ends.
+
+mod address;
+mod api;
+mod holds;
+mod lifetime;
+mod link;
+
+pub(crate) use self::address::AddressFinder;
+pub use self::address::LinkAddresses;
+pub(crate) use self::lifetime::Links;
+pub(crate) use self::link::{Link, OpenLink};

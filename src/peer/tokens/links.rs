@@ -1,0 +1,169 @@
+//! Stores the tokens of links, and changes their states.
+
+use std::sync::Arc;
+
+use cluster_api::{Error, Result};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, CreatedToken, Pin, Token, TokenRequest};
+use tokio::sync::watch;
+use tracing::info;
+use wire::tokens::{LinkEnding, LinkState, Record};
+
+use super::registry::Snapshot;
+use super::set::{self, MAX_SHARE_BYTES, MAX_TOKENS, TokenSet};
+use super::{Tokens, issue, unauthorized};
+use crate::links::Link;
+
+/// The most that the state of a link adds to its record.
+const MAX_STATE_BYTES: usize = 350;
+
+/// The token of a link that is not stored yet.
+pub(crate) struct NewLink {
+    record: Record,
+    secret: String,
+}
+
+impl NewLink {
+    /// Creates a token that can do nothing but read `share`.
+    pub(crate) fn issue(request: &TokenRequest, share: String, creator: &str) -> Self {
+        let (record, secret) = set::into_link(issue(request, &[], creator), share);
+        Self { record, secret }
+    }
+
+    pub(crate) const fn token(&self) -> &Token {
+        &self.record.token
+    }
+}
+
+/// A subscription to the changes of the tokens.
+pub(crate) struct TokenChanges(watch::Receiver<Arc<Snapshot>>);
+
+impl TokenChanges {
+    /// Waits until the tokens have changed since the last call.
+    pub(crate) async fn changed(&mut self) {
+        // The sender lasts as long as the peer.
+        let _ = self.0.changed().await;
+    }
+}
+
+impl Tokens {
+    pub(crate) async fn create_link(
+        &self,
+        NewLink { mut record, secret }: NewLink,
+        state: LinkState,
+    ) -> Result<CreatedToken> {
+        let share = record.share.clone();
+        record.link = Some(state);
+        let created = self.store((record, secret)).await?;
+
+        info!(target: "cluster", "created the link {} to {share}", created.details.name);
+        Ok(created)
+    }
+
+    /// Like [`Self::verify`], for nothing but a link.
+    pub(crate) async fn verify_link(&self, secret: &str) -> Result<Link> {
+        if !set::is_link(secret) {
+            return Err(unauthorized("this is not the secret of a link"));
+        }
+
+        let token = self.find_active(secret).await?;
+        self.link(&token.id)
+            .ok_or_else(|| unauthorized("this peer does not know what the link shares"))
+    }
+
+    pub(crate) fn link(&self, id: &str) -> Option<Link> {
+        Link::of(self.registry.snapshot().set.record(id)?)
+    }
+
+    /// Returns the links that are neither revoked nor expired.
+    pub(crate) fn active_links(&self) -> Vec<Link> {
+        let now = Time::now();
+        let snapshot = self.registry.snapshot();
+        let records = snapshot.set.records();
+        records
+            .filter(|record| record.token.is_active(now))
+            .filter_map(Link::of)
+            .collect()
+    }
+
+    /// Returns whether a link depends on the pin of a CID.
+    pub(crate) fn has_links_to(&self, cid: &Cid) -> bool {
+        self.registry.snapshot().linked.contains(cid)
+    }
+
+    /// Returns whether any token is a link.
+    pub(crate) fn has_links(&self) -> bool {
+        let snapshot = self.registry.snapshot();
+        snapshot
+            .set
+            .records()
+            .any(|record| !record.share.is_empty())
+    }
+
+    pub(crate) fn subscribe(&self) -> TokenChanges {
+        TokenChanges(self.registry.subscribe())
+    }
+
+    /// Gives links other states. A link whose revision has changed since it was read is skipped.
+    pub(crate) async fn set_link_states(&self, changes: Vec<(Link, LinkState)>) -> Result<()> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+
+        let changed = self.change(move |set| {
+            let mut records = Vec::new();
+            for (read, state) in changes {
+                let unchanged = set.record(&read.token.id);
+                if let Some(record) = unchanged.filter(|record| record.link == read.state) {
+                    let mut record = record.clone();
+                    record.link = Some(state);
+                    records.push(record);
+                }
+            }
+            Ok(records)
+        });
+        changed.await.map(drop)
+    }
+
+    /// Ends the links that a change of a pin has left without their content.
+    pub(crate) async fn end_links_of_pin(&self, before: &Pin, after: Option<&Pin>) -> Result<()> {
+        let mut changes = Vec::new();
+        for link in self.active_links() {
+            let is_lost = link.anchor() == Some(before.cid)
+                && link.is_kept_by(before)
+                && !after.is_some_and(|after| link.is_kept_by(after));
+            if !is_lost {
+                continue;
+            }
+
+            // Only the latest removal of a pin can be undone.
+            let ending = match link.ending() {
+                None => LinkEnding::Pin,
+                Some(LinkEnding::Pin) => LinkEnding::Final,
+                Some(_) => continue,
+            };
+            changes.push(link.with_ending(Some(ending)));
+        }
+        self.set_link_states(changes).await
+    }
+}
+
+/// Fails if the records would no longer fit into one message with a further link.
+pub(super) fn check_room_for(new: &Record, set: &TokenSet) -> Result<()> {
+    if new.share.is_empty() {
+        return Ok(());
+    }
+
+    let links = set.records().filter(|record| !record.share.is_empty());
+    let n_bytes: usize = links
+        .chain([new])
+        .map(|record| record.share.len() + MAX_STATE_BYTES)
+        .sum();
+    if n_bytes > MAX_TOKENS * MAX_SHARE_BYTES {
+        return Err(Error::bad_request(
+            "the cluster has too many links with long paths; a link counts until a week after it \
+             has expired",
+        ));
+    }
+    Ok(())
+}
