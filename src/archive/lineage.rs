@@ -275,8 +275,7 @@ pub(crate) struct Extent {
 
 impl Extent {
     pub(crate) fn of(pin: &Pin) -> Self {
-        let lasts =
-            |claim: &Claim| !matches!(claim.party.kind(), PartyKind::Successor | PartyKind::Upload);
+        let lasts = |claim: &Claim| !claim.party.is_transient();
         let ends = pin
             .claims()
             .into_iter()

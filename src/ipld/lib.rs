@@ -1,6 +1,6 @@
 //! IPLD values and codecs, hashes and CIDs, UnixFS, CAR files, the importer that turns uploads into
-//! blocks, and [`read`], which turns blocks into files again. The importer's design is described in
-//! `docs/design/add.md`.
+//! blocks, [`read`], which turns blocks into files again, and [`edit`], which changes directories.
+//! The importer's design is described in `docs/design/add.md`.
 //!
 //! Blocks are untrusted input. Decoders limit lengths and nesting depth, and return an error for an
 //! invalid block. [`check`] and [`value`] refuse what Kubo refuses. [`each_link`] overlooks faults
@@ -12,6 +12,7 @@ pub mod builder;
 pub mod car;
 pub mod cbor;
 pub mod cids;
+pub mod edit;
 mod git;
 pub mod hamt;
 pub mod hash;

@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer};
 
 use self::mark::Mark;
 pub use self::merge::{MAX_FURTHER_ORIGINS, larger_factors, later_expiry};
-use super::{Party, PartyKind, PeerId, Pin, PinMode, PinOptions, PinType};
+use super::{FolderHold, Party, PartyKind, PeerId, Pin, PinMode, PinOptions, PinType};
 use crate::go::time::Time;
 
 /// Prefix of the metadata keys that record claims.
@@ -146,6 +146,10 @@ impl Claim {
     pub fn describe(&self) -> String {
         if let Some((name, _)) = self.party.as_link() {
             return format!("a link into the published name {name:?}");
+        }
+
+        if let Some((name, _)) = FolderHold::of(&self.party) {
+            return format!("the history of the folder {name:?}");
         }
 
         let id = self.party.id();

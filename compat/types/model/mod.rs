@@ -22,6 +22,7 @@ mod edit;
 mod event;
 mod file_info;
 mod file_query;
+mod folder;
 mod follow_status;
 mod graph;
 pub(crate) mod headline;
@@ -32,6 +33,7 @@ mod imported;
 mod info;
 mod ipns_status;
 mod length;
+mod lineage;
 mod link;
 mod memo;
 mod metric;
@@ -82,6 +84,10 @@ pub use self::file_info::{
     FetchPercentage, FileInfo, FileKind, FilePin, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES,
 };
 pub use self::file_query::{FileQuery, FileSort};
+pub use self::folder::{
+    ChangedFolder, FolderChange, FolderMoment, FolderRequest, MAX_FOLDER_CHANGES, PathState,
+    PathVersion,
+};
 pub use self::follow_status::{FollowState, FollowStatus};
 pub use self::graph::ConnectGraph;
 pub use self::headline::Headline;
@@ -97,6 +103,8 @@ pub use self::imported::ImportedPin;
 pub use self::info::{GlobalPinInfo, PeerMap, PinInfo, PinInfoShort};
 pub use self::ipns_status::IpnsStatus;
 pub use self::length::{MAX_ID_BYTES, check_id_length, excerpt};
+#[doc(hidden)]
+pub use self::lineage::{FolderHold, LINEAGE_KEY, Lineage, VersionVector};
 pub use self::link::{
     CreatedLink, DEFAULT_LINK_LIFETIME, LINK_PREFIX, LinkRequest, is_link_path, link_segment,
     parse_content_path,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 use serde::{Deserialize, Serialize};
 
 use super::why::{read_cid, write_cid};
-use super::{Cid, FollowStatus, IpnsStatus, Pin, VersionClaim, excerpt, parse_cid};
+use super::{Cid, FollowStatus, IpnsStatus, Lineage, Pin, VersionClaim, excerpt, parse_cid};
 use crate::go::quote::quote;
 use crate::go::time::Time;
 
@@ -27,6 +27,9 @@ pub struct PublishedName {
     pub keep: u32,
     /// The current version, or `None` if no version has reached its replicas yet.
     pub current: Option<NameVersion>,
+    /// For a folder, the version with the latest changes. It may not be current yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest: Option<NameVersion>,
     /// All versions, the highest number first.
     pub versions: Vec<NameVersion>,
     /// The IPNS record with which the responding peer follows the name, if it has a key for it.
@@ -64,6 +67,10 @@ pub struct NameVersion {
     /// The claims that store the version, the latest first. Empty in a response of the REST API.
     #[serde(skip)]
     pub claims: Vec<VersionClaim>,
+    /// The record of the latest claim, if the name is a folder. Not in a response of the REST API.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub lineage: Option<Lineage>,
 }
 
 /// The role of a [`NameVersion`].
@@ -111,6 +118,7 @@ impl NameVersion {
             replication_factor_min: min,
             replication_factor_max: max,
             claims: vec![claim],
+            lineage: None,
         }
     }
 
@@ -126,6 +134,11 @@ impl NameVersion {
         let can_win = matches!(self.state, VersionState::Pending | VersionState::Current);
         let latest = self.claims.first()?;
         (can_win && !latest.is_active).then_some(latest)
+    }
+
+    /// Returns whether the version is a change of a folder, and no whole publication or rollback.
+    pub fn is_change(&self) -> bool {
+        self.lineage.as_ref().is_some_and(|it| it.is_change)
     }
 
     /// Returns whether the version has ever been current.
@@ -163,10 +176,15 @@ impl PublishedName {
                 };
 
                 let versions = names.entry(claim.name.clone()).or_default();
-                versions
+                let lineage = Lineage::of(&stored).filter(|it| it.stamp == claim.stamp);
+                let stamp = claim.stamp;
+                let version = versions
                     .entry((claim.number, claim.id, pin.cid.to_string()))
                     .and_modify(|version| version.claims.push(claim.clone()))
                     .or_insert_with(|| NameVersion::new(claim, pin.cid, stored.factors()));
+                if version.claims.iter().all(|other| other.stamp <= stamp) {
+                    version.lineage = lineage;
+                }
             }
         }
 
@@ -209,11 +227,19 @@ impl PublishedName {
             current = Some(versions[at].clone());
         }
 
+        // The claims of a folder say that all versions are kept, because earlier releases would
+        // release unmerged ones.
+        let latest = latest_of_folder(&versions);
+        if let Some(lineage) = latest.as_ref().and_then(|it| it.lineage.as_ref()) {
+            keep = lineage.keep.unwrap_or(keep);
+        }
+
         versions.reverse();
         Self {
             name,
             keep,
             current,
+            latest,
             versions,
             ipns: None,
             follows: None,
@@ -271,6 +297,30 @@ impl PublishedName {
             Reverse((has_other_content, worth))
         })
     }
+}
+
+/// Returns the version that readers of a folder see, or `None` if the versions are not those of a
+/// folder.
+fn latest_of_folder(versions: &[NameVersion]) -> Option<NameVersion> {
+    if versions.iter().all(|version| version.lineage.is_none()) {
+        return None;
+    }
+
+    let mut candidates: Vec<&NameVersion> = versions
+        .iter()
+        .filter(|version| version.is_change() || version.state == VersionState::Current)
+        .collect();
+    candidates.sort_by_key(|version| Reverse(version.stamp));
+
+    // A late merge can have a higher stamp than a version that contains it.
+    let contains = |later: &NameVersion, earlier: &NameVersion| {
+        let both = later.lineage.as_ref().zip(earlier.lineage.as_ref());
+        both.is_some_and(|(own, other)| own.seen != other.seen && own.seen.contains(&other.seen))
+    };
+    let latest = candidates
+        .iter()
+        .find(|version| !candidates.iter().any(|other| contains(other, version)));
+    latest.map(|version| NameVersion::clone(version))
 }
 
 /// Sets the state of each version that is older than the one at the index `current`. The worthiest

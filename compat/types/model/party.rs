@@ -210,6 +210,12 @@ impl Party {
         is_outsider && !self.id().is_empty()
     }
 
+    /// Returns whether this party only waits for a successor or an upload, and may end at any moment.
+    pub fn is_transient(&self) -> bool {
+        let is_waiting = matches!(self.kind(), PartyKind::Successor | PartyKind::Upload);
+        is_waiting && super::FolderHold::of(self).is_none()
+    }
+
     /// Returns whether this party is a part of the cluster itself.
     pub fn is_internal(&self) -> bool {
         matches!(

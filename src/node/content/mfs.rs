@@ -6,7 +6,6 @@
 //! collection keeps the blocks that the tree reaches. Error messages match boxo's `mfs` package.
 
 mod root;
-mod sharded;
 mod splice;
 #[cfg(test)]
 mod tests;
@@ -18,91 +17,24 @@ use std::sync::Arc;
 
 use blockstore::gc;
 use blockstore::lease::Lease;
-use bytes::Bytes;
 use cluster_types::{Block, Cid, byte_text};
-use ipld::adder::DirectoryEntry;
-use ipld::cids::CidBuilder;
-use ipld::names::hash_label;
+use ipld::RAW;
+use ipld::edit::{self, Directory, MemoryBudget, SizeCache, check_codec, dag_pb, read, with_meta};
+pub(crate) use ipld::edit::{CidFormat, Item};
 use ipld::pb::Node;
-use ipld::read::directory::{self, Child, Entries};
+use ipld::read::directory::{self, Child};
 use ipld::read::unixfs;
 use ipld::unixfs::{Kind, UnixFs};
-use ipld::{DAG_PB, RAW, adder};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::root::root;
-use self::sharded::{Sharded, SizeCache};
 pub(crate) use self::write::WriteArgs;
-use super::source::{Source, compute};
+use super::source::Source;
 use crate::blocking;
 use crate::error::Error;
 
-/// Memory limit for the directory entries that one edit rewrites. About 400,000 entries fit.
-const MAX_ENTRY_BYTES: usize = 64 << 20;
-
 const EXISTS: &str = "file already exists";
 const HAS_ENTRY: &str = "directory already has entry by that name";
-
-/// CID version and hash function of newly written DAG nodes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct CidFormat {
-    pub(crate) version: i64,
-    pub(crate) hash: String,
-}
-
-impl CidFormat {
-    /// Returns the CID version and hash function of an existing CID.
-    pub(crate) fn of(cid: &Cid) -> Self {
-        let version = if cid.version() == cid::Version::V0 {
-            0
-        } else {
-            1
-        };
-        Self {
-            version,
-            hash: hash_label(cid.hash().code()),
-        }
-    }
-
-    fn builder(&self) -> Result<CidBuilder, Error> {
-        CidBuilder::new(self.version, &self.hash).map_err(|cause| Error::message(cause.to_string()))
-    }
-}
-
-/// A file or directory that is linked, or about to be linked, into the MFS tree.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Item {
-    pub(crate) cid: Cid,
-    /// Cumulative size of the DAG in bytes.
-    pub(crate) tsize: u64,
-}
-
-/// An MFS directory loaded into memory for editing.
-struct Directory {
-    entries: Vec<DirectoryEntry>,
-    mode: Option<u32>,
-    mtime: Option<(i64, u32)>,
-}
-
-/// Counts the memory of the directory entries that an edit has loaded, up to [`MAX_ENTRY_BYTES`].
-#[derive(Default)]
-struct MemoryBudget {
-    n_bytes: usize,
-}
-
-impl MemoryBudget {
-    fn spend(&mut self, n_bytes: usize) -> Result<(), Error> {
-        self.n_bytes += n_bytes;
-        if self.n_bytes > MAX_ENTRY_BYTES {
-            return Err(Error::message(format!(
-                "the directories on this path are too large to change: their entries exceed the \
-                 limit of {} MiB",
-                MAX_ENTRY_BYTES >> 20
-            )));
-        }
-        Ok(())
-    }
-}
 
 /// Handle that serializes edits of the MFS tree. Clones share the lock.
 #[derive(Clone)]
@@ -199,129 +131,9 @@ pub(crate) async fn child(source: &Source, cid: Cid, name: &str) -> Result<Optio
     })
 }
 
-async fn read(source: &Source, cid: Cid) -> Result<UnixFs, Error> {
-    check_codec(&cid)?;
-    Ok(source.decode(cid, |block| unixfs::decode(&block)).await?)
-}
-
-fn check_codec(cid: &Cid) -> Result<(), Error> {
-    if cid.codec() == DAG_PB {
-        Ok(())
-    } else {
-        Err(Error::message("unrecognized node type in cache node"))
-    }
-}
-
 /// Returns a CID together with the cumulative size of its DAG.
 pub(crate) async fn item(source: &Source, cid: Cid) -> Result<Item, Error> {
-    if cid.codec() == RAW {
-        return Ok(Item {
-            cid,
-            tsize: source.size(cid).await?,
-        });
-    }
-    let (_, tsize) = source.decode(cid, |block| unixfs::measure(&block)).await?;
-    Ok(Item { cid, tsize })
-}
-
-impl Directory {
-    /// Reads all entries of a directory.
-    async fn read(source: &Source, cid: Cid, budget: &mut MemoryBudget) -> Result<Self, Error> {
-        let UnixFs { mode, mtime, .. } = read(source, cid).await?;
-        let listed = Entries::open(source, cid).await?;
-        let mut listed =
-            listed.ok_or_else(|| Error::message(format!("{cid} is not a directory")))?;
-
-        let mut entries = Vec::new();
-        while let Some(link) = listed.next().await? {
-            budget.spend(size_of::<DirectoryEntry>() + link.name.len())?;
-            entries.push(DirectoryEntry {
-                name: link.name,
-                cid: link.cid,
-                tsize: link.tsize,
-            });
-        }
-
-        Ok(Self {
-            entries,
-            mode,
-            mtime,
-        })
-    }
-
-    fn set(&mut self, name: &str, item: Option<Item>) {
-        let name = byte_text::to_bytes(name);
-        self.entries.retain(|entry| entry.name != name);
-        if let Some(item) = item {
-            self.entries.push(DirectoryEntry {
-                name,
-                cid: item.cid,
-                tsize: item.tsize,
-            });
-        }
-    }
-
-    /// Encodes the directory and appends its blocks to `out`, with the root block last.
-    fn write(self, cid_format: &CidFormat, out: &mut Vec<Block>) -> Result<Item, Error> {
-        let nodes = adder::directory_of(self.entries, cid_format.version, &cid_format.hash)
-            .map_err(|cause| Error::message(cause.to_string()))?;
-        push_directory(nodes, self.mode, self.mtime, out)
-    }
-}
-
-/// Appends the new blocks of a directory to `out`, and adds the metadata to the last one, which is
-/// the root. Each block is given with its cumulative size.
-fn push_directory(
-    mut nodes: Vec<(Block, u64)>,
-    mode: Option<u32>,
-    mtime: Option<(i64, u32)>,
-    out: &mut Vec<Block>,
-) -> Result<Item, Error> {
-    let Some((mut root, mut tsize)) = nodes.pop() else {
-        return Err(Error::message("a directory has a root"));
-    };
-
-    out.extend(nodes.into_iter().map(|(block, _)| block));
-    if mode.is_some() || mtime.is_some() {
-        tsize -= root.data.len() as u64;
-        root = with_meta(&root, mode, mtime)?;
-        tsize = tsize.saturating_add(root.data.len() as u64);
-    }
-
-    let cid = root.cid;
-    out.push(root);
-    Ok(Item { cid, tsize })
-}
-
-/// Re-encodes a UnixFS block with a different mode and modification time.
-fn with_meta(block: &Block, mode: Option<u32>, mtime: Option<(i64, u32)>) -> Result<Block, Error> {
-    let mut node = Node::decode(&block.data).map_err(Error::message)?;
-    let data = node.data.as_deref().unwrap_or_default();
-    node.data = Some(UnixFs::with_meta(data, mode, mtime).map_err(Error::message)?);
-    dag_pb(&block.cid, &node)
-}
-
-/// Encodes a dag-pb node as a block with the same CID version and hash function as `like`.
-fn dag_pb(like: &Cid, node: &Node) -> Result<Block, Error> {
-    let data = Bytes::from(node.encode());
-    let code = like.hash().code();
-    let len = like.hash().size();
-    let hash = ipld::hash::digest(code, len, &data).ok_or_else(|| {
-        Error::message(format!(
-            "unrecognized hash function: {:?}",
-            hash_label(code)
-        ))
-    })?;
-
-    let cid = match like.version() {
-        cid::Version::V0 => Cid::new_v0(hash).map_err(|cause| Error::message(cause.to_string()))?,
-        cid::Version::V1 => Cid::new_v1(DAG_PB, hash),
-    };
-    Ok(Block {
-        cid,
-        data,
-        is_spare: false,
-    })
+    Ok(Item::of(source, cid).await?)
 }
 
 impl Edit {
@@ -360,56 +172,17 @@ impl Edit {
 
         let mut budget = MemoryBudget::default();
         for (cid, name) in directories.into_iter().rev() {
-            let changed = self
-                .set_entry(cid, name, item, &mut budget, &mut blocks)
-                .await?;
-            item = Some(changed);
+            let change = vec![(byte_text::to_bytes(name), item)];
+            let source = &self.source;
+            let changed =
+                edit::set_entries(source, &self.sizes, cid, change, &mut budget, &mut blocks);
+            item = Some(changed.await?);
         }
 
         let Some(root) = item else {
             return Err(Error::message("cannot delete root"));
         };
         self.write(blocks, root.cid).await
-    }
-
-    /// Sets or removes one entry of a directory. Appends the new blocks to `out`, and returns the
-    /// new directory.
-    async fn set_entry(
-        &self,
-        cid: Cid,
-        name: &str,
-        item: Option<Item>,
-        budget: &mut MemoryBudget,
-        out: &mut Vec<Block>,
-    ) -> Result<Item, Error> {
-        let root = read(&self.source, cid).await?;
-        if root.kind == Kind::Hamt {
-            let sharded = Sharded {
-                source: &self.source,
-                sizes: &self.sizes,
-                cid,
-                root,
-            };
-            if let Some(changed) = sharded
-                .set(&byte_text::to_bytes(name), item, budget, out)
-                .await?
-            {
-                return Ok(changed);
-            }
-        }
-
-        let mut directory = Directory::read(&self.source, cid, budget).await?;
-        directory.set(name, item);
-
-        let n_bytes = directory.entries.len() * size_of::<DirectoryEntry>();
-        let encoded = compute(n_bytes, move || {
-            let mut blocks = Vec::new();
-            let changed = directory.write(&CidFormat::of(&cid), &mut blocks)?;
-            Ok((changed, blocks))
-        });
-        let (changed, blocks) = encoded.await?;
-        out.extend(blocks);
-        Ok(changed)
     }
 
     async fn write(&self, blocks: Vec<Block>, root: Cid) -> Result<(), Error> {
@@ -488,15 +261,10 @@ impl Edit {
 
         // The missing directories are built from the innermost to the outermost.
         let mut blocks = Vec::new();
-        let empty = || Directory {
-            entries: Vec::new(),
-            mode: None,
-            mtime: None,
-        };
-        let mut item = empty().write(&cid_format, &mut blocks)?;
+        let mut item = Directory::default().write(&cid_format, &mut blocks)?;
         for name in names[n_existing + 1..].iter().rev() {
-            let mut directory = empty();
-            directory.set(name, Some(item));
+            let mut directory = Directory::default();
+            directory.set(vec![(byte_text::to_bytes(name), Some(item))]);
             item = directory.write(&cid_format, &mut blocks)?;
         }
 
@@ -563,7 +331,7 @@ impl Edit {
                 links: Vec::new(),
                 data: Some(UnixFs::file(&block)),
             };
-            blocking(move || with_meta(&dag_pb(&like, &node)?, mode, mtime)).await?
+            blocking(move || Ok(with_meta(&dag_pb(&like, &node)?, mode, mtime)?)).await?
         } else {
             let UnixFs {
                 mut mode,
@@ -577,7 +345,7 @@ impl Edit {
                 data: block,
                 is_spare: false,
             };
-            blocking(move || with_meta(&block, mode, mtime)).await?
+            blocking(move || Ok(with_meta(&block, mode, mtime)?)).await?
         };
 
         let item = Item {

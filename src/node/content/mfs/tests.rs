@@ -11,6 +11,9 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::trickle::{CHUNK_BYTES, Encoder, FileFormat, Position};
 use super::upload::{BlockWriter, Upload};
+use bytes::Bytes;
+use ipld::adder::DirectoryEntry;
+
 use super::*;
 use crate::EMPTY_DIRECTORY;
 use crate::testing::{block, repo};

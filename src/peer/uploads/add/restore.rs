@@ -6,8 +6,7 @@ use std::sync::Arc;
 use cluster_api::{Error, Result, Upload};
 use cluster_types::go::time::Time;
 use cluster_types::{
-    AddParams, Cid, Claim, Format, ImportOptions, Party, PartyKind, PeerId, Pin, PinOptions,
-    PinType,
+    AddParams, Cid, Claim, Format, ImportOptions, Party, PeerId, Pin, PinOptions, PinType,
 };
 use futures::{TryStreamExt as _, future};
 use ipld::adder;
@@ -163,8 +162,7 @@ fn placement_of(pin: &Pin) -> PinOptions {
 /// in which case they lose their expiry.
 fn revive(pin: &mut Pin, now: Time) {
     let mut claims = pin.claims();
-    let is_transient =
-        |claim: &Claim| matches!(claim.party.kind(), PartyKind::Successor | PartyKind::Upload);
+    let is_transient = |claim: &Claim| claim.party.is_transient();
     if !claims
         .iter()
         .any(|claim| is_transient(claim) || claim.is_expired_at(now))

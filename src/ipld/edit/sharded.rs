@@ -8,15 +8,14 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use cluster_types::{Block, Cid, DirectoryLimits};
-use ipld::hamt::{self, Update};
-use ipld::pb::{self, PbLink};
-use ipld::read::walk::Fingerprint;
-use ipld::unixfs::UnixFs;
 use parking_lot::Mutex;
 
-use super::super::source::Source;
-use super::{CidFormat, Item, MemoryBudget, push_directory};
-use crate::error::Error;
+use super::directory::{CidFormat, Item, MemoryBudget, push_directory};
+use crate::hamt::{self, Update};
+use crate::pb::{self, PbLink};
+use crate::read::walk::Fingerprint;
+use crate::read::{Error, Source};
+use crate::unixfs::UnixFs;
 
 /// How far beyond the threshold a scan counts, so that many entries can be removed before the next
 /// scan.
@@ -33,7 +32,7 @@ const MAX_CACHED: usize = 256;
 /// Lower bounds for the sizes of recently changed sharded directories, by root CID. Clones share
 /// the cache.
 #[derive(Clone, Default)]
-pub(super) struct SizeCache {
+pub struct SizeCache {
     /// The most recent entry is last. The lock is never held across an await.
     sizes: Arc<Mutex<VecDeque<(Cid, u64)>>>,
 }
@@ -93,7 +92,7 @@ impl Sharded<'_> {
         let mut next = Some(self.cid);
         while let Some(cid) = next {
             let step = self.source.decode(cid, move |block| {
-                let next = update.descend(&block).map_err(ipld::read::Error::Message)?;
+                let next = update.descend(&block).map_err(Error::Message)?;
                 Ok((next, update, block.len()))
             });
             let n_bytes;
@@ -149,7 +148,7 @@ impl Sharded<'_> {
                     }
                     Ok(())
                 });
-                visited.map_err(ipld::read::Error::Message)?;
+                visited.map_err(Error::Message)?;
                 Ok((n_bytes, shards))
             });
 

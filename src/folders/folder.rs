@@ -1,0 +1,306 @@
+//! The versions of a folder and their descent, as a pure function of its pins.
+
+use std::collections::BTreeMap;
+
+use cluster_types::go::time::Time;
+use cluster_types::{
+    Cid, Claim, DEFAULT_KEEP, FolderHold, LINEAGE_KEY, Lineage, MAX_KEEP, Party, PeerId, Pin,
+    PinOptions, VersionClaim, VersionVector,
+};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// The one writer of all whole publications and rollbacks. Of two concurrent ones, the later
+/// therefore replaces the other.
+const PUBLISHER: &str = "all";
+
+/// Where the replicas of a version are.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placement {
+    pub factors: (i64, i64),
+    /// Empty for every peer.
+    #[serde(serialize_with = "write_peers", deserialize_with = "read_peers")]
+    pub peers: Vec<PeerId>,
+}
+
+fn write_peers<S: Serializer>(peers: &[PeerId], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(peers.iter().map(ToString::to_string))
+}
+
+fn read_peers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<PeerId>, D::Error> {
+    let texts = Vec::<String>::deserialize(deserializer)?;
+    let peers = texts
+        .iter()
+        .map(|text| text.parse().map_err(serde::de::Error::custom));
+    peers.collect()
+}
+
+impl Placement {
+    fn of(claim: &Claim) -> Self {
+        Self {
+            factors: claim.factors(),
+            peers: claim.peers.clone(),
+        }
+    }
+
+    /// Returns a pin on these peers, with one claim of each party. Daemons that have the pin
+    /// `earlier` read only what differs from it.
+    pub(crate) fn pin(
+        &self,
+        cid: Cid,
+        parties: &[Party],
+        mut options: PinOptions,
+        earlier: Option<Cid>,
+    ) -> Pin {
+        options.set_factors(self.factors);
+        let claim_of = |party: &Party| {
+            let mut claim = Claim::new(party.clone(), options.clone());
+            claim.peers.clone_from(&self.peers);
+            claim
+        };
+
+        let mut pin = Pin::new(cid);
+        pin.allocations = Some(self.peers.clone());
+        pin.set_claims(parties.iter().map(claim_of).collect());
+        pin.options.pin_update = earlier.filter(|earlier| *earlier != cid);
+        pin
+    }
+}
+
+/// One state of a folder: a change, a merge, a whole publication or a rollback.
+#[derive(Debug, Clone)]
+pub struct Version {
+    pub cid: Cid,
+    pub number: u64,
+    pub stamp: u64,
+    pub placement: Placement,
+    /// The claim of the name. `None` if only a hold is left.
+    pub claim: Option<VersionClaim>,
+    pub(crate) seen: VersionVector,
+    /// `None` if the version is older than the folder, or an earlier release has made it.
+    pub(crate) lineage: Option<Lineage>,
+    pub(crate) parties: Vec<Party>,
+    pub(crate) options: PinOptions,
+}
+
+impl Version {
+    pub(crate) fn is_change(&self) -> bool {
+        self.lineage.as_ref().is_some_and(|it| it.is_change)
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        self.claim.as_ref().is_some_and(|claim| claim.is_active)
+    }
+
+    /// Returns whether all content of the version is known to have been stored.
+    pub(crate) fn was_stored(&self) -> bool {
+        self.is_change() || self.is_active()
+    }
+
+    /// Returns whether this version contains or replaces another. Of equal merges, the latest does.
+    pub(crate) fn descends_from(&self, other: &Self) -> bool {
+        if self.seen == other.seen {
+            (self.stamp, self.cid) > (other.stamp, other.cid)
+        } else {
+            self.seen.contains(&other.seen)
+        }
+    }
+
+    /// Returns the number of versions that the folder keeps from this one on, if that is explicit.
+    pub(crate) fn keep(&self) -> Option<u32> {
+        match (&self.lineage, &self.claim) {
+            (Some(lineage), _) => lineage.keep,
+            (None, Some(claim)) if ![DEFAULT_KEEP, MAX_KEEP].contains(&claim.keep) => {
+                Some(claim.keep)
+            }
+            (None, _) => None,
+        }
+    }
+}
+
+/// The pin of the files that were removed or replaced on one day, and whose versions have gone.
+#[derive(Debug, Clone)]
+pub(crate) struct Pack {
+    pub(crate) cid: Cid,
+    pub(crate) day: u64,
+    pub(crate) placement: Placement,
+}
+
+/// A folder, or a published name that may become one.
+#[derive(Debug, Clone)]
+pub struct Folder {
+    /// In the order of their stamps.
+    pub versions: Vec<Version>,
+    pub(crate) packs: Vec<Pack>,
+}
+
+impl Folder {
+    /// Finds the folder `name` among some pins.
+    pub fn of(name: &str, pins: &[Pin]) -> Self {
+        let mut versions: BTreeMap<(u64, Cid), Version> = BTreeMap::new();
+        let mut packs = Vec::new();
+        for pin in pins {
+            for stored in pin.claims() {
+                let claim = VersionClaim::of(&stored.party, &pin.cid).filter(|it| it.name == name);
+                let hold = FolderHold::of(&stored.party).filter(|(own, _)| *own == name);
+                let stamp = match (&claim, hold) {
+                    (Some(claim), _) => claim.stamp,
+                    (None, Some((_, FolderHold::Version(stamp)))) => stamp,
+                    (None, Some((_, FolderHold::History(day)))) => {
+                        packs.push(Pack {
+                            cid: pin.cid,
+                            day,
+                            placement: Placement::of(&stored),
+                        });
+                        continue;
+                    }
+                    _ => continue,
+                };
+
+                let version = versions.entry((stamp, pin.cid));
+                let version = version.or_insert_with(|| new_version(pin.cid, stamp, &stored));
+                add_claim(version, stored, claim);
+            }
+        }
+
+        let mut versions: Vec<Version> = versions.into_values().collect();
+        for at in 0..versions.len() {
+            if versions[at].lineage.is_none() {
+                versions[at].seen = presumed_descent(&versions[at], &versions[..at]);
+            }
+        }
+        Self { versions, packs }
+    }
+
+    /// Returns whether the name has ever been changed as a folder.
+    pub fn is_folder(&self) -> bool {
+        self.versions.iter().any(|it| it.lineage.is_some())
+    }
+
+    /// Returns whether the name exists. Holds alone are what a removal by an earlier release leaves.
+    pub fn exists(&self) -> bool {
+        self.versions.iter().any(|it| it.claim.is_some())
+    }
+
+    /// Returns the version that the name points to.
+    pub(crate) fn current(&self) -> Option<&Version> {
+        self.versions.iter().rfind(|it| it.is_active())
+    }
+
+    /// Returns the stored version with the latest changes.
+    pub fn latest(&self) -> Option<&Version> {
+        let stored = self.versions.iter().filter(|it| it.was_stored());
+        heads_among(stored.collect()).pop()
+    }
+
+    pub(crate) fn last_stamp(&self) -> u64 {
+        self.versions.last().map_or(0, |it| it.stamp)
+    }
+
+    pub(crate) fn next_number(&self) -> u64 {
+        let numbers = self.versions.iter().map(|it| it.number);
+        numbers.max().unwrap_or(0).saturating_add(1)
+    }
+
+    /// Returns the number of versions to keep, if that is explicit.
+    pub fn keep(&self) -> Option<u32> {
+        self.latest().and_then(Version::keep)
+    }
+
+    /// Returns the record of a whole publication or a rollback, which replaces all present versions.
+    pub fn replacement(&self, stamp: u64, keep: Option<u32>) -> Lineage {
+        let mut lineage = Lineage::default();
+        lineage.stamp = stamp;
+        lineage.keep = keep.or_else(|| self.keep());
+        lineage.seen = join(&self.versions);
+        lineage.seen.advance(PUBLISHER, stamp);
+        lineage
+    }
+
+    /// Returns the pins and the parties of all holds.
+    pub fn holds(&self, name: &str) -> Vec<(Cid, Party)> {
+        let of_versions = self.versions.iter();
+        let of_versions = of_versions.map(|it| (it.cid, FolderHold::Version(it.stamp)));
+        let of_packs = self.packs.iter();
+        let of_packs = of_packs.map(|it| (it.cid, FolderHold::History(it.day)));
+
+        let holds = of_versions.chain(of_packs);
+        holds.map(|(cid, hold)| (cid, hold.party(name))).collect()
+    }
+}
+
+/// Returns the versions from which none of the others descends, in their order.
+pub(crate) fn heads_among(versions: Vec<&Version>) -> Vec<&Version> {
+    // Most versions have the last one as a descendant.
+    let has_descendant = |own: &Version| versions.iter().rev().any(|it| it.descends_from(own));
+    let heads = versions.iter().copied();
+    heads.filter(|version| !has_descendant(version)).collect()
+}
+
+/// Returns the options of the claims of a version.
+pub(crate) fn options_of(name: &str, lineage: &Lineage) -> PinOptions {
+    PinOptions {
+        name: format!("{name}@{}", lineage.number),
+        metadata: Some([(LINEAGE_KEY.to_owned(), lineage.to_text())].into()),
+        ..PinOptions::default()
+    }
+}
+
+pub(crate) fn time_of(stamp: u64) -> Time {
+    Time::from_unix(i64::try_from(stamp / 1_000_000).unwrap_or(0), 0)
+}
+
+fn new_version(cid: Cid, stamp: u64, stored: &Claim) -> Version {
+    Version {
+        cid,
+        number: 0,
+        stamp,
+        placement: Placement::of(stored),
+        claim: None,
+        seen: VersionVector::default(),
+        lineage: None,
+        parties: Vec::new(),
+        options: stored.options.clone(),
+    }
+}
+
+/// Adds to a version the claim of its name, or its hold.
+fn add_claim(version: &mut Version, stored: Claim, claim: Option<VersionClaim>) {
+    if let Some(lineage) = Lineage::of(&stored).filter(|it| it.stamp == version.stamp) {
+        version.number = version.number.max(lineage.number);
+        version.seen = lineage.seen.clone();
+        version.lineage = Some(lineage);
+    }
+
+    version.parties.push(stored.party.clone());
+    if let Some(claim) = claim.filter(|_| !version.is_active()) {
+        version.number = claim.number;
+        version.claim = Some(claim);
+        version.placement = Placement::of(&stored);
+        version.options = stored.options;
+    }
+}
+
+/// Returns what a version without a record is taken to replace, of the `earlier` ones.
+///
+/// A publication has seen one of the versions with the number before its own. A rollback keeps its
+/// number, so only its stamp tells.
+fn presumed_descent(version: &Version, earlier: &[Version]) -> VersionVector {
+    let is_rollback = version.claim.as_ref().is_some_and(|it| it.stamp > it.id);
+    let mut seen = if is_rollback {
+        join(earlier)
+    } else {
+        let numbers = earlier.iter().map(|it| it.number);
+        let before = numbers.filter(|number| *number < version.number).max();
+        let parents = earlier.iter().filter(|it| Some(it.number) == before);
+        let common = parents.map(|it| it.seen.clone()).reduce(|a, b| a.meet(&b));
+        common.unwrap_or_default()
+    };
+
+    seen.advance(PUBLISHER, version.stamp);
+    seen
+}
+
+fn join(versions: &[Version]) -> VersionVector {
+    let vectors = versions.iter().map(|it| &it.seen);
+    vectors.fold(VersionVector::default(), VersionVector::join)
+}
