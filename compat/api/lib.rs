@@ -63,7 +63,7 @@ pub use self::direct::keep_recursive;
 pub use self::file_info::{FileInfoApi, PublicHosts};
 #[doc(hidden)]
 pub use self::links::LinkApi;
-pub use self::names::{NameApi, Publication};
+pub use self::names::{FolderUpload, NameApi, Publication};
 pub use self::session::Session;
 
 /// Strips the appended causes from the error messages of an add request, because the Go

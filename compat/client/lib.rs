@@ -20,6 +20,7 @@ mod content;
 mod dry_run;
 mod failure;
 mod file_info;
+mod folders;
 mod links;
 #[cfg(feature = "in-process")]
 mod local;

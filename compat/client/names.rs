@@ -1,11 +1,12 @@
 //! The [`RestClient`] methods for published names.
 
 use async_trait::async_trait;
-use cluster_api::{self as api, NameApi, Publication, Upload};
+use cluster_api::{self as api, FolderUpload, NameApi, Publication, Upload};
 use cluster_types::go::query::{Query, escape};
 use cluster_types::go::time::Duration;
 use cluster_types::{
-    CreatedToken, ImportOptions, NameVersion, PublishedName, check_published_name,
+    ChangedFolder, CreatedToken, FolderMoment, FolderRequest, ImportOptions, NameVersion,
+    PathVersion, PublishedName, check_published_name,
 };
 use http::Method;
 
@@ -172,6 +173,42 @@ impl NameApi for RestClient {
         Ok(self.remove_name(name, version).await?)
     }
 
+    async fn change_folder(
+        &self,
+        name: &str,
+        request: FolderRequest,
+        upload: Option<FolderUpload>,
+    ) -> api::Result<ChangedFolder> {
+        let upload = match upload {
+            Some(upload) if upload.options != ImportOptions::default() => {
+                return Err(api::Error::bad_request(
+                    "this client supports only the default import options",
+                ));
+            }
+            Some(upload) => Some((upload.params.to_query(), upload.files)),
+            None => None,
+        };
+        Ok(self.send_changes(name, &request, upload).await?)
+    }
+
+    async fn path_versions(
+        &self,
+        name: &str,
+        path: &str,
+        moment: Option<FolderMoment>,
+    ) -> api::Result<Vec<PathVersion>> {
+        Ok(self.folder_history(name, path, moment).await?)
+    }
+
+    async fn purge_path(
+        &self,
+        name: &str,
+        path: &str,
+        is_recursive: bool,
+    ) -> api::Result<ChangedFolder> {
+        Ok(self.purge_from_history(name, path, is_recursive).await?)
+    }
+
     async fn create_publish_token(
         &self,
         token_name: &str,
@@ -187,7 +224,7 @@ impl NameApi for RestClient {
 
 /// Returns the URL path of a name. An invalid name could address another route, so it is never
 /// sent.
-fn path(name: &str) -> Result<String> {
+pub(super) fn path(name: &str) -> Result<String> {
     check_published_name(name).map_err(|message| Error { code: 400, message })?;
     Ok(format!("/names/{name}"))
 }
@@ -198,14 +235,19 @@ fn version_query(version: Option<&str>) -> String {
         .unwrap_or_default()
 }
 
-/// Replaces the router's response to an unknown route, which Go peers and older Rust peers send.
 fn explain_unknown_route(error: Error) -> Error {
+    explain_lack(error, "published names")
+}
+
+/// Replaces the router's response to an unknown route, which Go peers and older Rust peers send.
+pub(super) fn explain_lack(error: Error, feature: &str) -> Error {
     match (error.code, error.message.trim()) {
         (404, "not found" | "404 page not found") => Error {
             code: 404,
-            message: "this peer does not know published names; contact a peer that runs a recent \
-                release of ipfs-cluster-rs"
-                .into(),
+            message: format!(
+                "this peer does not know {feature}; contact a peer that runs a recent release of \
+                 ipfs-cluster-rs"
+            ),
         },
         _ => error,
     }

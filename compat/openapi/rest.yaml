@@ -1005,6 +1005,71 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
+  /names/{name}/changes:
+    parameters:
+      - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$" } }
+    post:
+      operationId: changeFolder
+      tags: [pins]
+      summary: Applies changes to a folder as one version, or changes nothing
+      description: >-
+        Needs the scope `write`, or a token for this name. The first change creates the folder. The body is a list of changes, or
+        files if the request has `to` or `changes`. Files have the import parameters of `/add`.
+      parameters:
+        - { name: to, in: query, description: The target of all uploaded files, schema: { type: string } }
+        - { name: changes, in: query, description: "In place of `to`, a JSON array of changes, of which at least one is a `put`", schema: { type: string } }
+        - { name: expect, in: query, description: "The number, the ID or the CID that the latest version must have. With 0, the name must not exist.", schema: { type: string } }
+        - { name: keep, in: query, description: "Versions to keep from now on. With 0, and at first, they are kept by age.", schema: { type: integer, minimum: 0, maximum: 100 } }
+        - { $ref: "#/components/parameters/replication-min" }
+        - { $ref: "#/components/parameters/replication-max" }
+        - { $ref: "#/components/parameters/user-allocations" }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { type: array, minItems: 1, maxItems: 1000, items: { $ref: "#/components/schemas/FolderChange" } }
+          multipart/form-data:
+            schema: { type: object, properties: { file: { type: string, format: binary } } }
+      responses:
+        "200": { description: The version that has the changes, content: { application/json: { schema: { $ref: "#/components/schemas/ChangedFolder" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /names/{name}/history:
+    parameters:
+      - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$" } }
+    get:
+      operationId: pathVersions
+      tags: [pins]
+      summary: Lists the contents that a path has had, the latest first
+      parameters:
+        - { name: path, in: query, description: A path in the folder. By default its top., schema: { type: string } }
+        - { name: at, in: query, description: "Only the content at this version number, age (`2d`), date or RFC 3339 time", schema: { type: string } }
+      responses:
+        "200": { description: "Up to 10,000 contents", content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/PathVersion" } } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+    delete:
+      operationId: purgePath
+      tags: [pins]
+      summary: Removes a path from a folder and from all its versions
+      description: >-
+        Needs the scope `write`, and that all members are online.
+      parameters:
+        - { name: path, in: query, required: true, schema: { type: string } }
+        - { name: recursive, in: query, description: Whether the path may be a directory with entries, schema: { type: boolean } }
+      responses:
+        "200": { description: The latest version, content: { application/json: { schema: { $ref: "#/components/schemas/ChangedFolder" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
   /tokens:
     get:
       operationId: tokens
@@ -1929,6 +1994,40 @@ components:
         share: { type: string, description: "If present, the token is a link to this path, and its scope does not apply. With `latest`, the path starts with a published name." }
         ended: { type: boolean, description: "If present, the link's content has been removed or has expired" }
         publish: { type: array, items: { type: string }, description: "If present, the token can only publish these names, and its scope does not apply" }
+    FolderChange:
+      type: object
+      description: >-
+        If `to` ends with a slash or is a directory, the source goes into it. Otherwise it gets that name. A source that ends with
+        `/.` stands for the entries of a directory. Missing directories are created.
+      required: [op]
+      properties:
+        op: { type: string, enum: [put, mkdir, move, copy, link, remove] }
+        from: { type: string, description: "The source of `move` and `copy`. For `put`, a path in the upload, by default all of it." }
+        to: { type: string, description: "The target of `put`, `move`, `copy` and `link`" }
+        cid: { type: string, description: "The source of `link`, which is stored before the change is made" }
+        name: { type: string, description: "For `link`, the name inside a directory, or `.` for its entries. By default the CID." }
+        path: { type: string, description: "What `mkdir` creates, or `remove` removes" }
+        may_exist: { type: boolean, description: "For `mkdir`, whether the directory may exist already" }
+        recursive: { type: boolean, description: "For `remove`, whether the path may be a directory with entries" }
+        expect: { type: string, description: "For `remove`, the CID that the path must still have" }
+    ChangedFolder:
+      allOf:
+        - { $ref: "#/components/schemas/NameVersion" }
+        - type: object
+          properties:
+            ended_links: { type: array, description: The links that a removal has ended, items: { type: string } }
+            remaining_links: { type: array, description: The links to enclosing directories that still show something removed, items: { type: string } }
+    PathVersion:
+      type: object
+      required: [version, time, state, cid, kind, size, source]
+      properties:
+        version: { type: integer, description: A version of the folder that has had this content }
+        time: { $ref: "#/components/schemas/Time" }
+        state: { type: string, enum: [current, replaced, removed] }
+        cid: { type: string }
+        kind: { type: string }
+        size: { type: integer }
+        source: { type: string, description: "A pinned CID and a percent-encoded path, at which `/content` has it" }
     PublishedName:
       type: object
       required: [name, keep, current, versions]
@@ -1936,6 +2035,7 @@ components:
         name: { type: string }
         keep: { type: integer }
         current: { nullable: true, allOf: [{ $ref: "#/components/schemas/NameVersion" }] }
+        latest: { description: "For a folder, the version with the latest changes. It may not be current yet.", allOf: [{ $ref: "#/components/schemas/NameVersion" }] }
         versions: { type: array, description: The highest number first, items: { $ref: "#/components/schemas/NameVersion" } }
         hosts: { type: array, description: "The host names under which this peer serves the name. Absent in the list of all names.", items: { type: string } }
         port: { type: integer, description: The port on which other machines reach these hosts with plain HTTP. Absent without such a port for sites. }

@@ -19,6 +19,7 @@ mod content;
 mod error;
 mod events;
 mod file_info;
+mod folders;
 mod health;
 pub mod links;
 mod moves;
@@ -188,6 +189,9 @@ enum Endpoint {
     Name,
     Publish,
     Rollback,
+    ChangeFolder,
+    PathVersions,
+    PurgePath,
     RemoveName,
     Content,
     Files,
@@ -199,7 +203,7 @@ enum Endpoint {
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 78] = [
+const ROUTES: [(&str, &str, Endpoint); 81] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -286,6 +290,9 @@ const ROUTES: [(&str, &str, Endpoint); 78] = [
     ("POST", "/names/{name}", Endpoint::Publish),
     ("DELETE", "/names/{name}", Endpoint::RemoveName),
     ("POST", "/names/{name}/rollback", Endpoint::Rollback),
+    ("POST", "/names/{name}/changes", Endpoint::ChangeFolder),
+    ("GET", "/names/{name}/history", Endpoint::PathVersions),
+    ("DELETE", "/names/{name}/history", Endpoint::PurgePath),
     ("GET", "/content/{path:(?s).*}", Endpoint::Content),
     ("HEAD", "/content/{path:(?s).*}", Endpoint::Content),
     ("GET", "/files", Endpoint::Files),
@@ -313,8 +320,8 @@ impl Endpoint {
             | Moves | Maintenance | SafeToStop | Backup | Content | Claims | Removed => Scope::Read,
             Archive => Scope::Read,
             RecordRun => Scope::Write,
-            Names | Name => Scope::Read,
-            Publish | Rollback | RemoveName => Scope::Write,
+            Names | Name | PathVersions => Scope::Read,
+            Publish | Rollback | RemoveName | ChangeFolder | PurgePath => Scope::Write,
             Add | Pin | PinPath => Scope::Add,
             Unpin | UnpinPath | Edit | Recover | RecoverAll | Move | Restore | RestoreRecent => {
                 Scope::Write
@@ -388,6 +395,9 @@ impl Endpoint {
             Self::Publish => names::publish(call).boxed(),
             Self::Rollback => names::rollback(call).boxed(),
             Self::RemoveName => names::remove(call).boxed(),
+            Self::ChangeFolder => folders::change(call).boxed(),
+            Self::PathVersions => folders::versions(call).boxed(),
+            Self::PurgePath => folders::purge(call).boxed(),
             Self::Replicas => status::replicas(call).boxed(),
             Self::Why => status::why(call).boxed(),
             Self::Fetching => status::fetching(call).boxed(),

@@ -119,16 +119,7 @@ async fn create_link(call: Call) -> Answer {
     request.address = query.get("address").to_owned();
     request.reached_at = query.get("reached-at").to_owned();
     request.published_name = query.get("published").to_owned();
-    request.is_latest = match query.get("latest") {
-        "" | "false" => false,
-        "true" => true,
-        other => {
-            let shown = quote(&excerpt(other));
-            return Err(Failure::bad_request(format!(
-                "latest must be true or false, not {shown}"
-            )));
-        }
-    };
+    request.is_latest = switch(query, "latest")?;
 
     let links = call.api.links();
     let links = links.ok_or_else(|| Failure::bad_request("this peer offers no links"))?;
@@ -138,7 +129,7 @@ async fn create_link(call: Call) -> Answer {
 
 /// Rejects unknown parameters, so that a misspelt `expire-in` cannot yield a token that never
 /// expires.
-fn refuse_unknown(query: &Query, known: &[&str]) -> Result<(), Failure> {
+pub(super) fn refuse_unknown(query: &Query, known: &[&str]) -> Result<(), Failure> {
     let Some((key, _)) = query.iter().find(|(key, _)| !known.contains(key)) else {
         return Ok(());
     };
@@ -148,6 +139,18 @@ fn refuse_unknown(query: &Query, known: &[&str]) -> Result<(), Failure> {
         "unknown parameter {key:?}; there are {} and {last}",
         others.join(", ")
     )))
+}
+
+/// Reads a parameter that is `true` or `false`, or is absent.
+pub(super) fn switch(query: &Query, key: &str) -> Result<bool, Failure> {
+    match query.get(key) {
+        "" | "false" => Ok(false),
+        "true" => Ok(true),
+        other => Err(Failure::bad_request(format!(
+            "{key} must be true or false, not {}",
+            quote(&excerpt(other))
+        ))),
+    }
 }
 
 fn with_secret(body: &impl serde::Serialize) -> Response {

@@ -52,6 +52,7 @@ pub(crate) fn run(
         let completion_state = CompletionState {
             cache: Some(session.host().cache.clone()),
             hosts: session.hosts.iter().map(|host| host.name.clone()).collect(),
+            directory: session.host().directory.clone(),
             peer: Some((session.host().client.clone(), runtime.clone())),
         };
 

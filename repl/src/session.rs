@@ -9,14 +9,18 @@
 //! [`Session::run_until`] can cancel a line at any `await` and leaves the session usable.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::ops::{ControlFlow, Range};
 use std::time::{Duration, Instant};
 
 use cluster_client::RestClient;
 use cluster_types::go::time::Time;
+use cluster_types::text::one_line;
 use tokio::task::JoinSet;
 
 use crate::cli::complete;
+use crate::cli::ctl::folders::remove::Targets;
+use crate::cli::ctl::folders::search;
 use crate::cli::ctl::until_interrupted;
 use crate::cli::table::{App, Run};
 use crate::render::view::{View, excerpt};
@@ -31,7 +35,7 @@ use crate::shell::host::{Connector, Host};
 use crate::shell::parse::{self, Statement, Word};
 use crate::shell::pipe::{Format, Pipe, PipeArgs};
 use crate::shell::screen::{Screen, contents};
-use crate::shell::{help, local_paths, removal, resolve};
+use crate::shell::{directory, help, local_paths, removal, resolve};
 
 /// Maximum nesting depth of the `source` command.
 const MAX_SCRIPT_DEPTH: usize = 16;
@@ -129,14 +133,19 @@ impl Session {
         }
     }
 
-    /// Returns the prompt, which shows the selected connection and whether its peer is offline.
+    /// Returns the prompt, which shows the selected connection, whether its peer is offline, and
+    /// its current directory.
     pub(crate) fn prompt(&self) -> String {
         let host = self.host();
         let state = if host.is_reachable { "" } else { "(offline)" };
+        let directory = match host.directory.as_str() {
+            "" => String::new(),
+            path => format!(" {}", excerpt(path, 60)),
+        };
         if self.hosts.len() == 1 {
-            format!("cluster{state}> ")
+            format!("cluster{state}{directory}> ")
         } else {
-            format!("cluster[{}]{state}> ", host.name)
+            format!("cluster[{}]{state}{directory}> ", host.name)
         }
     }
 
@@ -474,6 +483,15 @@ impl Session {
             return Err(CommandError::Usage(refusal));
         }
 
+        let is_rm = catalog::is_rm(words);
+        host.directory.apply(&mut run, is_rm);
+        if is_rm && !run.args.is_empty() {
+            run.args = remove_paths(host, confirmer, &run, pipe).await?;
+            if run.args.is_empty() {
+                return Ok(());
+            }
+        }
+
         let run = &resolve::resolve_arguments(host, &run, pipe).await?;
         let args: Vec<_> = run.args.iter().map(|arg| arg.to_string_lossy()).collect();
         let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
@@ -489,7 +507,12 @@ impl Session {
                 pins::pins(host, (self.clock)(), &words[1..], pipe).await?;
                 host.report_omissions(pipe)
             }
-            ["find"] => {
+            ["cd"] => Box::pin(directory::change(host, &args, pipe)).await,
+            ["pwd"] => {
+                pipe.print_line(&format!("/{}", one_line(host.directory.as_str())));
+                Ok(())
+            }
+            ["find"] if !search::is_requested(&run.flags) => {
                 pins::find(host, &args, pipe).await?;
                 host.report_omissions(pipe)
             }
@@ -727,6 +750,32 @@ impl Session {
     pub(crate) fn print_error(&self, text: &str) {
         self.screen.print_error(text);
     }
+}
+
+/// Removes the arguments of `rm` that are paths in folders, and returns the others.
+async fn remove_paths(
+    host: &mut Host,
+    confirmer: Confirmer<'_>,
+    run: &Run,
+    pipe: &mut Pipe,
+) -> Result<Vec<OsString>, CommandError> {
+    let Targets { paths, pins } = Box::pin(Targets::of(&host.client, run)).await?;
+    if paths.is_empty() {
+        return Ok(pins);
+    }
+
+    let run = Run {
+        path: vec!["rm"],
+        globals: Default::default(),
+        flags: run.flags.clone(),
+        args: paths,
+    };
+    let names = host.cache.snapshot().names;
+    confirmer
+        .confirm_command(&host.client, &run, &names)
+        .await?;
+    Box::pin(ctl::run(host, confirmer.screen, &run, pipe)).await?;
+    Ok(pins)
 }
 
 /// Formats the duration of a command, for example `took 12 ms`.

@@ -87,9 +87,12 @@ impl Tree<'_> {
         let item = self.editor.lookup(upload, &from.names).await?;
         let item = item.ok_or_else(|| Error::refusal(format!("the upload has no {from}")))?;
 
+        if from.has_dot {
+            return self.place_entries(item, from, to).await;
+        }
+
         let entries = match from.names.last() {
-            Some(name) if !from.has_dot => Entries::from([(name.clone(), item)]),
-            Some(_) => return self.place_entries(item, from, to).await,
+            Some(name) => Entries::from([(name.clone(), item)]),
             None => self.editor.entries(item.cid).await?,
         };
         self.place(entries, to).await

@@ -139,7 +139,7 @@ impl Folder {
         let mut versions: BTreeMap<(u64, Cid), Version> = BTreeMap::new();
         let mut packs = Vec::new();
         for pin in pins {
-            for stored in pin.claims() {
+            for stored in pin.claims().into_iter().filter(|it| !it.is_given_up()) {
                 let claim = VersionClaim::of(&stored.party, &pin.cid).filter(|it| it.name == name);
                 let hold = FolderHold::of(&stored.party).filter(|(own, _)| *own == name);
                 let stamp = match (&claim, hold) {

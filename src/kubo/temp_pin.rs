@@ -399,6 +399,18 @@ impl Client {
         self.inner.temp_pins.on_pinned(pin);
     }
 
+    /// Makes the temporary pins that wait for `root` wait for `pin` instead, which has taken its
+    /// content.
+    #[doc(hidden)]
+    pub fn on_absorbed(&self, root: &Cid, pin: Cid) {
+        self.inner.temp_pins.change(root, |temp_pin| {
+            temp_pin
+                .pins
+                .retain(|awaited| awaited != root && *awaited != pin);
+            temp_pin.pins.push(pin);
+        });
+    }
+
     /// Triggers a check of the temporary pins that wait for `pin`, which was unpinned or refused.
     /// The check reads the pinset to decide whether they are still needed.
     pub fn on_unpinned(&self, pin: &Cid) {

@@ -52,6 +52,7 @@ pub struct Ping {
     privacy: Privacy,
     follower: bool,
     snapshots: bool,
+    folders: bool,
 }
 
 impl Ping {
@@ -68,6 +69,15 @@ impl Ping {
     /// so, but all that announce follower mode can, and Go peers announce neither.
     pub const fn takes_snapshots(&self) -> bool {
         self.snapshots || self.follower
+    }
+
+    /// Returns whether the peer can coordinate the changes of folders.
+    pub const fn has_folders(&self) -> bool {
+        self.folders
+    }
+
+    pub const fn is_follower(&self) -> bool {
+        self.follower
     }
 
     pub fn daemon_id(&self) -> Option<PeerId> {

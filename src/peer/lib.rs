@@ -53,6 +53,7 @@ mod api;
 mod archive;
 mod feed;
 mod files;
+mod folders;
 mod handles;
 mod health;
 pub mod informer;

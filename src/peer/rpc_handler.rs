@@ -54,6 +54,7 @@ pub(super) struct RpcHandler {
     pub(super) writer: Arc<PinWriter>,
     pub(super) daemons: Arc<Daemons>,
     pub(super) undo: Arc<Undo>,
+    pub(super) folders: Arc<super::folders::Coordinators>,
     pub(super) file_exchange: Arc<Exchange>,
     pub(super) archives: Arc<super::archive::Archives>,
     pub(super) fetcher: Arc<PinFetcher>,
@@ -331,6 +332,10 @@ impl RpcHandler {
     }
 
     async fn on_edit(&self, argument: &[u8]) -> Outcome {
+        if let Some(reply) = self.folders.serve(argument).await {
+            return Ok(reply);
+        }
+
         let EditRequest { cid, edit, version } = wire::edit::decode_request(argument)?;
         let request = Request::new(cid, Party::users(), Change::Edit(edit));
 

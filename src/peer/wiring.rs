@@ -61,6 +61,7 @@ use super::writes::PinWriter;
 use super::writes::fetch::PinFetcher;
 use super::{Contacts, DEFAULT_LIST_MEMORY_BYTES, PeerArgs};
 use crate::acknowledgement::Acknowledger;
+use crate::folders::{ClusterHost, Folders};
 use crate::links::Links;
 use crate::memory::Memory;
 use crate::tokens::Tokens;
@@ -93,6 +94,7 @@ pub(super) struct Components {
     pub(super) daemons: Arc<Daemons>,
     pub(super) content: Arc<Content>,
     pub(super) links: Arc<Links>,
+    pub(super) folders: Folders,
     pub(super) fetcher: Arc<PinFetcher>,
     pub(super) mfs: Arc<MfsReplicator>,
     pub(super) uploads: Arc<Uploads>,
@@ -244,6 +246,10 @@ impl Components {
             &block_sender,
             &records,
         );
+        let folder_host = ClusterHost::new(
+            &handles, &members, &daemons, &allocator, &writer, &names, &uploads,
+        );
+        let folders = Folders::start(&handles, folder_host);
         let shard_keeper = ShardKeeper::start(&handles, args.db.clone(), &writer, &uploads.running);
         GoRecovery::start(&handles, &members);
 
@@ -342,6 +348,7 @@ impl Components {
             writer: Arc::clone(&writer),
             daemons: Arc::clone(&daemons),
             undo: Arc::clone(&undo),
+            folders: Arc::clone(&folders.coordinators),
             file_exchange,
             archives: Arc::clone(&archives),
             fetcher: Arc::clone(&fetcher),
@@ -398,6 +405,7 @@ impl Components {
             daemons,
             content,
             links,
+            folders,
             fetcher,
             mfs,
             uploads,

@@ -63,10 +63,16 @@ pub enum LinkSource {
         name: String,
         content: String,
         stamp: u64,
+        since: NameMark,
     },
     /// Whatever version of a name is current.
-    Latest { name: String },
+    Latest { name: String, since: NameMark },
 }
+
+/// The number and the ID of a name's newest version when a link was made, or zeros. They tell the
+/// name from a later one that is spelled alike.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NameMark(pub u64, pub u64);
 
 /// The removal that has ended a link, so that undoing it can bring the link back.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

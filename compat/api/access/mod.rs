@@ -324,8 +324,8 @@ impl Guard {
         Self { own_routes, ..self }
     }
 
-    /// Returns the name that a request reads, publishes or rolls back, or an empty one if it lists
-    /// the names.
+    /// Returns the name that a request reads, publishes, changes or rolls back, or an empty one if
+    /// it lists the names.
     fn published_name<'a>(&self, method: &Method, path: &'a [u8]) -> Option<&'a str> {
         if !self.serves_names {
             return None;
@@ -334,11 +334,8 @@ impl Guard {
         let rest = str::from_utf8(path).ok()?.strip_prefix("/names")?;
         let name = match *method {
             Method::GET if rest.is_empty() => return Some(""),
-            Method::GET => rest,
-            Method::POST => rest
-                .strip_suffix("/rollback")
-                .filter(|name| !name.is_empty())
-                .unwrap_or(rest),
+            Method::GET => without_suffix(rest, &["/history"]),
+            Method::POST => without_suffix(rest, &["/rollback", "/changes"]),
             _ => return None,
         };
         name.strip_prefix('/').filter(|name| !name.is_empty())
@@ -511,4 +508,10 @@ impl Credentials {
             auth::reject(custom, document),
         )
     }
+}
+
+/// Returns a path without one of `suffixes`, unless nothing else would be left.
+fn without_suffix<'a>(path: &'a str, suffixes: &[&str]) -> &'a str {
+    let mut stripped = suffixes.iter().filter_map(|end| path.strip_suffix(end));
+    stripped.find(|rest| !rest.is_empty()).unwrap_or(path)
 }

@@ -1,5 +1,7 @@
 //! The API types for changing a folder, and for reading its history.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::why::{read_cid, write_cid};
@@ -225,6 +227,16 @@ impl FolderMoment {
                  2027-01-31 or 2027-01-31T12:00:00Z",
                 quote(&excerpt(text))
             )),
+        }
+    }
+}
+
+/// Writes the text that [`FolderMoment::parse`] reads.
+impl fmt::Display for FolderMoment {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Version(number) => number.fmt(out),
+            Self::Time(time) => time.fmt(out),
         }
     }
 }

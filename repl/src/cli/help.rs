@@ -9,12 +9,16 @@ pub(crate) const PROGRAM: &str = "PROGRAM";
 const MAX_COLUMNS: usize = 120;
 
 /// The commands of ctl by task, with daily work first.
-const TASKS: [(&str, &[&str]); 5] = [
+const TASKS: [(&str, &[&str]); 6] = [
     (
         "Store and get back",
         &[
             "add", "ls", "find", "pins", "get", "cat", "share", "rm", "pin", "publish", "names",
         ],
+    ),
+    (
+        "Change folders",
+        &["put", "mkdir", "mv", "cp", "versions", "cd", "pwd"],
     ),
     (
         "Check and repair",

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 
 use crate::cli::arity::Surplus;
 use crate::cli::ctl;
+use crate::cli::ctl::folders::{remove, search};
 use crate::cli::declare::command;
 use crate::cli::habits::hints;
 use crate::cli::table::{App, Command, Flag, Run, Stop, Values, nearest, parse_flags};
@@ -155,8 +156,16 @@ that status. With --until TEXT, it ends when the output contains the text.
             "TEXT...",
             "Search pins by part of their name, metadata or CID",
             "",
+            search::flags(),
+        ),
+        command(
+            "cd",
+            "[PATH]",
+            "Change into a folder or a stored directory",
+            "\nStored paths then start there, unless they begin with a slash or a CID.\n",
             vec![],
         ),
+        command("pwd", " ", "Show the current directory", "", vec![]),
         command(
             "diff",
             "PEER [PEER]",
@@ -281,6 +290,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
     matches!(
         path,
         ["add" | "repin" | "sync"]
+            | ["put" | "mkdir" | "cp" | "mv" | "rm"]
             | ["archive", "create" | "restore" | "prune"]
             | [
                 "pin",
@@ -352,6 +362,7 @@ pub(crate) fn check_arity(app: &App, run: &Run) -> Result<(), String> {
 /// Looks up the command that `words` name and parses its flags. Errors are one-line messages.
 pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     let mut texts: Vec<String> = words.iter().map(Word::to_string).collect();
+    let is_rm = is_rm(words);
     if let Some(path) = texts.first().and_then(|name| ctl::shortcuts::alias(name)) {
         texts.splice(..1, path.map(str::to_owned));
     }
@@ -393,13 +404,19 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
         commands = &command.commands;
     };
 
-    match parse_arguments(command, &path, rest) {
+    let mut flags = command.flags.clone();
+    if is_rm {
+        flags.extend(remove::flags());
+    }
+
+    match parse_arguments(flags, &path, rest) {
         Ok((flags, args)) => Ok(Action::Run(Run {
             path,
             globals: Values::default(),
             flags,
             args,
         })),
+        Err(Stop::Help) if is_rm => Ok(help_on(&["rm"])),
         Err(Stop::Help) => Ok(help_on(&path)),
         Err(Stop::Value { reason, advice }) => Err(format!(
             "{}: {}; {advice}",
@@ -418,17 +435,21 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     }
 }
 
+/// Returns whether a command is `rm`, which resolves to `pin rm`, but also removes paths in folders.
+pub(crate) fn is_rm(words: &[Word]) -> bool {
+    words.first().is_some_and(|word| word.to_string() == "rm")
+}
+
 fn help_on(path: &[&str]) -> Action {
     Action::Help(path.iter().map(|name| (*name).to_owned()).collect())
 }
 
 /// Splits the words after a command's name into its flags and its positional arguments.
 fn parse_arguments(
-    command: &Command,
+    mut flags: Vec<Flag>,
     path: &[&str],
     words: &[String],
 ) -> Result<(Values, Vec<OsString>), Stop> {
-    let mut flags = command.flags.clone();
     if supports_dry_run(path) {
         flags.push(Flag::bool(DRY_RUN, ""));
     }
@@ -436,7 +457,11 @@ fn parse_arguments(
 
     let asks_for_help = words.first().is_some_and(|word| is_help(word));
     let args: Vec<OsString> = words.iter().map(OsString::from).collect();
+    let has_search_flag = words
+        .iter()
+        .any(|word| word == "--inside" || word == "--in");
     let args = match path {
+        ["find"] if has_search_flag => parse_flags(&flags, &mut values, args, true)?,
         // These commands take free text or expressions, in which a leading dash does not mark a
         // flag.
         ["pins" | "source" | "find" | "history" | "set"] if !asks_for_help => args,
@@ -560,7 +585,7 @@ mod tests {
     fn every_command_is_read_only_or_has_dry_run() {
         let read_only = "id version status why audit backup activity events top watch pins find diff \
                          ls cat get safe-to-stop graph metrics alerts bandwidth raft summary removed capacity \
-                         du commands completion man verify";
+                         du commands completion man verify versions cd pwd";
         let app = app();
         for command in app
             .commands

@@ -288,7 +288,13 @@ fn arguments(
             pins(completions, last, context);
             completions.listed = Some(Argument::Published);
         }
+        Argument::Unpinned if path == ["rm"] => {
+            pins(completions, last, context);
+            completions.listed = Some(Argument::Content);
+        }
         Argument::Unpinned | Argument::Cid => pins(completions, last, context),
+        Argument::Target if last.starts_with(['.', '~']) => completions.files = true,
+        Argument::Target => completions.listed = Some(Argument::Content),
         Argument::Content | Argument::Removed | Argument::Published | Argument::Token => {
             completions.listed = Some(kind);
         }

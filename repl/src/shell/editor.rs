@@ -18,6 +18,7 @@ use tokio::runtime::Handle;
 use crate::render::colour::Tone;
 use crate::shell::cache::Cache;
 use crate::shell::completion::{self, Context};
+use crate::shell::directory::Directory;
 use crate::shell::{listing, parse};
 
 /// Maximum number of lines in the history.
@@ -31,6 +32,7 @@ const MAX_HISTORY_LINE_BYTES: usize = 16 * 1024;
 pub(crate) struct CompletionState {
     pub(crate) cache: Option<Cache>,
     pub(crate) hosts: Vec<String>,
+    pub(crate) directory: Directory,
     /// The selected peer, and the runtime on which it is asked for candidates.
     pub(crate) peer: Option<(RestClient, Handle)>,
 }
@@ -81,7 +83,8 @@ impl Completer for ShellHelper {
 
         let mut found = completion::complete(&line[..at], &context);
         if let (Some(kind), Some((client, runtime))) = (found.listed, &completion_state.peer) {
-            let listed = listing::candidates(client, kind, &line[found.start..at]);
+            let word = &line[found.start..at];
+            let listed = listing::candidates(client, kind, word, &completion_state.directory);
             found.candidates.extend(runtime.block_on(listed));
         }
 

@@ -104,6 +104,10 @@ fn question(run: &Run, names: &Names) -> Option<String> {
             "Unpin {} and allow their content to be deleted",
             counted(run.args.len(), "item", "items")
         )),
+        ["rm"] if run.flags.bool("all-versions") => Some(format!(
+            "Remove {} from all versions, which cannot be undone",
+            counted(run.args.len(), "path", "paths")
+        )),
         ["pin", "restore"] if run.flags.is_set("since") => {
             let since = excerpt(run.flags.string("since"), 40);
             Some(format!(

@@ -6,6 +6,7 @@ use cluster_client::{self as client, RestClient};
 use futures::future::BoxFuture;
 
 use super::cache::Cache;
+use super::directory::Directory;
 use super::error::{CommandError, CommandResult};
 use super::pipe::Pipe;
 use crate::cli::ctl::omissions;
@@ -32,6 +33,8 @@ pub(crate) struct Host {
     pub(crate) address: String,
     pub(crate) client: RestClient,
     pub(crate) cache: Cache,
+    /// The directory that `cd` has chosen.
+    pub(crate) directory: Directory,
     /// Whether the peer responded to the last request.
     pub(crate) is_reachable: bool,
 }
@@ -45,6 +48,7 @@ impl Host {
             address,
             client,
             cache: Cache::new(),
+            directory: Directory::default(),
             is_reachable: true,
         }
     }

@@ -15,6 +15,7 @@ use crate::cli::ctl::lookup::{labels, names};
 use crate::cli::ctl::output::Output;
 use crate::escape::quote;
 use crate::shell::completion::MAX_SHOWN;
+use crate::shell::directory::Directory;
 use crate::shell::parse::unquote;
 
 /// How long the peer may take. It is short because the user is waiting.
@@ -26,13 +27,31 @@ pub(crate) async fn candidates(
     client: &RestClient,
     kind: Argument,
     word: &str,
+    directory: &Directory,
 ) -> Vec<(String, String)> {
     let typed = unquote(word);
-    let mut found = Vec::new();
-    let _ =
-        tokio::time::timeout(TIMEOUT, Box::pin(collect(client, kind, &typed, &mut found))).await;
 
-    found.retain(|name| name.starts_with(&typed) && !name.contains(is_control));
+    // The peer is asked for paths from the top, and the user gets them as they were typed.
+    let name_at = typed.rfind('/').map_or(0, |at| at + 1);
+    let (typed_parent, start) = typed.split_at(name_at);
+    let parent = if kind == Argument::Content && !directory.as_str().is_empty() {
+        directory.join(if name_at == 0 { "./" } else { typed_parent })
+    } else {
+        typed_parent.to_owned()
+    };
+    let wanted = format!("{parent}{start}");
+
+    let mut found = Vec::new();
+    let _ = tokio::time::timeout(
+        TIMEOUT,
+        Box::pin(collect(client, kind, &wanted, &mut found)),
+    )
+    .await;
+
+    found.retain(|name| name.starts_with(&wanted) && !name.contains(is_control));
+    for name in &mut found {
+        name.replace_range(..parent.len(), typed_parent);
+    }
     found.sort_unstable();
     found.dedup();
     found.truncate(MAX_SHOWN);

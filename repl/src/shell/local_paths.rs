@@ -34,7 +34,11 @@ pub(crate) fn expand(run: &Run, words: &[Word]) -> Result<Run, CommandError> {
     for (n, arg) in run.args.iter().enumerate() {
         let text = arg.to_string_lossy();
         let word = rest.find(|word| word.to_string() == text);
-        match (word, arguments::kind(&run.path, n)) {
+        let kind = match arguments::kind(&run.path, n) {
+            Some(Argument::Target) if n + 1 < run.args.len() => Some(Argument::Locals),
+            kind => kind,
+        };
+        match (word, kind) {
             (Some(word), Some(kind @ (Argument::Local | Argument::Locals)))
                 if !text.contains("://") =>
             {

@@ -5,6 +5,7 @@ pub(crate) mod catalog;
 pub(crate) mod commands;
 mod completion;
 pub(crate) mod destination;
+pub(crate) mod directory;
 pub(crate) mod editor;
 pub(crate) mod error;
 mod filter;

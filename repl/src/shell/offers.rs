@@ -16,6 +16,7 @@ use crate::cli::exit::{self, Failure};
 use crate::cli::table::{App, Flag, Kind};
 use crate::shell::cache::{CacheSnapshot, MAX_PINS};
 use crate::shell::completion::{self, Context, typed};
+use crate::shell::directory::Directory;
 use crate::shell::listing;
 use crate::shell::parse::unquote;
 
@@ -42,7 +43,7 @@ pub fn print(
     };
     let listed = |globals, kind, word: &str| {
         ask(app, globals, env, dialer, async |client| {
-            listing::candidates(&client, kind, word).await
+            listing::candidates(&client, kind, word, &Directory::default()).await
         })
     };
 

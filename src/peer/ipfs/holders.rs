@@ -72,6 +72,8 @@ pub(crate) enum Fetchable {
     Block(Cid),
     /// The DAG below this root.
     Dag(Cid),
+    /// Every block, because the peer itself reads pinned content.
+    Any,
 }
 
 type Read = Shared<BoxFuture<'static, Result<Bytes, read::Error>>>;
@@ -174,8 +176,8 @@ struct Search {
 
 impl Search {
     async fn find(&self, cid: Cid) -> Result<Bytes, read::Error> {
-        let is_pinned =
-            matches!(self.fetchable, Fetchable::Dag(_)) || self.fetchable == Fetchable::Block(cid);
+        let is_pinned = matches!(self.fetchable, Fetchable::Dag(_) | Fetchable::Any)
+            || self.fetchable == Fetchable::Block(cid);
         let mut waiting: VecDeque<Location> = self.order.lock().iter().copied().collect();
         waiting.retain(|location| is_pinned || *location != Location::Network);
 

@@ -9,7 +9,7 @@ pub(super) mod daemon_link;
 pub(super) mod daemons;
 pub(super) mod download_watch;
 pub(super) mod gc_windows;
-mod holders;
+pub(super) mod holders;
 pub(super) mod ipns;
 mod kept_blocks;
 pub(super) mod mfs;

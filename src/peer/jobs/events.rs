@@ -26,6 +26,7 @@ use crate::writes::{Change, PinWriter, Request};
 
 /// Passes pinset changes to the components that react to them.
 pub(crate) struct EventDispatcher {
+    ipfs: kubo::Client,
     tracker: Tracker,
     placement: Placement,
     feed: Feed,
@@ -53,6 +54,7 @@ impl EventDispatcher {
         links: &Arc<Links>,
     ) -> Arc<Self> {
         Arc::new(Self {
+            ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
             feed: handles.feed.clone(),
@@ -120,6 +122,7 @@ impl EventDispatcher {
                 self.mfs.on_pinned(Some(&pin));
                 self.names.on_change(pin.cid, Some(&pin));
                 self.links.on_change(Some(&pin.cid));
+                crate::folders::on_pinned(&self.ipfs, &pin);
 
                 let token = self.match_write(pin.cid, Some(&pin));
                 // The write that gives up a claim is only the first half of its removal.

@@ -11,7 +11,8 @@ use std::sync::{Arc, OnceLock};
 use cluster_api::{Error, ErrorKind, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
-    Cid, LinkRequest, ListedToken, NameVersion, PartyKind, Pin, PublishedName, VersionClaim,
+    ChangedFolder, Cid, ContentPath, LinkRequest, ListedToken, NameVersion, PartyKind, Pin,
+    PublishedName, VersionClaim,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -19,7 +20,7 @@ use tracing::debug;
 use wire::tokens::{LinkEnding, LinkSource, LinkState};
 
 use super::holds::Holds;
-use super::link::{Link, OpenLink, Root};
+use super::link::{Link, OpenLink, Root, mark_of};
 use crate::handles::Handles;
 use crate::ipfs::content::Content;
 use crate::names::directory::NameDirectory;
@@ -93,15 +94,19 @@ impl Links {
         let needs_name = request.is_latest || !wanted.is_empty();
 
         match (latest, owner) {
-            (Some(VersionClaim { name, .. }), _) if request.is_latest => {
-                Ok(LinkSource::Latest { name })
-            }
             (Some(VersionClaim { name, .. }), _) if needs_name || !has_owner => {
-                let current = self.names.get(&name).await?.and_then(|name| name.current);
+                let found = self.names.get(&name).await?;
+                let since = mark_of(found.as_ref());
+                if request.is_latest {
+                    return Ok(LinkSource::Latest { name, since });
+                }
+
+                let current = found.and_then(|found| found.current);
                 Ok(LinkSource::Version {
                     name,
                     content: content.to_string(),
                     stamp: current.map_or(0, |current| current.stamp),
+                    since,
                 })
             }
             (_, Some(owner)) if !needs_name => Ok(LinkSource::Pin { owner }),
@@ -181,7 +186,7 @@ impl Links {
 
     /// Returns whether a link works. `name` is its published name, if that exists.
     async fn works(&self, link: &Link, name: Option<&PublishedName>) -> Result<bool> {
-        if link.ending().is_some() || link.name().is_some() && name.is_none() {
+        if link.ending().is_some() || has_lost_name(link, name) {
             return Ok(false);
         }
         let Some(anchor) = link.anchor() else {
@@ -197,11 +202,8 @@ impl Links {
     /// Ends the links of the versions that a client has removed from a name.
     pub(crate) async fn on_removed(&self, name: &str, removed: &[NameVersion]) -> Result<()> {
         let mut links = self.links_of(name);
-        if links.is_empty() {
-            return Ok(());
-        }
-
-        if let Some(left) = self.names.get(name).await? {
+        let left = self.names.get(name).await?;
+        if let Some(left) = &left {
             let has = |versions: &[NameVersion], cid: &Cid| versions.iter().any(|v| v.cid == *cid);
             links.retain(|link| match &link.root {
                 Root::Cid(root) => has(removed, root) && !has(&left.versions, root),
@@ -215,7 +217,62 @@ impl Links {
             first: ids.clone().min().unwrap_or(0),
             last: ids.max().unwrap_or(0),
         };
-        self.end(links, &ending).await
+        self.end(links, &ending).await?;
+
+        // A claim outlives the token of its link if the pinset was imported.
+        if left.is_none() {
+            for hold in self.holds.list().await?.iter().filter(|it| it.name == name) {
+                self.holds.release(hold).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the links to paths that a change has removed from the version `parent` of a folder.
+    /// Adds their names to the result, and those of the links that still show such a path.
+    pub(crate) async fn on_paths_removed(
+        &self,
+        paths: &[Vec<Vec<u8>>],
+        parent: &str,
+        changed: &mut ChangedFolder,
+    ) -> Result<()> {
+        let mut links = self.links_of(&changed.version.name);
+        links.retain(|link| link.ending().is_none());
+        let is_removed = |link: &mut Link| paths.iter().any(|it| link.segments.starts_with(it));
+        let ended: Vec<Link> = links.extract_if(.., is_removed).collect();
+
+        for link in links {
+            if self.shows_any(&link, paths).await {
+                changed.remaining_links.push(link.token.name);
+            }
+        }
+
+        changed.ended_links = ended.iter().map(|link| link.token.name.clone()).collect();
+        let ending = LinkEnding::Path {
+            from: parent.to_owned(),
+            stamp: changed.version.stamp,
+        };
+        self.end(ended, &ending).await
+    }
+
+    /// Returns whether a link into a version may show one of these paths of its name.
+    async fn shows_any(&self, link: &Link, paths: &[Vec<Vec<u8>>]) -> bool {
+        let below = paths
+            .iter()
+            .filter_map(|it| it.strip_prefix(&link.segments[..]));
+        let Some(root) = link.content() else {
+            return false;
+        };
+
+        for segments in below.map(<[_]>::to_vec).collect::<Vec<_>>() {
+            if !matches!(
+                self.content.find(&ContentPath { root, segments }).await,
+                Ok(None)
+            ) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Brings back the links that the removal of a pin had ended. `restored` has only the claims
@@ -358,4 +415,9 @@ impl Links {
             None => Ok(()),
         }
     }
+}
+
+/// Returns whether a link needs a name, and `found` is not that.
+fn has_lost_name(link: &Link, found: Option<&PublishedName>) -> bool {
+    link.name().is_some() && !found.is_some_and(|name| link.belongs_to(name))
 }

@@ -3,8 +3,10 @@
 use cluster_api::{Error, Result};
 use cluster_types::go::query::path_escape_raw;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Claim, ContentPath, Party, Pin, Token, parse_cid, parse_content_path};
-use wire::tokens::{LinkEnding, LinkSource, LinkState, Record};
+use cluster_types::{
+    Cid, Claim, ContentPath, Party, Pin, PublishedName, Token, parse_cid, parse_content_path,
+};
+use wire::tokens::{LinkEnding, LinkSource, LinkState, NameMark, Record};
 
 use super::holds::Hold;
 use crate::tokens::MAX_SHARE_BYTES;
@@ -73,7 +75,10 @@ impl Link {
     pub(super) fn source(&self) -> LinkSource {
         match (&self.state, &self.root) {
             (Some(state), _) => state.source.clone(),
-            (None, Root::Name(name)) => LinkSource::Latest { name: name.clone() },
+            (None, Root::Name(name)) => LinkSource::Latest {
+                name: name.clone(),
+                since: NameMark::default(),
+            },
             (None, Root::Cid(_)) => LinkSource::Pin {
                 owner: Party::users(),
             },
@@ -88,8 +93,22 @@ impl Link {
     pub(super) fn name(&self) -> Option<String> {
         match self.source() {
             LinkSource::Pin { .. } => None,
-            LinkSource::Version { name, .. } | LinkSource::Latest { name } => Some(name),
+            LinkSource::Version { name, .. } | LinkSource::Latest { name, .. } => Some(name),
         }
+    }
+
+    /// Returns whether a name is the one that the link was made for. A name that was removed and used
+    /// again has only later versions, which are numbered from 1.
+    pub(super) fn belongs_to(&self, name: &PublishedName) -> bool {
+        let (LinkSource::Version { since, .. } | LinkSource::Latest { since, .. }) = self.source()
+        else {
+            return false;
+        };
+        let NameMark(number, id) = since;
+
+        let claims = || name.versions.iter().flat_map(|version| &version.claims);
+        let has_restarted = claims().any(|claim| claim.number < number.max(2));
+        id == 0 || !has_restarted || claims().any(|claim| claim.id <= id)
     }
 
     /// Returns the CID that the link keeps by a claim of its own.
@@ -157,6 +176,15 @@ impl Link {
     }
 }
 
+pub(super) fn mark_of(name: Option<&PublishedName>) -> NameMark {
+    let versions = name.iter().flat_map(|name| &name.versions);
+    let claims = versions.flat_map(|version| &version.claims);
+    let newest = claims.max_by_key(|claim| claim.id);
+    newest.map_or(NameMark::default(), |claim| {
+        NameMark(claim.number, claim.id)
+    })
+}
+
 fn is_owner(claim: &Claim, owner: &Party) -> bool {
     let has_party = claim.party == *owner || claim.party == Party::users();
     has_party && !claim.is_given_up()
@@ -179,7 +207,7 @@ pub(super) fn expiry_of(source: &LinkSource, pin: &Pin) -> Option<Time> {
 /// Returns the text by which a record says what its link shares.
 pub(super) fn share_text(source: &LinkSource, path: &ContentPath) -> Result<String> {
     let root = match source {
-        LinkSource::Latest { name } => name.clone(),
+        LinkSource::Latest { name, .. } => name.clone(),
         _ => path.root.to_string(),
     };
 
@@ -215,9 +243,48 @@ fn escape_ascii(name: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use cluster_types::NameVersion;
     use cluster_types::testing::chance::Chance;
 
     use super::*;
+
+    #[test]
+    fn name_that_was_used_again_is_another_one() {
+        let name_with = |versions: &[(u64, u64)]| {
+            let mut name = PublishedName::without_versions("docs");
+            for (number, id) in versions {
+                let mut claim = cluster_types::VersionClaim::default();
+                claim.number = *number;
+                claim.id = *id;
+                name.versions
+                    .push(NameVersion::new(claim, Cid::default(), (1, 1)));
+            }
+            name
+        };
+        let link_to = |name: &PublishedName| Link {
+            token: serde_json::from_str(
+                r#"{"id":"","name":"","scope":"read","created_at":"2027-01-01T00:00:00Z"}"#,
+            )
+            .unwrap(),
+            state: Some(LinkState {
+                revision: 1,
+                ending: None,
+                source: LinkSource::Latest {
+                    name: name.name.clone(),
+                    since: mark_of(Some(name)),
+                },
+            }),
+            root: Root::Name(name.name.clone()),
+            segments: Vec::new(),
+        };
+
+        let link = link_to(&name_with(&[(4, 40), (3, 30)]));
+
+        assert!(link.belongs_to(&name_with(&[(5, 50), (3, 30)])));
+        assert!(link.belongs_to(&name_with(&[(9, 90), (8, 80)])));
+        assert!(!link.belongs_to(&name_with(&[(3, 70), (2, 60)])));
+        assert!(!link_to(&name_with(&[(1, 10)])).belongs_to(&name_with(&[(1, 20)])));
+    }
 
     #[test]
     fn long_path_is_read_as_it_was_written() {

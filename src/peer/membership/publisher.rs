@@ -145,6 +145,7 @@ impl MetricPublisher {
             privacy,
             follower: self.config.follower_mode,
             snapshots: self.takes_snapshots,
+            folders: !self.config.follower_mode,
             storage_failed_ms: self
                 .tracker
                 .storage_fault()
@@ -328,6 +329,9 @@ struct PingValue<'a> {
     /// Whether the peer can catch up from a snapshot, and so needs no history of the CRDT.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     snapshots: bool,
+    /// Whether the peer can coordinate the changes of folders.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    folders: bool,
     /// How long ago the peer's disks were last known to work, while one of them has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     storage_failed_ms: Option<u64>,

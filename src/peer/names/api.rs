@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_api::{Error, LocalBlocks, NameApi, Publication, Result};
+use cluster_api::{Error, FolderUpload, LocalBlocks, NameApi, Publication, Result};
 use cluster_types::go::time::Duration;
 use cluster_types::{
-    CreatedToken, NameVersion, PublishedName, Scope, TokenRequest, check_publishable_names,
-    check_published_name, check_token_name,
+    ChangedFolder, CreatedToken, FolderMoment, FolderRequest, NameVersion, PathVersion,
+    PublishedName, Scope, TokenRequest, check_publishable_names, check_published_name,
+    check_token_name,
 };
 use futures::{TryStreamExt as _, future};
 use macros::outline_futures;
@@ -164,6 +165,35 @@ impl NameApi for Cluster {
             .map(|version| acknowledger.wait_for_record(version.cid));
         future::try_join_all(waits).await?;
         Ok(removed)
+    }
+
+    async fn change_folder(
+        &self,
+        name: &str,
+        request: FolderRequest,
+        upload: Option<FolderUpload>,
+    ) -> Result<ChangedFolder> {
+        self.check_publisher(Some(name))?;
+        Box::pin(self.apply_changes(name, request, upload)).await
+    }
+
+    async fn path_versions(
+        &self,
+        name: &str,
+        path: &str,
+        moment: Option<FolderMoment>,
+    ) -> Result<Vec<PathVersion>> {
+        Box::pin(self.read_history(name, path, moment)).await
+    }
+
+    async fn purge_path(
+        &self,
+        name: &str,
+        path: &str,
+        is_recursive: bool,
+    ) -> Result<ChangedFolder> {
+        self.check_publisher(None)?;
+        Box::pin(self.purge(name, path, is_recursive)).await
     }
 
     async fn create_publish_token(

@@ -7,10 +7,14 @@ use std::time::Duration;
 
 use base::task::spawn_blocking;
 use cluster_api::Result;
-use cluster_types::{Cid, NameVersion, Party, Pin, PublishedName, VersionClaim, VersionState};
+use cluster_types::{
+    CLAIM_PREFIX, Cid, FolderHold, NameVersion, Party, Pin, PublishedName, VersionClaim,
+    VersionState,
+};
 use futures::TryStreamExt as _;
 use members::{PinsetSync, PinsetUse};
 use parking_lot::Mutex;
+use state::Pinset;
 use state::consensus::Consensus;
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
@@ -71,11 +75,7 @@ impl NameDirectory {
 
     /// Records that a pin was written, or was removed if `pin` is `None`.
     pub(crate) fn on_change(&self, cid: Cid, pin: Option<&Pin>) {
-        let names: BTreeSet<String> = pin
-            .into_iter()
-            .flat_map(Pin::version_claims)
-            .map(|claim| claim.name)
-            .collect();
+        let names = pin.map(names_of).unwrap_or_default();
         let before = if names.is_empty() {
             self.cids.lock().remove(&cid)
         } else {
@@ -152,13 +152,33 @@ impl NameDirectory {
         Ok(())
     }
 
+    /// Returns at least the pins that are versions or holds of a folder.
+    pub(crate) async fn folder_pins(&self, name: &str) -> Result<Vec<Pin>> {
+        let name = Some(name);
+        let prefixes = vec![VersionClaim::key_prefix(name), FolderHold::key_prefix(name)];
+        self.pins_with(prefixes, name).await
+    }
+
+    /// Returns the names that have holds.
+    pub(crate) async fn held_names(&self) -> Result<BTreeSet<String>> {
+        let pins = self
+            .pins_with(vec![FolderHold::key_prefix(None)], None)
+            .await?;
+        Ok(pins.iter().flat_map(names_of).collect())
+    }
+
     /// Returns at least the pins that are versions of `name`, or of any name.
     async fn pins(&self, name: Option<&str>) -> Result<Vec<Pin>> {
+        self.pins_with(vec![VersionClaim::key_prefix(name)], name)
+            .await
+    }
+
+    /// Returns at least the pins with a metadata key that has one of `prefixes`, each once.
+    async fn pins_with(&self, prefixes: Vec<String>, name: Option<&str>) -> Result<Vec<Pin>> {
         self.sync.check(PinsetUse::Read)?;
 
         let pinset = self.consensus.pinset();
-        let prefix = VersionClaim::key_prefix(name);
-        let indexed = spawn_blocking(move || pinset.with_key_prefix(&prefix)).await;
+        let indexed = spawn_blocking(move || find_indexed(&pinset, &prefixes)).await;
         if let Some(pins) = indexed.map_err(internal_error)?.map_err(internal_error)? {
             return Ok(pins);
         }
@@ -194,9 +214,11 @@ impl NameDirectory {
 
         let mut pages = self.consensus.pinset().pages();
         while let Some(pins) = pages.try_next().await.map_err(internal_error)? {
-            for pin in pins.iter().filter(|pin| pin.has_versions()) {
-                let names = pin.version_claims().map(|claim| claim.name);
-                self.cids.lock().entry(pin.cid).or_default().extend(names);
+            for pin in &pins {
+                let names = names_of(pin);
+                if !names.is_empty() {
+                    self.cids.lock().entry(pin.cid).or_default().extend(names);
+                }
             }
         }
 
@@ -285,4 +307,26 @@ impl NameDirectory {
             }
         });
     }
+}
+
+/// Returns the names of which a pin is a version, or has a hold.
+fn names_of(pin: &Pin) -> BTreeSet<String> {
+    let mut names: BTreeSet<String> = pin.version_claims().map(|claim| claim.name).collect();
+    for (key, _) in pin.options.owners() {
+        let party = Party::from(key[CLAIM_PREFIX.len()..].to_owned());
+        names.extend(FolderHold::of(&party).map(|(name, _)| name.to_owned()));
+    }
+    names
+}
+
+/// Returns `None` if the index is not ready. Performs blocking I/O.
+fn find_indexed(pinset: &Pinset, prefixes: &[String]) -> Result<Option<Vec<Pin>>, state::Error> {
+    let mut by_cid = BTreeMap::new();
+    for prefix in prefixes {
+        let Some(pins) = pinset.with_key_prefix(prefix)? else {
+            return Ok(None);
+        };
+        by_cid.extend(pins.into_iter().map(|pin| (pin.cid, pin)));
+    }
+    Ok(Some(by_cid.into_values().collect()))
 }

@@ -4,7 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use cluster_api::{Error, Result};
 use cluster_types::{
-    DEFAULT_KEEP, MAX_KEEP, NameVersion, PeerId, Pin, PinMode, PinOptions, VersionClaim,
+    DEFAULT_KEEP, Lineage, MAX_KEEP, NameVersion, PeerId, Pin, PinMode, PinOptions, PublishedName,
+    VersionClaim,
 };
 use state::consensus::operation;
 
@@ -17,6 +18,19 @@ const MAX_NAMES: usize = 1000;
 /// Maximum number of versions of a name, including those that are pending or about to be released.
 const MAX_VERSIONS: usize = 2 * MAX_KEEP as usize;
 
+impl Publisher {
+    /// Fails if the cluster may have no further name.
+    pub(crate) fn check_room_for_name(&self) -> Result<()> {
+        if self.directory.all.borrow().len() < MAX_NAMES {
+            return Ok(());
+        }
+        Err(Error::bad_request(format!(
+            "the cluster has {MAX_NAMES} published names, which is the limit; remove one with \
+             `names rm`"
+        )))
+    }
+}
+
 /// A version whose content may still be uploading.
 pub(crate) struct Draft {
     publisher: Arc<Publisher>,
@@ -25,6 +39,8 @@ pub(crate) struct Draft {
     claim: VersionClaim,
     /// The peers that the current version is allocated to.
     holders: Vec<PeerId>,
+    /// What the version replaces, if the name is a folder.
+    lineage: Option<Lineage>,
     pub(super) written: OnceLock<NameVersion>,
 }
 
@@ -49,20 +65,19 @@ impl Draft {
         ])?;
 
         let found = operation(publisher.read(name)).await?;
+        let n_whole = |found: &PublishedName| {
+            let versions = found.versions.iter();
+            versions.filter(|version| !version.is_change()).count()
+        };
         match &found {
-            None if publisher.directory.all.borrow().len() >= MAX_NAMES => {
-                return Err(Error::bad_request(format!(
-                    "the cluster has {MAX_NAMES} published names, which is the limit; remove one \
-                     with `names rm`"
-                )));
-            }
-            Some(found) if found.versions.len() >= MAX_VERSIONS => {
+            None => publisher.check_room_for_name()?,
+            Some(found) if n_whole(found) >= MAX_VERSIONS => {
                 return Err(Error::bad_request(format!(
                     "{name} has {MAX_VERSIONS} versions, which is the limit; remove one with \
                      `names rm {name} VERSION`"
                 )));
             }
-            _ => {}
+            Some(_) => {}
         }
 
         let mut claim = VersionClaim::default();
@@ -82,6 +97,9 @@ impl Draft {
         };
         Ok(Arc::new(Self {
             publisher: Arc::clone(publisher),
+            lineage: publisher
+                .lineage_for(found.as_ref(), claim.stamp, keep)
+                .await?,
             claim,
             holders: pin.and_then(|pin| pin.allocations).unwrap_or_default(),
             written: OnceLock::new(),
@@ -129,7 +147,8 @@ impl Draft {
             pin.options.name = format!("{}@{}", claim.name, claim.number);
         }
 
-        let (pin, version) = operation(publisher.write(claim, request)).await?;
+        let (pin, version) =
+            operation(publisher.write_whole(claim, request, self.lineage.clone())).await?;
         let _ = self.written.set(version);
         Ok(pin)
     }

@@ -8,8 +8,10 @@ use cluster_api::{Error, ErrorKind, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
-    NameVersion, Pin, PinOptions, PublishedName, VersionClaim, VersionState, check_published_name,
+    FolderHold, LINEAGE_KEY, Lineage, MAX_KEEP, NameVersion, Party, Pin, PinOptions, PublishedName,
+    VersionClaim, VersionState, check_published_name,
 };
+use folders::Folder;
 use members::PinsetSync;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -74,12 +76,32 @@ impl Publisher {
     /// Reads a name for a write, with all the changes that the other members have acknowledged.
     pub(super) async fn read(&self, name: &str) -> Result<Option<PublishedName>> {
         refuse_follower(&self.config)?;
+        self.catch_up_for(name).await?;
+        self.directory.get(name).await
+    }
+
+    /// Waits for the changes that the reachable members have acknowledged. Refuses an invalid name.
+    pub(crate) async fn catch_up_for(&self, name: &str) -> Result<()> {
         check_published_name(name).map_err(Error::bad_request)?;
 
         let _ = timeout(SYNC_TIMEOUT, self.sync.synced()).await;
         self.sync.catch_up().await?;
-        self.writer.reader.read_barrier().await?;
-        self.directory.get(name).await
+        self.writer.reader.read_barrier().await
+    }
+
+    /// Returns the record of a publication or a rollback, if the name is a folder.
+    pub(super) async fn lineage_for(
+        &self,
+        found: Option<&PublishedName>,
+        stamp: u64,
+        keep: Option<u32>,
+    ) -> Result<Option<Lineage>> {
+        let Some(name) = found.map(|found| &found.name) else {
+            return Ok(None);
+        };
+
+        let folder = Folder::of(name, &self.directory.folder_pins(name).await?);
+        Ok(folder.is_folder().then(|| folder.replacement(stamp, keep)))
     }
 
     /// Returns a stamp that is higher than those of a name and of this peer's earlier requests.
@@ -88,17 +110,49 @@ impl Publisher {
             .iter()
             .flat_map(|name| &name.versions)
             .flat_map(|version| &version.claims);
+        self.stamp_above(claims.map(|claim| claim.stamp).max().unwrap_or(0))
+    }
+
+    /// Returns a stamp that is higher than `floor` and than those of this peer's earlier requests.
+    pub(crate) fn stamp_above(&self, floor: u64) -> u64 {
         let mut clock = self.clock.lock();
-        *clock = claims
-            .map(|claim| claim.stamp)
-            .fold(*clock, u64::max)
-            .saturating_add(1)
-            .max(now_micros());
+        *clock = floor.max(*clock).saturating_add(1).max(now_micros());
         *clock
     }
 
+    /// Like [`Self::write`], for a whole version. If the name is a folder, the version gets its
+    /// record and its hold.
+    pub(super) async fn write_whole(
+        &self,
+        mut claim: VersionClaim,
+        mut request: Request,
+        lineage: Option<Lineage>,
+    ) -> Result<(Pin, NameVersion)> {
+        let (Some(mut lineage), Change::Claim(pin, _)) = (lineage, &mut request.change) else {
+            return self.write(claim, request).await;
+        };
+
+        claim.keep = MAX_KEEP;
+        lineage.number = claim.number;
+        let metadata = pin.options.metadata.get_or_insert_default();
+        metadata.insert(LINEAGE_KEY.to_owned(), lineage.to_text());
+        let party = claim.party(&request.cid);
+        let hold = FolderHold::Version(claim.stamp).party(&claim.name);
+        let (pin, version) = self.write(claim, request).await?;
+
+        let mut holds = pin.claims();
+        holds.retain(|claim| claim.party == party);
+        for claim in &mut holds {
+            claim.party = hold.clone();
+        }
+        let held = Change::Restore(Box::new(pin.with_only(holds)));
+        self.change(Request::new(pin.cid, Party::users(), held))
+            .await?;
+        Ok((pin, version))
+    }
+
     /// Applies a request that makes `claim`, and returns the pin and the version.
-    pub(super) async fn write(
+    pub(crate) async fn write(
         &self,
         claim: VersionClaim,
         request: Request,
@@ -158,7 +212,9 @@ impl Publisher {
             },
         );
         let request = Request::claim(claim.party(&pin.cid), pin, Options::Replace);
-        let (_, version) = self.write(claim, Request { author, ..request }).await?;
+        let request = Request { author, ..request };
+        let lineage = self.lineage_for(Some(&found), claim.stamp, None).await?;
+        let (_, version) = self.write_whole(claim, request, lineage).await?;
         Ok(version)
     }
 
@@ -206,6 +262,9 @@ impl Publisher {
         for _ in 0..MAX_REMOVALS {
             left.retain(|version| removed.iter().any(|other| other.is_same(version)));
             if left.is_empty() {
+                if wanted.is_none() {
+                    self.release_holds(name).await?;
+                }
                 return Ok(removed);
             }
 
@@ -226,19 +285,32 @@ impl Publisher {
 
     /// Ends the claims that a version had when it was read. A rollback since then keeps it.
     pub(super) async fn release(&self, version: &NameVersion, author: &str) -> Result<()> {
+        let mut parties = Vec::new();
         for claim in &version.claims {
-            let request = Request::new(version.cid, claim.party(&version.cid), Change::Release);
-            self.change(Request {
-                author: author.to_owned(),
-                ..request
-            })
-            .await?;
+            parties.push(claim.party(&version.cid));
+            parties.push(FolderHold::Version(claim.stamp).party(&claim.name));
+        }
+
+        let request = Request::new(version.cid, Party::users(), Change::EndClaims(parties));
+        self.change(Request {
+            author: author.to_owned(),
+            ..request
+        })
+        .await
+    }
+
+    /// Lets the history of a removed folder go.
+    async fn release_holds(&self, name: &str) -> Result<()> {
+        let folder = Folder::of(name, &self.directory.folder_pins(name).await?);
+        for (cid, party) in folder.holds(name).into_iter().filter(|_| !folder.exists()) {
+            self.change(Request::new(cid, party, Change::Release))
+                .await?;
         }
         Ok(())
     }
 
     /// Changes a claim, unless its pin is gone.
-    pub(super) async fn change(&self, request: Request) -> Result<()> {
+    pub(crate) async fn change(&self, request: Request) -> Result<()> {
         let cid = request.cid;
         match self.writer.apply(request).await {
             Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),

@@ -138,6 +138,11 @@ impl Switcher {
                 .count();
             let Some(key) = key_of(version) else { continue };
             let (_, action) = key;
+            // A folder is thinned by its own rules.
+            let is_folder = |name: &PublishedName| name.latest.is_some();
+            if action == Action::Release && names.get(&version.name).is_some_and(is_folder) {
+                continue;
+            }
 
             let mut step = before.remove(&key).unwrap_or_else(|| {
                 let first = match action {
@@ -254,7 +259,12 @@ impl Switcher {
 
         let min = usize::try_from(version.replication_factor_min).ok();
         let min = min.filter(|min| *min > 0);
-        Ok(writer.replicas.suffice(&pin, Intent::Supersede, min).await)
+        let intent = if version.is_change() {
+            Intent::Advance
+        } else {
+            Intent::Supersede
+        };
+        Ok(writer.replicas.suffice(&pin, intent, min).await)
     }
 }
 

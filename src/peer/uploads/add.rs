@@ -2,6 +2,7 @@
 //! this peer.
 
 mod restore;
+mod staged;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -28,6 +29,8 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tracing::{info, warn};
 use tracker::Tracker;
 
+pub(crate) use self::staged::Staged;
+use self::staged::Staging;
 use super::blocks::BlockSender;
 use super::charge::UploadCharge;
 use super::holders::Holders;
@@ -131,6 +134,7 @@ impl Uploads {
             parts: Mutex::default(),
             files: Mutex::default(),
             restored: None,
+            staging: None,
             stored_by: Mutex::default(),
             has_all_content: false,
             charge: None,
@@ -219,6 +223,7 @@ struct LocalDestination {
     needs_pin: bool,
     guards: Guards,
     holders: Arc<Holders>,
+    staging: Option<Arc<Staging>>,
 }
 
 impl LocalDestination {
@@ -324,6 +329,11 @@ impl adder::Hold for LocalDestination {
     }
 
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error> {
+        if let Some((staging, root)) = self.staging.as_ref().zip(roots.last()) {
+            staging.on_protected(adder::Hold::keep_until(self, *root).await?);
+            return Ok(Vec::new());
+        }
+
         self.protect(roots, may_lack)
             .await
             .or_else(|cause| self.on_protection_failure(&cause))?;
@@ -366,6 +376,8 @@ struct UploadHost {
     files: Mutex<HashMap<Cid, FileInfo>>,
     /// The archived pin that is written for the root, if the upload restores one.
     restored: Option<Pin>,
+    /// Set if the root is not pinned, because a version of a folder takes its content.
+    staging: Option<Arc<Staging>>,
     /// The peers that have stored the latest blocks. The lock is never held across an await.
     stored_by: Mutex<Vec<PeerId>>,
     /// Whether every block is made from bytes that the client has sent.
@@ -571,6 +583,9 @@ impl Host for UploadHost {
             ..
         } = &*self.uploads;
         placement.check_upload().await?;
+        if let Some(staging) = &self.staging {
+            return Ok(staging.destinations.clone());
+        }
 
         let sent = self.sent.lock().clone();
         let without_self = match self.client.local {
@@ -646,6 +661,7 @@ impl Host for UploadHost {
             needs_pin: self.client.options == Options::Merge && is_kubo_mode,
             guards: Arc::clone(&self.guards),
             holders: Arc::clone(&self.holders),
+            staging: self.staging.clone(),
             uploads,
         }))
     }
@@ -688,6 +704,11 @@ impl Host for UploadHost {
     }
 
     async fn pin(&self, mut pin: Pin) -> Result<Pin, Error> {
+        if let Some(staging) = &self.staging {
+            staging.on_root(pin.cid, self.holders.get());
+            return Ok(pin);
+        }
+
         let cid = pin.cid;
         let pinset = self.uploads.consensus.pinset();
         let party = &self.client.party;

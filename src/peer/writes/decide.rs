@@ -315,6 +315,12 @@ fn claims_after(
         Change::Activate => activate(&mut claims, party, existing),
         Change::Expire(now) => claims.retain(|claim| !claim.is_expired_at(*now)),
         Change::Remove(guests) => removal::remove(&mut claims, *guests, existing)?,
+        Change::GiveUp(parties) => {
+            for claim in claims.iter_mut().filter(|it| parties.contains(&it.party)) {
+                claim.give_up();
+            }
+        }
+        Change::EndClaims(parties) => claims.retain(|claim| !parties.contains(&claim.party)),
         Change::RemoveClaim(other) => removal::remove_claim(&mut claims, other)?,
     }
     Ok(claims)

@@ -65,6 +65,10 @@ pub(crate) enum Change {
     /// Removes the pin, whoever needs it. The versions of published names stay, and so does content
     /// that MFS has just linked to, until MFS is replicated.
     Remove(Guests),
+    /// Marks claims as given up, so that their end is not logged as a removal that can be undone.
+    GiveUp(Vec<Party>),
+    /// Ends those of these claims that the pin has.
+    EndClaims(Vec<Party>),
     /// Ends the claim of another party.
     RemoveClaim(Party),
     /// Writes a shard or a cluster DAG again, so that it outlives a concurrent removal, or writes

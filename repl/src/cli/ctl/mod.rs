@@ -27,6 +27,7 @@
 //! | `pinset` | commands for pins and their status |
 //! | `placement` | commands that check and move replicas |
 //! | `upload`, `content` | commands that write and read content |
+//! | `folders` | commands that change folders and read their history |
 //! | `import`, `archive` | `pin import` and the `archive` commands |
 //! | `shortcuts` | `rm`, `find`, `du` and `gc` |
 //! | `web` | the check of responses from outside web servers |
@@ -35,6 +36,7 @@ mod app;
 mod archive;
 pub(crate) mod cluster;
 mod content;
+pub(crate) mod folders;
 mod import;
 pub(crate) mod lookup;
 pub(crate) mod omissions;
@@ -65,13 +67,15 @@ pub(crate) use self::archive::interrupt::until_interrupted;
 pub use self::archive::run::run_archive;
 pub use self::cluster::tokens::from_env as token_from_env;
 use self::cluster::{activity, events, health, mfs, peers, summary, tokens};
+use self::folders::remove::Targets;
+use self::folders::{change, history, remove, search};
 use self::lookup::{names, peer_names};
 use self::output::{Failure, Output};
 pub(crate) use self::pinset::unpin::takedown_question;
 use self::pinset::{backup, file_info, hand_over, owners, pin, removed, status, unpin, why};
 use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
-use self::upload::{add, publish};
+use self::upload::{add, publish, put};
 use crate::cli::arity::Surplus;
 use crate::cli::exit;
 use crate::cli::table::{Run, Values};
@@ -85,7 +89,19 @@ pub async fn run_command(
     run: &Run,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
-    let run = &without_surplus(run, output)?;
+    let run = &mut without_surplus(run, output)?;
+    if run.path == ["rm"] {
+        let Targets { paths, pins } = Box::pin(Targets::of(&client, run)).await?;
+        if !paths.is_empty() {
+            run.args = paths;
+            run_one(client.clone(), run, output).await?;
+            if pins.is_empty() {
+                return Ok(());
+            }
+        }
+        run.args = pins;
+    }
+
     let Some(runs) = shortcuts::expand(run)? else {
         return run_one(client, run, output).await;
     };
@@ -94,7 +110,7 @@ pub async fn run_command(
         run_one(client.clone(), run, output).await?;
     }
     if run.path == ["find"] && !output.has_items() && output.is_for_person() {
-        output.note("Nothing matches. To search inside a directory, use \"ls -r NAME\".");
+        output.note("Nothing matches. \"find --inside\" searches in directories too.");
     }
     Ok(())
 }
@@ -142,7 +158,11 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
     }
 
     let run = &peer_names::resolve_peers(&client, run, output).await?;
-    let args = Box::pin(names::resolve_pins(&client, run, output)).await?;
+    let args = match run.path[..] {
+        // Only its paths in folders get here.
+        ["rm"] => run.args.clone(),
+        _ => Box::pin(names::resolve_pins(&client, run, output)).await?,
+    };
     let request = Request {
         client,
         flags: &run.flags,
@@ -155,6 +175,13 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
         ["peers", "rm"] => peers::rm(&request, output).await,
         ["version"] => peers::version(&request, output).await,
         ["add"] => add::add(&request, output).await,
+        ["put"] => Box::pin(put::put(&request, output)).await,
+        ["mkdir"] => Box::pin(change::mkdir(&request, output)).await,
+        ["cp"] => Box::pin(change::cp(&request, output)).await,
+        ["mv"] => Box::pin(change::mv(&request, output)).await,
+        ["rm"] => Box::pin(remove::rm(&request, output)).await,
+        ["versions"] => Box::pin(history::versions(&request, output)).await,
+        ["find"] => Box::pin(search::find(&request, output)).await,
         ["ls"] => Box::pin(content::ls(&request, output)).await,
         ["cat"] => Box::pin(content::cat(&request, output)).await,
         ["get"] => Box::pin(content::get(&request, output)).await,

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use super::app;
+use super::folders::{remove, search};
 use super::output::Failure;
 use crate::cli::declare::command;
 use crate::cli::table::{Command, Parsed, Run};
@@ -17,10 +18,13 @@ const ALIASES: [(&str, [&str; 2]); 3] = [
 pub(super) fn rm_command() -> Command {
     command(
         "rm",
-        "<name|CID>...",
+        "<name|CID|folder/path>...",
         "Remove stored files or directories",
-        "\nRuns \"pin rm\" for each argument. \"pin restore\" undoes that.\n",
-        vec![],
+        "
+For a pin, it runs \"pin rm\", and \"pin restore\" undoes that. A path in a folder
+stays in its history: \"versions\" lists it, and \"cp --at\" brings it back.
+",
+        remove::flags(),
     )
 }
 
@@ -29,8 +33,8 @@ pub(super) fn find_command() -> Command {
         "find",
         "TEXT...",
         "Search the names and the metadata of what is stored",
-        "\nRuns \"pin ls --long --text TEXT\". It does not search inside directories.\n",
-        vec![],
+        "\nWithout a flag, it runs \"pin ls --long --text TEXT\".\n",
+        search::flags(),
     )
 }
 
@@ -63,6 +67,7 @@ pub(crate) fn alias(name: &str) -> Option<[&'static str; 2]> {
 /// Returns the commands that a shortcut stands for, or `None` if `run` is no shortcut.
 pub(super) fn expand(run: &Run) -> Result<Option<Vec<Run>>, Failure> {
     let lines: Vec<Vec<OsString>> = match run.path[..] {
+        ["find"] if search::is_requested(&run.flags) => return Ok(None),
         ["find"] if run.args.is_empty() => {
             return Err(Failure::new("", "give a part of a name to search for"));
         }

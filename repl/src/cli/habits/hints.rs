@@ -14,8 +14,7 @@ const SHELL: &str = "ipfs-cluster-repl";
 /// Returns a hint for `word`, which is not a command of the group at `path`.
 pub(crate) fn for_command(app: &App, path: &[&str], word: &str) -> Option<String> {
     let tables: &[&[Hint]] = match app.name.as_str() {
-        CTL => &[vocabulary::CTL_COMMANDS],
-        SHELL => &[vocabulary::SHELL_COMMANDS, vocabulary::CTL_COMMANDS],
+        CTL | SHELL => &[vocabulary::CTL_COMMANDS],
         SERVICE => &[vocabulary::SERVICE_COMMANDS],
         _ => return None,
     };

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use super::vocabulary::{CTL_COMMANDS, CTL_FLAGS, SHELL_COMMANDS, SHELL_FLAGS};
+use super::vocabulary::{CTL_COMMANDS, CTL_FLAGS, SHELL_FLAGS};
 use crate::cli::arity::Surplus;
 use crate::cli::ctl;
 use crate::cli::table::{App, Parsed, Run};
@@ -82,7 +82,7 @@ fn shell_gives_hints_too() {
 fn every_command_in_a_hint_exists() {
     for (app, hints) in [
         (ctl::app(), [CTL_COMMANDS, CTL_FLAGS].concat()),
-        (catalog::app(), [SHELL_COMMANDS, SHELL_FLAGS].concat()),
+        (catalog::app(), SHELL_FLAGS.to_vec()),
     ] {
         let quoted = hints
             .iter()

@@ -18,6 +18,9 @@ pub(super) const COMMAND_SYNONYMS: &[&str] = &[
     "verify check",
     "prune forget",
     "edit set",
+    "mkdir mb",
+    "mv move rename",
+    "cp copy",
     "drain decommission",
     "summary check status",
     "peers peer nodes node members machines swarm",
@@ -62,8 +65,7 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
     (
         ", pin",
         "find search grep locate",
-        "To search the names of what is stored, run \"find TEXT\". \"ls -r NAME\" lists the files \
-         in a directory.",
+        "To search the names of what is stored, run \"find TEXT\" or \"find --inside TEXT\".",
     ),
     (
         ", health, ipfs, peers",
@@ -72,8 +74,8 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
     ),
     (
         "",
-        "put upload cp store save push mirror",
-        "To store a file or a directory, run \"add -r PATH\". \"get NAME\" downloads it.",
+        "upload store save push mirror",
+        "To store a file or a directory, run \"put -r PATH FOLDER/\". \"get NAME\" downloads it.",
     ),
     (
         "",
@@ -81,7 +83,7 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
         "To download something, run \"get NAME\". \"cat NAME\" prints a file.",
     ),
     (
-        ", pin",
+        "pin",
         "mv rename tag",
         "To rename a pin, run \"pin edit --name NEW NAME\".",
     ),
@@ -116,11 +118,6 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
         "",
         "heal repair",
         "\"health summary\" says what needs repair, and \"recover\" retries failed pins.",
-    ),
-    (
-        "",
-        "mb mkdir",
-        "There are no buckets to create. Store a directory with \"add -r PATH\".",
     ),
     (
         "",
@@ -186,14 +183,6 @@ pub(super) const CTL_COMMANDS: &[Hint] = &[
     ),
 ];
 
-/// Commands for which the shell has another hint than ctl.
-pub(super) const SHELL_COMMANDS: &[Hint] = &[(
-    "",
-    "cd pwd lcd",
-    "The shell has no current directory. \"ls NAME/PATH\" lists a stored one, and !ls a \
-         local one.",
-)];
-
 /// Commands that `ipfs-cluster-service` lacks.
 pub(super) const SERVICE_COMMANDS: &[Hint] = &[
     (
@@ -251,7 +240,7 @@ pub(super) const CTL_FLAGS: &[Hint] = &[
         "Run \"publish NAME DIRECTORY\". It includes subdirectories without a flag.",
     ),
     (
-        "pin rm, rm",
+        "pin rm",
         "r recursive f rf force",
         "\"pin rm NAME\" removes a whole pin without a flag.",
     ),

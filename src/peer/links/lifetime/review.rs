@@ -16,8 +16,8 @@ use tracing::debug;
 use wire::tokens::{LinkEnding, LinkSource, LinkState};
 
 use super::super::holds::Hold;
-use super::super::link::{Link, Root};
-use super::Links;
+use super::super::link::{Link, Root, mark_of};
+use super::{Links, has_lost_name};
 use crate::handles::Handles;
 use crate::names::publisher::now_micros;
 use crate::tokens::Tokens;
@@ -140,6 +140,7 @@ impl Review {
                 name: hold.name.clone(),
                 content: hold.cid.to_string(),
                 stamp: latest.map_or(0, |(_, stamp)| stamp),
+                since: mark_of(self.links.names.get(&hold.name).await?.as_ref()),
             }));
         }
 
@@ -155,10 +156,13 @@ impl Review {
             content = self.links.content.find(&path).await?.unwrap_or(root);
         }
 
+        // A name outlasts a pin that somebody has added to keep one of its versions.
+        let mut request = LinkRequest::new(path);
+        let latest = pin.version_claims().max_by_key(|claim| claim.stamp);
+        request.published_name = latest.map(|claim| claim.name).unwrap_or_default();
+
         let links = &self.links;
-        let source = links
-            .source_for(&LinkRequest::new(path), &pin, content)
-            .await?;
+        let source = links.source_for(&request, &pin, content).await?;
         if let LinkSource::Version { name, .. } = &source {
             links.holds.make(&link.token, name, content, &pin).await?;
         }
@@ -195,7 +199,10 @@ impl Review {
 
     /// Returns the removal that a link has lost its content to, by the names that were announced.
     async fn find_loss(&self, link: &Link) -> Result<Option<LinkEnding>> {
-        let is_announced = |name: &String| self.links.names.all.borrow().contains_key(name);
+        let is_announced = |name: &String| {
+            let names = self.links.names.all.borrow();
+            !has_lost_name(link, names.get(name))
+        };
         if link.name().is_none_or(|name| is_announced(&name)) {
             return self.find_lost_pin(link).await;
         }
@@ -204,7 +211,7 @@ impl Review {
 
     /// Like [`Self::find_loss`], by the pinset itself.
     async fn confirm_loss(&self, link: &Link) -> Result<Option<LinkEnding>> {
-        if link.name().is_some() && self.links.name_of(link).await?.is_none() {
+        if has_lost_name(link, self.links.name_of(link).await?.as_ref()) {
             return Ok(Some(LinkEnding::Versions {
                 first: 0,
                 last: now_micros(),

@@ -2,8 +2,8 @@
 
 use cluster_api::{Error, Result};
 use cluster_types::{
-    Cid, Claim, Party, PartyKind, Pin, PinMode, VersionClaim, larger_factors, later_expiry,
-    peers_of,
+    Cid, Claim, FolderHold, Party, PartyKind, Pin, PinMode, VersionClaim, larger_factors,
+    later_expiry, peers_of,
 };
 
 use super::super::request::Guests;
@@ -76,16 +76,14 @@ pub(super) fn supersede(
 /// Ends all claims but those of published names and of recent links in MFS. A pin that only such
 /// links keep is removed too, because their peer may be lost.
 ///
-/// A link into a published name keeps its content against the removal of a namesake's pin, but not
-/// against a takedown.
+/// The claim of a link into a published name stays, unless the pin exists only for such links.
 pub(super) fn remove(claims: &mut Vec<Claim>, guests: Guests, existing: &Pin) -> Result<()> {
     let n_claims = claims.len();
-    let spares_shared =
-        existing.has_versions() || guests == Guests::Spared && !existing.is_internal();
     claims.retain(|claim| {
         let is_kept_link = claim.party.kind() == PartyKind::MfsLink && !existing.is_internal();
-        let is_version = VersionClaim::of(&claim.party, &existing.cid).is_some();
-        let is_shared = claim.party.as_link().is_some() && spares_shared;
+        let is_version = VersionClaim::of(&claim.party, &existing.cid).is_some()
+            || FolderHold::of(&claim.party).is_some() && existing.has_versions();
+        let is_shared = claim.party.as_link().is_some() && !existing.is_internal();
         is_kept_link || is_version || is_shared || claim.is_guest && guests == Guests::Spared
     });
     if claims.len() < n_claims {

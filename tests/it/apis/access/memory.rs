@@ -106,6 +106,7 @@ fn costly_forms(socket: &str, method: &str, pattern: &str, file: &str) -> Vec<Fo
     let page = || plain.with_query("limit=1000");
     match (socket, method, pattern.trim_start_matches("/api/v0")) {
         (_, "POST", "/add" | "/names/{name}") => uploads(&plain),
+        (_, "POST", "/names/{name}/changes") => uploads(&plain.with_query("to=/")),
         ("rest", "GET", "/pins" | "/files") => vec![cids(0), cids(N_LARGE_PINS), page(), plain],
         ("rest", "GET", "/replicas") => vec![cids(0), cids(N_LARGE_PINS)],
         ("rest", "GET", "/allocations") => vec![page(), plain],

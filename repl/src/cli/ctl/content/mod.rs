@@ -7,7 +7,9 @@ mod saver;
 mod share;
 mod staging;
 mod transfer;
-mod tree;
+pub(super) mod tree;
+
+use std::ffi::OsStr;
 
 use cluster_client as client;
 use cluster_types::go::time::Time;
@@ -19,6 +21,7 @@ pub(super) use self::get::get;
 pub(super) use self::share::{share, share_command};
 use self::transfer::Transfer;
 use self::tree::Node;
+use super::folders::history;
 use super::lookup::names;
 use super::output::format::{Lines, Text};
 use super::output::{Failure, Output};
@@ -43,7 +46,10 @@ directory that was added. If several versions have the same name, give the CID.
 The date is when a version was last pinned or restored.
 ",
         [
-            vec![Flag::bool("recursive, r", "list subdirectories too")],
+            vec![
+                Flag::bool("recursive, r", "list subdirectories too"),
+                history::at_flag(),
+            ],
             owners::flags(),
         ]
         .concat(),
@@ -59,7 +65,7 @@ pub(super) fn cat_command() -> Command {
 Writes the file to standard output, and errors to standard error. On a terminal,
 control characters are escaped. The names are those that \"ls\" accepts.
 ",
-        vec![],
+        vec![history::at_flag()],
     )
 }
 
@@ -87,13 +93,15 @@ same command again to resume it.
                 "force",
                 "let a file replace an existing file; does not apply to directories",
             ),
+            history::at_flag(),
         ],
     )
 }
 
 /// Runs the `ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    if request.args.is_empty() && !request.flags.bool("recursive") {
+    let needs_argument = request.flags.bool("recursive") || request.flags.is_set("at");
+    if request.args.is_empty() && !needs_argument {
         return file_info::list_stored(request, output).await;
     }
     if owners::are_requested(request.flags) {
@@ -124,19 +132,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             .await;
     }
 
-    let with_path = |Node { names, entry }| {
-        let segments: Vec<String> = names
-            .iter()
-            .map(|name| cluster_types::go::query::path_escape_raw(name))
-            .collect();
-        let name = String::from_utf8_lossy(&names.join(&b'/')).into_owned();
-        ContentEntry {
-            name,
-            segment: segments.join("/"),
-            ..entry
-        }
-    };
-    let entries = tree::walk(request.client.clone(), path).map_ok(with_path);
+    let entries = tree::walk(request.client.clone(), path).map_ok(Node::with_path);
     output.stream(entries.boxed()).await
 }
 
@@ -170,12 +166,26 @@ async fn source(
 ) -> Result<(ContentPath, Vec<u8>), Failure> {
     match request.args {
         [text, ..] if !text.is_empty() && request.args.len() <= max_args => {
-            names::content_path_for(&request.client, text, command, output).await
+            locate(request, text, command, output).await
         }
         _ => Err(Failure::new(
             "",
             "give one CID or name, with a path if you like; \"ls\" lists what is stored",
         )),
+    }
+}
+
+/// Resolves an argument like [`names::content_path_for`], but as of `--at` if that is given.
+pub(super) async fn locate(
+    request: &Request<'_>,
+    argument: &OsStr,
+    command: impl FnOnce(&str, &[u8]) -> String,
+    output: &mut Output<'_>,
+) -> Result<(ContentPath, Vec<u8>), Failure> {
+    if request.flags.is_set("at") {
+        history::locate(request, argument).await
+    } else {
+        names::content_path_for(&request.client, argument, command, output).await
     }
 }
 

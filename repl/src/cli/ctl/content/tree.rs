@@ -1,6 +1,7 @@
 //! Lists a stored directory with all its subdirectories.
 
 use cluster_client::{self as client, Items, RestClient};
+use cluster_types::go::query::path_escape_raw;
 use cluster_types::{ContentEntry, ContentPath, FileKind};
 use futures::{Stream, TryStreamExt as _, stream};
 
@@ -11,15 +12,31 @@ use super::transfer::Retries;
 const MAX_WAITING: usize = 1_000_000;
 
 /// An entry somewhere below a directory.
-pub(super) struct Node {
+pub(crate) struct Node {
     /// The names that lead from the directory to the entry.
-    pub(super) names: Vec<Vec<u8>>,
-    pub(super) entry: ContentEntry,
+    pub(crate) names: Vec<Vec<u8>>,
+    pub(crate) entry: ContentEntry,
+}
+
+impl Node {
+    /// Returns the entry with its path in place of its name.
+    pub(crate) fn with_path(self) -> ContentEntry {
+        let segments: Vec<String> = self
+            .names
+            .iter()
+            .map(|name| path_escape_raw(name))
+            .collect();
+        ContentEntry {
+            name: String::from_utf8_lossy(&self.names.join(&b'/')).into_owned(),
+            segment: segments.join("/"),
+            ..self.entry
+        }
+    }
 }
 
 /// Yields every entry below `root`, a directory before its entries. The order depends only on the
 /// content.
-pub(super) fn walk(
+pub(crate) fn walk(
     client: RestClient,
     root: ContentPath,
 ) -> impl Stream<Item = client::Result<Node>> + Send {

@@ -15,6 +15,8 @@ pub(crate) enum Argument {
     Cid,
     /// A CID or a name, with an optional path inside the content.
     Content,
+    /// A path in a folder if it is the last argument, and otherwise paths on this machine.
+    Target,
     /// A removed pin, by its CID or by any of its names.
     Removed,
     /// A published name.
@@ -47,7 +49,7 @@ const SWITCH: Argument = Argument::Word(&["on", "off"]);
 pub(crate) fn kinds(path: &[&str]) -> &'static [Argument] {
     use Argument::{
         Cid, Command, Condition, Connection, Content, Local, Locals, Peer, PeerName, Pin,
-        Published, Removed, Text, Token, Unpinned, Word,
+        Published, Removed, Target, Text, Token, Unpinned, Word,
     };
     match path {
         ["status" | "recover" | "sync" | "why" | "repin"]
@@ -56,10 +58,11 @@ pub(crate) fn kinds(path: &[&str]) -> &'static [Argument] {
         ["pin", "rm"] | ["rm"] => &[Unpinned],
         ["pin", "update"] => &[Pin, Cid],
         ["pin", "add"] | ["orphans", "rm"] | ["find"] => &[Cid],
-        ["ls" | "cat" | "share"] => &[Content],
+        ["ls" | "cat" | "share" | "mkdir" | "cp" | "mv" | "versions" | "cd"] => &[Content],
         ["get"] => &[Content, Local],
         ["pin", "restore" | "forget"] => &[Removed],
         ["add"] => &[Locals],
+        ["put"] => &[Locals, Target],
         ["publish"] => &[Published, Locals],
         ["names", _] => &[Published, Text],
         ["token", "revoke"] | ["pin", "release"] => &[Token],

@@ -106,7 +106,7 @@ pub(crate) fn retain_best(found: &mut Vec<FilePin>, name: &str) {
 }
 
 /// Returns the pins that `name` fits best, and adds a warning if it also fits a newer one.
-pub(super) async fn pins_named(
+pub(crate) async fn pins_named(
     client: &RestClient,
     name: &str,
     lookup: Lookup,

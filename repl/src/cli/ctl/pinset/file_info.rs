@@ -12,6 +12,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use super::{owners, query};
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::cluster::summary;
+use crate::cli::ctl::folders::rows::one_for_each_folder;
 use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::lookup::peer_names::label;
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
@@ -112,6 +113,7 @@ pub(crate) async fn list_stored(
     };
 
     let files = labels::pins(&request.client, &query);
+    let files = one_for_each_folder(&request.client, files);
     owners::list(request, files, output).await?;
 
     let is_empty = !output.has_items() && request.client.omissions().is_empty();

@@ -1,4 +1,4 @@
-//! Commands that upload local content, [`add`] and [`publish`], and the sources that they read.
+//! Commands that upload local content, [`add`], [`put`] and [`publish`], and their sources.
 //!
 //! [`files`] turns paths, URLs and standard input into the entries of an upload. It reads each file
 //! through [`local_file`], leaves out what [`exclude`] matches, and checks the names with
@@ -14,5 +14,6 @@ pub(super) mod files;
 mod local_file;
 mod name_clash;
 pub(super) mod publish;
+pub(super) mod put;
 mod replaced_options;
 mod tally;

@@ -197,8 +197,9 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     }
 
     // The version is published, so a failure here must not fail the command.
-    match address::describe(&request.client, &name).await {
-        Ok(line) => output.inform(&line),
+    match address::of(&request.client, &name).await {
+        Ok(addresses) if addresses.is_empty() => {}
+        Ok(addresses) => output.inform(&format!("Address: {}", addresses.join(" and "))),
         Err(cause) => output.note(&format!("The address of {name} is unknown: {cause}")),
     }
     Ok(())
@@ -338,7 +339,7 @@ async fn publish_files(
     let version = version?;
 
     let tally = std::mem::take(&mut *tally.lock());
-    note_unpublished(&tally, output);
+    note_unpublished(request, name, &tally, output).await;
 
     let size = size::bytes(tally.n_bytes);
     let summary = if request.flags.string("format") == "car" {
@@ -351,12 +352,22 @@ async fn publish_files(
     Ok((version, Some(summary)))
 }
 
-/// Says which parts of a build the gateway will not serve: skipped files and symbolic links.
-fn note_unpublished(tally: &Tally, output: &mut Output<'_>) {
+/// Says which files were skipped, and for a site that the gateway will not serve symbolic links.
+async fn note_unpublished(
+    request: &Request<'_>,
+    name: &str,
+    tally: &Tally,
+    output: &mut Output<'_>,
+) {
     for note in tally.notes() {
         output.note(&note);
     }
-    if tally.n_links > 0 {
+
+    let is_site = async || {
+        let addresses = address::of(&request.client, name).await;
+        !addresses.is_ok_and(|addresses| addresses.is_empty())
+    };
+    if tally.n_links > 0 && is_site().await {
         output.note(&format!(
             "Warning: the gateway does not follow symbolic links, and the build has {}. `cp -rL` \
              makes a copy without them.",

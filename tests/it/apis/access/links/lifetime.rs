@@ -138,6 +138,13 @@ async fn links_end_with_their_name_and_return_with_its_restore() {
     assert_eq!(text(&peer, &fixed).await, "first entry");
     assert_eq!(text(&peer, &latest).await, "second entry");
 
+    fs::write(peer.path("copy.txt"), "first entry").unwrap();
+    let copy = admin(&peer, "add -Q copy.txt");
+    admin(&peer, &format!("pin rm --no-status {copy}"));
+    admin(&peer, &format!("pin forget {copy}"));
+    assert_eq!(status(&peer, &fixed).await, 200);
+    assert!(!admin(&peer, "ls").contains("link-"));
+
     admin(&peer, "names rm docs");
     assert_eq!(admin(&peer, "pin ls"), "");
     admin(&peer, "pin restore --since 1h");

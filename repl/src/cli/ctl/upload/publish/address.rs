@@ -2,13 +2,9 @@
 
 use cluster_client::{self as client, RestClient};
 
-/// Returns a line with the addresses of a name on the contacted peer, or with how to give it one.
-pub(super) async fn describe(client: &RestClient, name: &str) -> client::Result<String> {
-    let Some(hosts) = client.site_hosts(name).await? else {
-        return Ok(format!(
-            "This peer runs an earlier release, which does not tell the address of {name}."
-        ));
-    };
+/// Returns the addresses under which the contacted peer serves a name as a site.
+pub(super) async fn of(client: &RestClient, name: &str) -> client::Result<Vec<String>> {
+    let hosts = client.site_hosts(name).await?.unwrap_or_default();
 
     let mut addresses = Vec::new();
     for host in hosts {
@@ -20,14 +16,7 @@ pub(super) async fn describe(client: &RestClient, name: &str) -> client::Result<
         addresses.push(format!("ipns://{}", ipns.name));
     }
 
-    if addresses.is_empty() {
-        return Ok(format!(
-            "{name} has no address on this peer. To serve it as www.example.org, run there: \
-             ipfs-cluster-service config set ipfs_connector.names.hosts.www.example.org {name} \
-             ipfs_connector.names.listen_multiaddress /ip4/127.0.0.1/tcp/9099"
-        ));
-    }
-    Ok(format!("Address: {}", addresses.join(" and ")))
+    Ok(addresses)
 }
 
 /// Returns the URL of a site's host. A name below `localhost` has no certificate, so it

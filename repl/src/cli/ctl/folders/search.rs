@@ -1,0 +1,138 @@
+//! `find --inside`, which walks the stored directories and prints each hit at once.
+
+use std::ffi::OsStr;
+
+use cluster_client::{self as client, RestClient};
+use cluster_types::{ContentEntry, ContentPath, FileKind, Pin, PinQuery, PinTypes};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future, stream};
+
+use crate::cli::ctl::content::tree::{self, Node};
+use crate::cli::ctl::lookup::{labels, names};
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::Request;
+use crate::cli::table::{Flag, Values};
+
+/// Declares the flags of `find`.
+pub(crate) fn flags() -> Vec<Flag> {
+    vec![
+        Flag::bool(
+            "inside",
+            "search the names of the files in folders and stored directories",
+        ),
+        Flag::string("in", "like --inside, but only below this `PATH`", ""),
+    ]
+}
+
+/// Returns whether `find` is to look inside directories.
+pub(crate) fn is_requested(flags: &Values) -> bool {
+    flags.bool("inside") || flags.is_set("in")
+}
+
+/// A directory to search, and the name under which the user can reach it.
+struct Root {
+    label: String,
+    path: ContentPath,
+}
+
+/// Runs `find --inside`.
+pub(crate) async fn find(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let client = &request.client;
+    let text = request.args.join(OsStr::new(" "));
+    let text = text.to_string_lossy().to_lowercase();
+    if text.is_empty() {
+        return Err(Failure::new("", "give a part of a name to search for"));
+    }
+
+    let roots = if request.flags.is_set("in") {
+        let given = request.flags.string("in");
+        let (path, _) = names::content_path(client, OsStr::new(given), output).await?;
+        let label = given.trim_end_matches('/').to_owned();
+        stream::iter([Ok(Root { label, path })]).boxed()
+    } else {
+        let published = published_roots(client).await?;
+        let published = stream::iter(published).map(Ok);
+        published.chain(pinned_roots(client)).boxed()
+    };
+
+    // A directory that cannot be read must not hide the hits in the others.
+    let mut unread = Vec::new();
+    let searches = roots.map_ok(|root| hits(client, root, &text));
+    let found = searches.try_flatten().filter_map(|hit| {
+        let hit = hit.map_err(|error| unread.extend(unread.is_empty().then_some(error)));
+        future::ready(hit.ok().map(Ok))
+    });
+    output.stream(Box::pin(found)).await?;
+
+    if let Some(error) = unread.pop() {
+        return Err(Failure::new("searching every directory", error));
+    }
+    if !output.has_items() && output.is_for_person() {
+        output.note("Nothing matches.");
+    }
+    Ok(())
+}
+
+/// Returns the latest version of each published directory.
+async fn published_roots(client: &RestClient) -> Result<Vec<Root>, Failure> {
+    if client.sees_only_own_pins().await? {
+        return Ok(Vec::new());
+    }
+
+    let mut roots = Vec::new();
+    for published in client.published_names().await? {
+        let Some(version) = published.latest.or(published.current) else {
+            continue;
+        };
+
+        let path = ContentPath::from(version.cid);
+        let entry = client.content_stat(&path).await;
+        if !entry.is_ok_and(|entry| entry.kind != FileKind::Directory) {
+            let label = published.name;
+            roots.push(Root { label, path });
+        }
+    }
+    Ok(roots)
+}
+
+/// Yields the directories that are pinned in their own right.
+fn pinned_roots(client: &RestClient) -> impl Stream<Item = client::Result<Root>> + Send + use<> {
+    let query = PinQuery {
+        types: PinTypes::parse("pin,meta-pin").unwrap_or_default(),
+        ..PinQuery::default()
+    };
+
+    labels::pins(client, &query).try_filter_map(|found| {
+        let is_wanted = found.file.kind == Some(FileKind::Directory) && has_own_claim(&found.pin);
+        let label = match found.label() {
+            "" => found.pin.cid.to_string(),
+            label => label.to_owned(),
+        };
+        let path = ContentPath::from(found.pin.cid);
+        future::ok(is_wanted.then_some(Root { label, path }))
+    })
+}
+
+/// Returns whether a pin is more than a version of a name, or something that the cluster holds.
+fn has_own_claim(pin: &Pin) -> bool {
+    pin.claims().iter().any(|claim| {
+        let is_version = cluster_types::VersionClaim::of(&claim.party, &pin.cid).is_some();
+        !is_version && !claim.is_given_up() && !claim.party.is_internal()
+    })
+}
+
+/// Yields the entries below `root` whose names contain `text`, which is in lower case.
+fn hits<'a>(
+    client: &RestClient,
+    root: Root,
+    text: &'a str,
+) -> impl Stream<Item = client::Result<ContentEntry>> + use<'a> {
+    let Root { label, path } = root;
+    let is_hit = move |node: &Node| future::ready(node.entry.name.to_lowercase().contains(text));
+
+    let found = tree::walk(client.clone(), path).try_filter(is_hit);
+    found.map_ok(move |mut node| {
+        let top = label.split('/').map(|name| name.as_bytes().to_vec());
+        node.names.splice(..0, top);
+        node.with_path()
+    })
+}
