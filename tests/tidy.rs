@@ -67,13 +67,14 @@ fn manifest_keys(package: &str, table: &str) -> BTreeSet<String> {
 /// cycles.
 #[test]
 fn crates_keep_to_their_layers() {
-    let forbidden: [(&str, &[&str]); 8] = [
+    let forbidden: [(&str, &[&str]); 9] = [
         ("repl", &["base", "store", "wire", "net", "libp2p"]),
         ("src/peer", &["crdt", "raft", "node", "blockstore"]),
         ("src/placement", &["crdt", "raft", "node", "blockstore"]),
         ("src/members", &["crdt", "raft", "node", "tracker"]),
         ("src/tracker", &["net", "crdt", "raft", "node"]),
         ("src/ipld", &["store", "blockstore", "net", "libp2p"]),
+        ("src/folders", &["store", "state", "net", "libp2p"]),
         ("src/blockstore", &["net", "libp2p", "hyper", "reqwest"]),
         ("src/node", &["state", "kubo", "tracker"]),
     ];

@@ -51,6 +51,8 @@ jobs:
             command: INDEX_FROM=$SEED INDEX_HISTORIES=100 cargo test --release -p cluster_state --lib index
           - name: archive
             command: ARCHIVE_FROM=$SEED ARCHIVE_HISTORIES=500 cargo test --release -p cluster_archive histories
+          - name: folders
+            command: FOLDER_FROM=$SEED FOLDER_HISTORIES=2000 cargo test --release -p cluster_folders
           - name: block store
             command: >-
               STORE_DAMAGE_FROM=$SEED STORE_DAMAGE_HISTORIES=1000 POWER_CUT_FROM=$SEED POWER_CUT_HISTORIES=200

@@ -123,17 +123,26 @@ impl<'a> Round<'a> {
             return surplus;
         }
 
-        let is_batch = surplus.len() >= BATCH_VERSIONS
-            || self.folder.keep().is_some()
-            || surplus.iter().any(|it| self.age_of(it) >= BATCH_DELAY);
-        if self.time.is_none() || !is_batch {
+        if self.time.is_none() || !self.is_batch(&surplus) {
             return Vec::new();
         }
 
-        if surplus.extract_if(.., |it| self.age_of(it) < GRACE).count() > 0 {
+        let n_in_grace = surplus.extract_if(.., |it| self.age_of(it) < GRACE).count();
+        if n_in_grace > 0 {
             self.progress = Progress::Waiting;
         }
-        surplus
+        if self.is_batch(&surplus) {
+            surplus
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Returns whether these versions are worth a new pack.
+    fn is_batch(&self, surplus: &[Surplus<'_>]) -> bool {
+        surplus.len() >= BATCH_VERSIONS
+            || self.folder.keep().is_some()
+            || surplus.iter().any(|it| self.age_of(it) >= BATCH_DELAY)
     }
 
     /// Returns whether a merge may yet need a version as its ancestor.

@@ -1,3 +1,5 @@
+//! Tests the editing of directories.
+
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -6,6 +6,7 @@ pub(crate) mod content;
 mod edits;
 mod events;
 mod file_info;
+mod folders;
 mod following;
 mod long_lists;
 mod operators;

@@ -66,8 +66,7 @@ fn habit_gets_one_line_that_names_the_right_command() {
 #[test]
 fn shell_gives_hints_too() {
     for (line, right) in [
-        ("cd a", "ls NAME/PATH"),
-        ("put a", "add -r"),
+        ("upload a", "put -r"),
         ("undo", "pin restore"),
         ("invite", "ipfs-cluster-service invite"),
         ("ls --json", "| json"),

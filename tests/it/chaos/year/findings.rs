@@ -34,6 +34,7 @@ pub(super) enum Finding {
     PinIsMissing,
     RemovedPinRemains,
     MfsFileIsMissing,
+    FolderLacksFile,
     /// At its response, no second machine had a write.
     WriteIsOnOneMachine,
     WarningWithoutFault,

@@ -4,6 +4,7 @@
 
 mod dns;
 mod expiry;
+mod folder;
 mod interrupted;
 mod links;
 mod mfs;
@@ -16,6 +17,7 @@ mod uploads;
 use std::rc::Rc;
 
 use self::expiry::Expiry;
+use self::folder::Folder;
 use self::links::Links;
 use self::mfs::Mfs;
 use self::mirror::Mirror;
@@ -31,6 +33,7 @@ pub(super) struct Jobs {
     uploads: Uploads,
     expiry: Expiry,
     mfs: Mfs,
+    folder: Folder,
     sites: Sites,
     mirror: Mirror,
     links: Links,
@@ -44,6 +47,7 @@ impl Jobs {
             uploads: Uploads::default(),
             expiry: Expiry::default(),
             mfs: Mfs::default(),
+            folder: Folder::default(),
             sites: Sites::default(),
             mirror: Mirror::new(world),
             links: Links::default(),
@@ -66,6 +70,7 @@ impl Jobs {
         self.uploads.work(world, self.tokens.of_guest()).await;
         self.expiry.add(world, &world.any_working()).await;
         self.mfs.work(world).await;
+        self.folder.work(world).await;
         self.sites.work(world).await;
         self.links.work(world).await;
         self.slow_link.work(world, &mut self.uploads).await;
@@ -81,6 +86,7 @@ impl Jobs {
         self.tokens.check(world).await;
         self.expiry.check(world).await;
         self.mfs.check(world).await;
+        self.folder.check(world).await;
         self.sites.check(world).await;
         self.mirror.check(world).await;
         self.links.check(world).await;
