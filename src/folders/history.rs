@@ -97,6 +97,10 @@ impl Job<'_> {
             }
         };
 
+        if matches!(moment, FolderMoment::Version(_)) {
+            self.refuse_ambiguity(&candidates, path).await?;
+        }
+
         let now = self.latest_at(&folder, path).await?;
         let mut part = None;
         for record in &candidates {
@@ -125,6 +129,30 @@ impl Job<'_> {
                 "{when} of {name} is not kept; `versions` lists what is"
             ))),
         }
+    }
+
+    /// Fails if concurrent versions, which have one number, differ at a path.
+    async fn refuse_ambiguity(&self, versions: &[&Record], path: &FolderPath) -> Result<()> {
+        let mut choices: Vec<(Cid, &Record)> = Vec::new();
+        for record in versions {
+            let cid = self.find(record, path).await?;
+            let is_new = |cid: &Cid| choices.iter().all(|(known, _)| known != cid);
+            choices.extend(cid.filter(is_new).map(|cid| (cid, *record)));
+        }
+
+        let [(_, first), _, ..] = choices[..] else {
+            return Ok(());
+        };
+        let times: Vec<String> = choices
+            .iter()
+            .map(|(cid, record)| format!("{} for {cid}", time_of(record.from).truncate_to_secs()))
+            .collect();
+        Err(Error::refusal(format!(
+            "{} has several versions {}, which were made apart; give one of their times: {}",
+            self.name,
+            first.number,
+            times.join(", ")
+        )))
     }
 
     async fn existing(&self) -> Result<Folder> {

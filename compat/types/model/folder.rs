@@ -204,15 +204,16 @@ pub enum FolderMoment {
 }
 
 impl FolderMoment {
-    /// Parses the number of a version, an age such as `2d`, a time in RFC 3339 format, or a date,
-    /// which stands for the end of that day in UTC.
+    /// Parses the number of a version, an age such as `2d`, a time or a date. These are in UTC by
+    /// default, and a date stands for the end of its day.
     pub fn parse(text: &str, now: Time) -> Result<Self, String> {
         if let Ok(number) = text.parse() {
             return Ok(Self::Version(number));
         }
 
-        for time in [text, &format!("{text}T23:59:59Z")] {
-            if let Ok(time) = Time::parse_rfc3339(time) {
+        let start = text.replacen(' ', "T", 1);
+        for end in ["", "Z", ":59Z", "T23:59:59Z"] {
+            if let Ok(time) = Time::parse_rfc3339(&format!("{start}{end}")) {
                 return Ok(Self::Time(time));
             }
         }

@@ -76,13 +76,16 @@ impl Directory {
 
         let n_args = run.args.len();
         for (n, arg) in run.args.iter_mut().enumerate() {
+            let path = arg.to_string_lossy();
+            let last = path.trim_end_matches('/').rsplit('/').next();
             let is_stored = match arguments::kind(&run.path, n) {
                 Some(Argument::Content) => true,
                 Some(Argument::Target) => n + 1 == n_args,
-                _ => is_rm,
+                // As in other shells, `rm ..` must not remove the enclosing directory.
+                _ => is_rm && !matches!(last, Some("." | "..")),
             };
             if is_stored {
-                *arg = self.join(&arg.to_string_lossy()).into();
+                *arg = self.join(&path).into();
             }
         }
 

@@ -57,8 +57,14 @@ impl Cluster {
             staged.submitted();
         }
 
-        // The client must read its own write here.
-        if self.inner.reader.get_local(&cid)?.is_none() || outcome.parent.is_none() {
+        // The client must read its own write here. An earlier version can have the same CID.
+        let stamp = outcome.version.stamp;
+        let local = self.inner.reader.get_local(&cid)?;
+        let has_version = local.is_some_and(|pin| {
+            pin.version_claims()
+                .any(|claim| claim.name == name && claim.stamp == stamp)
+        });
+        if !has_version || outcome.parent.is_none() {
             operation(self.inner.names.catch_up_for(name)).await?;
         }
         copies.successor = Some(cid);

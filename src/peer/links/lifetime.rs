@@ -6,6 +6,7 @@
 mod review;
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::{Arc, OnceLock};
 
 use cluster_api::{Error, ErrorKind, Result};
@@ -168,8 +169,8 @@ impl Links {
                 continue;
             }
 
-            if !names.contains_key(&link.name()) {
-                names.insert(link.name(), self.name_of(&link).await?);
+            if let Entry::Vacant(entry) = names.entry(link.name()) {
+                entry.insert(self.name_of(&link).await?);
             }
             let name = names.get(&link.name()).and_then(Option::as_ref);
             token.ended = !self.works(&link, name).await?;

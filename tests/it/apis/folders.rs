@@ -92,7 +92,7 @@ async fn commands_behave_as_those_of_a_file_system() {
     let finds_both = async || names(&peer, "find --inside C.TXT") == hits;
     eventually("both are found", finds_both).await.unwrap();
     assert_eq!(
-        names(&peer, "find --in papers/old txt"),
+        names(&peer, "find --in papers/old *.txt"),
         ["papers/old/a.txt"]
     );
 }
@@ -166,6 +166,11 @@ async fn history_survives_thinning_collection_and_an_archive() {
     assert_eq!(run(&peer, "versions papers/log.txt").lines().count(), 30);
     assert_eq!(run(&peer, "cat --at 5 papers/log.txt"), "entry 1");
     assert_eq!(names(&peer, "ls"), ["papers"]);
+
+    let listed = run(&peer, "versions papers/log.txt");
+    let last_time = listed.split(" | ").nth(1).unwrap();
+    let at_last_time = format!("cat --at {last_time} papers/log.txt");
+    assert_eq!(run(&peer, &at_last_time), "entry 29");
 
     let archive = peer.path("archive").display().to_string();
     run(&peer, &format!("archive create {archive}"));
@@ -250,6 +255,16 @@ async fn changes_of_members_that_were_apart_are_merged() {
     let mut members = start_with(|_, _| ()).await;
     let mut expected = put_concurrently(&members).await;
     wait_for_files(&members, &expected).await;
+
+    // A change that is undone leads to a CID that every member has already.
+    for peer in &members.peers {
+        for _ in 0..3 {
+            run(peer, "mv papers/file-01 papers/moved");
+            assert_eq!(run(peer, "cat papers/moved"), "file-01");
+            run(peer, "mv papers/moved papers/file-01");
+            assert_eq!(run(peer, "cat papers/file-01"), "file-01");
+        }
+    }
     let is_replicated = async || {
         let unfinished = run(&members.peers[0], "status --filter queued,pinning,error");
         unfinished.is_empty()

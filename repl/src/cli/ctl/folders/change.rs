@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
+use std::path::Path;
 
 use cluster_types::{Cid, FileKind, FolderChange, FolderRequest, parse_cid};
 
@@ -191,6 +192,10 @@ fn sources_and_target<'a>(
     verb: &str,
 ) -> Result<(&'a [OsString], Place), Failure> {
     match request.args {
+        [_, .., target] if target.as_encoded_bytes().starts_with(b".") => {
+            let cause = format!("{target:?} is no folder; to copy to this machine, use \"get\"");
+            Err(Failure::new("", cause))
+        }
         [sources @ .., target] if !sources.is_empty() => Ok((sources, Place::parse(target)?)),
         _ => {
             let usage = format!("usage: {verb} SOURCE... FOLDER[/PATH]");
@@ -215,7 +220,13 @@ impl Source {
         output: &mut Output<'_>,
     ) -> Result<Self, Failure> {
         let command = |path: &str, _: &[u8]| format!("cp {path} TARGET");
-        let (path, name) = content::locate(request, argument, command, output).await?;
+        let located = content::locate(request, argument, command, output).await;
+        if located.is_err() && Path::new(argument).exists() {
+            output.note(&format!(
+                "{argument:?} is on this machine. To upload it, use \"put\"."
+            ));
+        }
+        let (path, name) = located?;
 
         let name = String::from_utf8(name)
             .map_err(|_| Failure::new("", format!("{argument:?} is not UTF-8")))?;

@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 use cluster_client::{self as client, RestClient};
 use cluster_types::{ContentEntry, ContentPath, FileKind, Pin, PinQuery, PinTypes};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future, stream};
+use glob::Pattern;
 
 use crate::cli::ctl::content::tree::{self, Node};
 use crate::cli::ctl::lookup::{labels, names};
@@ -17,7 +18,7 @@ pub(crate) fn flags() -> Vec<Flag> {
     vec![
         Flag::bool(
             "inside",
-            "search the names of the files in folders and stored directories",
+            "search the file names in folders and directories, for a part or a pattern such as '*.txt'",
         ),
         Flag::string("in", "like --inside, but only below this `PATH`", ""),
     ]
@@ -34,6 +35,24 @@ struct Root {
     path: ContentPath,
 }
 
+/// A part of a name, or a pattern such as `*.txt` for all of it, in lower case.
+struct Wanted {
+    text: String,
+    pattern: Option<Pattern>,
+}
+
+impl Wanted {
+    fn new(text: String) -> Self {
+        let pattern = Pattern::new(&text).ok();
+        Self { text, pattern }
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        let name = name.to_lowercase();
+        name.contains(&self.text) || self.pattern.iter().any(|pattern| pattern.matches(&name))
+    }
+}
+
 /// Runs `find --inside`.
 pub(crate) async fn find(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let client = &request.client;
@@ -42,6 +61,7 @@ pub(crate) async fn find(request: &Request<'_>, output: &mut Output<'_>) -> Resu
     if text.is_empty() {
         return Err(Failure::new("", "give a part of a name to search for"));
     }
+    let wanted = Wanted::new(text);
 
     let roots = if request.flags.is_set("in") {
         let given = request.flags.string("in");
@@ -56,7 +76,7 @@ pub(crate) async fn find(request: &Request<'_>, output: &mut Output<'_>) -> Resu
 
     // A directory that cannot be read must not hide the hits in the others.
     let mut unread = Vec::new();
-    let searches = roots.map_ok(|root| hits(client, root, &text));
+    let searches = roots.map_ok(|root| hits(client, root, &wanted));
     let found = searches.try_flatten().filter_map(|hit| {
         let hit = hit.map_err(|error| unread.extend(unread.is_empty().then_some(error)));
         future::ready(hit.ok().map(Ok))
@@ -120,14 +140,14 @@ fn has_own_claim(pin: &Pin) -> bool {
     })
 }
 
-/// Yields the entries below `root` whose names contain `text`, which is in lower case.
+/// Yields the entries below `root` whose names are wanted.
 fn hits<'a>(
     client: &RestClient,
     root: Root,
-    text: &'a str,
+    wanted: &'a Wanted,
 ) -> impl Stream<Item = client::Result<ContentEntry>> + use<'a> {
     let Root { label, path } = root;
-    let is_hit = move |node: &Node| future::ready(node.entry.name.to_lowercase().contains(text));
+    let is_hit = move |node: &Node| future::ready(wanted.matches(&node.entry.name));
 
     let found = tree::walk(client.clone(), path).try_filter(is_hit);
     found.map_ok(move |mut node| {
