@@ -151,10 +151,10 @@ async fn pin_with_the_name_of_a_path_wins_in_rm() {
 #[tokio::test]
 async fn history_survives_thinning_collection_and_an_archive() {
     let peer = start_peer().await;
-    run(&peer, "mkdir papers");
+    put(&peer, "log.txt", "papers/");
     put(&peer, "gone.txt", "papers/");
     run(&peer, "rm papers/gone.txt");
-    for n in 0..30 {
+    for n in 1..30 {
         write(&peer, "log.txt", &format!("entry {n}"));
         run(&peer, "put log.txt papers/");
     }
@@ -164,7 +164,7 @@ async fn history_survives_thinning_collection_and_an_archive() {
 
     assert!(run(&peer, "versions papers/gone.txt").contains("| removed |"));
     assert_eq!(run(&peer, "versions papers/log.txt").lines().count(), 30);
-    assert_eq!(run(&peer, "cat --at 5 papers/log.txt"), "entry 1");
+    assert_eq!(run(&peer, "cat --at 4 papers/log.txt"), "entry 1");
     assert_eq!(names(&peer, "ls"), ["papers"]);
 
     let listed = run(&peer, "versions papers/log.txt");
