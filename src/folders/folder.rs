@@ -91,6 +91,10 @@ impl Version {
         self.claim.as_ref().is_some_and(|claim| claim.is_active)
     }
 
+    fn is_rollback(&self) -> bool {
+        self.claim.as_ref().is_some_and(|it| it.stamp > it.id)
+    }
+
     /// Returns whether all content of the version is known to have been stored.
     pub(crate) fn was_stored(&self) -> bool {
         self.is_change() || self.is_active()
@@ -192,6 +196,19 @@ impl Folder {
         heads_among(stored.collect()).pop()
     }
 
+    /// Returns the versions whose records say what an earlier release has seen. Without them, its
+    /// publication would seem to be concurrent with everything.
+    pub(crate) fn witnesses(&self) -> Vec<&Version> {
+        let mut witnesses = Vec::new();
+        for (at, version) in self.versions.iter().enumerate() {
+            if version.lineage.is_none() {
+                witnesses.extend(presumed_parents(version, &self.versions[..at]));
+            }
+        }
+        witnesses.retain(|it| it.lineage.is_some());
+        witnesses
+    }
+
     pub(crate) fn last_stamp(&self) -> u64 {
         self.versions.last().map_or(0, |it| it.stamp)
     }
@@ -281,23 +298,31 @@ fn add_claim(version: &mut Version, stored: Claim, claim: Option<VersionClaim>) 
 }
 
 /// Returns what a version without a record is taken to replace, of the `earlier` ones.
-///
-/// A publication has seen one of the versions with the number before its own. A rollback keeps its
-/// number, so only its stamp tells.
 fn presumed_descent(version: &Version, earlier: &[Version]) -> VersionVector {
-    let is_rollback = version.claim.as_ref().is_some_and(|it| it.stamp > it.id);
-    let mut seen = if is_rollback {
-        join(earlier)
+    let parents = presumed_parents(version, earlier);
+    let vectors = parents.iter().map(|it| it.seen.clone());
+    let seen = if version.is_rollback() {
+        vectors.reduce(|a, b| a.join(&b))
     } else {
-        let numbers = earlier.iter().map(|it| it.number);
-        let before = numbers.filter(|number| *number < version.number).max();
-        let parents = earlier.iter().filter(|it| Some(it.number) == before);
-        let common = parents.map(|it| it.seen.clone()).reduce(|a, b| a.meet(&b));
-        common.unwrap_or_default()
+        vectors.reduce(|a, b| a.meet(&b))
     };
 
+    let mut seen = seen.unwrap_or_default();
     seen.advance(PUBLISHER, version.stamp);
     seen
+}
+
+/// A publication has seen one of the versions with the number before its own. A rollback keeps its
+/// number, so it is taken to have seen all that have lower stamps.
+fn presumed_parents<'a>(version: &Version, earlier: &'a [Version]) -> Vec<&'a Version> {
+    if version.is_rollback() {
+        return heads_among(earlier.iter().collect());
+    }
+
+    let numbers = earlier.iter().map(|it| it.number);
+    let before = numbers.filter(|number| *number < version.number).max();
+    let parents = earlier.iter().filter(|it| Some(it.number) == before);
+    parents.collect()
 }
 
 fn join(versions: &[Version]) -> VersionVector {

@@ -52,6 +52,7 @@ impl Surplus<'_> {
 fn find_surplus(folder: &Folder, now: u64) -> Vec<Surplus<'_>> {
     let n_latest = folder.keep().map_or(N_LATEST, |keep| keep as usize);
     let current = folder.current().map(|it| (it.stamp, it.cid));
+    let witnesses = folder.witnesses();
     let mut periods = HashSet::new();
     let mut n_named = 0;
     let mut kept: Vec<&Version> = Vec::new();
@@ -62,6 +63,7 @@ fn find_surplus(folder: &Folder, now: u64) -> Vec<Surplus<'_>> {
         let next = descendants.find(|it| it.was_stored() && it.descends_from(version));
 
         let mut is_kept = Some((version.stamp, version.cid)) == current;
+        is_kept |= witnesses.iter().any(|it| std::ptr::eq(*it, version));
         if version.claim.is_some() && version.was_stored() {
             n_named += 1;
             is_kept |= n_named <= n_latest;
