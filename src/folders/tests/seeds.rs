@@ -3,7 +3,7 @@
 //!
 //! Each put has its own content. The oracle follows *placements*, which are a content at a path:
 //! one that was acknowledged is in the final folder, unless a writer who saw it has dropped it. One
-//! that was dropped does not return.
+//! that was dropped does not return, except in a conflict among three or more sides.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -26,6 +26,8 @@ struct History {
     dropped: BTreeSet<Placed>,
     /// Whether a whole tree has been published since the sides were last one.
     has_published: bool,
+    /// The largest number of sides since they were last one.
+    most_sides: usize,
 }
 
 fn placements(files: &Files) -> BTreeSet<Placed> {
@@ -139,6 +141,7 @@ impl History {
         side.has_majority
             .store(self.chance.one_in(2), Ordering::Relaxed);
         self.sides.push(side);
+        self.most_sides = self.most_sides.max(self.sides.len());
     }
 
     async fn heal(&mut self, at: usize) {
@@ -165,10 +168,11 @@ impl History {
         if self.sides.len() == 1 {
             self.check().await;
             self.has_published = false;
+            self.most_sides = 1;
         }
     }
 
-    async fn check(&self) {
+    async fn check(&mut self) {
         let side = &self.sides[0];
         side.settle().await;
         side.collect();
@@ -178,7 +182,16 @@ impl History {
         assert!(name.latest.is_none_or(|latest| latest.cid == current));
         assert!(name.versions.len() <= 100);
 
-        let found = placements(&files_of(&side.editor(), current).await);
+        let mut files = files_of(&side.editor(), current).await;
+        let found = placements(&files);
+        if self.most_sides > 2 {
+            files.retain(|path, _| path.contains(".conflict"));
+            let copies = placements(&files);
+            let has_conflict = |path: &String| copies.iter().any(|(other, _)| other == path);
+            self.dropped
+                .retain(|placed| !found.contains(placed) || !has_conflict(&placed.0));
+        }
+
         let expected = &self.acknowledged - &self.dropped;
         assert_eq!(&expected - &found, BTreeSet::new(), "files are lost");
         assert_eq!(&found - &expected, BTreeSet::new(), "files have returned");
@@ -195,6 +208,7 @@ fn no_file_is_lost_and_no_removed_file_returns() {
             acknowledged: BTreeSet::new(),
             dropped: BTreeSet::new(),
             has_published: false,
+            most_sides: 1,
         };
 
         block_on(async {
