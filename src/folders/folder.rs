@@ -9,6 +9,8 @@ use cluster_types::{
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::packs::PackEntry;
+
 /// The one writer of all whole publications and rollbacks. Of two concurrent ones, the later
 /// therefore replaces the other.
 const PUBLISHER: &str = "all";
@@ -207,6 +209,40 @@ impl Folder {
         }
         witnesses.retain(|it| it.lineage.is_some());
         witnesses
+    }
+
+    /// Returns whether an earlier release has made one of the heads.
+    pub(crate) fn has_head_without_record(&self) -> bool {
+        let heads = heads_among(self.versions.iter().collect());
+        self.is_folder() && heads.iter().any(|head| head.lineage.is_none())
+    }
+
+    /// Takes the witnesses from packs, if the other side of a split has thinned them.
+    pub(crate) fn use_packed_witnesses(&mut self, packed: &[PackEntry]) {
+        for at in 0..self.versions.len() {
+            let version = &self.versions[at];
+            if version.lineage.is_some() {
+                continue;
+            }
+
+            let earlier = &self.versions[..at];
+            let is_parent = |number: u64| version.number.checked_sub(1) == Some(number);
+            let has_witness =
+                version.is_rollback() || earlier.iter().any(|it| is_parent(it.number));
+            let of_packs = packed
+                .iter()
+                .filter(|entry| is_parent(entry.number) && entry.from < version.stamp)
+                .filter_map(|entry| entry.seen.clone())
+                .reduce(|a, b| a.meet(&b));
+
+            self.versions[at].seen = match of_packs {
+                Some(mut seen) if !has_witness => {
+                    seen.advance(PUBLISHER, version.stamp);
+                    seen
+                }
+                _ => presumed_descent(version, earlier),
+            };
+        }
     }
 
     pub(crate) fn last_stamp(&self) -> u64 {

@@ -53,6 +53,17 @@ impl<'a> Job<'a> {
     }
 
     async fn read(&self) -> Result<Folder> {
-        Ok(Folder::of(self.name, &self.host.pins(self.name).await?))
+        let mut folder = Folder::of(self.name, &self.host.pins(self.name).await?);
+        if !folder.has_head_without_record() {
+            return Ok(folder);
+        }
+
+        // No merge happens while a pack is out of reach.
+        let mut packed = Vec::new();
+        for pack in &folder.packs {
+            packed.extend(self.read_pack(pack).await.unwrap_or_default());
+        }
+        folder.use_packed_witnesses(&packed);
+        Ok(folder)
     }
 }
