@@ -179,21 +179,21 @@ async fn flags_take_effect_or_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn publish_tells_the_address_or_how_to_get_one() {
+async fn publish_speaks_of_sites_only_for_a_name_that_is_served() {
     let fixture = Fixture::new().await;
     let token = fixture.run("token create ci --publish docs");
+    std::os::unix::fs::symlink("run", fixture.dir.path().join("site/link")).unwrap();
 
     let notes = fixture.notes(&format!("--force-http --token {token} publish docs site"));
+    assert!(notes.contains("does not follow symbolic links"), "{notes}");
     assert!(
         notes.ends_with("Address: https://docs.example.org/ (through your reverse proxy)\n"),
         "{notes}"
     );
 
     let notes = fixture.notes("publish blog site");
-    assert!(
-        notes.contains("names.hosts.www.example.org blog"),
-        "{notes}"
-    );
+    assert!(notes.starts_with("Published "), "{notes}");
+    assert_eq!(notes.lines().count(), 1, "{notes}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
