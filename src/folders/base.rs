@@ -157,7 +157,7 @@ impl Job<'_> {
         Ok(NewVersion::after(latest, root, seen))
     }
 
-    /// Returns the versions, and those that packs have as a whole, in the order of their stamps.
+    /// Returns the versions, and the complete ones in packs, in the order of their stamps.
     async fn known_states(&self, folder: &Folder) -> Result<Vec<State>> {
         let mut states: Vec<State> = folder.versions.iter().map(State::of).collect();
         for pack in &folder.packs {

@@ -2,7 +2,7 @@
 //!
 //! A pack is a directory with one entry for each such version. The entry is the part of that version
 //! that the next one lacks, and its name is `NUMBER_FROM_UNTIL`. A version that a merge may need as
-//! its ancestor is packed as a whole, and its vector follows as `_WRITER-STAMP` for each writer.
+//! its ancestor is packed completely, and its vector follows as `_WRITER-STAMP` for each writer.
 
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, FolderHold, PinOptions, VersionVector};
@@ -17,7 +17,7 @@ pub(crate) const DAY: u64 = 24 * 3600 * 1_000_000;
 /// How long a removed or replaced file can be brought back.
 pub(crate) const HISTORY: u64 = 30 * DAY;
 
-/// A deeper directory that has changed is packed as a whole.
+/// A deeper directory that has changed is packed completely.
 const MAX_DEPTH: usize = 100;
 
 /// What a version had, and the next one had not.

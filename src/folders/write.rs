@@ -71,7 +71,7 @@ impl NewVersion {
 }
 
 impl Job<'_> {
-    /// Applies each request as a whole or not at all, and returns their results in order.
+    /// Applies each request atomically, and returns their results in order.
     pub async fn apply(&self, requests: &[Request]) -> Vec<Result<Applied>> {
         match self.try_apply(requests).await {
             Ok(results) => results,
