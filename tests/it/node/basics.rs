@@ -316,8 +316,13 @@ async fn embedded() -> Peer {
     // The fake daemon must receive no requests, because the embedded node replaces it.
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
-        config["ipfs_connector"]["embedded"] =
-            json!({ "swarm_listen_multiaddress": [], "bootstrap": [], "mdns": false });
+        config["ipfs_connector"]["embedded"] = json!({
+            "swarm_listen_multiaddress": [],
+            "bootstrap": [],
+            "mdns": false,
+            // A limit above the free space of the disk is not the one that the node reports.
+            "storage_max_bytes": 50_000_000,
+        });
     });
     peer.start().await;
     assert!(daemon.requests().is_empty());
@@ -354,7 +359,7 @@ async fn peer_with_embedded_node_adds_serves_and_unpins() {
     assert!(
         call_ok("repo/stat")
             .await
-            .contains("\"StorageMax\":10000000000")
+            .contains("\"StorageMax\":50000000")
     );
     let unpinned = peer.rest("DELETE", &format!("/pins/{cid}")).await;
     assert_eq!(unpinned.status, 200);

@@ -29,6 +29,8 @@ async fn private_peer() -> Members {
                 "gateway_listen_multiaddress": [],
                 "bootstrap": [],
                 "mdns": false,
+                // A limit above the free space of the disk is not the one that the node reports.
+                "storage_max_bytes": 50_000_000,
             });
         });
         let key = format!("/key/swarm/psk/1.0.0/\n/base16/\n{SECRET}\n");
@@ -67,7 +69,7 @@ async fn files_are_listed_found_and_removed_by_name() {
         found.contains("thesis") && !found.contains("notes"),
         "{found}"
     );
-    assert!(shown(peer, "du").await.1.contains(" of 10 GB"));
+    assert!(shown(peer, "du").await.1.contains(" of 50 MB"));
 
     let undo = |name| format!("Removed {name}. To undo that, run \"pin restore {name}\".\n");
     let removed = shown(peer, "rm thesis.pdf notes.txt").await;
