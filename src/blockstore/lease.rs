@@ -63,14 +63,12 @@ pub struct Lease {
     id: u64,
 }
 
-/// The state of the leases at the start of a garbage collection.
-pub(crate) struct CollectionStart {
+/// What the leases protect at one moment.
+pub(crate) struct Leased {
     /// Garbage collection keeps all blocks that were written at this stamp or later.
     pub(crate) horizon: u64,
     /// Roots of the DAGs that are being pinned, which garbage collection must keep.
     pub(crate) roots: Vec<Cid>,
-    /// Guard that ends the collection when it is dropped.
-    _guard: CollectionGuard,
 }
 
 /// Guard that ends the running garbage collection when it is dropped.
@@ -203,31 +201,31 @@ impl Leases {
     }
 
     /// Starts a garbage collection. Returns `None` if one is already running.
-    pub(crate) fn start_collection(&self) -> Option<CollectionStart> {
+    pub(crate) fn start_collection(&self) -> Option<(Leased, CollectionGuard)> {
         let mut state = self.inner.state.lock();
         if state.collection.is_some() {
             return None;
         }
 
-        let horizon = state
-            .leases
-            .values()
-            .map(|lease| lease.first_stamp)
-            .fold(self.stamp() + 1, u64::min);
-        let roots = state
-            .leases
-            .values()
-            .filter_map(|lease| lease.root)
-            .collect();
-
         state.collection = Some(HashSet::new());
-        Some(CollectionStart {
-            horizon,
-            roots,
-            _guard: CollectionGuard {
-                inner: Arc::clone(&self.inner),
-            },
-        })
+        let guard = CollectionGuard {
+            inner: Arc::clone(&self.inner),
+        };
+        Some((self.leased_in(&state), guard))
+    }
+
+    /// Returns what a collection would have to keep now.
+    pub(crate) fn leased(&self) -> Leased {
+        self.leased_in(&self.inner.state.lock())
+    }
+
+    fn leased_in(&self, state: &State) -> Leased {
+        let leases = state.leases.values();
+        let first_stamps = leases.clone().map(|lease| lease.first_stamp);
+        Leased {
+            horizon: first_stamps.fold(self.stamp() + 1, u64::min),
+            roots: leases.filter_map(|lease| lease.root).collect(),
+        }
     }
 
     /// Marks blocks as live for the running garbage collection, if there is one.

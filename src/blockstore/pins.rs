@@ -48,6 +48,7 @@ pub struct Pins {
     leases: Leases,
     /// Whether removed pins are remembered, which only automatic collection needs.
     records_unpins: bool,
+    n_pins: AtomicU64,
     n_unpins: AtomicU64,
     new_roots: broadcast::Sender<Cid>,
 }
@@ -59,6 +60,7 @@ impl Pins {
             catalog,
             leases,
             records_unpins,
+            n_pins: AtomicU64::new(0),
             n_unpins: AtomicU64::new(0),
             new_roots,
         }
@@ -118,6 +120,7 @@ impl Pins {
             Ok(())
         })?;
 
+        self.n_pins.fetch_add(1, Ordering::Relaxed);
         if kind == PinKind::Recursive {
             // Sending fails only if there is no subscriber.
             let _ = self.new_roots.send(cid);
@@ -151,6 +154,7 @@ impl Pins {
             Ok(())
         })?;
 
+        self.n_pins.fetch_add(1, Ordering::Relaxed);
         self.n_unpins.fetch_add(unpins.into(), Ordering::Relaxed);
         let _ = self.new_roots.send(to);
         Ok(())
@@ -186,6 +190,11 @@ impl Pins {
 
         let unpin = [UNPINS, &(!stamp).to_be_bytes(), &cid.to_bytes()].concat();
         vec![(unpin, Some(Vec::new())), deletion]
+    }
+
+    /// Returns the number of pins that were written since the start.
+    pub(crate) fn n_pins(&self) -> u64 {
+        self.n_pins.load(Ordering::Relaxed)
     }
 
     /// Returns the number of pins that were removed since the start.

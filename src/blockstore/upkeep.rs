@@ -27,6 +27,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(60);
 pub fn start(repo: &Repo, scrub_interval: Duration, tasks: &Tasks) {
     if repo.collector().is_automatic() {
         tasks.spawn_until_stopped("node automatic collection", collect_when_due(repo.clone()));
+        tasks.spawn_until_stopped("node survey of the trash", survey_when_due(repo.clone()));
     }
     tasks.spawn_until_stopped("node compaction", rearrange(repo.clone()));
     if !scrub_interval.is_zero() {
@@ -67,6 +68,14 @@ async fn collect_when_due(repo: Repo) {
             Ok(())
         })
         .await;
+    }
+}
+
+/// Keeps the figure of the reclaimable space current.
+async fn survey_when_due(repo: Repo) {
+    loop {
+        sleep(CHECK_SPACE_EVERY).await;
+        run(&repo, gc::survey_if_due).await;
     }
 }
 

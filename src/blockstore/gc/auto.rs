@@ -1,9 +1,9 @@
 //! Decides when the repository counts as full, and when and how much garbage is collected
 //! automatically.
 //!
-//! Above the watermark, garbage older than the grace period is removed. If a write does not fit or
-//! the repository counts as full, the period is shortened step by step until there is enough space,
-//! so the oldest garbage goes first.
+//! A collection removes all old garbage, and then further blocks in the order of their
+//! [rank](super::rank) until it has reached its goal. Above the watermark, the goal is to get below
+//! it. Blocks within the grace period go only if a write does not fit, or the repository is full.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -12,20 +12,20 @@ use cluster_config::Blockstore;
 use cluster_types::go::size;
 use tracing::{info, warn};
 
-use super::{Collection, FOREVER, WASTE_DIVISOR, compact_packs};
+use super::marking::Tally;
+use super::{Collection, WASTE_DIVISOR, compact_packs, rank};
 use crate::lease::stamp_before;
 use crate::{Error, Repo};
 
-/// The factor by which each step shortens the grace period.
-const GRACE_DIVISOR: u32 = 8;
-/// The shortest grace period before none is left.
-const MIN_GRACE: Duration = Duration::from_millis(100);
+/// A collection that takes longer than this to prepare frees more than it must, so that the next
+/// writes do not start another one.
+const EXPENSIVE_AFTER: Duration = Duration::from_secs(1);
 /// Like [`WASTE_DIVISOR`], if the disk lacks space that the limit would allow.
 const URGENT_WASTE_DIVISOR: u64 = 50;
 /// Minimum time until a collection that did not free enough is repeated although nothing has
 /// changed.
 const MIN_BACKOFF: Duration = Duration::from_secs(60);
-/// After a collection that did not free enough, the next one waits this many times its duration.
+/// A collection that is not urgent waits this many times the duration of the last one.
 const BACKOFF_FACTOR: u32 = 10;
 
 pub(super) struct Policy {
@@ -42,8 +42,9 @@ impl Policy {
     }
 }
 
-/// A collection that did not free enough.
+/// An automatic collection that has ended.
 pub(super) struct Attempt {
+    was_enough: bool,
     ended_at: Instant,
     took: Duration,
     was_urgent: bool,
@@ -75,6 +76,9 @@ impl Attempt {
         let causes = Causes::of(repo);
         let elapsed = self.ended_at.elapsed();
         let has_rested = elapsed >= self.took * BACKOFF_FACTOR;
+        if self.was_enough {
+            return is_urgent || has_rested;
+        }
 
         let has_changed = !self.was_urgent
             || causes.n_unpins != self.causes.n_unpins
@@ -110,8 +114,57 @@ impl Usage {
             .max((self.capacity() / 20).min(8 << 20))
     }
 
-    fn is_above(self, percent: u64) -> bool {
-        u128::from(self.used) * 100 >= u128::from(self.capacity()) * u128::from(percent)
+    /// Returns how many bytes must go until less than a percentage of the capacity is used.
+    fn excess_over(self, percent: u64) -> u64 {
+        let mark = (u128::from(self.capacity()) * u128::from(percent)).div_ceil(100);
+        let mark = u64::try_from(mark).unwrap_or(u64::MAX);
+        self.used.saturating_add(1).saturating_sub(mark)
+    }
+}
+
+/// What a collection wants to achieve.
+#[derive(Clone, Copy)]
+struct Goal {
+    watermark_percent: u64,
+    /// The free space for which it gives up even recent blocks.
+    min_free_bytes: u64,
+}
+
+impl Goal {
+    fn is_reached(self, usage: Usage) -> bool {
+        if self.min_free_bytes > 0 {
+            usage.free >= self.min_free_bytes
+        } else {
+            usage.excess_over(self.watermark_percent) == 0
+        }
+    }
+
+    /// Takes the lowest ranks out of a tally until the goal is exceeded by `slack_bytes`. Returns
+    /// the last of them.
+    fn take_ranks(self, tally: &mut Tally, usage: Usage, slack_bytes: u64) -> Option<u64> {
+        let with_slack = |n_bytes: u64| match n_bytes {
+            0 => 0,
+            n_bytes => n_bytes.saturating_add(slack_bytes),
+        };
+        let n_urgent_bytes = with_slack(self.min_free_bytes.saturating_sub(usage.free));
+        let n_excess_bytes = with_slack(usage.excess_over(self.watermark_percent));
+
+        let mut n_freed_bytes = 0;
+        let mut last = None;
+        while let Some(next) = tally.by_rank.first_entry() {
+            let n_wanted_bytes = match *next.key() {
+                rank::GARBAGE => u64::MAX,
+                rank if rank::is_recent(rank) => n_urgent_bytes,
+                _ => n_urgent_bytes.max(n_excess_bytes),
+            };
+            if n_freed_bytes >= n_wanted_bytes {
+                break;
+            }
+
+            last = Some(*next.key());
+            n_freed_bytes += next.remove();
+        }
+        last
     }
 }
 
@@ -120,13 +173,29 @@ impl Usage {
 /// or cannot write its catalog or index. Performs blocking I/O.
 pub fn reported_limit(repo: &Repo) -> u64 {
     let usage = Usage::of(repo);
-    let is_closed = usage.free < usage.headroom() || repo.write_fault().is_some();
-    let limit = if is_closed {
+    let is_full = usage.free < usage.headroom() && reclaimable_bytes(repo) == 0;
+    let limit = if is_full || repo.write_fault().is_some() {
         usage.used
     } else {
         usage.capacity()
     };
     limit.min(repo.blocks().max_bytes())
+}
+
+/// Returns the size of the trash and the garbage that the node gives up by itself when it needs
+/// room. It is zero if giving them up would not let the node take more. Performs blocking I/O.
+pub fn reclaimable_bytes(repo: &Repo) -> u64 {
+    let usage = Usage::of(repo);
+    let n_bytes = repo.collector().survey.n_reclaimable_bytes();
+    let n_bytes = n_bytes.min(usage.used);
+
+    let is_enough = usage.free.saturating_add(n_bytes) >= usage.headroom();
+    let can_collect = !repo.has_lost_pins() && repo.blocks().outage().is_none();
+    if is_enough && can_collect && repo.write_fault().is_none() {
+        n_bytes
+    } else {
+        0
+    }
 }
 
 /// Collects garbage if that is automatic and due. `needed_bytes` is the size of a write that was
@@ -144,7 +213,7 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
     }
 
     let is_urgent = usage.free < usage.headroom().max(needed_bytes);
-    let is_due = is_urgent || usage.is_above(policy.watermark_percent);
+    let is_due = is_urgent || usage.excess_over(policy.watermark_percent) > 0;
     if !is_due {
         return;
     }
@@ -154,20 +223,23 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
         return;
     }
 
+    let started_at = Instant::now();
     let Some(spared) = repo.collector().gate.pass() else {
         return;
     };
 
-    let started_at = Instant::now();
     let causes = Causes::of(repo);
+    repo.collector().survey.set_spared(spared.clone());
     let _leases = repo.leases().protect_dags(spared);
-    // Twice the headroom keeps the next write from starting another collection.
-    let wanted_bytes = if is_urgent {
-        needed_bytes.saturating_add(2 * usage.headroom())
-    } else {
-        0
+    let goal = Goal {
+        watermark_percent: policy.watermark_percent,
+        min_free_bytes: if is_urgent {
+            needed_bytes.saturating_add(usage.headroom())
+        } else {
+            0
+        },
     };
-    match collect(repo, policy, wanted_bytes) {
+    match collect(repo, goal, started_at) {
         Ok(()) | Err(Error::Stopped) => {}
         Err(cause) => warn!(target: "node", "automatic garbage collection: {cause}"),
     }
@@ -178,69 +250,68 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
         info!(target: "node", routine = true, "automatic garbage collection has freed {freed}");
     }
 
-    let is_enough = if is_urgent {
-        after.free >= wanted_bytes
-    } else {
-        !after.is_above(policy.watermark_percent)
-    };
-    let causes = Causes {
-        used_bytes: after.used,
-        ..causes
-    };
-    *last = (!is_enough).then(|| Attempt {
+    *last = Some(Attempt {
+        was_enough: goal.is_reached(after),
         ended_at: Instant::now(),
         took: started_at.elapsed(),
         was_urgent: is_urgent,
-        causes,
+        causes: Causes {
+            used_bytes: after.used,
+            ..causes
+        },
     });
+}
+
+/// Returns the grace period, which is zero without automatic collection.
+pub(super) fn grace(repo: &Repo) -> Duration {
+    let policy = repo.collector().policy.as_ref();
+    policy.map_or(Duration::ZERO, |policy| policy.grace)
 }
 
 /// Forgets the unpins whose grace period is over. Performs blocking I/O.
 pub(crate) fn forget_old_unpins(repo: &Repo) -> Result<(), Error> {
-    let grace = repo
-        .collector()
-        .policy
-        .as_ref()
-        .map_or(Duration::ZERO, |policy| policy.grace);
-    repo.pins().forget_unpins(stamp_before(grace))
+    repo.pins().forget_unpins(stamp_before(grace(repo)))
 }
 
-/// Removes the garbage that is older than the grace period, and younger garbage until
-/// `wanted_bytes` are free.
-fn collect(repo: &Repo, policy: &Policy, wanted_bytes: u64) -> Result<(), Error> {
+/// Removes the old garbage, and as many further blocks as the goal needs.
+fn collect(repo: &Repo, goal: Goal, started_at: Instant) -> Result<(), Error> {
     if repo.has_lost_pins() {
         return Err(Error::message(
             "it is suspended because pins may be lost; see `ipfs-cluster-ctl health summary`",
         ));
     }
 
-    let collection = Collection::mark(repo, Some(stamp_before(policy.grace)))?;
-    let mut grace = policy.grace;
+    let collection = Collection::mark(repo, Some(grace(repo)))?;
+    let mut tally = collection.marking.tally()?;
+    let slack_bytes = if started_at.elapsed() >= EXPENSIVE_AFTER {
+        Usage::of(repo).headroom()
+    } else {
+        0
+    };
+
+    // One sweep is enough, unless a disk gets back less than the size of the blocks.
     loop {
-        let is_last_step = grace < MIN_GRACE;
-        let before = if is_last_step {
-            FOREVER
-        } else {
-            stamp_before(grace)
-        };
-        collection.sweep(before, &mut |_| {})?;
+        let usage = Usage::of(repo);
+        let max_rank = goal.take_ranks(&mut tally, usage, slack_bytes);
+        if let Some(max_rank) = max_rank {
+            collection.sweep(max_rank, &mut |_| {})?;
+        }
 
         let usage = Usage::of(repo);
         let is_disk_short =
-            usage.free < wanted_bytes && usage.capacity() < repo.blocks().max_bytes();
+            usage.free < goal.min_free_bytes && usage.capacity() < repo.blocks().max_bytes();
         if is_disk_short {
             compact_packs(repo, URGENT_WASTE_DIVISOR);
         }
 
-        let is_done = is_last_step
-            || Usage::of(repo).free >= wanted_bytes
-            || repo.blocks().outage().is_some();
-        if is_done {
+        let has_room = Usage::of(repo).free >= goal.min_free_bytes;
+        if max_rank.is_none() || has_room || repo.blocks().outage().is_some() {
             break;
         }
-        grace /= GRACE_DIVISOR;
     }
 
+    let survey = &repo.collector().survey;
+    survey.set_reclaimable(tally.n_reclaimable_bytes());
     let gap = collection.end();
     compact_packs(repo, WASTE_DIVISOR);
     gap.map_or(Ok(()), Err)

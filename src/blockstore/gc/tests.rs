@@ -5,9 +5,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use cluster_types::Block;
 
 use super::*;
-use crate::Pin;
+use crate::lease::stamp_before;
 use crate::testing::{args, block, block_with_codec, node, open, repo};
 use crate::tests::{allocated_bytes, corrupt, noise};
+use crate::{Pin, PinKind};
 
 fn removed(repo: &Repo) -> Vec<Cid> {
     let mut all = Vec::new();
@@ -386,4 +387,99 @@ fn repository_counts_as_full_before_its_last_byte() {
         repo.put(&[noise(3, 60_000)]).is_err(),
         "nothing is collected unless that is configured"
     );
+}
+
+/// Puts files into the trash, each with its age in seconds and whether a guest has removed it.
+fn fill_trash(repo: &Repo, files: &[(&[Block], u64, bool)]) {
+    let removals: Vec<Removal> = files
+        .iter()
+        .map(|(file, age, is_of_guest)| Removal {
+            root: file[file.len() - 1].cid,
+            stamp: stamp_before(Duration::from_secs(*age)),
+            is_of_guest: *is_of_guest,
+        })
+        .collect();
+    let list = move |_: &dyn Fn(&Cid) -> bool| Ok(removals.clone());
+    repo.collector().set_trash(Box::new(list));
+}
+
+#[test]
+fn garbage_goes_before_guests_and_guests_before_the_oldest_other_removal() {
+    let (_dir, repo) = automatic(0);
+    let [newest, oldest, guests, garbage] = [1, 2, 3, 4].map(|seed| file(&repo, seed, 6));
+    fill_trash(
+        &repo,
+        &[
+            (&newest, 20, false),
+            (&oldest, 30, false),
+            (&guests, 10, true),
+        ],
+    );
+
+    // Each further pin exceeds the watermark by less than one of the files.
+    let order = [&garbage, &guests, &oldest, &newest];
+    for n_gone in 1..=order.len() {
+        pin(&repo, &file(&repo, 10 + n_gone as u64, 6));
+        *repo.collector().running.lock() = None;
+        make_space(&repo, 0);
+
+        let stored = order.map(|blocks| n_stored(&repo, blocks));
+        let expected = std::array::from_fn(|at| if at < n_gone { 0 } else { 7 });
+        assert_eq!(stored, expected);
+    }
+}
+
+#[test]
+fn recent_removals_go_last_and_a_guest_goes_first_among_them() {
+    let (_dir, repo) = automatic(3600);
+    let [operators, guests] = [1, 2].map(|seed| file(&repo, seed, 15));
+    for removed in [&operators, &guests] {
+        pin(&repo, removed);
+        repo.pins().remove(removed[15].cid, true).unwrap();
+    }
+    fill_trash(&repo, &[(&operators, 0, false), (&guests, 0, true)]);
+
+    make_space(&repo, 0);
+    assert_eq!(repo.stat().n_objects, 32, "the watermark spares both");
+
+    let _lease = repo.leases().acquire(None);
+    file(&repo, 3, 25);
+    assert_eq!(n_stored(&repo, &guests), 0);
+    assert_eq!(n_stored(&repo, &operators), 16);
+}
+
+#[test]
+fn older_removal_leaves_the_blocks_that_it_shares_with_a_newer_one() {
+    let (_dir, repo) = automatic(0);
+    let shared = file(&repo, 1, 10);
+    let version = |seed| {
+        let mut blocks = file(&repo, seed, 10);
+        let root = node(&[shared[10].cid, blocks[10].cid]);
+        repo.put(std::slice::from_ref(&root)).unwrap();
+        blocks.push(root);
+        blocks
+    };
+    let [older, newer] = [2, 3].map(version);
+    fill_trash(&repo, &[(&older, 20, false), (&newer, 10, false)]);
+
+    make_space(&repo, 0);
+    let stored = [&older, &newer, &shared].map(|blocks| n_stored(&repo, blocks));
+    assert_eq!(stored, [0, 12, 11]);
+}
+
+#[test]
+fn trash_counts_as_free_space_until_it_is_collected() {
+    let (_dir, repo) = automatic(3600);
+    let [kept, trashed] = [1, 2].map(|seed| file(&repo, seed, 24));
+    pin(&repo, &kept);
+    assert_eq!(reported_limit(&repo), repo.stat().n_bytes, "it is full");
+
+    fill_trash(&repo, &[(&trashed, 0, false)]);
+    survey_if_due(&repo).unwrap();
+    let n_bytes: usize = trashed.iter().map(|block| block.data.len()).sum();
+    assert_eq!(reclaimable_bytes(&repo), n_bytes as u64);
+    assert_eq!(reported_limit(&repo), 1_000_000);
+
+    assert_eq!(removed(&repo).len(), 25);
+    assert_eq!(reclaimable_bytes(&repo), 0);
 }
