@@ -33,6 +33,7 @@ mod session;
 pub mod space;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod usage;
 
 use std::sync::Arc;
 
@@ -65,6 +66,7 @@ pub use self::file_info::{FileInfoApi, PublicHosts};
 pub use self::links::LinkApi;
 pub use self::names::{FolderUpload, NameApi, Publication};
 pub use self::session::Session;
+pub use self::usage::UsageApi;
 
 /// Strips the appended causes from the error messages of an add request, because the Go
 /// implementation sends none.
@@ -732,6 +734,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Revokes the tokens that have the given name, ID or secret.
     async fn revoke_token(&self, _name_or_id: &str) -> Result<Revocation> {
         no_tokens()
+    }
+
+    /// Returns the operations on the trash and on quotas, if this peer offers them.
+    #[doc(hidden)]
+    fn usage(&self) -> Option<Arc<dyn UsageApi>> {
+        None
     }
 
     /// Returns the operations on links, if this peer offers them.

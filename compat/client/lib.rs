@@ -36,6 +36,7 @@ mod tests;
 mod transport;
 mod upload;
 mod url;
+mod usage;
 mod wait;
 
 use std::sync::Arc;
@@ -118,6 +119,31 @@ pub enum Host {
     /// A URL and its TLS settings, which replace [`Options::tls`]. Credentials in the URL replace
     /// those of the client.
     Url(Box<ApiUrl>, Option<tls::Client>),
+}
+
+impl Host {
+    /// Returns whether this is an address of this machine, and leaves the choice of TLS open.
+    #[doc(hidden)]
+    pub fn is_loopback_without_scheme(&self) -> bool {
+        match self {
+            Self::Multiaddr(address) => {
+                let text = address.to_string();
+                matches!(
+                    text.split('/').collect::<Vec<_>>()[..],
+                    ["", "ip4" | "ip6" | "dns" | "dns4" | "dns6", host, "tcp", _] if is_loopback(host)
+                )
+            }
+            Self::Url(url, _) => {
+                let is_open = url.is_https().is_none() && !url.has_credentials();
+                is_open && is_loopback(url.authority.host().trim_matches(['[', ']']))
+            }
+        }
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    let ip = host.parse::<std::net::IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
 /// A client for the REST API of a Rust or Go cluster peer.

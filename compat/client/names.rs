@@ -88,7 +88,7 @@ impl RestClient {
         names: &[String],
         expire_in: Option<Duration>,
     ) -> Result<CreatedToken> {
-        self.create_limited_token(token_name, ("publish", names.join(",")), expire_in)
+        self.create_limited_token(token_name, [("publish", names.join(","))], expire_in)
             .await
     }
 
@@ -100,21 +100,23 @@ impl RestClient {
     ) -> Result<CreatedToken> {
         self.create_limited_token(
             token_name,
-            ("scope", cluster_types::OWN_SCOPE.into()),
+            [("scope", cluster_types::OWN_SCOPE.into())],
             expire_in,
         )
         .await
     }
 
-    async fn create_limited_token(
+    pub(super) async fn create_limited_token<const N: usize>(
         &self,
         token_name: &str,
-        (key, limit): (&str, String),
+        limits: [(&str, String); N],
         expire_in: Option<Duration>,
     ) -> Result<CreatedToken> {
         let mut query = Query::parse("");
         query.set("name", token_name);
-        query.set(key, limit);
+        for (key, limit) in limits {
+            query.set(key, limit);
+        }
         if let Some(span) = expire_in {
             query.set("expire-in", span.to_string());
         }

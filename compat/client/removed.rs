@@ -31,6 +31,13 @@ impl RestClient {
         self.list_removed(format!("/removed{query}files=true"))
     }
 
+    /// Like [`Self::removed_files`], and says whether the content is still there, unless the peer
+    /// is too old to tell. That costs requests to the IPFS daemons.
+    pub fn trash(&self, since: Option<Duration>) -> Items<RemovedPin> {
+        let query = since.map_or_else(|| "?".to_owned(), |since| since_query(since) + "&");
+        self.list_removed(format!("/removed{query}files=true&content=true"))
+    }
+
     fn list_removed(&self, target: String) -> Items<RemovedPin> {
         self.stream::<RemovedPin>(Method::GET, target, Payload::None)
             .map_err(explain_unknown_route)
@@ -39,7 +46,18 @@ impl RestClient {
 
     /// Restores a removed pin with its options and claims (`POST /removed/{cid}/restore`).
     pub async fn restore_pin(&self, cid: Cid) -> Result<RestoredPin> {
-        self.document(Method::POST, &format!("/removed/{cid}/restore"))
+        self.restore_one(format!("/removed/{cid}/restore")).await
+    }
+
+    /// Like [`Self::restore_pin`], but fails if the content is gone. An earlier release restores
+    /// the pin anyway.
+    pub async fn restore_if_present(&self, cid: Cid) -> Result<RestoredPin> {
+        self.restore_one(format!("/removed/{cid}/restore?if-present=true"))
+            .await
+    }
+
+    async fn restore_one(&self, target: String) -> Result<RestoredPin> {
+        self.document(Method::POST, &target)
             .await
             .map_err(explain_unknown_route)
     }
@@ -47,7 +65,16 @@ impl RestClient {
     /// Restores the pins of users, tokens and secrets that were removed within the given time
     /// (`POST /removed/restore`).
     pub fn restore_pins(&self, since: Duration) -> Items<RestoredPin> {
-        let target = format!("/removed/restore{}", since_query(since));
+        self.restore_all(since_query(since))
+    }
+
+    /// Like [`Self::restore_pins`], but a pin whose content is gone gets an error in its result.
+    pub fn restore_present(&self, since: Duration) -> Items<RestoredPin> {
+        self.restore_all(since_query(since) + "&if-present=true")
+    }
+
+    fn restore_all(&self, query: String) -> Items<RestoredPin> {
+        let target = format!("/removed/restore{query}");
         self.stream::<RestoredPin>(Method::POST, target, Payload::None)
             .map_err(explain_unknown_route)
             .boxed()
@@ -69,23 +96,26 @@ impl Error {
     pub fn is_undo_unsupported(&self) -> bool {
         self.message == UNSUPPORTED
     }
+
+    /// Replaces the router's response to an unknown route, which Go peers and older Rust peers
+    /// send. A peer that has the route may also respond with 404, and its message is kept.
+    pub(super) fn for_unknown_route(self, message: &str) -> Self {
+        match (self.code, self.message.trim()) {
+            (404, "not found" | "404 page not found") | (405, _) => Self {
+                code: 404,
+                message: message.into(),
+            },
+            _ => self,
+        }
+    }
 }
 
 fn since_query(since: Duration) -> String {
     format!("?since={}", escape(&since.to_string()))
 }
 
-/// Replaces the router's response to an unknown route, which Go peers and older Rust peers send. A
-/// peer that has the route but does not remember a CID also responds with 404, and its message is
-/// kept.
 fn explain_unknown_route(error: Error) -> Error {
-    match (error.code, error.message.trim()) {
-        (404, "not found" | "404 page not found") | (405, _) => Error {
-            code: 404,
-            message: UNSUPPORTED.into(),
-        },
-        _ => error,
-    }
+    error.for_unknown_route(UNSUPPORTED)
 }
 
 #[cfg(test)]

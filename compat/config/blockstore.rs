@@ -7,7 +7,7 @@ use std::path::{self, PathBuf};
 
 use cluster_types::go::time::Duration;
 
-use super::declare::{Codec, IfPresent, KeyLocation, NonEmpty, section};
+use super::declare::{Codec, IfPresent, KeyLocation, WithDays, section};
 use super::json::{self, Json, Kind, Writer};
 use super::section::{Component, Env, Key, require};
 use super::value::{Size, Value, mismatch};
@@ -26,10 +26,10 @@ section! {
         pub gc_watermark: u64 = 90 => "GCWatermark" IfPresent;
         /// How long an automatic collection spares recently written blocks and recently unpinned
         /// content, unless their space is needed. Default 24 hours.
-        pub gc_grace: Duration = Duration::from_hours(24) => "GCGrace" NonEmpty;
+        pub gc_grace: Duration = Duration::from_hours(24) => "GCGrace" WithDays;
         /// The time in which the scrub reads all pack files once. Default 30 days. Zero disables
         /// the scrub.
-        pub scrub_interval: Duration = Duration::from_hours(30 * 24) => "ScrubInterval" NonEmpty;
+        pub scrub_interval: Duration = Duration::from_hours(30 * 24) => "ScrubInterval" WithDays;
     }
 }
 

@@ -202,6 +202,10 @@ impl Codec<PathBuf> for NonEmpty {
 
 /// A codec for durations, which the file holds as strings.
 pub(super) trait DurationCodec {
+    fn text(&self, value: Duration) -> String {
+        value.to_string()
+    }
+
     fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String>;
 }
 
@@ -209,7 +213,7 @@ impl<S: DurationCodec> Codec<Duration> for S {
     type Stored = String;
 
     fn store(&self, value: &Duration, _include_defaults: bool) -> String {
-        value.to_string()
+        self.text(*value)
     }
 
     fn apply(
@@ -225,6 +229,19 @@ impl<S: DurationCodec> Codec<Duration> for S {
 impl DurationCodec for NonEmpty {
     fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String> {
         set_duration(&at, text, value)
+    }
+}
+
+/// Like [`NonEmpty`], with the units `d` and `w` of the command line. Go knows no key that has it.
+pub(super) struct WithDays;
+
+impl DurationCodec for WithDays {
+    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String> {
+        match cluster_types::parse_span(text) {
+            Some(span) => *value = span,
+            None => set_duration(&at, text, value)?,
+        }
+        Ok(())
     }
 }
 

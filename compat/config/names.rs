@@ -9,7 +9,7 @@ use cluster_types::go::time::Duration;
 use cluster_types::{Multiaddr, check_published_name, parse_peer_id};
 
 use super::Embedded;
-use super::declare::{AddrList, NonEmpty, NonZeroBytes, Plain, section};
+use super::declare::{AddrList, NonZeroBytes, Plain, WithDays, section};
 use super::section::{Component, require};
 
 /// Maximum length of a domain name and of one of its labels. See RFC 1035, section 2.3.4.
@@ -32,12 +32,12 @@ section! {
         /// follows it. Default empty.
         pub ipns_keys: BTreeMap<String, String> = BTreeMap::new() => "IPNSKeys" Plain unless_default;
         /// How long resolvers may cache these records. Default 1 minute, at most 24 hours.
-        pub ipns_ttl: Duration = Duration::from_secs(60) => "IPNSTTL" NonEmpty;
+        pub ipns_ttl: Duration = Duration::from_secs(60) => "IPNSTTL" WithDays;
         /// Published names, each with the `/ipns/` path from which this peer takes its versions.
         /// Default empty.
         pub follow: BTreeMap<String, String> = BTreeMap::new() => "Follow" Plain unless_default;
         /// How often the sources are checked. Default 1 hour, at least 1 second.
-        pub follow_interval: Duration = Duration::from_hours(1) => "FollowInterval" NonEmpty unless_default;
+        pub follow_interval: Duration = Duration::from_hours(1) => "FollowInterval" WithDays unless_default;
         /// Maximum size of one version of a followed name, in bytes. Default 1 GB.
         pub follow_max_size: u64 = 1_000_000_000 => "FollowMaxSize" NonZeroBytes unless_default;
         /// Followed names, each with a size that replaces `follow_max_size`. Default empty.
@@ -296,6 +296,12 @@ mod tests {
             let message = parse(&format!("\"names\": {section}"), &[]).unwrap_err();
             assert!(message.contains(expected), "{section}: {message}");
         }
+    }
+
+    #[test]
+    fn interval_may_be_given_in_days() {
+        let config = parse(r#""names": {"follow_interval": "1d"}"#, &[]).unwrap();
+        assert_eq!(config.names.follow_interval.to_std().as_secs(), 24 * 3600);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use cluster_types::go::time::Duration;
 
-use super::declare::{NonEmpty, Plain, section};
+use super::declare::{Plain, WithDays, section};
 use super::section::{Component, require};
 
 section! {
@@ -13,10 +13,10 @@ section! {
     Verify, VerifyTable = "verify.jsonConfig" {
         /// Minimum time between the starts of two passes over the pinset. Default 24 h. Zero
         /// disables verification.
-        pub interval: Duration = Duration::from_hours(24) => "Interval" NonEmpty;
+        pub interval: Duration = Duration::from_hours(24) => "Interval" WithDays;
         /// Time per day that the IPFS daemon may spend on verification. Default 1 h, at most 24 h.
         /// Zero disables verification.
-        pub daily_budget: Duration = Duration::from_hours(1) => "DailyBudget" NonEmpty;
+        pub daily_budget: Duration = Duration::from_hours(1) => "DailyBudget" WithDays;
         /// Whether the pins that a lower Go cluster lists count as replicas, although their content
         /// cannot be read through its proxy. Default false.
         pub trust_go_cluster: bool = false => "TrustGoCluster" Plain unless_default;

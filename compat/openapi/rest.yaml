@@ -177,6 +177,7 @@ paths:
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
+        "409": { $ref: "#/components/responses/OverQuota" }
         # with stream-channels=false; wrong hashes and chunkers too
         "500": { $ref: "#/components/responses/Failed" }
   /allocations:
@@ -334,6 +335,7 @@ paths:
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
+        "409": { $ref: "#/components/responses/OverQuota" }
         # the pin to update from
         "404": { $ref: "#/components/responses/NotFound" }
         # replication factors that cannot be, an expiry in the past, another mode than it has
@@ -500,6 +502,7 @@ paths:
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
+        "409": { $ref: "#/components/responses/OverQuota" }
         "404": { $ref: "#/components/responses/NotFound" }
         # also where the path cannot be resolved
         "500": { $ref: "#/components/responses/Failed" }
@@ -594,14 +597,27 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
+  /space:
+    get:
+      operationId: space
+      tags: [health]
+      summary: Says what takes the space
+      description: A token with the scope `own` gets only its own usage.
+      responses:
+        "200": { description: The parts, content: { application/json: { schema: { $ref: "#/components/schemas/SpaceUsage" } } } }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
   /removed:
     get:
       operationId: removedPins
       tags: [pins]
       summary: Lists the removed and expired pins that this peer remembers
+      description: A token with the scope `own` gets its own removals.
       parameters:
         - { name: since, in: query, description: A positive duration. Only pins that were removed within that time are listed., schema: { type: string }, example: 1h }
         - { name: files, in: query, description: "Adds the size, kind and file name of each pin.", schema: { type: boolean } }
+        - { name: content, in: query, description: Adds whether the content of each pin is still there., schema: { type: boolean } }
       responses:
         "200":
           description: One document for each pin, the most recent removal first
@@ -618,9 +634,10 @@ paths:
       operationId: restorePins
       tags: [pins]
       summary: Restores the pins of users, tokens and secrets that were removed recently
-      description: Needs the scope `write`. If a pin cannot be restored, its document has an `error` and the request continues.
+      description: Needs the scope `write` or `own`. If a pin cannot be restored, its document has an `error` and the request continues.
       parameters:
         - { name: since, in: query, required: true, description: A positive duration. Pins that were removed within that time are restored., schema: { type: string }, example: 1h }
+        - { $ref: "#/components/parameters/if-present" }
       responses:
         "200":
           description: One document for each pin
@@ -640,10 +657,13 @@ paths:
       tags: [pins]
       summary: Restores a removed pin with its options and claims
       description: >-
-        Needs the scope `write`. An expiry time that has passed is removed. The pin is restored even if its content is
-        missing. The status is 404 if the peer does not remember the CID.
+        Needs the scope `write` or `own`. An expiry time that has passed is removed. The status is 404 if the peer does not
+        remember the CID.
+      parameters:
+        - { $ref: "#/components/parameters/if-present" }
       responses:
         "200": { description: The pin and the state of its content, content: { application/json: { schema: { $ref: "#/components/schemas/RestoredPin" } } } }
+        "409": { $ref: "#/components/responses/OverQuota" }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -710,6 +730,7 @@ paths:
       summary: Collects garbage in the peers' daemons
       parameters:
         - { $ref: "#/components/parameters/local" }
+        - { name: freed, in: query, description: Adds the bytes that each peer has freed., schema: { type: boolean } }
       responses:
         "200": { description: What was removed, content: { application/json: { schema: { $ref: "#/components/schemas/GlobalRepoGc" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
@@ -1087,6 +1108,7 @@ paths:
       parameters:
         - { name: name, in: query, description: Required without `share`, schema: { type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$" } }
         - { name: scope, in: query, description: Required without `publish` and `share`, schema: { type: string, enum: [own, read, add, write, admin] } }
+        - { name: quota, in: query, description: "With the scope `own`, the most that the name may store, such as 5GB, or `none`. Without it, the name keeps its quota.", schema: { type: string } }
         - { name: publish, in: query, description: "In place of a scope, up to 8 comma-separated names that the token may publish", schema: { type: string } }
         - { name: expire-in, in: query, description: "A lifetime such as 12h or 30d. Without it a token does not expire, and a link lasts a week.", schema: { type: string } }
         - { name: share, in: query, description: "In place of a scope, a pinned CID and optionally a percent-encoded path below it", schema: { type: string } }
@@ -1131,6 +1153,22 @@ paths:
                 properties:
                   revoked: { type: array, items: { $ref: "#/components/schemas/ScopedToken" } }
                   warning: { type: string }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /tokens/{token}/quota:
+    put:
+      operationId: setQuota
+      tags: [tokens]
+      summary: Sets or lifts the quota of a token with the scope `own`
+      description: Needs the scope `admin`.
+      parameters:
+        - { name: token, in: path, required: true, description: Its name, schema: { type: string } }
+        - { name: quota, in: query, required: true, description: "A size such as 5GB, or `none`", schema: { type: string }, example: 5GB }
+      responses:
+        "200": { description: The usage with the new quota, content: { application/json: { schema: { $ref: "#/components/schemas/GuestUsage" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
@@ -1499,7 +1537,9 @@ components:
     sort: { name: sort, in: query, description: "The order; behind a - the greatest comes first. `name` and `expires` list the pins that have one", schema: { type: string, enum: [cid, name, created, expires, -cid, -name, -created, -expires] } }
     limit: { name: limit, in: query, description: Pins of a page, schema: { type: integer, minimum: 1, maximum: 10000 } }
     cursor: { name: cursor, in: query, description: "What the header `X-Next-Cursor` of the page before has; of the same query", schema: { type: string } }
+    if-present: { name: if-present, in: query, description: "Refuses a pin whose content is missing, which is otherwise restored. A token with the scope `own` always gets that refusal.", schema: { type: boolean } }
   responses:
+    OverQuota: { description: The content does not fit into the token's quota, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     Nothing: { description: Done; there is nothing to say }
     Refused: { description: The request cannot be read, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     Unauthorized: { description: Credentials are missing or wrong, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
@@ -1631,18 +1671,20 @@ components:
         pin: { $ref: "#/components/schemas/Pin" }
         removed_at: { $ref: "#/components/schemas/Time" }
         file: { $ref: "#/components/schemas/FileInfo" }
+        content: { $ref: "#/components/schemas/ContentState" }
+    ContentState:
+      type: string
+      enum: [present, missing, unknown]
+      description: >-
+        `present` if an IPFS daemon of the cluster has all blocks. `missing` if none has; a restored pin then stays incomplete
+        unless another IPFS node provides the content. `unknown` if some daemons could not be checked.
     RestoredPin:
       type: object
       additionalProperties: false
       required: [pin, content, was_expired]
       properties:
         pin: { $ref: "#/components/schemas/Pin" }
-        content:
-          type: string
-          enum: [present, missing, unknown]
-          description: >-
-            `present` if an IPFS daemon of the cluster has all blocks. `missing` if none has; the pin then stays incomplete
-            unless another IPFS node provides the content. `unknown` if some daemons could not be checked.
+        content: { $ref: "#/components/schemas/ContentState" }
         was_expired: { type: boolean, description: Whether an expiry time had passed and was removed }
         error: { type: string, description: Why the pin was not restored. Absent if it was. }
     Status:
@@ -1725,6 +1767,10 @@ components:
                   additionalProperties: false
                   properties: { key: { type: string, nullable: true }, error: { type: string } }
               error: { type: string }
+        freed:
+          type: object
+          description: "With `freed`, the bytes by which each repository has shrunk, by peer ID."
+          additionalProperties: { type: integer, minimum: 0 }
         kept:
           type: object
           description: What the peers have kept of pins that their daemons do not have completely, by peer ID.
@@ -1873,6 +1919,33 @@ components:
         raw_free_bytes: { type: integer, minimum: 0 }
         usable_total_bytes: { type: integer, minimum: 0 }
         usable_free_bytes: { type: integer, minimum: 0 }
+    SpaceUsage:
+      type: object
+      additionalProperties: false
+      required: [guests]
+      properties:
+        cluster:
+          type: object
+          description: What no guest uses. The sizes include every replica.
+          additionalProperties: false
+          required: [files_bytes, versions_bytes, trash_bytes, other_bytes, free_bytes]
+          properties:
+            files_bytes: { type: integer, minimum: 0 }
+            versions_bytes: { type: integer, minimum: 0, description: What only older versions of folders and published names need }
+            trash_bytes: { type: integer, minimum: 0, description: Removed content that is still on the disks }
+            other_bytes: { type: integer, minimum: 0, description: "The rest, such as the daemons' own pins and caches" }
+            free_bytes: { type: integer, minimum: 0, description: What is left without the trash }
+        guests: { type: array, items: { $ref: "#/components/schemas/GuestUsage" } }
+    GuestUsage:
+      type: object
+      additionalProperties: false
+      required: [name, used_bytes, quota_bytes]
+      properties:
+        name: { type: string }
+        used_bytes: { type: integer, minimum: 0, description: The size of one replica of each pin. The quota limits this. }
+        quota_bytes: { type: integer, minimum: 0, nullable: true }
+        stored_bytes: { type: integer, minimum: 0, description: The size of all replicas of the pins that only guests need }
+        warning: { type: string, description: "After a change, the peers that have not stored it" }
     Fetching:
       type: object
       additionalProperties: false
@@ -1991,6 +2064,7 @@ components:
         revoked_at: { type: string, format: date-time, nullable: true }
         created_by: { type: string, description: "Only in the list of tokens, if known: user:NAME, token:NAME or anonymous" }
         own: { type: boolean, description: "If present, the token has the scope `own`, and its `scope` is `add`" }
+        quota_bytes: { type: integer, minimum: 0, description: "With `own`, the quota, if there is one" }
         share: { type: string, description: "If present, the token is a link to this path, and its scope does not apply. With `latest`, the path starts with a published name." }
         ended: { type: boolean, description: "If present, the link's content has been removed or has expired" }
         publish: { type: array, items: { type: string }, description: "If present, the token can only publish these names, and its scope does not apply" }

@@ -147,6 +147,9 @@ pub(super) async fn metrics(call: Call) -> Answer {
 
 /// Handles `POST /ipfs/gc`: runs garbage collection on the IPFS daemons.
 pub(super) async fn repo_gc(call: Call) -> Answer {
-    let report = call.api.collect_garbage(call.is_local()).await?;
+    let report = match call.api.usage() {
+        Some(usage) if call.flag("freed")? => usage.empty_trash(call.is_local()).await?,
+        _ => call.api.collect_garbage(call.is_local()).await?,
+    };
     Ok(respond::json(StatusCode::OK, &report))
 }

@@ -32,6 +32,7 @@ mod removed;
 mod restore;
 mod status;
 mod tokens;
+mod usage;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -200,10 +201,12 @@ enum Endpoint {
     Capacity,
     Replicas,
     EndClaim,
+    Space,
+    SetQuota,
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 81] = [
+const ROUTES: [(&str, &str, Endpoint); 83] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -303,6 +306,8 @@ const ROUTES: [(&str, &str, Endpoint); 81] = [
     ("GET", "/archive", Endpoint::Archive),
     ("PUT", "/archive/runs/{run}", Endpoint::RecordRun),
     ("DELETE", "/pins/{hash}/claims", Endpoint::EndClaim),
+    ("GET", "/space", Endpoint::Space),
+    ("PUT", "/tokens/{token}/quota", Endpoint::SetQuota),
 ];
 
 impl Endpoint {
@@ -312,7 +317,8 @@ impl Endpoint {
         use Endpoint::*;
         Permission::Needs(match self {
             Health | Ready => return Permission::Public,
-            Files | File | Capacity | Replicas => Scope::Read,
+            Files | File | Capacity | Replicas | Space => Scope::Read,
+            SetQuota => Scope::Admin,
             RenameFile | EndClaim => Scope::Write,
             Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph
             | Alerts | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary
@@ -389,6 +395,8 @@ impl Endpoint {
             Self::File => file_info::one(call).boxed(),
             Self::RenameFile => file_info::rename(call).boxed(),
             Self::Capacity => file_info::capacity(call).boxed(),
+            Self::Space => usage::space(call).boxed(),
+            Self::SetQuota => usage::set_quota(call).boxed(),
             Self::Content => content::content(call).boxed(),
             Self::Names => names::list(call).boxed(),
             Self::Name => names::get(call).boxed(),

@@ -8,13 +8,18 @@ use http::StatusCode;
 
 use super::error::{Failure, document};
 use super::pins::cid;
-use super::{Answer, Call};
+use super::{Answer, Call, usage};
 
 /// Handles `GET /removed`: lists the removed pins that this peer remembers.
 pub(super) async fn list(call: Call) -> Answer {
     let has_files = call.flag("files")?;
+    let since = since(&call)?;
 
-    let records = call.api.removed_pins(since(&call)?);
+    let records = if call.flag("content")? {
+        usage::api(&call)?.trash(since)
+    } else {
+        call.api.removed_pins(since)
+    };
     let shown = records.map_ok(move |mut record| {
         if !has_files {
             record.file = None;
@@ -26,7 +31,12 @@ pub(super) async fn list(call: Call) -> Answer {
 
 /// Handles `POST /removed/{hash}/restore`: restores one pin.
 pub(super) async fn restore(call: Call) -> Answer {
-    let restored = call.api.restore_pin(cid(&call)?).await?;
+    let cid = cid(&call)?;
+    let restored = if call.flag("if-present")? {
+        usage::api(&call)?.restore_if_present(cid).await?
+    } else {
+        call.api.restore_pin(cid).await?
+    };
     Ok(respond::json(StatusCode::OK, &restored))
 }
 
@@ -35,7 +45,12 @@ pub(super) async fn restore_recent(call: Call) -> Answer {
     let missing = || Failure::bad_request("parameter since is missing; give a duration such as 1h");
     let since = since(&call)?.ok_or_else(missing)?;
 
-    Ok(respond::stream(call.api.restore_pins(since), document).await)
+    let restored = if call.flag("if-present")? {
+        usage::api(&call)?.restore_present(since)
+    } else {
+        call.api.restore_pins(since)
+    };
+    Ok(respond::stream(restored, document).await)
 }
 
 /// Handles `DELETE /removed/{hash}`: makes all members forget a removed pin.

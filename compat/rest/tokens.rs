@@ -13,7 +13,7 @@ use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
 
 use super::error::Failure;
-use super::{Answer, Call};
+use super::{Answer, Call, usage};
 
 /// The response to `POST /tokens`.
 #[derive(serde::Serialize)]
@@ -38,7 +38,7 @@ pub(super) async fn create(call: Call) -> Answer {
     if query.contains("share") {
         return create_link(call).await;
     }
-    refuse_unknown(query, &["name", "scope", "publish", "expire-in"])?;
+    refuse_unknown(query, &["name", "scope", "publish", "expire-in", "quota"])?;
 
     let publish: Vec<String> = query
         .get_all("publish")
@@ -60,12 +60,22 @@ pub(super) async fn create(call: Call) -> Answer {
     let request = TokenRequest::parse(query.get("name"), scope, query.get("expire-in"));
     let request = request.map_err(Failure::bad_request)?;
 
+    if query.contains("quota") && !own {
+        return Err(Failure::bad_request(
+            "only a token with the scope own can have a quota",
+        ));
+    }
+
     let creator = Caller::creator(&call.request);
     let mut created = if !publish.is_empty() {
         call.api
             .names()?
             .create_publish_token(&request.name, &publish, request.expire_in, &creator)
             .await?
+    } else if query.contains("quota") {
+        let quota_bytes = usage::quota(&call)?;
+        let api = usage::api(&call)?;
+        api.create_guest(request, quota_bytes, &creator).await?
     } else if own {
         call.api.create_own_token(request, &creator).await?
     } else {
@@ -134,10 +144,14 @@ pub(super) fn refuse_unknown(query: &Query, known: &[&str]) -> Result<(), Failur
         return Ok(());
     };
 
-    let (last, others) = known.split_last().unwrap_or((&"", &[]));
+    let choice = match known {
+        [others @ .., last] if !others.is_empty() => {
+            format!("there are {} and {last}", others.join(", "))
+        }
+        _ => format!("there is only {}", known.concat()),
+    };
     Err(Failure::bad_request(format!(
-        "unknown parameter {key:?}; there are {} and {last}",
-        others.join(", ")
+        "unknown parameter {key:?}; {choice}"
     )))
 }
 

@@ -47,4 +47,5 @@ pub mod internal {
     pub use crate::model::headline::{Causes, files_have, headlines, join_names};
     pub use crate::model::page_size::FirstPage;
     pub use crate::model::query::folded;
+    pub use crate::model::space::RepoUsage;
 }

@@ -43,6 +43,7 @@ const PAGES = {
 
 /** The groups of views that link to each other in place of a title. */
 const SECTIONS = [['overview', 'errors', 'replicas', 'activity'], ['files', 'names', 'removed']];
+const GUEST_SECTIONS = [['files', 'removed']];
 
 const main = /** @type {HTMLElement} */ (document.getElementById('main'));
 const lost = /** @type {HTMLElement} */ (document.getElementById('lost'));
@@ -57,7 +58,8 @@ let shown = new AbortController();
 
 /** Renders the links to the views of a view's section. @param {string} current */
 function sectionLinks(current) {
-  const section = SECTIONS.find((names) => names.includes(current));
+  const sections = seesOnlyOwnFiles ? GUEST_SECTIONS : SECTIONS;
+  const section = sections.find((names) => names.includes(current));
   return section && el('nav', { class: 'section', 'aria-label': 'Section' },
     section.map((name) => el('a', { href: `#/${name}`, 'aria-current': name === current ? 'page' : null }, PAGES[name]?.link ?? PAGES[name]?.title)));
 }
@@ -167,12 +169,12 @@ async function start() {
   const failure = await get('/about').then(introduce, (error) => error);
   // Only a token for publishing may not read this. It cannot follow events either.
   const mayOnlyPublish = failure instanceof Refused && failure.code === 403;
-  isLimited = mayOnlyPublish || seesOnlyOwnFiles;
+  isLimited = mayOnlyPublish;
   if (failure && !mayOnlyPublish) note(errorText(failure));
   if (!mayOnlyPublish) watchPrivacy();
   if (seesOnlyOwnFiles) {
     for (const link of document.querySelectorAll('nav a')) link.toggleAttribute('hidden', link.getAttribute('href') !== '#/files');
-    if (!/^#\/(files|add|pin|browse)/.test(location.hash)) history.replaceState(null, '', '#/files');
+    if (!/^#\/(files|add|pin|browse|removed)/.test(location.hash)) history.replaceState(null, '', '#/files');
   }
   if (!hasScope('admin')) document.querySelector('#tabs a[href="#/tokens"]')?.toggleAttribute('hidden', true);
   if (mayOnlyPublish) {

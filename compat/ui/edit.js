@@ -9,9 +9,9 @@ import { batches, sharedNames } from './file-info.js';
 import { offerUndo } from './restore.js';
 import { apiDuration } from './values.js';
 
-const REMOVAL_EFFECT = 'You can undo this until the space is freed.';
+const REMOVAL_EFFECT = 'It goes to the trash, where it is kept while there is room.';
 
-const GUEST_REMOVAL_EFFECT = 'This cannot be undone. It includes any copy that you have uploaded under another name.';
+const GUEST_REMOVAL_EFFECT = `${REMOVAL_EFFECT} This includes any copy that you have uploaded under another name.`;
 
 /** Returns the text of the confirmation of a removal: what else goes, and whether it can come back. @param {string[]} cids @param {AbortSignal} signal */
 async function removalEffects(cids, signal) {
@@ -152,8 +152,9 @@ export async function removePins(pins, signal) {
   if (!done.length) throw new Error(failure);
 
   const sentences = [`Removed ${failure ? files(done.length) : what}.`, failure];
+  const removed = pins.filter(({ cid }) => done.includes(cid));
   if (isGuest()) {
-    note(sentences.join(' '));
+    offerUndo(sentences.join(' '), removed);
     return true;
   }
 
@@ -161,7 +162,7 @@ export async function removePins(pins, signal) {
   const nKept = kept.filter(Boolean).length;
   if (nKept) sentences.push(`A published name or the MFS keeps ${pins.length === 1 ? 'its content' : files(nKept)}.`);
   if (kept.includes(null)) sentences.push('It is unknown whether somebody else keeps the content.');
-  offerUndo(sentences.join(' '), pins.filter(({ cid }) => done.includes(cid)));
+  offerUndo(sentences.join(' '), removed);
   return true;
 }
 

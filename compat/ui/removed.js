@@ -1,7 +1,7 @@
 // @ts-check
 // The Removed view: listing, restoring and forgetting pins that were removed or have expired.
 
-import { may } from './about.js';
+import { may, mayUnpin } from './about.js';
 import { Refused, collect, request } from './api.js';
 import { action, el, fill, named, number, poll, short, sure, table, time } from './dom.js';
 import { labelOf, rememberLabel } from './file-info.js';
@@ -12,28 +12,33 @@ import { restorePins, restoreReport, restoreSince, restores } from './restore.js
 /** Maximum number of removed pins that are read. The peer may remember far more. */
 const MAX_ROWS = 300;
 
+/** What the list says about the content of a removed pin. @type {Record<string, string>} */
+const CONTENT = { present: 'still there', missing: 'gone' };
+
 /** @param {import('./types.js').View} view */
 export function removed(view) {
   const { root, signal } = view;
   const results = el('div', { class: 'results', role: 'status' });
   const status = el('p', { class: 'status', role: 'status' });
-  const heads = ['Name', 'Removed', ...(!may('write') ? [] : ['Actions'])];
-  const list = table('Removed pins', heads, (/** @type {RemovedPin} */ { pin }) => pin.cid, ({ pin, removed_at }) => [
-    named(pin.name.trim() ? pin.name : short(pin.cid)), time(removed_at),
-    ...(!may('write') ? [] : [el('div', { class: 'actions' },
-      action('Restore', null, () => restorePins([pin])), may('admin') && action('Forget', () => renew(), () => forget(pin), 'danger'))]),
+  const heads = ['Name', 'Removed', 'Content', ...(mayUnpin() ? ['Actions'] : [])];
+  const list = table('Removed pins', heads, (/** @type {RemovedPin} */ { pin }) => pin.cid, ({ pin, removed_at, content }) => [
+    named(pin.name.trim() ? pin.name : short(pin.cid)), time(removed_at), CONTENT[content ?? ''] ?? 'unknown',
+    ...(!mayUnpin() ? [] : [el('div', { class: 'actions' },
+      content !== 'missing' && action('Restore', null, () => restorePins([pin])),
+      may('admin') && action('Forget', () => renew(), () => forget(pin), 'danger'))]),
   ]);
   fill(root,
-    el('h1', { class: 'hidden' }, 'Removed'), results, list.node, status,
+    el('h1', { class: 'hidden' }, 'Removed'), el('p', { class: 'soft' }, 'Removed files are kept while there is room.'),
+    results, list.node, status,
     may('write') && el('p', { class: 'actions' }, restoreButton('hour', '1h'), restoreButton('day', '24h')));
   list.node.classList.add('compact');
 
   const renew = poll(view, 30000, async () => {
     /** @type {RemovedPin[]} */
     let rows = [];
-    let nothing = 'Nothing was removed recently.';
+    let nothing = 'The trash is empty.';
     try {
-      rows = await collect('/removed?files=true', signal, MAX_ROWS + 1);
+      rows = await collect('/removed?files=true&content=true', signal, MAX_ROWS + 1);
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
       nothing = error.message;

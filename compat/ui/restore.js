@@ -69,7 +69,7 @@ async function record(results) {
 async function* restoreEach(pins) {
   for (const pin of pins) {
     try {
-      yield parse(await (await request('POST', `/removed/${encodeURIComponent(pin.cid)}/restore`)).text());
+      yield parse(await (await request('POST', `/removed/${encodeURIComponent(pin.cid)}/restore?if-present=true`)).text());
     } catch (error) {
       yield { pin, content: 'unknown', was_expired: false, error: errorText(error) };
     }
@@ -83,7 +83,7 @@ export function restorePins(pins) {
 
 /** Restores the pins that were removed recently. @param {string} since A duration in Go's syntax. */
 export function restoreSince(since) {
-  return record(lines(`/removed/restore?since=${since}`, undefined, 'POST'));
+  return record(lines(`/removed/restore?since=${since}&if-present=true`, undefined, 'POST'));
 }
 
 /** Reports a removal in a notification with an Undo button. @param {string} text @param {{ cid: string, name: string }[]} pins */

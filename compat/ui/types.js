@@ -86,7 +86,7 @@
  * @property {Record<string, string> | null} metadata
  */
 
-/** @typedef {{ pin: Pin, removed_at: string, file?: { name: string } }} RemovedPin */
+/** @typedef {{ pin: Pin, removed_at: string, content?: string, file?: { name: string } }} RemovedPin */
 
 /** @typedef {{ pin: { cid: string, name: string }, content: string, was_expired: boolean, error?: string }} RestoredPin */
 
@@ -179,7 +179,7 @@
 
 /** @typedef {{ cid: string | null, peer: string, peername: string, from_cluster: boolean, error: string }} Orphan */
 
-/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null, created_by?: string, publish?: string[], own?: boolean, share?: string, ended?: boolean }} Token */
+/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null, created_by?: string, publish?: string[], own?: boolean, share?: string, ended?: boolean, quota_bytes?: number }} Token */
 
 /**
  * @typedef {object} Activity

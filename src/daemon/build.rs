@@ -187,6 +187,10 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     if let Some(node) = &node {
         tracker.follow_damaged_pins(node.store().damaged_pins());
         tracker.set_block_index(Arc::new(node.block_index()));
+        if config.blockstore.auto_gc {
+            let store = node.store();
+            ipfs.set_reclaimable(Arc::new(move || store.reclaimable_bytes()));
+        }
     }
 
     let queue = tracker.clone();
@@ -347,6 +351,7 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), E
 
     node.set_holders(Box::new(cluster.holders()));
     node.set_cluster(super::embedded::cluster_view(cluster));
+    node.store().set_trash(super::embedded::trash(cluster));
     node.set_collection_gate(Box::new(cluster.collection_gate()));
     super::links::serve_on_gateway(cluster, node);
     Ok(())

@@ -118,6 +118,17 @@ fn warn_of_other_daemons(config: &Config) {
     }
 }
 
+/// Returns the list of the removed pins that the embedded node keeps while it has room.
+pub(super) fn trash(cluster: &peer::Cluster) -> blockstore::gc::TrashList {
+    let list = peer::trash_of(cluster);
+    let to_removal = |dag: peer::TrashedDag| blockstore::gc::Removal {
+        root: dag.root,
+        stamp: u64::try_from(dag.removed_at.unix_nanos() / 1000).unwrap_or(0),
+        is_of_guest: dag.is_of_guest,
+    };
+    Box::new(move |is_stored| Ok(list(is_stored)?.into_iter().map(to_removal).collect()))
+}
+
 /// Returns the embedded node's view of the pinset and the members.
 pub(super) fn cluster_view(cluster: &peer::Cluster) -> node::ClusterView {
     let daemons = cluster.daemons_by_member();

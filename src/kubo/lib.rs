@@ -305,6 +305,8 @@ struct Inner {
     events: AtomicU64,
     /// Whether the daemon is the embedded IPFS node, which checks each block that it reads.
     is_embedded: AtomicBool,
+    /// Unset unless the daemon is the embedded node.
+    reclaimable: std::sync::OnceLock<repo::Reclaimable>,
     /// Whether it has been logged that the daemon does not let its blocks be checked.
     has_refused_check: AtomicBool,
     /// Whether the last write probe has met a full disk.
@@ -369,6 +371,7 @@ impl Client {
             daemon,
             events: AtomicU64::new(0),
             is_embedded: AtomicBool::new(false),
+            reclaimable: std::sync::OnceLock::new(),
             has_refused_check: AtomicBool::new(false),
             is_disk_full: AtomicBool::new(false),
             n_failed_uploads: AtomicU64::new(0),

@@ -1,6 +1,9 @@
 //! The `repo/stat`, `repo/gc`, `files/stat` and `block/get` commands.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use cluster_types::internal::RepoUsage;
 use cluster_types::{Cid, IpfsRepoStat, RepoGcKey, parse_cid};
 use futures::{StreamExt as _, stream};
 use tracing::{error, warn};
@@ -98,7 +101,34 @@ json::object! {
     }
 }
 
+/// Returns the bytes that the daemon gives up by itself when it needs room. Performs blocking I/O.
+pub(super) type Reclaimable = Arc<dyn Fn() -> u64 + Send + Sync>;
+
 impl Client {
+    /// Installs the source of the embedded node's reclaimable space. Later calls have no effect.
+    #[doc(hidden)]
+    pub fn set_reclaimable(&self, source: Arc<dyn Fn() -> u64 + Send + Sync>) {
+        let _ = self.inner.reclaimable.set(source);
+    }
+
+    /// Returns whether [`Client::repo_usage`] knows the size of the trash.
+    #[doc(hidden)]
+    pub fn measures_trash(&self) -> bool {
+        self.inner.reclaimable.get().is_some()
+    }
+
+    /// Like [`Client::repo_stat`], with the part of the repository that counts as free.
+    #[doc(hidden)]
+    pub async fn repo_usage(&self) -> Result<RepoUsage, Error> {
+        let stat = self.repo_stat().await?;
+        let mut trash_bytes = 0;
+        if let Some(source) = self.inner.reclaimable.get().cloned() {
+            let measured = tokio::task::spawn_blocking(move || source()).await;
+            trash_bytes = measured.map_err(|cause| Error::Reply(cause.to_string()))?;
+        }
+        Ok(RepoUsage { stat, trash_bytes })
+    }
+
     /// Returns the current and the maximum size of the daemon's repository. On a full disk, they
     /// are the same.
     pub async fn repo_stat(&self) -> Result<IpfsRepoStat, Error> {

@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     /// Applies a request, and returns when it may be acknowledged.
-    async fn write(&self, request: Request) -> Result<Pin> {
+    pub(super) async fn write(&self, request: Request) -> Result<Pin> {
         self.write_with(request, Brought::NewBlocks).await
     }
 
@@ -116,7 +116,7 @@ impl Cluster {
     }
 
     /// Builds a list response once [`LIST_BYTES`] of memory are available for it.
-    fn list<T: Send + 'static>(
+    pub(super) fn list<T: Send + 'static>(
         &self,
         make: impl FnOnce(&Self) -> Items<T> + Send + 'static,
     ) -> Items<T> {
@@ -272,19 +272,20 @@ impl ClusterApi for Cluster {
     }
 
     fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
-        let removed = self.list(move |cluster| cluster.inner.undo.list(since));
+        let removed = self.list(move |cluster| cluster.inner.undo.list(cluster.log(), since));
         charging_large_pins(removed, |removed| removed.pin.excess_bytes())
     }
 
     async fn restore_pin(&self, cid: Cid) -> Result<RestoredPin> {
-        self.inner.undo.restore(cid, &self.author()).await
+        self.inner.undo.restore(&self.restorer(), cid).await
     }
 
     fn restore_pins(&self, since: Duration) -> Items<RestoredPin> {
-        if let Err(refusal) = refuse_follower(&self.inner.config) {
-            return futures::stream::iter([Err(refusal)]).boxed();
-        }
-        self.inner.undo.restore_recent(since, self.author())
+        self.inner.undo.restore_recent(self.restorer(), since)
+    }
+
+    fn usage(&self) -> Option<Arc<dyn cluster_api::UsageApi>> {
+        Some(Arc::new(self.clone()))
     }
 
     async fn restore_archived(&self, mut pin: Pin, car: Option<Box<dyn Upload>>) -> Result<Pin> {

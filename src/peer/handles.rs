@@ -18,6 +18,7 @@ use super::DaemonSeen;
 use super::feed::Feed;
 use super::ipfs::ipns::IpnsPublisher;
 use super::names::followed::FollowedNames;
+use super::quotas::Quotas;
 use super::transfers::Transfers;
 use super::writes::pending::PendingWrites;
 use crate::memory::Memory;
@@ -52,5 +53,6 @@ pub(crate) struct Handles {
     pub(super) transfers: Arc<Transfers>,
     /// The scoped API tokens. Set once during startup.
     pub(super) tokens: Arc<OnceLock<Tokens>>,
+    pub(super) quotas: Arc<Quotas>,
     pub(super) tasks: Tasks,
 }

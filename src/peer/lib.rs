@@ -13,6 +13,7 @@
 //! | --- | --- |
 //! | `api`, `rpc_handler` | The entrances: requests of clients, and calls of other peers. |
 //! | `own` | The view of a token with the scope `own`: only its own claims. |
+//! | `quotas`, `usage` | The limits of guests, and the report of what takes the space. |
 //! | `writes` | The one path by which a request changes a pin. |
 //! | `acknowledgement` | The wait for a second machine before the response to a write. |
 //! | `pins` | Reading and allocating pins; shards, replica counts and backups. |
@@ -67,6 +68,7 @@ mod names;
 mod own;
 mod parts;
 mod pins;
+mod quotas;
 mod readiness;
 mod released;
 mod reports;
@@ -75,6 +77,7 @@ mod storage_probe;
 pub mod tokens;
 mod transfers;
 mod uploads;
+mod usage;
 mod wiring;
 mod writes;
 
@@ -95,6 +98,7 @@ use tokio::sync::mpsc;
 use tracker::Tracker;
 
 pub use self::health::diagnosis::problem_codes;
+pub use self::jobs::undo::{TrashedDag, trash_of};
 pub use self::links::LinkAddresses;
 pub use self::names::PublishedNames;
 pub use self::parts::Parts;

@@ -3,21 +3,28 @@
 //! This type passes on a few calls and refuses the rest, so a new call of [`ClusterApi`] shows such
 //! a token nothing. The pins of other parties look like CIDs that are not pinned.
 
+mod quota;
 mod sorted;
+mod trash;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_api::listing::{self, Confirmations, PinsetOutline};
-use cluster_api::{ClusterApi, Error, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload};
+use cluster_api::{
+    ClusterApi, Error, ErrorKind, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload,
+    UsageApi,
+};
+use cluster_types::go::time::Duration;
 use cluster_types::{
     About, AddParams, AddedOutput, Alert, Bandwidths, CLAIM_PREFIX, Capacity, Cid, Claim,
-    ConnectGraph, ContentEntry, ContentFormat, ContentPath, FetchPercentage, FilePin, FileQuery,
-    GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat, MAX_COUNTED_PINS,
-    MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Metric, Page, Party, PeerId, Pin, PinInfoShort,
-    PinOptions, PinQuery, PinSort, PinTypes, Purpose, ReplicaCount, Shortlist, TrackerStatus,
-    Version, parse_cid,
+    ClaimSize, ConnectGraph, ContentEntry, ContentFormat, ContentPath, FetchPercentage, FileInfo,
+    FilePin, FileQuery, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat,
+    MAX_COUNTED_PINS, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Metric, Page, Party, PeerId, Pin,
+    PinInfoShort, PinMode, PinOptions, PinQuery, PinSort, PinTypes, Purpose, RemovedPin,
+    ReplicaCount, RestoredPin, Shortlist, TrackerStatus, Version, parse_cid,
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -67,7 +74,8 @@ impl OwnView {
         } else {
             self.0.allocations(types)
         };
-        pins.try_filter(move |pin| future::ready(types.matches(pin.pin_type)))
+        self.with_refused(pins)
+            .try_filter(move |pin| future::ready(types.matches(pin.pin_type)))
             .try_filter_map(move |pin| future::ok(this.view(pin)))
             .boxed()
     }
@@ -112,8 +120,11 @@ impl OwnView {
 
     /// Returns a pin with the options and the time of the token's claim, if it has one.
     fn view(&self, pin: Pin) -> Option<Pin> {
-        let claim = self.claim_on(&pin)?;
+        let mut claim = self.claim_on(&pin)?;
         let timestamp = claim.since.unwrap_or(pin.timestamp);
+        if matches!(claim.size, ClaimSize::Pending(_) | ClaimSize::Refused(_)) {
+            claim.options.mode = PinMode::Recursive;
+        }
 
         let mut own = pin.as_asked_by(claim);
         own.options.pin_update = None;
@@ -141,22 +152,45 @@ impl OwnView {
         self.view(read?).ok_or_else(Error::not_found)
     }
 
-    fn is_own(&self, cid: &Cid) -> Result<bool> {
+    /// Like [`Self::own`], but a pin that has been refused is found too.
+    fn own_or_refused(&self, cid: &Cid, read: Result<Pin>) -> Result<Pin> {
+        match self.own(read) {
+            Err(cause) if cause.kind == ErrorKind::NotFound => {
+                let refused = self.0.inner.undo.refused_pin(&self.0.party, cid)?;
+                self.own(refused.ok_or(cause))
+            }
+            own => own,
+        }
+    }
+
+    /// Returns the whole pin on which the token has a claim, or else its refused pin.
+    fn whole(&self, cid: &Cid) -> Result<Option<Pin>> {
         let pin = self.0.inner.reader.get_local(cid)?;
-        Ok(pin.and_then(|pin| self.view(pin)).is_some())
+        match pin.filter(|pin| self.claim_on(pin).is_some()) {
+            Some(pin) => Ok(Some(pin)),
+            None => self.0.inner.undo.refused_pin(&self.0.party, cid),
+        }
     }
 
     /// Returns a status with the options of the token's claim, if it has one on that pin.
     fn view_status(&self, info: GlobalPinInfo) -> Result<Option<GlobalPinInfo>> {
         let Some(cid) = info.cid else { return Ok(None) };
-        let pin = self.0.inner.reader.get_local(&cid)?;
-        let own = pin.and_then(|pin| self.view(pin));
-        Ok(own.map(|pin| with_options(info, pin)))
+        let Some(pin) = self.whole(&cid)? else {
+            return Ok(None);
+        };
+
+        let info = self.with_measurement(info, &pin);
+        Ok(self.view(pin).map(|pin| with_options(info, pin)))
     }
 
     /// Adds the sizes, kinds and file names to pins that [`Self::view`] has returned.
     async fn with_files(&self, pins: Vec<Pin>) -> Result<Vec<FilePin>> {
-        let files = self.0.inner.files.join(pins).await?;
+        let mut files = self.0.inner.files.join(pins).await?;
+        // A refused pin is no file.
+        files.retain(|file| {
+            let refused = self.0.inner.undo.refused_pin(&self.0.party, &file.pin.cid);
+            !matches!(refused, Ok(Some(_)))
+        });
         files
             .into_iter()
             .map(|file| self.with_own_names(file))
@@ -170,10 +204,7 @@ impl OwnView {
         let claim = whole.and_then(|whole| self.claim_on(&whole));
         let names = claim.map(|claim| claim.file_names).unwrap_or_default();
 
-        (file.name, file.other_names) = match &names[..] {
-            [] | [_] => (pin.options.name.clone(), Vec::new()),
-            [first, others @ ..] => (first.clone(), others.to_vec()),
-        };
+        set_names(&mut file, &pin, &names);
         Ok(FilePin { pin, file })
     }
 
@@ -186,6 +217,14 @@ impl OwnView {
             None => Ok(()),
         }
     }
+}
+
+/// Gives a file the `names` of the claim from which `pin` is derived.
+fn set_names(file: &mut FileInfo, pin: &Pin, names: &[String]) {
+    (file.name, file.other_names) = match names {
+        [] | [_] => (pin.options.name.clone(), Vec::new()),
+        [first, others @ ..] => (first.clone(), others.to_vec()),
+    };
 }
 
 fn with_options(
@@ -270,7 +309,7 @@ impl ClusterApi for OwnView {
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
         self.check_update(&pin.options)?;
-        self.own(self.0.pin(pin).await)
+        self.own(self.pin_within_quota(pin).await)
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
@@ -280,7 +319,9 @@ impl ClusterApi for OwnView {
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
         let pin = self.allocation_for_write(cid).await?;
-        self.0.release_pin(cid, Requester::User).await?;
+        if !self.dismiss_refusal(cid).await? {
+            self.0.release_pin(cid, Requester::User).await?;
+        }
         Ok(pin)
     }
 
@@ -298,6 +339,10 @@ impl ClusterApi for OwnView {
 
     async fn release_pin_for(&self, cid: Cid, successor: Cid, _: Requester) -> Result<()> {
         self.allocation_for_write(cid).await?;
+        if self.dismiss_refusal(cid).await? {
+            return Ok(());
+        }
+
         self.0
             .release_pin_for(cid, successor, Requester::User)
             .await
@@ -331,24 +376,29 @@ impl ClusterApi for OwnView {
 
     /// The exceptions are only looked up through this view, so no client sees those of others.
     async fn confirmations(&self) -> Result<Option<Confirmations>> {
+        // The members confirm the root of a pending pin, and know nothing of a refused one.
+        if self.0.inner.quotas.limit_of(&self.0.party).is_some() {
+            return Ok(None);
+        }
         self.0.confirmations().await
     }
 
     async fn allocation(&self, cid: Cid) -> Result<Pin> {
-        self.own(self.0.allocation(cid).await)
+        self.own_or_refused(&cid, self.0.allocation(cid).await)
     }
 
     async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
-        self.own(self.0.allocation_for_write(cid).await)
+        self.own_or_refused(&cid, self.0.allocation_for_write(cid).await)
     }
 
     async fn submitted_allocation(&self, cid: Cid) -> Result<Pin> {
-        self.own(self.0.submitted_allocation(cid).await)
+        self.own_or_refused(&cid, self.0.submitted_allocation(cid).await)
     }
 
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
-        let pin = self.submitted_allocation(cid).await?;
-        Ok(with_options(self.0.status(cid, local).await?, pin))
+        self.submitted_allocation(cid).await?;
+        let info = self.0.status(cid, local).await?;
+        self.view_status(info)?.ok_or_else(Error::not_found)
     }
 
     async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
@@ -368,26 +418,50 @@ impl ClusterApi for OwnView {
     }
 
     async fn replica_counts(&self, cids: &[Cid], purpose: Purpose) -> Result<Vec<ReplicaCount>> {
-        let mut own = Vec::new();
+        let mut own = HashMap::new();
+        let mut own_cids = Vec::new();
         for cid in cids {
-            if self.is_own(cid)? {
-                own.push(*cid);
+            if let Some(pin) = self.whole(cid)? {
+                own.insert(*cid, pin);
+                own_cids.push(*cid);
             }
         }
-        self.0.replica_counts(&own, purpose).await
+
+        let mut counts = self.0.replica_counts(&own_cids, purpose).await?;
+        for pin in own.values() {
+            self.correct_count(&mut counts, pin);
+        }
+        Ok(counts)
     }
 
     async fn listed_replica_count(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
         // The replicas are those of the whole pin, but the minimum is the token's own.
-        let whole = self.0.inner.reader.get_local(&pin.cid).ok().flatten();
-        let mut count = self
-            .0
-            .listed_replica_count(whole.as_ref().unwrap_or(pin), info)
-            .await;
+        let whole = self.whole(&pin.cid).ok().flatten();
+        let whole = whole.as_ref().unwrap_or(pin);
+        let mut count = match self.refused_count(whole) {
+            Some(count) => count,
+            None => self.0.listed_replica_count(whole, info).await,
+        };
         if let Ok(min @ 1..) = u64::try_from(pin.options.replication_factor_min) {
             count.minimum = min;
         }
         count
+    }
+
+    fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
+        self.view_removed(self.0.removed_pins(since))
+    }
+
+    async fn restore_pin(&self, cid: Cid) -> Result<RestoredPin> {
+        self.restore_if_present(cid).await
+    }
+
+    fn restore_pins(&self, since: Duration) -> Items<RestoredPin> {
+        self.restore_present(since)
+    }
+
+    fn usage(&self) -> Option<Arc<dyn UsageApi>> {
+        Some(Arc::new(self.clone()))
     }
 
     async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {

@@ -144,8 +144,8 @@ impl Handler for RpcHandler {
                 if let Some(fault) = self.tracker.storage_fault() {
                     return Err(method(fault.text));
                 }
-                let stat = self.ipfs.repo_stat().await.map_err(method)?;
-                Ok(wire::gc::encode_stat(&stat))
+                let usage = self.ipfs.repo_usage().await.map_err(method)?;
+                Ok(wire::gc::encode_usage(&usage))
             }
             Call::SwarmPeers => {
                 no_argument(&argument)?;

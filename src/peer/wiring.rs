@@ -48,6 +48,7 @@ use super::pins::backup::Backups;
 use super::pins::pinset_watch::PinsetWatch;
 use super::pins::reader::PinReader;
 use super::pins::sharded::ShardedPins;
+use super::quotas::{Measurer, Quotas};
 use super::readiness::Readiness;
 use super::reports::audit::Auditor;
 use super::reports::diagnostics::Diagnostics;
@@ -89,6 +90,7 @@ pub(super) struct Components {
     pub(super) writer: Arc<PinWriter>,
     pub(super) successors: Arc<Successors>,
     pub(super) undo: Arc<Undo>,
+    pub(super) quotas: Arc<Quotas>,
     pub(super) files: Arc<Files>,
     pub(super) names: Arc<Publisher>,
     pub(super) daemons: Arc<Daemons>,
@@ -173,6 +175,8 @@ impl Components {
             tasks: args.tasks.clone(),
         });
 
+        let tokens = Arc::default();
+        let quotas = Quotas::new(peer, &args.config, &args.consensus, &tokens, &args.tasks);
         let handles = Handles {
             peer,
             config: Arc::new(args.config),
@@ -195,7 +199,8 @@ impl Components {
             list_memory: args.memory.or_limit(DEFAULT_LIST_MEMORY_BYTES),
             transfers: Arc::new(Transfers::new()),
             memory: args.memory,
-            tokens: Arc::default(),
+            tokens,
+            quotas,
             tasks: args.tasks,
         };
 
@@ -245,7 +250,9 @@ impl Components {
             &writer,
             &block_sender,
             &records,
+            &daemons,
         );
+        Measurer::start(&handles, &daemons, &writer);
         let folder_host = ClusterHost::new(
             &handles, &members, &daemons, &allocator, &writer, &names, &uploads,
         );
@@ -264,7 +271,6 @@ impl Components {
             &orphans,
         );
 
-        let repos = Repos::new(&handles, &members, &daemons);
         let directory = PeerDirectory::new(&handles, &members);
         let removal = PeerRemoval::new(&handles, &members, &daemons);
         let expiry = Expiry::new(&handles, &reader, &writer);
@@ -311,6 +317,7 @@ impl Components {
             &shard_keeper,
         );
         let alerts = Alerts::new(&handles, &members);
+        let repos = Repos::new(&handles, &members, &daemons, &health, &undo);
 
         let dispatcher = EventDispatcher::new(
             &handles,
@@ -428,6 +435,7 @@ impl Components {
             admission: OnceLock::new(),
             trust: OnceLock::new(),
             tokens: handles.tokens,
+            quotas: handles.quotas,
         }
     }
 }

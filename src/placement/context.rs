@@ -404,12 +404,13 @@ impl Context {
                 .any(|evidence| evidence.replica == Replica::Retained)
     }
 
-    /// Queries the size and the storage limit of a peer's IPFS repository.
+    /// Queries the size and the storage limit of a peer's IPFS repository. Its trash counts as free.
     pub(super) async fn repo_stat(&self, peer: PeerId) -> Result<IpfsRepoStat, rpc::Error> {
         if peer == self.peer {
-            let stat = tokio::time::timeout(STAT_TIMEOUT, self.ipfs.repo_stat()).await;
-            let stat = stat.map_err(|_| rpc::Error::Deadline(STAT_TIMEOUT))?;
-            return stat.map_err(|cause| rpc::Error::Method(cause.to_string()));
+            let usage = tokio::time::timeout(STAT_TIMEOUT, self.ipfs.repo_usage()).await;
+            let usage = usage.map_err(|_| rpc::Error::Deadline(STAT_TIMEOUT))?;
+            let usage = usage.map_err(|cause| rpc::Error::Method(cause.to_string()))?;
+            return Ok(usage.without_trash());
         }
 
         let reply = self
@@ -421,7 +422,7 @@ impl Context {
                 Some(STAT_TIMEOUT),
             )
             .await?;
-        Ok(wire::gc::decode_stat(&reply)?)
+        Ok(wire::gc::decode_usage(&reply)?.without_trash())
     }
 
     /// Returns the size of a pin's content in bytes, as stated by its root block.

@@ -10,9 +10,7 @@
 use std::ops::ControlFlow;
 
 use cluster_types::{Cid, FileInfo, FileSort, sorted_text};
-use store::meta::{
-    FILE_KIND_PREFIX, FILE_NAME_PREFIX, FILE_RECORD_PREFIX, FILE_SIZE_PREFIX, REMOVED_PIN_PREFIX,
-};
+use store::meta::{FILE_KIND_PREFIX, FILE_NAME_PREFIX, FILE_RECORD_PREFIX, FILE_SIZE_PREFIX};
 use store::{Error, KvRead, KvWrite, Table};
 use tracing::warn;
 use wire::files::FileRecord;
@@ -63,8 +61,7 @@ pub fn update(
 
 /// Returns whether a CID is pinned or can be restored.
 fn is_needed(view: &dyn KvRead, key: &[u8]) -> Result<bool, Error> {
-    Ok(view.has(Table::Values, key)?
-        || view.has(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat())?)
+    Ok(view.has(Table::Values, key)? || crate::removed::is_recorded(view, key)?)
 }
 
 /// Deletes the record of a CID, unless it is pinned or can be restored.

@@ -44,6 +44,9 @@ pub fn changed(
 ) -> Result<(), store::Error> {
     index::changed(t, key, before, now)?;
     ownership::on_change(t, key, before, now)?;
+    if let Some(now) = now {
+        removed::on_written(t, key, now)?;
+    }
     let Some(before) = before else {
         return Ok(());
     };

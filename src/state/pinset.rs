@@ -132,6 +132,14 @@ impl Pinset {
         })
     }
 
+    /// Returns the size that the root block of a CID states, if this peer has learned it.
+    #[doc(hidden)]
+    pub fn stated_size(&self, cid: &Cid) -> Result<Option<u64>, Error> {
+        read(&*self.source, |view| {
+            Ok(crate::files::get(view, cid)?.into_info().dag_size)
+        })
+    }
+
     fn read<R>(&self, cid: &Cid, make: impl FnOnce(Pin, &[u8]) -> R) -> Result<Option<R>, Error> {
         read(&*self.source, |view| {
             let Some(value) = view.get(Table::Values, key::of_cid(cid).as_bytes())? else {

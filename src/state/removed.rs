@@ -1,5 +1,5 @@
-//! The log of removed pins, from which they can be restored. The transaction that changes a pin
-//! also writes the log.
+//! The logs of removed pins, from which they can be restored. The transaction that changes a pin
+//! also writes them. These rules are for the cluster's log, and `guests` has those for the others.
 //!
 //! - A claim is recorded if it belongs to the users, a token, a secret or a published name.
 //! - A claim that its token has given up is not recorded, and is taken out of an earlier record.
@@ -7,41 +7,22 @@
 //! - The pin of an upper cluster is recorded if it is removed and has no record yet.
 //! - Only a removal of the users' claim displaces what other parties can restore.
 
-use std::ops::ControlFlow;
+mod guests;
+mod log;
 
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Claim, PartyKind, RemovedPin, VersionClaim};
-use store::meta::{REMOVED_PIN_PREFIX, REMOVED_TIME_PREFIX};
-use store::{Error, KvRead, KvWrite, Table};
+use store::{Error, KvRead, KvWrite};
 use wire::{key, pin_pb};
 
-/// Size of a time in a key or a value.
-const TIME_BYTES: usize = size_of::<i64>();
+pub use self::log::{Log, Position};
 
-/// The position of a record in the order of removal.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Position(Vec<u8>);
-
-impl Position {
-    /// Returns the time of the removal.
-    pub fn time(&self) -> Time {
-        time_of(self.0.get(REMOVED_TIME_PREFIX.len()..).unwrap_or_default())
+/// Records a write of one pin, given its new encoding.
+pub(super) fn on_written(t: &mut dyn KvWrite, key: &[u8], now: &[u8]) -> Result<(), Error> {
+    if pin_pb::may_have_marks(now) {
+        guests::on_written(t, key, now)?;
     }
-
-    /// Returns the CID of the removed pin.
-    pub fn cid(&self) -> Option<Cid> {
-        key::to_cid(self.key())
-    }
-
-    fn key(&self) -> &[u8] {
-        self.0
-            .get(REMOVED_TIME_PREFIX.len() + TIME_BYTES..)
-            .unwrap_or_default()
-    }
-}
-
-fn time_of(bytes: &[u8]) -> Time {
-    Time::from_unix_nanos(bytes.first_chunk().copied().map_or(0, i64::from_be_bytes))
+    Ok(())
 }
 
 /// Records a change of one pin, given its encoding before and after, if the change is a removal.
@@ -58,6 +39,12 @@ pub(super) fn on_change(
     let cid = key::to_cid(key).unwrap_or_default();
     let had = claims_of(cid, before);
     let left = now.map(|now| claims_of(cid, now)).unwrap_or_default();
+    if left.iter().any(Claim::is_given_up)
+        && let Ok(pin) = pin_pb::decode_as(cid, before)
+    {
+        guests::record_given_up(t, key, &pin, &left)?;
+    }
+
     let (given_up, lost): (Vec<Claim>, Vec<Claim>) = had
         .iter()
         .filter(|claim| !claim.party.is_internal() && !has_party_of(&left, claim))
@@ -67,12 +54,11 @@ pub(super) fn on_change(
         forget_claims(t, key, &given_up)?;
     }
 
-    let row = [REMOVED_PIN_PREFIX, key].concat();
     let is_restorable = lost
         .iter()
         .any(|claim| claim.party.is_client() || is_lost_version(key, claim, &left));
     let is_removed = !lost.is_empty() && left.iter().all(|claim| claim.is_guest);
-    let needs_record = is_restorable || is_removed && !t.has(Table::Meta, &row)?;
+    let needs_record = is_restorable || is_removed && !Log::Cluster.has(t.as_read(), key)?;
     if !needs_record {
         return Ok(());
     }
@@ -85,15 +71,7 @@ pub(super) fn on_change(
         Merged::KeepsEarlier => return Ok(()),
     };
     let pin = merged.as_deref().unwrap_or(before);
-
-    forget_key(t, key)?;
-    let time = Time::now().unix_nanos().to_be_bytes();
-    t.put(Table::Meta, &row, &[&time, pin].concat())?;
-    t.put(
-        Table::Meta,
-        &[REMOVED_TIME_PREFIX, &time, key].concat(),
-        b"",
-    )
+    Log::Cluster.put(t, key, pin, Time::now())
 }
 
 /// Returns whether an encoded pin has a claim that its party has given up.
@@ -104,7 +82,8 @@ pub fn has_given_up_claim(value: &[u8]) -> bool {
             .any(Claim::is_given_up)
 }
 
-/// Takes the claims that a write has marked as given up out of the record of its pin.
+/// Moves the claims that a write has marked as given up from the cluster's record of its pin to the
+/// logs of their guests.
 ///
 /// A CRDT replica merges newer writes first. So it can learn of a removal before it learns why.
 pub fn on_superseded_write(t: &mut dyn KvWrite, key: &[u8], value: &[u8]) -> Result<(), Error> {
@@ -112,6 +91,12 @@ pub fn on_superseded_write(t: &mut dyn KvWrite, key: &[u8], value: &[u8]) -> Res
 
     let mut given_up = claims_of(Cid::default(), value);
     given_up.retain(Claim::is_given_up);
+    if let Some(cid) = key::to_cid(key)
+        && let Some(record) = get(t.as_read(), &cid)?
+    {
+        guests::record_given_up(t, key, &record.pin, &given_up)?;
+    }
+
     forget_claims(t, key, &given_up)
 }
 
@@ -183,18 +168,11 @@ fn forget_claims(t: &mut dyn KvWrite, key: &[u8], ended: &[Claim]) -> Result<(),
     let mut claims = pin.claims();
     claims.retain(|claim| !has_party_of(ended, claim));
     if claims.is_empty() {
-        return forget_key(t, key);
+        return Log::Cluster.delete(t, key);
     }
 
     pin.set_claims(claims);
-    let time = removed_at.unix_nanos().to_be_bytes();
-    let encoded = pin_pb::encode(&pin);
-    t.put(
-        Table::Meta,
-        &[REMOVED_PIN_PREFIX, key].concat(),
-        &[&time[..], &encoded[..]].concat(),
-    )?;
-    Ok(())
+    Log::Cluster.put(t, key, &pin_pb::encode(&pin), removed_at)
 }
 
 /// What a removal does to the earlier record of its CID.
@@ -249,66 +227,20 @@ fn with_earlier_claims(
     Ok(Merged::Adds(pin_pb::encode(&merged)))
 }
 
-/// Returns the most recent record of a CID, with its file names.
+/// Returns the record of a CID in the cluster's log, with its file names.
 pub fn get(view: &dyn KvRead, cid: &Cid) -> Result<Option<RemovedPin>, Error> {
-    let row = view.get(
-        Table::Meta,
-        &[REMOVED_PIN_PREFIX, key::of_cid(cid).as_bytes()].concat(),
-    )?;
-    let Some(row) = row else { return Ok(None) };
-
-    let pin =
-        pin_pb::decode_as(*cid, row.get(TIME_BYTES..).unwrap_or_default()).map_err(|cause| {
-            Error::Damaged {
-                table: Table::Meta.name(),
-                message: format!("the removed pin {cid}: {cause}"),
-            }
-        })?;
-
-    let mut record = RemovedPin::new(pin, time_of(row));
-    record.file = Some(crate::files::get(view, cid)?.into_info());
-    Ok(Some(record))
+    Log::Cluster.get(view, cid)
 }
 
-/// Visits the records that precede `before`, the most recent first.
-pub fn scan(
-    view: &dyn KvRead,
-    before: Option<&Position>,
-    mut visit: impl FnMut(Position) -> ControlFlow<()>,
-) -> Result<(), Error> {
-    let before = before.map(|position| &position.0[..]);
-    view.scan_back(Table::Meta, REMOVED_TIME_PREFIX, before, &mut |row, _| {
-        visit(Position(row.to_vec()))
-    })
+/// Returns whether any log has a record for a pinset key.
+pub(crate) fn is_recorded(view: &dyn KvRead, key: &[u8]) -> Result<bool, Error> {
+    Ok(Log::Cluster.has(view, key)? || !Log::of_guests_with(view, key)?.is_empty())
 }
 
-/// Deletes the record of a CID, and its file names unless it is pinned.
+/// Deletes the records of a CID in all logs, and its file names unless it is pinned.
 pub fn forget(t: &mut dyn KvWrite, cid: &Cid) -> Result<(), Error> {
-    forget_key(t, key::of_cid(cid).as_bytes())?;
-    crate::files::remove_unneeded(t, cid)
-}
-
-/// Deletes a record, unless the pin has been removed again since.
-pub fn forget_at(t: &mut dyn KvWrite, position: &Position) -> Result<(), Error> {
-    delete(t, position)?;
-    position
-        .cid()
-        .map_or(Ok(()), |cid| crate::files::remove_unneeded(t, &cid))
-}
-
-fn delete(t: &mut dyn KvWrite, position: &Position) -> Result<(), Error> {
-    if t.delete(Table::Meta, &position.0)? {
-        t.delete(Table::Meta, &[REMOVED_PIN_PREFIX, position.key()].concat())?;
+    for log in Log::of_guests_with(t.as_read(), key::of_cid(cid).as_bytes())? {
+        log.forget(t, cid)?;
     }
-    Ok(())
-}
-
-fn forget_key(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
-    let row = t.get(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat())?;
-    let Some(time) = row.and_then(|row| row.get(..TIME_BYTES)) else {
-        return Ok(());
-    };
-
-    let position = Position([REMOVED_TIME_PREFIX, time, key].concat());
-    delete(t, &position)
+    Log::Cluster.forget(t, cid)
 }

@@ -240,6 +240,14 @@ pub const REMOVED_PIN_PREFIX: &[u8] = b"removed/pin";
 /// Undo: key prefix, followed by the time of a removal (`i64`) and the pinset key. Value: empty.
 pub const REMOVED_TIME_PREFIX: &[u8] = b"removed/at/";
 
+/// Undo: key prefix, followed by a pinset key, a zero byte and the name of a guest's log. Value:
+/// like that of [`REMOVED_PIN_PREFIX`].
+pub const GUEST_REMOVED_PIN_PREFIX: &[u8] = b"removed/guest/pin";
+
+/// Undo: key prefix, followed by the name of a guest's log, a zero byte, a time (`i64`) and a pinset
+/// key. Value: empty.
+pub const GUEST_REMOVED_TIME_PREFIX: &[u8] = b"removed/guest/at/";
+
 /// Undo: key prefix, followed by a pinset key. Value: a superseded write that gives up a claim. The
 /// CRDT passes such a row to the log of removed pins, and does not store it.
 pub const GIVEN_UP_PREFIX: &[u8] = b"removed/given-up";

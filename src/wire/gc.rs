@@ -1,6 +1,7 @@
 //! Garbage collection reports and repository sizes of IPFS daemons. Go: `api/types.go`, `RepoGC`
 //! and `IPFSRepoStat`.
 
+use cluster_types::internal::RepoUsage;
 use cluster_types::{IpfsRepoStat, KeptBlocks, PeerId, RepoGc, RepoGcKey};
 
 use super::Error;
@@ -113,23 +114,38 @@ fn read_key(reader: &mut Reader<'_>) -> Result<RepoGcKey, Error> {
 
 /// Encodes repository sizes. `storage_max` is written even if it is 0, as in the Go implementation.
 pub fn encode_stat(stat: &IpfsRepoStat) -> Vec<u8> {
+    encode_usage(&RepoUsage {
+        stat: *stat,
+        trash_bytes: 0,
+    })
+}
+
+/// Like [`encode_stat`], with the size of the trash. Go peers and earlier releases skip that.
+pub fn encode_usage(usage: &RepoUsage) -> Vec<u8> {
     let mut out = Writer::new();
     let mut record = out.record();
-    record.uint("r", stat.repo_size);
-    record.field("s").uint(stat.storage_max);
+    record.uint("r", usage.stat.repo_size);
+    record.field("s").uint(usage.stat.storage_max);
+    record.uint("t", usage.trash_bytes);
     record.end();
     out.into_bytes()
 }
 
 /// Decodes repository sizes and ignores trailing bytes.
 pub fn decode_stat(data: &[u8]) -> Result<IpfsRepoStat, Error> {
-    let mut stat = IpfsRepoStat::default();
-    Reader::new(data).record(&["r", "s"], |r, index| {
+    decode_usage(data).map(|usage| usage.stat)
+}
+
+/// Like [`decode_stat`], with the size of the trash.
+pub fn decode_usage(data: &[u8]) -> Result<RepoUsage, Error> {
+    let mut usage = RepoUsage::default();
+    Reader::new(data).record(&["r", "s", "t"], |r, index| {
         match index {
-            0 => stat.repo_size = r.uint()?,
-            _ => stat.storage_max = r.uint()?,
+            0 => usage.stat.repo_size = r.uint()?,
+            1 => usage.stat.storage_max = r.uint()?,
+            _ => usage.trash_bytes = r.uint()?,
         }
         Ok(())
     })?;
-    Ok(stat)
+    Ok(usage)
 }

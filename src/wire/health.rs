@@ -9,9 +9,9 @@ use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 use super::text::shorten;
 
-const KEYS: [&str; 25] = [
+const KEYS: [&str; 27] = [
     "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a", "r",
-    "o", "j", "y", "h", "v", "z",
+    "o", "j", "y", "h", "v", "z", "q", "tr",
 ];
 
 /// The keys under which older peers send and expect some faults, with the codes of those.
@@ -51,8 +51,12 @@ pub struct Report {
     pub build: String,
     /// The reason why the IPFS daemon did not report its size. Empty if it did.
     pub daemon_error: String,
-    /// The size of the IPFS repository, unless `daemon_error` is set.
+    /// The size of the IPFS repository without `trash_bytes`, unless `daemon_error` is set.
     pub repo: IpfsRepoStat,
+    /// The size of the trash and the garbage, if they count as free space.
+    pub trash_bytes: u64,
+    /// Whether the peer's release knows quotas.
+    pub enforces_quotas: bool,
     /// Number of pins and unpins that have failed and have not succeeded since.
     pub n_failing: u64,
     /// The CIDs of up to [`MAX_LISTED`] failing operations.
@@ -188,6 +192,8 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("d", &report.daemon_error);
         record.uint("u", report.repo.repo_size);
         record.uint("t", report.repo.storage_max);
+        record.uint("tr", report.trash_bytes);
+        record.bool("q", report.enforces_quotas);
         record.uint("x", report.n_failing);
         record.text("e", &report.last_error);
         record.text("g", &report.gap);
@@ -235,6 +241,8 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "d" => report.daemon_error = read_text(r)?,
             "u" => report.repo.repo_size = r.uint()?,
             "t" => report.repo.storage_max = r.uint()?,
+            "tr" => report.trash_bytes = r.uint()?,
+            "q" => report.enforces_quotas = r.bool()?,
             "x" => report.n_failing = r.uint()?,
             "f" => report.failing = read_cids(r, MAX_LISTED)?,
             "e" => report.last_error = read_text(r)?,
@@ -546,6 +554,8 @@ mod tests {
                 repo_size: 1,
                 storage_max: u64::MAX,
             },
+            trash_bytes: 3,
+            enforces_quotas: true,
             n_failing: 7,
             failing: vec![cid],
             last_error: "no space".into(),

@@ -39,6 +39,18 @@ pub struct Record {
     /// What keeps a link alive. Earlier releases neither set this key nor pass it on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<LinkState>,
+    /// The quota of the token's name. Earlier releases neither enforce it nor pass it on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<Quota>,
+}
+
+/// A setting of a guest's quota. Among the tokens with one name, the greatest setting wins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Quota {
+    /// The time of the setting in Unix milliseconds, made greater than that of the one it replaces.
+    pub revision: u64,
+    /// The limit, or `None` if it has been lifted.
+    pub bytes: Option<u64>,
 }
 
 /// What keeps a link alive, and whether it has ended. Of two states, the greater one wins.

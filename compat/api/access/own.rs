@@ -29,7 +29,8 @@ impl OwnRoutes {
             (Self::Rest, "POST" | "DELETE", ["pins", "ipfs" | "ipns" | "ipld", _, ..]) => true,
             (Self::Rest, "GET", ["allocations" | "files"] | ["allocations" | "files", _]) => true,
             (Self::Rest, "GET" | "HEAD", ["content", _, ..]) => true,
-            (Self::Rest, "GET", ["replicas" | "about" | "version"]) => true,
+            (Self::Rest, "GET", ["replicas" | "about" | "version" | "removed" | "space"]) => true,
+            (Self::Rest, "POST", ["removed", "restore"] | ["removed", _, "restore"]) => true,
             _ => false,
         }
     }

@@ -52,11 +52,17 @@ pub(super) fn submitted(pin: types::Pin) -> PinStatus {
             meta: pin.options.metadata.unwrap_or_default(),
         },
         delegates: Vec::new(),
+        details: String::new(),
     }
 }
 
 /// Returns the entry of a pin in a response.
-pub(super) fn to_pin_status(cid: Cid, Found { info, status }: Found) -> PinStatus {
+pub(super) fn to_pin_status(cid: Cid, found: Found) -> PinStatus {
+    let Found {
+        info,
+        status,
+        details,
+    } = found;
     let allocated = info
         .peer_map
         .into_values()
@@ -76,12 +82,13 @@ pub(super) fn to_pin_status(cid: Cid, Found { info, status }: Found) -> PinStatu
         created: list_time(info.created, &cid),
         pin,
         delegates,
+        details,
     }
 }
 
 /// Returns whether a pin matches the status, name, metadata and time filters.
 pub(super) fn is_listed(
-    Found { info, status }: &Found,
+    Found { info, status, .. }: &Found,
     at: Time,
     filters: &Filters,
     before: Time,

@@ -8,6 +8,9 @@ use http::StatusCode;
 use serde::Serialize;
 use tracing::error;
 
+/// The specification's reason for the status 409, which a guest gets at her quota.
+const INSUFFICIENT_FUNDS: &str = "INSUFFICIENT_FUNDS";
+
 /// The HTTP status and reason of a rejected or failed request.
 #[derive(Debug)]
 pub(super) struct Failure {
@@ -76,14 +79,26 @@ struct Document<'a> {
 #[derive(Serialize)]
 struct Detail<'a> {
     reason: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    details: &'a str,
 }
 
 /// Logs an error and returns its JSON body, terminated by a line feed.
 pub(super) fn document(status: StatusCode, reason: &str) -> Bytes {
     error!(target: "pinsvcapi", routine = true, "sending error response: {}: {reason}", status.as_u16());
-    let mut document = json::to_vec(&Document {
-        error: Detail { reason },
-    });
+    let error = if status == StatusCode::CONFLICT {
+        Detail {
+            reason: INSUFFICIENT_FUNDS,
+            details: reason,
+        }
+    } else {
+        Detail {
+            reason,
+            details: "",
+        }
+    };
+
+    let mut document = json::to_vec(&Document { error });
     document.push(b'\n');
     document.into()
 }

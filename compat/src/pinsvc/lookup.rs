@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_api::listing::in_batches;
 use cluster_api::{ClusterApi, ErrorKind, Items, Result};
-use cluster_types::{Cid, GlobalPinInfo, Party, Pin};
+use cluster_types::{Cid, GlobalPinInfo, Party, PartyKind, Pin, ReplicaCount};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::convert;
@@ -19,6 +19,8 @@ const MAX_CONCURRENT_BATCHES: usize = 4;
 pub(super) struct Found {
     pub(super) info: GlobalPinInfo,
     pub(super) status: Status,
+    /// Why the pin has failed, or empty.
+    pub(super) details: String,
 }
 
 /// The pins as one client sees them.
@@ -124,7 +126,22 @@ impl Lookup {
             created: timestamp,
             ..info
         };
-        Found { info, status }
+        Found {
+            details: self.details(&count, status),
+            info,
+            status,
+        }
+    }
+
+    /// Returns why a pin has failed. Only a token is told, because Go peers accept none, and their
+    /// responses have no such field.
+    fn details(&self, count: &ReplicaCount, status: Status) -> String {
+        if status != Status::FAILED || self.party.kind() != PartyKind::Token {
+            return String::new();
+        }
+
+        let failed = count.lacking.iter().find(|peer| !peer.error.is_empty());
+        failed.map(|peer| peer.error.clone()).unwrap_or_default()
     }
 }
 

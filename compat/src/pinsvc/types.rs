@@ -86,6 +86,8 @@ pub(super) struct PinStatus {
     pub(super) pin: Pin,
     /// Addresses of the IPFS daemons that hold the pin or are going to fetch it.
     pub(super) delegates: Vec<Multiaddr>,
+    /// Why the pin has failed, or empty.
+    pub(super) details: String,
 }
 
 impl PinStatus {
@@ -511,18 +513,21 @@ impl Serialize for PinStatus {
         out.serialize_field("created", &self.created)?;
         out.serialize_field("pin", &self.pin)?;
         out.serialize_field("delegates", &AddrsJson(Some(&self.delegates)))?;
-        out.serialize_field("info", &Info)?;
+        out.serialize_field("info", &Info(&self.details))?;
         out.end()
     }
 }
 
-/// The constant `info` object in every pin status. Go: `apiInfo` in `pinsvcapi.go`.
-struct Info;
+/// The `info` object of a pin status, with its details. Go: `apiInfo` in `pinsvcapi.go`.
+struct Info<'a>(&'a str);
 
-impl Serialize for Info {
+impl Serialize for Info<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_map(Some(3))?;
+        let mut out = serializer.serialize_map(None)?;
         out.serialize_entry("source", "IPFS cluster API")?;
+        if !self.0.is_empty() {
+            out.serialize_entry("status_details", self.0)?;
+        }
         out.serialize_entry("warning1", "CID used for requestID. Conflicts possible")?;
         out.serialize_entry("warning2", "experimental")?;
         out.end()

@@ -3,7 +3,7 @@
 //! `Error` has only a kind and a message. That shape is released, and it is all that a Go peer or
 //! an older Rust peer sends. Code that must tell errors apart therefore matches on a [`Class`].
 
-use super::error::{CONTENT_DENIED, FORBIDDEN, PIN_NOT_FOUND, TOO_MANY_REQUESTS};
+use super::error::{CONTENT_DENIED, FORBIDDEN, OVER_QUOTA, PIN_NOT_FOUND, TOO_MANY_REQUESTS};
 use super::phrases::{NO_FILE_PARTS, UNKNOWN_HASH};
 use super::{Error, ErrorKind};
 
@@ -30,6 +30,8 @@ pub enum Class<'a> {
     TooManyRequests,
     /// Any other error.
     Other,
+    /// The request exceeds the caller's quota.
+    OverQuota,
 }
 
 impl Error {
@@ -41,6 +43,9 @@ impl Error {
         }
         if self.kind == ErrorKind::BadRequest && self.message.starts_with(TOO_MANY_REQUESTS) {
             return Class::TooManyRequests;
+        }
+        if self.kind == ErrorKind::BadRequest && self.message.starts_with(OVER_QUOTA) {
+            return Class::OverQuota;
         }
         if let Some(message) = daemon_message(&self.message) {
             return Class::Daemon { message };

@@ -17,6 +17,9 @@ pub(super) const FORBIDDEN: &str = "forbidden: ";
 /// Prefix of the message of [`Error::too_many_requests`].
 pub(super) const TOO_MANY_REQUESTS: &str = "too many requests: ";
 
+/// Prefix of the message of [`Error::over_quota`].
+pub(super) const OVER_QUOTA: &str = "over quota: ";
+
 /// The category of an [`Error`], which determines the HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
@@ -76,11 +79,17 @@ impl Error {
         Self::bad_request(format!("{TOO_MANY_REQUESTS}{reason}"))
     }
 
-    /// Returns the HTTP status: 403 for [`Error::forbidden`], 429 for
-    /// [`Error::too_many_requests`], and otherwise [`ErrorKind::status`].
+    /// Creates an error for a guest whose request exceeds her quota.
+    pub fn over_quota(reason: impl std::fmt::Display) -> Self {
+        Self::bad_request(format!("{OVER_QUOTA}{reason}"))
+    }
+
+    /// Returns the HTTP status: 403 for [`Error::forbidden`], 409 for [`Error::over_quota`], 429
+    /// for [`Error::too_many_requests`], and otherwise [`ErrorKind::status`].
     pub fn status(&self) -> StatusCode {
         match self.class() {
             Class::Forbidden => StatusCode::FORBIDDEN,
+            Class::OverQuota => StatusCode::CONFLICT,
             Class::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             _ => self.kind.status(),
         }

@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer};
 
 use self::mark::Mark;
 pub use self::merge::{MAX_FURTHER_ORIGINS, larger_factors, later_expiry};
-use super::{FolderHold, Party, PartyKind, PeerId, Pin, PinMode, PinOptions, PinType};
+use super::{Excess, FolderHold, Party, PartyKind, PeerId, Pin, PinMode, PinOptions, PinType};
 use crate::go::time::Time;
 
 /// Prefix of the metadata keys that record claims.
@@ -40,6 +40,21 @@ pub fn is_reserved(key: &str, value: &str) -> bool {
 /// The expiry time of a claim that its party has given up. No request can set a time in the past.
 const GIVEN_UP: Time = Time::from_unix(1, 0);
 
+/// What is known about the size of a claim that counts against a quota.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClaimSize {
+    /// The claim was made without a quota, or an earlier release has rewritten it.
+    #[default]
+    Unknown,
+    /// This peer is measuring the DAG. Until then, the claim keeps only the root block.
+    Pending(PeerId),
+    /// The size in bytes.
+    Measured(u64),
+    /// The DAG was too large, so the claim has ended.
+    Refused(Excess),
+}
+
 /// One party's need of a pin.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -66,6 +81,10 @@ pub struct Claim {
     pub has_uploaded: bool,
     /// The file names under which a guest has uploaded the content, the oldest first.
     pub file_names: Vec<String>,
+    /// For a guest with a quota, the size of the content.
+    pub size: ClaimSize,
+    /// For a claim of a successor, the guest against whose quota it counts.
+    pub payer: Option<Party>,
 }
 
 impl Claim {
@@ -82,7 +101,14 @@ impl Claim {
             is_guest: false,
             has_uploaded: false,
             file_names: Vec::new(),
+            size: ClaimSize::Unknown,
+            payer: None,
         }
+    }
+
+    /// Returns whether the claim keeps only the root block until its DAG has been measured.
+    pub const fn is_pending(&self) -> bool {
+        matches!(self.size, ClaimSize::Pending(_))
     }
 
     /// Returns the minimum and the maximum replication factor.
@@ -155,6 +181,9 @@ impl Claim {
         let id = self.party.id();
         match self.party.kind() {
             PartyKind::Users => "the cluster's users".to_owned(),
+            PartyKind::Token if self.is_pending() => {
+                format!("the token {id:?}, if the content fits into its quota")
+            }
             PartyKind::Token => format!("the token {id:?}"),
             PartyKind::Secret => format!("the proxy secret {id:?}"),
             PartyKind::UpperCluster => format!("an upper cluster ({id})"),

@@ -110,12 +110,17 @@ pub struct GcReport {
     /// The peers that have kept blocks of incomplete pins, by ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub kept: BTreeMap<String, KeptBlocks>,
+    /// The bytes by which each peer's repository has shrunk, by ID, if the request asks for them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub freed: BTreeMap<String, u64>,
 }
 
 impl From<GlobalRepoGc> for GcReport {
     fn from(GlobalRepoGc { peer_map }: GlobalRepoGc) -> Self {
-        let kept = BTreeMap::new();
-        Self { peer_map, kept }
+        Self {
+            peer_map,
+            ..Self::default()
+        }
     }
 }
 

@@ -57,6 +57,7 @@ mod removed;
 mod replica;
 mod replica_count;
 mod retention;
+pub(crate) mod space;
 mod status;
 mod token;
 mod version_claim;
@@ -73,8 +74,9 @@ pub use self::base::Text;
 pub use self::capacity::Capacity;
 pub use self::cid::{Cid, cid_text, max_block_bytes, parse_cid, parse_cid_bytes};
 pub use self::claim::{
-    CLAIM_PREFIX, Claim, MAX_FURTHER_ORIGINS, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR,
-    handover_claim, is_mark, is_reserved, larger_factors, later_expiry, mfs_pin_name, peers_of,
+    CLAIM_PREFIX, Claim, ClaimSize, MAX_FURTHER_ORIGINS, REVIEW_EXPIRY, REVIEW_KEY,
+    REVIEW_SUCCESSOR, handover_claim, is_mark, is_reserved, larger_factors, later_expiry,
+    mfs_pin_name, peers_of,
 };
 pub use self::content::{ContentEntry, ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST};
 pub use self::document::Document;
@@ -136,6 +138,9 @@ pub use self::removed::{ContentState, RemovedPin, RestoredPin};
 pub use self::replica::Replica;
 pub use self::replica_count::{MAX_COUNTED_PINS, Purpose, ReplicaCount, ReplicaReport, Threshold};
 pub use self::retention::Retention;
+pub use self::space::{
+    ClusterUsage, Excess, GuestUsage, NO_QUOTA, QuotaChange, SpaceUsage, parse_quota,
+};
 pub use self::status::TrackerStatus;
 pub use self::token::{
     CreatedToken, ListedToken, OWN_SCOPE, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest,

@@ -76,7 +76,7 @@ impl Party {
     /// Returns the party of a token. Tokens that may remove pins belong to the users.
     pub fn of_token(token: &Token) -> Self {
         if token.scope < Scope::Write {
-            Self(format!("token/{}", token.name))
+            Self::token(&token.name)
         } else {
             Self::users()
         }
@@ -97,6 +97,11 @@ impl Party {
     /// daemon's peer.
     pub fn mfs(daemon: PeerId, incarnation: u32) -> Self {
         Self(format!("mfs/{daemon}/{incarnation}"))
+    }
+
+    /// Returns the party of the tokens with this name, if they cannot remove the pins of others.
+    pub fn token(name: &str) -> Self {
+        Self(format!("token/{name}"))
     }
 
     /// Returns the party of the recent links in a daemon's MFS.

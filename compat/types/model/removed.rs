@@ -16,6 +16,9 @@ pub struct RemovedPin {
     /// The size, kind and file name. `GET /removed` reports them only with `files=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<FileInfo>,
+    /// Whether the content is still there. `GET /removed` reports it only with `content=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<ContentState>,
 }
 
 impl RemovedPin {
@@ -25,6 +28,7 @@ impl RemovedPin {
             pin,
             removed_at,
             file: None,
+            content: None,
         }
     }
 }

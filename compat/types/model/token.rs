@@ -125,6 +125,9 @@ pub struct ListedToken {
     /// Whether the token is a link whose content has been removed, or whose pin has expired.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ended: bool,
+    /// The quota of a token with the scope `own`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_bytes: Option<u64>,
 }
 
 impl ListedToken {
@@ -137,6 +140,7 @@ impl ListedToken {
             own: false,
             share: String::new(),
             ended: false,
+            quota_bytes: None,
         }
     }
 

@@ -18,6 +18,8 @@ pub struct Values {
     arguments: Vec<&'static str>,
     /// Whether the CIDs of a removal come from names, so that it is no takedown.
     pub(crate) spares_guests: bool,
+    /// Whether the user has typed a shortcut such as `rm`, which need not behave like Go's command.
+    pub(crate) is_shortcut: bool,
 }
 
 #[derive(Debug, Clone)]

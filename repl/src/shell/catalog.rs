@@ -304,7 +304,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
                 "rm" | "drain" | "undrain" | "replace" | "maintenance"
             ]
             | ["moves", "cancel"]
-            | ["token", "create" | "revoke"]
+            | ["token", "create" | "quota" | "revoke"]
             | ["publish" | "share"]
             | ["names", "rollback" | "rm"]
             | ["rebalance"]

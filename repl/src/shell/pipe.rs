@@ -348,6 +348,13 @@ impl Pipe {
             && self.collected.is_none()
     }
 
+    /// Returns whether a stage sorts by one of these fields.
+    pub(crate) fn sorts_by_any(&self, fields: &[&str]) -> bool {
+        self.stages.iter().any(
+            |stage| matches!(stage, Stage::Sort { field, .. } if fields.contains(&field.as_str())),
+        )
+    }
+
     /// Returns whether tables go directly to a terminal, without any stage, file or program in
     /// between.
     pub(crate) fn is_terminal_table(&self) -> bool {

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use cluster_compat::config::{self, Config, Consensus};
+use cluster_compat::go::size;
 use cluster_compat::http::listen::is_local;
 use cluster_compat::types::{Multiaddr, PeerId, Privacy, parse_multiaddr};
 use libp2p::multiaddr::Protocol;
@@ -68,7 +69,7 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     };
 
     let token = invitation.to_token().map_err(failed(OPERATION))?;
-    print_error(&notes(&invitation, !config.embedded.present));
+    print_error(&notes(&invitation, &config));
     print(&format!("{NAME} up --join {token}\n"));
     Ok(())
 }
@@ -121,7 +122,8 @@ fn trusted_peers(config: &Config, consensus: Consensus, own_id: PeerId) -> Optio
 }
 
 /// Returns what the user should know before passing the invitation on.
-fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
+fn notes(invitation: &Invitation, config: &Config) -> String {
+    let uses_kubo = !config.embedded.present;
     let addrs: Vec<String> = invitation.addrs.iter().map(Multiaddr::to_string).collect();
     let mut notes = format!(
         "The new peer will connect to {}. --address changes that.\n",
@@ -139,6 +141,7 @@ fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
             notes.push_str("To use Kubo like this peer, append --kubo /ip4/127.0.0.1/tcp/5001.\n");
         }
     }
+    notes.push_str(&storage_note(config));
     if invitation.trusted_peers.is_some() {
         notes.push_str(
             "Its own pins are ignored until you add its ID to trusted_peers on every member.\n",
@@ -153,6 +156,19 @@ fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
         None => "Warning: this cluster has no secret, so anyone who can reach it can join.\n",
     });
     notes
+}
+
+/// Says that the new peer does not inherit the storage limit.
+fn storage_note(config: &Config) -> String {
+    let default_bytes = config::Embedded::default().storage_max_bytes;
+    let own_bytes = config.embedded.storage_max_bytes;
+    let default = size::bytes(default_bytes);
+    if !config.embedded.present || own_bytes == default_bytes {
+        return format!("It will store up to {default}. --storage changes that.\n");
+    }
+
+    let own = size::bytes(own_bytes).replace(' ', "");
+    format!("It will store up to {default}. For this peer's limit, append --storage {own}.\n")
 }
 
 fn interface_ips() -> Result<Vec<IpAddr>, String> {

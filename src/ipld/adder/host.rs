@@ -102,6 +102,11 @@ pub trait Host: Send + Sync {
         Ok(())
     }
 
+    /// Counts the next block of the content before it is stored. An error ends the import.
+    fn count_block(&self, _n_bytes: u64) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Refuses the roots of an unsharded import before any of them is pinned.
     fn check_roots(&self, _roots: &[Cid]) -> Result<(), Error> {
         Ok(())

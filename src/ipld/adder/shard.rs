@@ -35,7 +35,7 @@ const MAX_BLOCKS: usize = 5984 * 5984;
 
 /// A sink that splits each root into separately pinned shards.
 pub(super) struct Sharded {
-    args: SinkArgs,
+    pub(super) args: SinkArgs,
     current: CurrentRoot,
     /// Roots whose shards have all been written.
     complete: Vec<ShardedRoot>,

@@ -17,7 +17,7 @@ const MAX_PINNING: usize = 512;
 
 /// A sink that sends all blocks to the same peers.
 pub(super) struct Single {
-    args: SinkArgs,
+    pub(super) args: SinkArgs,
     /// The allocated peers and the block transfer to them. Both are set up when the first block
     /// arrives.
     started: Option<(Vec<PeerId>, Transfer)>,

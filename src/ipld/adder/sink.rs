@@ -8,11 +8,11 @@ use cluster_types::{
 };
 use tokio::sync::mpsc;
 
-use super::Error;
 use super::placement::{PinRollback, SinkArgs};
 use super::shard::Sharded;
 use super::single::Single;
 use super::transfer::RequestSender;
+use super::{Error, Host};
 use crate::cids::identifies_block;
 
 /// The consumer of an import's blocks.
@@ -89,10 +89,22 @@ impl Sink {
             ))));
         }
 
+        if let Some(host) = self.host().filter(|_| !block.is_spare) {
+            host.count_block(size as u64)?;
+        }
+
         match self {
             Self::Single(sink) => sink.put(block).await,
             Self::Sharded(sink) => sink.put(block).await,
             Self::Discard => Ok(()),
+        }
+    }
+
+    fn host(&self) -> Option<&dyn Host> {
+        match self {
+            Self::Single(sink) => Some(&*sink.args.host),
+            Self::Sharded(sink) => Some(&*sink.args.host),
+            Self::Discard => None,
         }
     }
 

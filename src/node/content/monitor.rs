@@ -129,6 +129,20 @@ impl StoreMonitor {
         }
     }
 
+    /// Returns the size of the trash and the garbage that count as free space. Performs blocking
+    /// I/O.
+    pub fn reclaimable_bytes(&self) -> u64 {
+        let repo = self.repo.upgrade();
+        repo.map_or(0, |repo| gc::reclaimable_bytes(&repo))
+    }
+
+    /// Makes automatic collections keep the listed removals while there is room.
+    pub fn set_trash(&self, list: gc::TrashList) {
+        if let Some(repo) = self.repo.upgrade() {
+            repo.collector().set_trash(list);
+        }
+    }
+
     /// Subscribes to the roots of the node's pins that lack blocks. The node fetches the missing
     /// blocks itself, and then publishes a shorter list.
     pub fn damaged_pins(&self) -> watch::Receiver<Arc<[Cid]>> {

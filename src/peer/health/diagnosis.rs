@@ -85,6 +85,7 @@ pub(super) enum Diagnosis {
     },
     DatabaseFull,
     ClockSkew(time::Duration),
+    QuotasNotEnforced,
     DrainRunning,
     DrainStuck {
         n_pins: u64,
@@ -190,6 +191,7 @@ impl Diagnosis {
                 SpaceRemedy::Collect | SpaceRemedy::Grow => (Kind::DiskFull, Warning, Step::Gc),
             },
             Self::ClockSkew(_) => (Kind::ClockSkew, Warning, Step::Pings),
+            Self::QuotasNotEnforced => (Kind::Other, Warning, Step::Peers),
             Self::DrainRunning => (Kind::DrainRunning, Info, Step::Peers),
             Self::DrainStuck { .. } => (Kind::DrainRunning, Warning, Step::Peers),
             Self::Reported(fault, _) => fault.classify(),
@@ -380,6 +382,10 @@ impl Diagnosis {
                 "Free space on its disk, or raise datastore.lmdb.map_size_bytes.",
             ),
             Self::ClockSkew(skew) => clock_words(name, *skew),
+            Self::QuotasNotEnforced => Words::new(
+                format!("A guest can exceed her quota through {name}, whose release is too old."),
+                "Upgrade it.",
+            ),
             Self::DrainRunning => Words::only(format!("Peer {name} is being drained.")),
             Self::DrainStuck { n_pins, reason } => Words::new(
                 format!("Peer {name} is being drained."),

@@ -41,6 +41,8 @@ pub(super) struct Facts {
     /// The pending pins that a member may have stored before it lost its database, or before its
     /// long silence.
     pub(super) maybe_forgotten: HashSet<Cid>,
+    /// Whether some active token has a quota.
+    pub(super) has_quotas: bool,
     pub(super) repair: RepairState,
     pub(super) n_moves: u64,
 }

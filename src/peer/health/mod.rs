@@ -33,6 +33,7 @@ use std::time::Duration;
 use cluster_api::Result;
 use cluster_api::listing::Confirmations;
 use cluster_types::go::time::Time;
+use cluster_types::internal::RepoUsage;
 use cluster_types::{Cid, HealthReport, PeerId, PinAtRisk, Replica};
 use members::{PinsetSync, PinsetUse};
 use net::monitor::Monitor;
@@ -53,6 +54,7 @@ use crate::ipfs::daemon_connector::DaemonConnector;
 use crate::ipfs::mfs::MfsReplicator;
 use crate::jobs::shard_keeper::ShardKeeper;
 use crate::membership::members::MemberClient;
+use crate::quotas::Quotas;
 
 /// How long a request waits for a report if there is no recent one.
 const COLD_WAIT: Duration = Duration::from_millis(500);
@@ -72,6 +74,7 @@ pub(crate) struct Health {
     placement: Placement,
     sync: Arc<PinsetSync>,
     readiness: Arc<Readiness>,
+    quotas: Arc<Quotas>,
     pub(super) reports: Arc<Reports>,
     sources: Arc<SourceWatch>,
     n_changes: AtomicU64,
@@ -97,6 +100,7 @@ impl Health {
             placement: handles.placement.clone(),
             sync: Arc::clone(&handles.sync),
             readiness: Arc::clone(readiness),
+            quotas: Arc::clone(&handles.quotas),
             reports: Reports::new(handles, db, members, mfs, daemon_connector),
             sources: SourceWatch::start(handles),
             n_changes: AtomicU64::new(0),
@@ -185,6 +189,27 @@ impl Health {
         base::task::spawn_blocking(move || this.evaluate(&asked, false, list))
             .await
             .map_err(internal_error)?
+    }
+
+    /// Asks the trusted members for the sizes of their repositories now.
+    pub(super) async fn repo_usages(&self) -> Vec<RepoUsage> {
+        self.placement.membership().refresh().await;
+        let asked = self.peers_to_ask();
+        self.reports.renew(&asked).await;
+
+        let mut usages = Vec::new();
+        for peer in &asked {
+            if let Ok(reported) = self.reports.latest(peer)
+                && reported.report.daemon_error.is_empty()
+                && (*peer == self.peer || self.consensus.is_trusted(peer))
+            {
+                let mut stat = reported.report.repo;
+                let trash_bytes = reported.report.trash_bytes;
+                stat.repo_size = stat.repo_size.saturating_add(trash_bytes);
+                usages.push(RepoUsage { stat, trash_bytes });
+            }
+        }
+        usages
     }
 
     /// Returns the online peers whose reports are wanted. A follower asks only itself, because the
@@ -304,6 +329,7 @@ impl Health {
             has_foreign_bootstrap: membership.has_foreign_bootstrap(),
             counts_untrusted: conditions.counts_untrusted,
             broken_roots: self.shard_keeper.broken_roots(),
+            has_quotas: self.quotas.are_in_use(),
             repair: conditions.repair,
             n_moves: conditions.n_moves,
         };

@@ -172,9 +172,9 @@ impl Reports {
         })
     }
 
-    /// Records a write to the pinset. Earlier reports are not reused, because a peer that has just
-    /// been allocated a pin would appear to hold it.
-    pub(super) fn on_change(&self) {
+    /// Records a write to the pinset or a garbage collection. Earlier reports are not reused: a peer
+    /// that has just been allocated a pin would appear to hold it, and freed space would look used.
+    pub(crate) fn on_change(&self) {
         *self.written_at.lock() = Some(Instant::now());
     }
 
@@ -184,6 +184,7 @@ impl Reports {
             name: self.name.clone(),
             build: cluster_types::build().to_owned(),
             adopted: self.adopted.missing(),
+            enforces_quotas: true,
             ..Report::default()
         };
         if let Some(fault) = self.tracker.storage_fault() {
@@ -247,8 +248,11 @@ impl Reports {
     async fn add_daemon_state(&self, report: &mut Report) {
         let deadline = Instant::now() + DAEMON_TIMEOUT;
         report.unconfirmed = Some(Vec::new());
-        match timeout_at(deadline, self.ipfs.repo_stat()).await {
-            Ok(Ok(repo)) => report.repo = repo,
+        match timeout_at(deadline, self.ipfs.repo_usage()).await {
+            Ok(Ok(usage)) => {
+                report.repo = usage.without_trash();
+                report.trash_bytes = usage.trash_bytes;
+            }
             Ok(Err(cause)) => report.daemon_error = cause.to_string(),
             Err(_) => report.daemon_error = format!("no response within {DAEMON_TIMEOUT:?}"),
         }

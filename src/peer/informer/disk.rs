@@ -34,9 +34,9 @@ impl Disk {
     }
 
     pub(super) async fn metric(&self) -> Metric {
-        let mut metric = match self.ipfs.repo_stat().await {
-            Ok(stat) => {
-                let metric = measured(self.kind, stat);
+        let mut metric = match self.ipfs.repo_usage().await {
+            Ok(usage) => {
+                let metric = measured(self.kind, usage.without_trash());
                 self.log_change(!metric.valid);
                 metric
             }

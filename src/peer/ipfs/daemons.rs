@@ -183,7 +183,7 @@ impl Daemons {
 
     /// Runs a command whose output is about one block, and returns that or the daemon's message.
     /// The caller accounts for the memory.
-    pub(super) async fn short_output(
+    pub(crate) async fn short_output(
         &self,
         peer: PeerId,
         command: &str,

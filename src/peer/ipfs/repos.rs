@@ -1,6 +1,7 @@
 //! Garbage collection and repository sizes of the members' IPFS daemons. Go: `cluster.go`,
 //! `RepoGC`.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,13 +12,16 @@ use futures::{StreamExt as _, future, stream};
 use members::Membership;
 use net::rpc::{self, Call, NOTHING};
 use state::consensus::Consensus;
+use tokio::time::timeout;
 use tracing::{debug, error, info};
 
 use super::collection_gate::CollectionGate;
 use super::daemons::Daemons;
 use crate::handles::Handles;
+use crate::health::Health;
 use crate::internal_error;
-use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
+use crate::jobs::undo::Undo;
+use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 
 /// How long a garbage collection waits to become safe before it is refused.
 const GATE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,6 +37,8 @@ pub(crate) struct Repos {
     ipfs: kubo::Client,
     membership: Arc<Membership>,
     members: Arc<MemberClient>,
+    health: Arc<Health>,
+    undo: Arc<Undo>,
     /// Shared with the embedded node, which also starts collections by itself.
     pub(crate) gate: Arc<CollectionGate>,
 }
@@ -42,6 +48,8 @@ impl Repos {
         handles: &Handles,
         members: &Arc<MemberClient>,
         daemons: &Arc<Daemons>,
+        health: &Arc<Health>,
+        undo: &Arc<Undo>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -50,6 +58,8 @@ impl Repos {
             ipfs: handles.ipfs.clone(),
             membership: Arc::clone(handles.placement.membership()),
             members: Arc::clone(members),
+            health: Arc::clone(health),
+            undo: Arc::clone(undo),
             gate: CollectionGate::new(handles, daemons),
         })
     }
@@ -85,7 +95,45 @@ impl Repos {
             let failed = |error| (self.failed_gc_row(peer, error), KeptBlocks::default());
             add_row(&mut report, collected.unwrap_or_else(failed));
         }
+
+        self.health.reports.on_change();
         Ok(report)
+    }
+
+    /// Like [`Self::repo_gc`], and reports by how much each repository has shrunk.
+    pub(crate) async fn repo_gc_with_sizes(&self, local: bool) -> Result<GcReport> {
+        let peers = if local {
+            vec![self.peer]
+        } else {
+            self.membership.roster().await?.present
+        };
+
+        let before = self.sizes_of(&peers).await;
+        let mut report = self.repo_gc(local).await?;
+        for (peer, n_bytes) in self.sizes_of(&peers).await {
+            let id = peer.to_string();
+            let has_collected = report
+                .peer_map
+                .get(&id)
+                .is_some_and(|it| it.error.is_empty());
+            if let Some(n_earlier_bytes) = before.get(&peer).filter(|_| has_collected) {
+                let n_freed_bytes = n_earlier_bytes.saturating_sub(n_bytes);
+                report.freed.insert(id, n_freed_bytes);
+            }
+        }
+        Ok(report)
+    }
+
+    /// Returns the sizes of the repositories of those peers that respond in time.
+    async fn sizes_of(&self, peers: &[PeerId]) -> HashMap<PeerId, u64> {
+        let size_of = |peer: PeerId| async move {
+            let stat = timeout(REQUEST_TIMEOUT, self.stat_of(peer)).await;
+            Some((peer, stat.ok()?.ok()?.repo_size))
+        };
+
+        let requests = stream::iter(peers.to_vec()).map(size_of);
+        let sizes = requests.buffer_unordered(MAX_CONCURRENT_REQUESTS);
+        sizes.filter_map(future::ready).collect().await
     }
 
     /// Logs that a member's garbage collection has failed, and returns its row of the response.
@@ -128,6 +176,8 @@ impl Repos {
     pub(crate) async fn gc_local(&self) -> Result<Collected> {
         let permit = self.gate.pass(GATE_TIMEOUT).await?;
         let (keys, failure) = self.ipfs.repo_gc().await;
+        self.health.reports.on_change();
+        self.undo.on_collected();
         if let Some(cause) = failure {
             return Err(internal_error(cause));
         }

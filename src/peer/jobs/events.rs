@@ -21,6 +21,7 @@ use crate::health::Health;
 use crate::ipfs::mfs::MfsReplicator;
 use crate::links::Links;
 use crate::names::directory::NameDirectory;
+use crate::quotas::Quotas;
 use crate::writes::pending::PendingWrites;
 use crate::writes::{Change, PinWriter, Request};
 
@@ -36,6 +37,7 @@ pub(crate) struct EventDispatcher {
     successors: Arc<Successors>,
     names: Arc<NameDirectory>,
     links: Arc<Links>,
+    quotas: Arc<Quotas>,
     tasks: Tasks,
     conflicts: Conflicts,
     health: Arc<Health>,
@@ -64,6 +66,7 @@ impl EventDispatcher {
             successors: Arc::clone(successors),
             names: Arc::clone(&links.names),
             links: Arc::clone(links),
+            quotas: Arc::clone(&handles.quotas),
             tasks: handles.tasks.clone(),
             conflicts,
             health: Arc::clone(health),
@@ -122,6 +125,7 @@ impl EventDispatcher {
                 self.mfs.on_pinned(Some(&pin));
                 self.names.on_change(pin.cid, Some(&pin));
                 self.links.on_change(Some(&pin.cid));
+                self.quotas.on_change(&pin.cid);
                 crate::folders::on_pinned(&self.ipfs, &pin);
 
                 let token = self.match_write(pin.cid, Some(&pin));
@@ -148,6 +152,7 @@ impl EventDispatcher {
                 self.mfs.on_pinned(None);
                 self.names.on_bulk_load();
                 self.links.on_change(None);
+                self.quotas.on_bulk_load();
                 self.health.on_change();
 
                 self.feed.record(Event::new(EventKind::Missed));
@@ -157,6 +162,7 @@ impl EventDispatcher {
                 self.health.on_change();
                 self.names.on_change(cid, None);
                 self.links.on_change(Some(&cid));
+                self.quotas.on_change(&cid);
                 self.shard_keeper.on_unpinned(&cid);
 
                 let token = self.match_write(cid, None);

@@ -7,7 +7,7 @@
 //! | `expiry` | Ends expired claims, and unpins the pins that have no other. |
 //! | `shard_keeper` | Restores the missing parts of sharded pins, and releases parts without a root. |
 //! | `successors` | Releases a replaced pin once its successor is replicated. |
-//! | `undo` | Trims the log of removed pins, and serves the requests that list and restore them. |
+//! | `undo` | Trims the logs of removed pins, and serves the requests that list and restore them. |
 
 pub(super) mod conflicts;
 pub(super) mod events;

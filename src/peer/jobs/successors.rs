@@ -174,6 +174,11 @@ impl Successors {
             reader, replicas, ..
         } = &*self.writer;
         let change = if let Some(pin) = reader.get_submitted(&successor).await? {
+            let has_only_root = pin.max_depth == 0 && pin.claims().iter().any(Claim::is_pending);
+            if has_only_root {
+                return Ok(());
+            }
+
             if replicas.suffice(&pin, Intent::Supersede, None).await {
                 Change::Succeed
             } else if self.is_abandoned(successor).await? {

@@ -1,53 +1,64 @@
-//! Lists, restores and forgets the pins in the log of removed pins ([`state::removed`]), and keeps
-//! that log within its limits.
+//! Lists and restores the pins in the logs of removed pins ([`state::removed`]).
+//!
+//! Unless the configuration sets a retention, a record lasts for [`MIN_RETENTION`], and after that
+//! for as long as its content.
 
-use std::ops::ControlFlow;
+mod content;
+mod for_node;
+mod forget;
+mod trim;
+
+use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_api::{Error, Items, Result};
+use cluster_api::{Error, ErrorKind, Items, Result};
 use cluster_config as config;
 use cluster_types::go::time::{self, Time};
 use cluster_types::{
-    Cid, Claim, ContentState, Party, PeerId, Pin, PinType, RemovedPin, RestoredPin, VersionClaim,
+    Cid, Claim, ClaimSize, ContentState, Party, PeerId, Pin, PinMode, PinType, RemovedPin,
+    RestoredPin, VersionClaim,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
-use net::rpc::Call;
 use placement::Placement;
 use state::consensus::{Consensus, operation};
-use state::removed::{self, Position};
+use state::removed::{Log, Position};
 use store::{Kv, KvRead, KvWrite, kv};
-use tokio::time::{sleep, timeout};
-use tracing::warn;
 
+pub use self::for_node::{TrashedDag, trash_of};
+use self::trim::Class;
 use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;
 use crate::links::Links;
-use crate::membership::members::{MemberClient, REQUEST_TIMEOUT};
+use crate::membership::members::MemberClient;
 use crate::names::directory::NameDirectory;
 use crate::pins::parts;
+use crate::quotas::{Hold, Quotas};
 use crate::writes::{Change, PinWriter, Request};
 use crate::{internal_error, refuse_follower};
+
+/// How long a record lasts although its content is gone, and how long a refused pin is shown.
+const MIN_RETENTION: time::Duration = time::Duration::from_hours(7 * 24);
 
 /// Number of records that one transaction reads or deletes.
 const PAGE_RECORDS: usize = 256;
 
-/// Number of results of [`class_of`].
-const N_CLASSES: usize = 4;
-
-/// Interval at which the records that exceed the limits are deleted.
-const TRIM_EVERY: Duration = Duration::from_secs(60);
-
-/// Number of pins that are restored concurrently.
-const MAX_RESTORING: usize = 16;
+/// Number of pins that are restored, or whose content is looked for, concurrently.
+const MAX_CONCURRENT_PINS: usize = 16;
 
 /// How long the daemons may take to find all blocks of a restored pin.
 const CONTENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the peers may take to receive a restored pin, and to learn that its content is lost.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval at which a peer that has not received the pin is told again.
-const REPORT_EVERY: Duration = Duration::from_millis(100);
+/// Who restores pins, and from which log.
+#[derive(Clone)]
+pub(crate) struct Restorer {
+    pub(crate) log: Log,
+    /// The name of the client's token. Empty if there is none.
+    pub(crate) author: String,
+    /// Whether a pin whose content is gone is refused.
+    pub(crate) needs_content: bool,
+}
 
 /// Restores removed pins.
 pub(crate) struct Undo {
@@ -62,6 +73,10 @@ pub(crate) struct Undo {
     writer: Arc<PinWriter>,
     names: Arc<NameDirectory>,
     links: Arc<Links>,
+    ipfs: kubo::Client,
+    quotas: Arc<Quotas>,
+    /// Whether the daemon has collected garbage since the last search for content that is gone.
+    has_collected: AtomicBool,
 }
 
 impl Undo {
@@ -86,20 +101,21 @@ impl Undo {
             writer: Arc::clone(writer),
             names: Arc::clone(&links.names),
             links: Arc::clone(links),
+            ipfs: handles.ipfs.clone(),
+            quotas: Arc::clone(&handles.quotas),
+            has_collected: AtomicBool::new(false),
         });
 
-        let trimming = Arc::clone(&this);
+        let upkeep = Arc::clone(&this).run_upkeep();
         handles
             .tasks
-            .every("trimming removed pins", TRIM_EVERY, false, move || {
-                let this = Arc::clone(&trimming);
-                async move {
-                    if let Err(cause) = this.trim().await {
-                        warn!(target: "cluster", "cannot forget the oldest removed pins: {cause}");
-                    }
-                }
-            });
+            .spawn_until_stopped("trimming removed pins", upkeep);
         this
+    }
+
+    /// Records that the daemon has collected garbage.
+    pub(crate) fn on_collected(&self) {
+        self.has_collected.store(true, Ordering::Relaxed);
     }
 
     async fn read<T: Send + 'static>(
@@ -120,88 +136,64 @@ impl Undo {
         kv::write_async(&self.db, job).await.map_err(internal_error)
     }
 
-    /// Returns the time before which removals are older than `age` or than the retention.
-    fn horizon(&self, age: Option<time::Duration>) -> Time {
-        let age = age.map_or(self.limits.retention, |age| age.min(self.limits.retention));
-        Time::from_unix_nanos(Time::now().unix_nanos().saturating_sub(age.0))
+    /// Returns the time before which the records of a log are older than `age` or than its
+    /// retention.
+    fn horizon(&self, log: &Log, age: Option<time::Duration>) -> Time {
+        let retention = match log {
+            Log::Refused(_) => MIN_RETENTION,
+            Log::Cluster | Log::Guest(_) => self.limits.retention,
+        };
+        time_ago(age.map_or(retention, |age| age.min(retention)))
     }
 
-    /// Deletes the records that are too old or too many.
-    async fn trim(&self) -> Result<()> {
-        let horizon = self.horizon(None);
-        let max_pins = self.limits.max_pins;
-        let n_records = self.read(|view| {
-            let mut n_records: u64 = 0;
-            removed::scan(view, None, |_| {
-                n_records += 1;
-                ControlFlow::Continue(())
-            })?;
-            Ok(n_records)
-        });
-        let is_full = n_records.await? > max_pins;
+    /// Returns whether the record of a removal at this time lasts only as long as its content.
+    fn ends_with_content(&self, removed_at: Time) -> bool {
+        self.limits.explicit_retention().is_none() && removed_at <= time_ago(MIN_RETENTION)
+    }
 
-        let mut n_kept = [0_u64; N_CLASSES];
-        let mut after = None;
-        loop {
-            let page = self.page(after).await?;
+    /// Returns the logs from which pins can be restored.
+    pub(crate) async fn logs(&self) -> Result<Vec<Log>> {
+        let mut logs = self.read(Log::all).await?;
+        logs.retain(|log| !matches!(log, Log::Refused(_)));
+        Ok(logs)
+    }
+
+    /// Streams the positions of a log's records, the most recent first.
+    fn positions(self: &Arc<Self>, log: &Log) -> Items<Position> {
+        let start = (Arc::clone(self), log.clone(), None);
+        let pages = stream::try_unfold(start, |(this, log, before)| async move {
+            let read = log.clone();
+            let page = this.read(move |view| read.page(view, before.as_ref(), PAGE_RECORDS));
+            let page = page.await?;
+
             let Some(last) = page.last().cloned() else {
-                return Ok(());
+                return Ok::<_, Error>(None);
             };
-
-            let classified = self.read(move |view| {
-                page.into_iter()
-                    .map(|position| {
-                        // The kind of a record matters only if one of the limits can be exceeded.
-                        let record = match position.cid() {
-                            Some(cid) if is_full => removed::get(view, &cid)?,
-                            _ => None,
-                        };
-                        Ok((position, record.map_or(0, |record| class_of(&record.pin))))
-                    })
-                    .collect::<Result<Vec<_>, store::Error>>()
-            });
-
-            let mut surplus = classified.await?;
-            surplus.retain(|(position, class)| {
-                let n_kept = &mut n_kept[*class];
-                *n_kept += 1;
-                *n_kept > max_pins || position.time() <= horizon
-            });
-
-            if !surplus.is_empty() {
-                self.write(move |t| {
-                    surplus
-                        .iter()
-                        .try_for_each(|(position, _)| removed::forget_at(t, position))
-                })
-                .await?;
-            }
-            after = Some(last);
-        }
+            Ok(Some((stream::iter(page).map(Ok), (this, log, Some(last)))))
+        });
+        pages.try_flatten().boxed()
     }
 
-    /// Returns the records that are next after `after`, the most recent first.
-    async fn page(&self, after: Option<Position>) -> Result<Vec<Position>> {
-        self.read(move |view| {
-            let mut page = Vec::new();
-            removed::scan(view, after.as_ref(), |position| {
-                page.push(position);
-                if page.len() < PAGE_RECORDS {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
-            })?;
-            Ok(page)
-        })
-        .await
+    /// Returns a guest's pin of a CID if it has been refused. Takes microseconds.
+    pub(crate) fn refused_pin(&self, guest: &Party, cid: &Cid) -> Result<Option<Pin>> {
+        let log = Log::Refused(guest.clone());
+        let record = kv::read(&*self.db, |view| log.get(view, cid)).map_err(internal_error)?;
+        let recent = record.filter(|record| record.removed_at > self.horizon(&log, None));
+        Ok(recent.map(|record| record.pin))
+    }
+
+    /// Forgets on this peer that a guest's pin has been refused.
+    pub(crate) async fn forget_refusal(&self, guest: &Party, cid: Cid) -> Result<()> {
+        let log = Log::Refused(guest.clone());
+        self.write(move |t| log.forget(t, &cid)).await
     }
 
     /// Returns the record of a CID with the claims that the pinset lacks, unless there are none.
-    async fn record(&self, cid: Cid) -> Result<Option<RemovedPin>> {
-        let record = self.read(move |view| removed::get(view, &cid)).await?;
-        let Some(mut record) = record.filter(|record| record.removed_at > self.horizon(None))
-        else {
+    async fn record(&self, log: &Log, cid: Cid) -> Result<Option<RemovedPin>> {
+        let horizon = self.horizon(log, None);
+        let log = log.clone();
+        let record = self.read(move |view| log.get(view, &cid)).await?;
+        let Some(mut record) = record.filter(|record| record.removed_at > horizon) else {
             return Ok(None);
         };
 
@@ -249,97 +241,117 @@ impl Undo {
         Ok(is_restorable.then_some(record))
     }
 
-    /// Lists the pins that can be restored, the most recently removed first.
-    pub(crate) fn list(self: &Arc<Self>, since: Option<time::Duration>) -> Items<RemovedPin> {
-        let pager = Arc::clone(self);
+    /// Lists the pins of a log that can be restored, the most recently removed first.
+    pub(crate) fn list(
+        self: &Arc<Self>,
+        log: Log,
+        since: Option<time::Duration>,
+    ) -> Items<RemovedPin> {
         let this = Arc::clone(self);
-        let horizon = self.horizon(since);
-
-        let pages = stream::try_unfold(None, move |after| {
-            let this = Arc::clone(&pager);
-            async move {
-                let page = this.page(after).await?;
-                let Some(last) = page.last().cloned() else {
-                    return Ok::<_, Error>(None);
-                };
-                Ok(Some((stream::iter(page).map(Ok), Some(last))))
-            }
-        });
-
-        let recent = pages
-            .try_flatten()
-            .try_take_while(move |position: &Position| {
-                future::ready(Ok(position.time() > horizon))
-            });
+        let horizon = self.horizon(&log, since);
+        let recent = self
+            .positions(&log)
+            .try_take_while(move |position| future::ready(Ok(position.time() > horizon)));
 
         let records = recent.try_filter_map(move |position| {
             let this = Arc::clone(&this);
+            let log = log.clone();
             async move {
                 let Some(cid) = position.cid() else {
                     return Ok(None);
                 };
-                let record = this.record(cid).await?;
+                let record = this.record(&log, cid).await?;
                 Ok(record.filter(|record| !record.pin.is_internal()))
             }
         });
 
         // The log can exceed its limits until it is trimmed.
         let max_pins = self.limits.max_pins;
-        let mut n_listed = [0_u64; N_CLASSES];
+        let mut n_listed = HashMap::<Class, u64>::new();
         let limited = records.try_filter(move |record| {
-            let n_listed = &mut n_listed[class_of(&record.pin)];
+            let n_listed = n_listed.entry(Class::of(&record.pin)).or_default();
             *n_listed += 1;
             future::ready(*n_listed <= max_pins)
         });
         limited.boxed()
     }
 
+    /// Like [`Self::list`], and says whether the content is still there.
+    pub(crate) fn list_with_content(
+        self: &Arc<Self>,
+        log: Log,
+        since: Option<time::Duration>,
+    ) -> Items<RemovedPin> {
+        let this = Arc::clone(self);
+        let examined = self.list(log.clone(), since).map_ok(move |record| {
+            let this = Arc::clone(&this);
+            let log = log.clone();
+            async move { this.with_content(&log, record).await }
+        });
+
+        let records = examined.try_buffered(MAX_CONCURRENT_PINS);
+        records.try_filter_map(future::ok).boxed()
+    }
+
+    /// Fills in the state of a record's content. Returns `None` if that ends the record.
+    async fn with_content(&self, log: &Log, mut record: RemovedPin) -> Result<Option<RemovedPin>> {
+        let content = Box::pin(self.look_for(&record.pin)).await;
+        if content == ContentState::Missing && self.ends_with_content(record.removed_at) {
+            let log = log.clone();
+            self.write(move |t| log.forget(t, &record.pin.cid)).await?;
+            return Ok(None);
+        }
+
+        record.content = Some(content);
+        Ok(Some(record))
+    }
+
     /// Restores the pins of clients and published names that were removed within `since`. A pin
     /// that fails does not stop the others.
     pub(crate) fn restore_recent(
         self: &Arc<Self>,
+        restorer: Restorer,
         since: time::Duration,
-        author: String,
     ) -> Items<RestoredPin> {
-        let this = Arc::clone(self);
+        if let Err(refusal) = refuse_follower(&self.config) {
+            return stream::iter([Err(refusal)]).boxed();
+        }
+
         // An upper cluster pins again by itself what it still needs.
         let has_client = |record: &RemovedPin| {
-            future::ready(
-                record.pin.has_versions()
-                    || record
-                        .pin
-                        .claims()
-                        .iter()
-                        .any(|claim| claim.party.is_client()),
-            )
+            let claims = record.pin.claims();
+            let has_client = claims.iter().any(|claim| claim.party.is_client());
+            future::ready(has_client || record.pin.has_versions())
         };
 
-        let restored = self
-            .list(Some(since))
-            .try_filter(has_client)
-            .map_ok(move |record| {
-                let this = Arc::clone(&this);
-                let author = author.clone();
-                async move {
-                    let restored = this.restore(record.pin.cid, &author).await;
-                    Ok(restored
-                        .unwrap_or_else(|cause| RestoredPin::failed(record.pin, cause.message)))
-                }
-            });
-        restored.try_buffered(MAX_RESTORING).boxed()
+        let this = Arc::clone(self);
+        let records = self.list(restorer.log.clone(), Some(since));
+        let restored = records.try_filter(has_client).map_ok(move |record| {
+            let this = Arc::clone(&this);
+            let restorer = restorer.clone();
+            async move {
+                Ok(match this.restore(&restorer, record.pin.cid).await {
+                    Ok(restored) => Some(restored),
+                    Err(cause) if cause.kind == ErrorKind::NotFound => None,
+                    Err(cause) => Some(RestoredPin::failed(record.pin, cause.message)),
+                })
+            }
+        });
+
+        let results = restored.try_buffered(MAX_CONCURRENT_PINS);
+        results.try_filter_map(future::ok).boxed()
     }
 
     /// Restores a removed pin, and checks whether its content is still there.
-    pub(crate) async fn restore(&self, cid: Cid, author: &str) -> Result<RestoredPin> {
+    pub(crate) async fn restore(&self, restorer: &Restorer, cid: Cid) -> Result<RestoredPin> {
         refuse_follower(&self.config)?;
-        let is_pinned = operation(self.writer.reader.get_fresh(&cid))
-            .await?
-            .is_some();
-        let record = match self.record(cid).await? {
-            Some(record) if !record.pin.is_internal() => record,
-            _ => return Err(nothing_to_restore(&cid, is_pinned)),
+        let mut record = self.restorable(restorer, cid).await?;
+        let _hold = match restorer.log.guest() {
+            Some(guest) => self.charge(guest, &mut record).await?,
+            None => None,
         };
 
+        let author = &restorer.author;
         let roots = match record.pin.reference {
             Some(index) if record.pin.pin_type == PinType::Meta => {
                 self.restore_parts(&record.pin, index, author).await?
@@ -359,56 +371,63 @@ impl Undo {
         Ok(RestoredPin::new(pin, content, was_expired))
     }
 
-    /// Tells the peers of a restored pin that the content below `roots` is not new. They would
-    /// otherwise report it as never stored, which fails no archive run.
-    pub(crate) async fn report_losses(&self, cid: Cid, roots: Vec<Cid>) {
-        let reports =
-            stream::iter(roots).for_each_concurrent(MAX_RESTORING, |root| self.report_loss(root));
-        if timeout(REPORT_TIMEOUT, Box::pin(reports)).await.is_err() {
-            warn!(target: "cluster", %cid, "a peer may take the restored pin for a new one");
-        }
-    }
-
-    async fn report_loss(&self, cid: Cid) {
-        let mut peers = self.daemons.peers();
-        if let Ok(Some(pin)) = self.writer.reader.get_local(&cid) {
-            peers.retain(|peer| !pin.is_remote(peer));
-        }
-
-        // One peer that knows is enough, and Go peers and older ones refuse the message.
-        let reports = peers.into_iter().map(|peer| async move {
-            while matches!(self.daemons.report_loss(peer, cid).await, Ok(false)) {
-                sleep(REPORT_EVERY).await;
-            }
+    /// Returns the record of a CID, or the reason why it cannot be restored.
+    async fn restorable(&self, restorer: &Restorer, cid: Cid) -> Result<RemovedPin> {
+        let log = &restorer.log;
+        let present = operation(self.writer.reader.get_fresh(&cid)).await?;
+        // A guest must not learn who else has a pin.
+        let is_pinned = present.is_some_and(|pin| {
+            let is_visible = |claim: &Claim| log.guest().is_none_or(|own| *own == claim.party);
+            pin.claims().iter().any(is_visible)
         });
-        future::join_all(reports).await;
-    }
 
-    /// Returns whether the daemons still have the content below all `roots`.
-    async fn content_state(&self, roots: &[Cid], is_direct: bool) -> ContentState {
-        let mut content = ContentState::Present;
-        for &root in roots {
-            match timeout(CONTENT_TIMEOUT, self.daemons.find_content(root, is_direct)).await {
-                Ok(ContentState::Present) if self.is_damaged(&root).await => {
-                    return ContentState::Missing;
-                }
-                Ok(ContentState::Present) => {}
-                Ok(ContentState::Missing) => return ContentState::Missing,
-                _ => content = ContentState::Unknown,
-            }
+        let mut record = self.record(log, cid).await?;
+        record.take_if(|record| record.pin.is_internal());
+        let must_look = |record: &mut RemovedPin| {
+            restorer.needs_content || self.ends_with_content(record.removed_at)
+        };
+        if let Some(doubtful) = record.take_if(must_look) {
+            record = self.with_content(log, doubtful).await?;
         }
-        content
+
+        match record {
+            Some(record) if record.content == Some(ContentState::Missing) => {
+                Err(Error::bad_request(format!(
+                    "the content of {cid} is gone, because its space has been freed; add it again"
+                )))
+            }
+            Some(record) => Ok(record),
+            None => Err(nothing_to_restore(&cid, is_pinned)),
+        }
     }
 
-    /// Returns whether all replicas of a restored pin turn out to be corrupt. Kubo finds blocks
-    /// without checking their hashes.
-    async fn is_damaged(&self, cid: &Cid) -> bool {
-        let Ok(Some(pin)) = self.writer.reader.get_local(cid) else {
-            return false;
+    /// Counts a guest's removed pin against her quota, if she has one, and gives her claim its size.
+    async fn charge(&self, guest: &Party, record: &mut RemovedPin) -> Result<Option<Hold>> {
+        let cid = record.pin.cid;
+        let Some(mut claim) = record.pin.claims().pop() else {
+            return Ok(None);
+        };
+        let Some(reservation) = self.quotas.open(guest, &claim.options).await? else {
+            return Ok(None);
         };
 
-        Box::pin(self.writer.replicas.wait_for_leftovers(&pin)).await;
-        self.placement.are_all_damaged(&pin).await
+        let stated_bytes = record.file.as_ref().and_then(|file| file.dag_size);
+        let hold = match (claim.size, stated_bytes.filter(|_| claim.has_uploaded)) {
+            (ClaimSize::Measured(n_bytes), _) | (_, Some(n_bytes)) => {
+                reservation.hold(cid, n_bytes)
+            }
+            _ => reservation.hold_pending(cid),
+        };
+        let hold = hold.map_err(|excess| reservation.refusal(excess))?;
+
+        if !claim.is_direct() {
+            claim.size = hold.size;
+        }
+        if claim.is_pending() {
+            claim.options.mode = PinMode::Direct;
+        }
+        record.pin.set_claims(vec![claim]);
+        Ok(Some(hold))
     }
 
     /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of those that
@@ -425,7 +444,7 @@ impl Undo {
 
         let mut forgotten = Vec::new();
         for cid in shards.iter().chain([&index]) {
-            match self.record(*cid).await? {
+            match self.record(&Log::Cluster, *cid).await? {
                 Some(part) => drop(self.write_back(part.pin, author).await?),
                 None => forgotten.push(*cid),
             }
@@ -462,103 +481,11 @@ impl Undo {
         let pin = operation(self.writer.apply(request)).await?;
         Ok((pin, was_expired))
     }
-
-    /// Makes all members forget a removed pin.
-    pub(crate) async fn forget(&self, cid: Cid) -> Result<()> {
-        refuse_follower(&self.config)?;
-        if self.record(cid).await?.is_none()
-            && operation(self.writer.reader.get_fresh(&cid))
-                .await?
-                .is_some()
-        {
-            return Err(Error::bad_request(format!(
-                "{cid} is pinned; remove the pin before it can be forgotten"
-            )));
-        }
-
-        self.forget_local(cid, &[]).await?;
-
-        let mut heads = self.consensus.dag_heads().unwrap_or_default();
-        heads.truncate(wire::replicas::MAX_ASKED - 1);
-        let argument = wire::replicas::encode_request(&[&[cid], &heads[..]].concat());
-        let mut others = self.placement.membership().members();
-        others.retain(|peer| *peer != self.peer);
-
-        let calls = others
-            .into_iter()
-            .map(|peer| self.call_forget(peer, &argument));
-        let missed: Vec<String> = future::join_all(calls)
-            .await
-            .into_iter()
-            .flatten()
-            .collect();
-
-        if missed.is_empty() {
-            return Ok(());
-        }
-        Err(Error::internal(format!(
-            "some members may still remember {cid}; repeat the command when they are online: {}",
-            missed.join(", ")
-        )))
-    }
-
-    /// Asks a member to forget a pin. If that fails, returns the member's id with the reason.
-    async fn call_forget(&self, peer: PeerId, argument: &[u8]) -> Option<String> {
-        let reply = self
-            .members
-            .request(peer, Call::Forget, argument, Some(REQUEST_TIMEOUT))
-            .await;
-        match reply {
-            // Go peers and older peers lack the call, and remember nothing.
-            Err(cause) if !cause.is_unknown_method() => Some(format!(
-                "{peer} ({})",
-                cause.to_string().lines().next().unwrap_or_default()
-            )),
-            _ => None,
-        }
-    }
-
-    /// Forgets a removed pin and its parts on this peer, once the pinset has the caller's heads.
-    pub(crate) async fn forget_local(&self, cid: Cid, heads: &[Cid]) -> Result<()> {
-        let caught_up = timeout(
-            CONTENT_TIMEOUT,
-            future::join(
-                self.consensus.merge_heads(None, heads),
-                self.consensus.refresh(),
-            ),
-        );
-        caught_up
-            .await
-            .map_err(|_| Error::internal("its pinset lags behind"))?;
-
-        let mut cids = vec![cid];
-        let record = self.read(move |view| removed::get(view, &cid)).await?;
-        if let Some(index) = record.and_then(|record| record.pin.reference) {
-            cids.push(index);
-            let shards = timeout(Duration::from_secs(2), self.writer.shards.shards_in(index)).await;
-            if let Ok(Ok(shards)) = shards {
-                cids.extend(shards.iter());
-            }
-        }
-
-        self.write(move |t| cids.iter().try_for_each(|cid| removed::forget(t, cid)))
-            .await
-    }
 }
 
-/// Returns which limit a record counts against. Parts, guests and other restricted parties each
-/// have their own, so that they cannot push out the records of others.
-fn class_of(pin: &Pin) -> usize {
-    let claims = pin.claims();
-    if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) {
-        1
-    } else if claims.iter().all(|claim| claim.is_guest) {
-        2
-    } else if claims.iter().all(|claim| claim.party.is_restricted()) {
-        3
-    } else {
-        0
-    }
+/// Returns the time that lies `age` in the past, but none before 1970.
+fn time_ago(age: time::Duration) -> Time {
+    Time::from_unix_nanos(Time::now().unix_nanos().saturating_sub(age.0).max(0))
 }
 
 /// Returns whether one of the `claims` on `cid` is the version `wanted` of a published name.

@@ -104,7 +104,7 @@ impl NameDirectory {
     }
 
     /// Returns all names. Fails if this peer does not know the pinset.
-    pub(super) async fn list(&self) -> Result<Vec<PublishedName>> {
+    pub(crate) async fn list(&self) -> Result<Vec<PublishedName>> {
         Ok(PublishedName::from_pins(&self.pins(None).await?))
     }
 

@@ -9,6 +9,7 @@
 //! - A change is durable on this peer before it is acknowledged.
 
 mod links;
+mod quotas;
 mod registry;
 mod revocations;
 mod set;
@@ -170,18 +171,21 @@ impl Tokens {
 
     /// Returns all tokens, oldest first.
     pub fn list(&self) -> Vec<ListedToken> {
+        let snapshot = self.registry.snapshot();
         let listed = |record: &Record| {
             let mut listed = ListedToken::new(record.token.clone(), record.created_by.clone());
             listed.share.clone_from(&record.share);
             listed.own = record.publish == [set::OWN];
-            if !listed.own {
+            if listed.own {
+                let quota = snapshot.quotas.get(&record.token.name);
+                listed.quota_bytes = quota.and_then(|quota| quota.bytes);
+            } else {
                 listed.publish.clone_from(&record.publish);
             }
             listed
         };
 
-        let mut tokens: Vec<ListedToken> =
-            self.registry.snapshot().set.records().map(listed).collect();
+        let mut tokens: Vec<ListedToken> = snapshot.set.records().map(listed).collect();
         tokens.sort_by_cached_key(|token| (token.details.created_at, token.details.name.clone()));
         tokens
     }

@@ -1,6 +1,6 @@
 //! This peer's copy of the token set: in memory for requests, and in the database for restarts.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use cluster_api as api;
@@ -9,7 +9,7 @@ use cluster_types::go::time::Time;
 use parking_lot::Mutex;
 use store::{Kv, kv};
 use tokio::sync::watch;
-use wire::tokens::Record;
+use wire::tokens::{Quota, Record};
 
 use super::revocations::Revocations;
 use super::set::TokenSet;
@@ -21,6 +21,8 @@ pub(super) struct Snapshot {
     pub(super) digest: String,
     /// The CIDs of the pins on which links depend.
     pub(super) linked: HashSet<Cid>,
+    /// The latest setting of each name that has ever had a quota.
+    pub(super) quotas: HashMap<String, Quota>,
 }
 
 /// A handle to the token set. A change is durable before any reader sees it.
@@ -38,6 +40,7 @@ impl Snapshot {
         Arc::new(Self {
             digest: set.digest(),
             linked: links.filter_map(|link| link.anchor()).collect(),
+            quotas: super::quotas::by_name(&set),
             set,
         })
     }

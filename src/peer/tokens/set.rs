@@ -1,7 +1,7 @@
 //! The set of tokens, as a state-based CRDT. It reads no clock and no disk.
 //!
 //! A record never changes, except that it becomes revoked or its unknown creator, names or
-//! shared path become known, or its link gets a greater state. None of that is ever undone.
+//! shared path become known, or its link or its quota gets a greater state. None of that is ever undone.
 //! Merging is therefore commutative and idempotent, and peers converge in whatever order they
 //! exchange their sets.
 
@@ -79,6 +79,7 @@ pub(super) fn issue(
         publish: publish.to_vec(),
         share: String::new(),
         link: None,
+        quota: None,
     };
     (record, secret)
 }
@@ -152,11 +153,10 @@ fn hash(secret: &str) -> String {
     )
 }
 
+/// Returns whether a token has expired long ago. A quota belongs to the name, so its record stays.
 fn is_obsolete(record: &Record, now: Time) -> bool {
-    record
-        .token
-        .expires_at
-        .is_some_and(|at| at.add(RETENTION) < now)
+    let expires_at = record.token.expires_at;
+    record.quota.is_none() && expires_at.is_some_and(|at| at.add(RETENTION) < now)
 }
 
 fn is_well_formed(Record { token, sha256, .. }: &Record) -> bool {
@@ -188,11 +188,17 @@ fn merge_record(existing: &mut Record, other: Record) -> bool {
         existing.link = other.link;
     }
 
+    let learns_quota = other.quota > existing.quota;
+    if learns_quota {
+        existing.quota = other.quota;
+    }
+
     let before = existing.token.revoked_at;
     let revoked_at = before.into_iter().chain(other.token.revoked_at).min();
     existing.token.revoked_at = revoked_at;
 
-    learns_creator || learns_names || learns_share || learns_state || revoked_at != before
+    let learns_origin = learns_creator || learns_names || learns_share;
+    learns_origin || learns_state || learns_quota || revoked_at != before
 }
 
 impl TokenSet {
@@ -254,14 +260,18 @@ impl TokenSet {
             .collect()
     }
 
-    /// Returns a hash that is equal for sets with the same tokens, revocations and states of links.
+    /// Returns a hash that is equal for sets with the same tokens, revocations, links and quotas.
     pub(super) fn digest(&self) -> String {
         let mut digest = Sha256::new();
-        for Record { token, link, .. } in self.records() {
+        for record in self.records() {
+            let token = &record.token;
             digest.update(&token.id);
             digest.update(token.revoked_at.map_or(0, Time::unix).to_be_bytes());
-            if let Some(state) = link {
+            if let Some(state) = &record.link {
                 digest.update(cluster_types::go::json::to_vec(state));
+            }
+            if let Some(quota) = &record.quota {
+                digest.update(cluster_types::go::json::to_vec(quota));
             }
         }
         hex::encode(digest.finalize())

@@ -1,6 +1,7 @@
 //! Adding content: runs the importer on an upload and implements the importer's `Host` trait for
 //! this peer.
 
+mod quota;
 mod restore;
 mod staged;
 
@@ -13,11 +14,11 @@ use base::task::Tasks;
 use cluster_api::acknowledgement::Notice;
 use cluster_api::{self as api, ErrorKind, Items, LocalBlocks, Upload};
 use cluster_types::{
-    AddParams, Cid, FileInfo, Format, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId,
-    Pin, PinOptions, PinType,
+    AddParams, Cid, ClaimSize, FileInfo, Format, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party,
+    PeerId, Pin, PinOptions, PinType,
 };
 use custody::Intent;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::adder;
 use ipld::adder::{Batch, Error, Host, MemoryUse, import_with};
 use kubo::AwaitedPins;
@@ -29,6 +30,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tracing::{info, warn};
 use tracker::Tracker;
 
+use self::quota::UploadQuota;
 pub(crate) use self::staged::Staged;
 use self::staged::Staging;
 use super::blocks::BlockSender;
@@ -40,11 +42,13 @@ use super::warning;
 use crate::acknowledgement::{Brought, Content, Write};
 use crate::files::Records;
 use crate::handles::Handles;
+use crate::ipfs::daemons::Daemons;
 use crate::membership::members::MemberClient;
 use crate::memory::Memory;
 use crate::names::draft::Draft;
 use crate::pins::allocate::{PinAllocator, SentBytes};
 use crate::pins::parts;
+use crate::quotas::{Hold as QuotaHold, Quotas};
 use crate::writes::protection::Protection;
 use crate::writes::{Change, Options, PinWriter, Request, Source, check_round_trip, check_size};
 
@@ -63,6 +67,8 @@ pub(crate) struct Uploads {
     connect_daemons: Arc<Notify>,
     block_sender: Arc<BlockSender>,
     records: Arc<Records>,
+    daemons: Arc<Daemons>,
+    quotas: Arc<Quotas>,
     pub(crate) running: Arc<RunningUploads>,
 }
 
@@ -74,6 +80,7 @@ impl Uploads {
         writer: &Arc<PinWriter>,
         block_sender: &Arc<BlockSender>,
         records: &Arc<Records>,
+        daemons: &Arc<Daemons>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -89,6 +96,8 @@ impl Uploads {
             connect_daemons: Arc::clone(&handles.connect_daemons),
             block_sender: Arc::clone(block_sender),
             records: Arc::clone(records),
+            daemons: Arc::clone(daemons),
+            quotas: Arc::clone(&handles.quotas),
             running: Arc::new(RunningUploads::new(handles.peer)),
         })
     }
@@ -138,6 +147,7 @@ impl Uploads {
             stored_by: Mutex::default(),
             has_all_content: false,
             charge: None,
+            quota: None,
         }
     }
 
@@ -149,14 +159,19 @@ impl Uploads {
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
         let memory = self.memory.clone();
+        let quotas = Arc::clone(&self.quotas);
         let events = async move {
-            host.charge = UploadCharge::admit(&memory, &params, &host.client.party).await;
-            import_with(params, options, upload, Arc::new(host))
+            let party = &host.client.party;
+            if host.client.is_own_only {
+                let reservation = Box::pin(quotas.open(party, &params.options)).await?;
+                host.quota = reservation.map(UploadQuota::new);
+            }
+
+            host.charge = UploadCharge::admit(&memory, &params, party).await;
+            let events = import_with(params, options, upload, Arc::new(host));
+            Ok::<_, api::Error>(events.map_err(api::Error::from))
         };
-        stream::once(events)
-            .flatten()
-            .map(|item| item.map_err(Into::into))
-            .boxed()
+        stream::once(events).try_flatten().boxed()
     }
 
     /// Releases and removes the parts that the failed upload `party` has pinned. `done` is sent a
@@ -384,6 +399,15 @@ struct UploadHost {
     has_all_content: bool,
     /// `None` if the peer has no memory limit.
     charge: Option<UploadCharge>,
+    /// `None` unless the client is a guest with a quota.
+    quota: Option<UploadQuota>,
+}
+
+/// What a guest's claim records about her upload.
+#[derive(Default)]
+struct GuestFacts {
+    file_names: Vec<String>,
+    size: ClaimSize,
 }
 
 impl UploadHost {
@@ -400,14 +424,14 @@ impl UploadHost {
         }
     }
 
-    async fn write_pin(&self, pin: Pin, file_names: Vec<String>) -> Result<Pin, Error> {
+    async fn write_pin(&self, pin: Pin, guest: GuestFacts) -> Result<Pin, Error> {
         if let Some(restored) = &self.restored {
             return self.write_restored(restored, pin).await;
         }
 
         let cid = pin.cid;
         let change = match pin.pin_type {
-            PinType::Meta => return self.pin_meta(pin, file_names).await,
+            PinType::Meta => return self.pin_meta(pin, guest).await,
             PinType::Shard | PinType::ClusterDag => {
                 self.parts.lock().insert(cid);
                 if pin.pin_type == PinType::Shard {
@@ -421,13 +445,35 @@ impl UploadHost {
         };
 
         let request = Request {
-            file_names,
+            file_names: guest.file_names,
+            size: guest.size,
             ..self.request(cid, change)
         };
         Ok(match &self.client.draft {
             Some(draft) => Box::pin(draft.write(request)).await?,
             None => self.uploads.writer.apply(request).await?,
         })
+    }
+
+    /// Counts a root against the client's quota, if it has one.
+    async fn hold_root(
+        &self,
+        pin: &Pin,
+        file: Option<&FileInfo>,
+    ) -> api::Result<Option<QuotaHold>> {
+        let is_root = matches!(pin.pin_type, PinType::Data | PinType::Meta);
+        let Some(quota) = self.quota.as_ref().filter(|_| is_root) else {
+            return Ok(None);
+        };
+
+        let daemons = &self.uploads.daemons;
+        let stored_by = self.stored_by.lock().clone();
+        let mut holders = daemons.peers().into_iter();
+        let holder = holders.find(|peer| stored_by.contains(peer) && !daemons.is_go_peer(peer));
+        let holder = holder.unwrap_or(self.uploads.peer);
+
+        let held = Box::pin(quota.hold_root(pin, file, daemons, holder)).await;
+        held.map(Some)
     }
 
     /// Has the replicas checked if the content is pinned already, because Kubo has then ignored the
@@ -516,12 +562,13 @@ impl UploadHost {
     }
 
     /// Writes a meta pin. Then ends the claims of this upload on its parts.
-    async fn pin_meta(&self, meta: Pin, file_names: Vec<String>) -> Result<Pin, Error> {
+    async fn pin_meta(&self, meta: Pin, guest: GuestFacts) -> Result<Pin, Error> {
         let writer = &self.uploads.writer;
         self.check_parts().await?;
         let claim = Change::Claim(Box::new(meta.clone()), self.client.options);
         let request = Request {
-            file_names,
+            file_names: guest.file_names,
+            size: guest.size,
             ..self.request(meta.cid, claim)
         };
         let pin = writer.apply(request).await?;
@@ -681,6 +728,13 @@ impl Host for UploadHost {
         }
     }
 
+    fn count_block(&self, n_bytes: u64) -> Result<(), Error> {
+        match &self.quota {
+            Some(quota) => Ok(quota.count_block(n_bytes)?),
+            None => Ok(()),
+        }
+    }
+
     fn check_roots(&self, roots: &[Cid]) -> Result<(), Error> {
         if self.client.draft.is_some() && roots.len() > 1 {
             let text = format!(
@@ -720,13 +774,13 @@ impl Host for UploadHost {
         let mut visible = existing.as_ref().map(Pin::claims).unwrap_or_default();
         visible.retain(|claim| !claim.is_guest);
         let is_shared = visible.iter().any(|claim| claim.party != *party);
-        let mut guest_names = Vec::new();
+        let mut guest = GuestFacts::default();
         if let Some(file) = &mut file
             && self.client.draft.is_none()
             && (self.client.is_own_only || party.is_restricted() && is_shared)
         {
             if self.client.is_own_only {
-                guest_names.extend(file.names().map(str::to_owned));
+                guest.file_names.extend(file.names().map(str::to_owned));
             }
 
             let name = std::mem::take(&mut file.name);
@@ -738,7 +792,9 @@ impl Host for UploadHost {
 
         self.check_stored_copies(&cid).await?;
         let was_removed = visible.is_empty() && matches!(pinset.is_known(&cid), Ok(true));
-        let pin = self.write_pin(pin, guest_names).await?;
+        let hold = self.hold_root(&pin, file.as_ref()).await?;
+        guest.size = hold.as_ref().map(|hold| hold.size).unwrap_or_default();
+        let pin = self.write_pin(pin, guest).await?;
         if let Some(file) = &file {
             self.uploads
                 .records

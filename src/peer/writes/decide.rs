@@ -9,7 +9,8 @@ mod removal;
 use cluster_api::{Error, Result};
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{
-    Claim, Party, PartyKind, Pin, PinMode, PinOptions, PinType, VersionClaim, is_mark, peers_of,
+    Claim, ClaimSize, Party, PartyKind, Pin, PinMode, PinOptions, PinType, VersionClaim, is_mark,
+    peers_of,
 };
 use wire::pin_pb::encode;
 
@@ -320,10 +321,37 @@ fn claims_after(
                 claim.give_up();
             }
         }
+        Change::SetSize { guest, was, size } => set_size(&mut claims, guest, *was, *size),
         Change::EndClaims(parties) => claims.retain(|claim| !parties.contains(&claim.party)),
         Change::RemoveClaim(other) => removal::remove_claim(&mut claims, other)?,
     }
     Ok(claims)
+}
+
+/// Applies [`Change::SetSize`]. A refused claim ends in a second write, like one that is released.
+fn set_size(claims: &mut Vec<Claim>, guest: &Party, was: ClaimSize, size: ClaimSize) {
+    let Some(at) = claims.iter().position(|claim| claim.party == *guest) else {
+        return;
+    };
+
+    let claim = &mut claims[at];
+    let is_refused = matches!(size, ClaimSize::Refused(_));
+    if claim.is_given_up() {
+        if is_refused {
+            claims.remove(at);
+        }
+        return;
+    }
+    if claim.size != was {
+        return;
+    }
+
+    if is_refused {
+        claim.give_up();
+    } else if claim.is_pending() {
+        claim.options.mode = PinMode::Recursive;
+    }
+    claim.size = size;
 }
 
 fn cannot_unpin(pin_type: PinType) -> Error {

@@ -22,7 +22,7 @@ pub(super) mod fetch;
 mod locks;
 pub(super) mod pending;
 pub(super) mod protection;
-mod quota;
+mod rate_limit;
 mod request;
 mod slow_clock;
 mod writer;

@@ -2,7 +2,9 @@
 
 use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
-use cluster_types::{CLAIM_PREFIX, Cid, Party, Pin, PinEdit, REVIEW_KEY, is_mark, is_reserved};
+use cluster_types::{
+    CLAIM_PREFIX, Cid, ClaimSize, Party, Pin, PinEdit, REVIEW_KEY, is_mark, is_reserved,
+};
 
 use super::protection::Protection;
 
@@ -24,6 +26,8 @@ pub(crate) struct Request {
     pub(crate) needs_new_peers: bool,
     /// The file names of a guest's upload, which her claim keeps.
     pub(crate) file_names: Vec<String>,
+    /// The size of the content, if the party has a quota.
+    pub(crate) size: ClaimSize,
     /// The guard of content that the caller has already protected.
     pub(crate) protection: Option<Protection>,
 }
@@ -67,6 +71,13 @@ pub(crate) enum Change {
     Remove(Guests),
     /// Marks claims as given up, so that their end is not logged as a removal that can be undone.
     GiveUp(Vec<Party>),
+    /// Gives a guest's claim its size, if that is still as it `was`. A pending claim then keeps the
+    /// whole DAG, or is given up if it was refused.
+    SetSize {
+        guest: Party,
+        was: ClaimSize,
+        size: ClaimSize,
+    },
     /// Ends those of these claims that the pin has.
     EndClaims(Vec<Party>),
     /// Ends the claim of another party.
@@ -124,6 +135,7 @@ impl Request {
             has_all_content: false,
             needs_new_peers: false,
             file_names: Vec::new(),
+            size: ClaimSize::Unknown,
             protection: None,
         }
     }

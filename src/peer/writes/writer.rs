@@ -6,7 +6,7 @@ use cluster_api::{Error, ErrorKind, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
-    CLAIM_PREFIX, Cid, Claim, Party, PartyKind, PeerId, Pin, PinType, Purpose, Threshold,
+    CLAIM_PREFIX, Cid, Claim, ClaimSize, Party, PartyKind, PeerId, Pin, PinType, Purpose, Threshold,
 };
 use futures::future::BoxFuture;
 use placement::Placement;
@@ -22,7 +22,7 @@ use super::coordinator::Coordinators;
 use super::decide::{Action, Facts, ShardState, decide};
 use super::pending::PendingWrites;
 use super::protection::{Protection, Protector};
-use super::quota::{Write, WriteQuota};
+use super::rate_limit::{RateLimit, Write};
 use super::request::{Change, Guests, Options, Request, Source};
 use super::slow_clock::ClockCheck;
 use crate::acknowledgement::Acknowledger;
@@ -34,6 +34,7 @@ use crate::pins::parts;
 use crate::pins::reader::PinReader;
 use crate::pins::replicas::ReplicaCounter;
 use crate::pins::sharded::ShardedPins;
+use crate::quotas::Quotas;
 use crate::tokens::Tokens;
 use crate::{internal_error, refuse_follower};
 
@@ -52,7 +53,8 @@ pub(crate) struct PinWriter {
     coordinators: Coordinators,
     allocator: Arc<PinAllocator>,
     tokens: Arc<OnceLock<Tokens>>,
-    quota: WriteQuota,
+    rate_limit: RateLimit,
+    quotas: Arc<Quotas>,
     pub(crate) reader: Arc<PinReader>,
     pub(crate) shards: Arc<ShardedPins>,
     pub(crate) replicas: Arc<ReplicaCounter>,
@@ -80,7 +82,8 @@ impl PinWriter {
             coordinators: Coordinators::new(handles, members, acknowledger),
             allocator: Arc::clone(allocator),
             tokens: Arc::clone(&handles.tokens),
-            quota: WriteQuota::default(),
+            rate_limit: RateLimit::default(),
+            quotas: Arc::clone(&handles.quotas),
             reader: Arc::clone(reader),
             shards: Arc::clone(shards),
             replicas: ReplicaCounter::new(&handles.placement, reader, shards),
@@ -206,6 +209,7 @@ impl PinWriter {
             if !self.commit(request, read, &pin, action).await? {
                 continue;
             }
+            self.quotas.on_change(&cid);
             if let Some((tokens, before)) = linked {
                 let after = (!is_removal).then_some(&pin);
                 Box::pin(tokens.end_links_of_pin(&before, after)).await?;
@@ -392,7 +396,7 @@ impl PinWriter {
         }
     }
 
-    /// Counts the write of a token or a secret against its quota.
+    /// Counts the write of a token or a secret against its rate limit.
     async fn charge(
         &self,
         request: &Request,
@@ -420,7 +424,7 @@ impl PinWriter {
             n_bytes += n_root_bytes.saturating_mul(2 * n_parts as u64);
         }
 
-        self.quota
+        self.rate_limit
             .charge(&request.party, write, n_bytes, tokio::time::Instant::now())
     }
 
@@ -665,12 +669,19 @@ fn is_repetition(party: &Party, pin: &Pin, existing: &Pin) -> bool {
         .is_some_and(|(now, before)| now.is_same(&before))
 }
 
-/// Returns whether a request has marked its party's claim on `pin` as given up.
+/// Returns whether a request has marked a guest's claim on `pin` as given up.
 fn has_given_up(request: &Request, pin: &Pin) -> bool {
-    let is_given_up = |claim: &Claim| claim.party == request.party && claim.is_given_up();
-    request.wanted().is_none()
-        && request.party.is_restricted()
-        && pin.claims().iter().any(is_given_up)
+    let guest = match &request.change {
+        Change::SetSize {
+            guest,
+            size: ClaimSize::Refused(_),
+            ..
+        } => guest,
+        _ => &request.party,
+    };
+
+    let is_given_up = |claim: &Claim| claim.party == *guest && claim.is_given_up();
+    request.wanted().is_none() && guest.is_restricted() && pin.claims().iter().any(is_given_up)
 }
 
 /// Leaves a pin where it is, because no peers could be chosen for its new replication factors.

@@ -9,16 +9,21 @@ use serde::{Deserialize, Serialize};
 
 use super::merge::{expiry_of, factors_of, larger_factors};
 use super::{
-    CLAIM_PREFIX, Claim, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR, has_peername, mfs_pin_name,
+    CLAIM_PREFIX, Claim, ClaimSize, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR, has_peername,
+    mfs_pin_name,
 };
 use crate::go::time::Time;
 use crate::model::{
-    Cid, Party, PartyKind, Pin, PinMode, PinOptions, PinType, multiaddr_text, parse_multiaddr,
-    parse_peer_id,
+    Cid, Excess, Party, PartyKind, PeerId, Pin, PinMode, PinOptions, PinType, multiaddr_text,
+    parse_multiaddr, parse_peer_id,
 };
 
 /// The value of a mark that stores nothing, because the pin's options are those of the claim.
 const PLAIN_MARK: &str = "true";
+
+/// Prefix of the entry of `supersedes` that names the peer which measures a pending claim. Earlier
+/// releases keep that list, and without the entry the claim would stay direct.
+const MEASURER_PREFIX: &str = "measurer/";
 
 /// The JSON value of a mark. The lead claim's name, metadata and origins are those of the pin, and
 /// are left out.
@@ -54,6 +59,12 @@ pub(super) struct Mark {
     uploaded: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     files: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    refused: Option<Excess>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payer: Option<Party>,
     /// The lead claim's own value of [`REVIEW_KEY`], which the cluster may need to replace in the
     /// pin.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,7 +82,7 @@ impl Mark {
     pub(super) fn of_request(claim: &Claim) -> Self {
         let options = &claim.options;
         let origins = options.origins.iter().flatten();
-        Self {
+        let mut mark = Self {
             min: options.replication_factor_min,
             max: options.replication_factor_max,
             expires: (!options.expire_at.is_zero()).then(|| options.expire_at.unix()),
@@ -82,8 +93,29 @@ impl Mark {
             direct: claim.is_direct(),
             renewed: claim.renewed_at.map(Time::unix),
             files: claim.file_names.clone(),
+            payer: claim.payer.clone(),
             ..Self::default()
+        };
+
+        match claim.size {
+            ClaimSize::Unknown => {}
+            ClaimSize::Pending(peer) => {
+                let entry = Party(format!("{MEASURER_PREFIX}{peer}"));
+                mark.supersedes.push(entry);
+            }
+            ClaimSize::Measured(n_bytes) => mark.bytes = Some(n_bytes),
+            ClaimSize::Refused(excess) => mark.refused = Some(excess),
         }
+        mark
+    }
+
+    fn size(&self) -> ClaimSize {
+        let pending = self.supersedes.iter().find_map(measurer_in);
+        let size = pending
+            .map(ClaimSize::Pending)
+            .or(self.refused.map(ClaimSize::Refused))
+            .or(self.bytes.map(ClaimSize::Measured));
+        size.unwrap_or_default()
     }
 
     /// Returns the mark of one of several claims on `pin`.
@@ -142,6 +174,8 @@ impl Mark {
         };
         let mut claim = Claim {
             supersedes: self.supersedes.clone(),
+            size: self.size(),
+            payer: self.payer.clone(),
             peers: peers.flatten().collect(),
             since: self.since.map(time),
             renewed_at: self.renewed.map(time),
@@ -155,7 +189,15 @@ impl Mark {
         };
         claim.peers.truncate(claim.max_replicas());
         claim
+            .supersedes
+            .retain(|entry| measurer_in(entry).is_none());
+        claim
     }
+}
+
+/// Returns the peer that an entry of `supersedes` names after [`MEASURER_PREFIX`].
+fn measurer_in(entry: &Party) -> Option<PeerId> {
+    parse_peer_id(entry.0.strip_prefix(MEASURER_PREFIX)?).ok()
 }
 
 /// Records `claims`, the lead claim first, in the metadata of the pin that is derived from them.
@@ -194,6 +236,7 @@ pub(super) fn write(pin: &mut Pin, claims: &[Claim]) {
             && mark.since.is_none()
             && mark.renewed.is_none()
             && mark.review.is_none()
+            && mark.payer.is_none()
             && !mark.guest;
         let value = if is_plain {
             PLAIN_MARK.to_owned()

@@ -5,7 +5,9 @@
 use cluster_types::DEFAULT_SHARD_SIZE;
 use cluster_types::go::time::Duration;
 
+use super::cluster::space;
 use super::cluster::{mfs, tokens};
+use super::lookup;
 use super::pinset::{backup, file_info, query, removed};
 use super::placement::{maintenance, moves, orphans};
 use super::shortcuts;
@@ -150,9 +152,9 @@ be reached), 2 (the peer returned an error).
             super::folders::change::mv_command(),
             super::folders::history::versions_command(),
             shortcuts::rm_command(),
-            shortcuts::find_command(),
-            shortcuts::du_command(),
-            shortcuts::gc_command(),
+            lookup::find::declare(),
+            shortcuts::du_command(space::flags()),
+            shortcuts::gc_command(vec![local()]),
             moves::rebalance_command(),
             moves::moves_command(),
             publish::publish_command(add()),
@@ -458,6 +460,14 @@ fn wait_flags(wait: &'static str, no_status: &'static str) -> [Flag; 4] {
     ]
 }
 
+/// Declares the flags of `pin rm`.
+pub(super) fn unpin_flags() -> [Flag; 4] {
+    wait_flags(
+        WAIT_RM,
+        "Prevents fetching pin status after unpinning (faster, quieter)",
+    )
+}
+
 fn pin() -> Vec<Command> {
     let mut add = vec![
         Flag::int(
@@ -534,11 +544,7 @@ shows who does. If you give a name, the pins of tokens with the scope own stay.
 \"pin restore\" restores the pin, but not content that garbage collection has
 deleted in the meantime.
 ",
-            wait_flags(
-                WAIT_RM,
-                "Prevents fetching pin status after unpinning (faster, quieter)",
-            )
-            .into(),
+            unpin_flags().into(),
         ),
         command(
             "update",
@@ -707,12 +713,9 @@ ping can make the cluster allocate that peer's pins to other peers.
             "
 Adds up the storage limits of the trusted peers that are online and not drained.
 Usable capacity is the content that fits if each replica is on another peer.
+The trash of an embedded node counts as free. A guest sees only her own usage.
 ",
-            vec![Flag::int(
-                "replication, r",
-                "number of replicas; by default that of a new pin",
-                0,
-            )],
+            space::flags(),
         ),
         command(
             "summary",

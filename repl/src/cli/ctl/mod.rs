@@ -20,7 +20,7 @@
 //! | module | contents |
 //! | --- | --- |
 //! | `app` | the table of commands and flags |
-//! | `request`, `lookup` | the inputs of a command; the names of pins and peers |
+//! | `request`, `lookup` | the inputs of a command; the names of pins and peers, and `find` |
 //! | [`output`] | text, JSON and table rows; failures and exit codes |
 //! | `omissions` | the warnings about offline members and an unknown pinset |
 //! | `cluster` | commands for members, health and tokens |
@@ -29,7 +29,7 @@
 //! | `upload`, `content` | commands that write and read content |
 //! | `folders` | commands that change folders and read their history |
 //! | `import`, `archive` | `pin import` and the `archive` commands |
-//! | `shortcuts` | `rm`, `find`, `du` and `gc` |
+//! | `shortcuts` | `rm`, `du` and `gc` |
 //! | `web` | the check of responses from outside web servers |
 
 mod app;
@@ -50,14 +50,15 @@ mod tests;
 mod upload;
 mod web;
 
+use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_client::{self as client, ApiUrl, Dialer, Host, Options, RestClient};
+use cluster_client::{self as client, ApiUrl, Dialer, Host, Options, RestClient, TransportFailure};
 use cluster_http::tls;
 use cluster_types::api::phrases::ON_ONE_MACHINE;
-use cluster_types::{Multiaddr, multiaddr_peer, parse_multiaddr};
+use cluster_types::{Multiaddr, multiaddr_peer, parse_multiaddr, token_id_of};
 use futures::future::LocalBoxFuture;
 use tokio::time::timeout;
 
@@ -66,19 +67,20 @@ pub(crate) use self::app::script_flags;
 pub(crate) use self::archive::interrupt::until_interrupted;
 pub use self::archive::run::run_archive;
 pub use self::cluster::tokens::from_env as token_from_env;
-use self::cluster::{activity, events, health, mfs, peers, summary, tokens};
+use self::cluster::{activity, events, health, mfs, peers, space, summary, tokens};
 use self::folders::remove::Targets;
-use self::folders::{change, history, remove, search};
-use self::lookup::{names, peer_names};
+use self::folders::{change, history, remove};
+use self::lookup::{find, names, peer_names};
 use self::output::{Failure, Output};
 pub(crate) use self::pinset::unpin::takedown_question;
-use self::pinset::{backup, file_info, hand_over, owners, pin, removed, status, unpin, why};
+use self::pinset::{backup, hand_over, owners, pin, removed, status, unpin, why};
 use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
 use self::upload::{add, publish, put};
 use crate::cli::arity::Surplus;
 use crate::cli::exit;
 use crate::cli::table::{Run, Values};
+use crate::escape::quote;
 
 /// How long a peer may take to show that the address in `CLUSTER_HOST` is its own.
 const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -106,13 +108,30 @@ pub async fn run_command(
         return run_one(client, run, output).await;
     };
 
-    for run in &runs {
-        run_one(client.clone(), run, output).await?;
-    }
-    if run.path == ["find"] && !output.has_items() && output.is_for_person() {
-        output.note("Nothing matches. \"find --inside\" searches in directories too.");
+    for (at, one) in runs.iter().enumerate() {
+        let result = run_one(client.clone(), one, output).await;
+        if result.is_err() && runs.len() > 1 {
+            note_progress(&run.args, at, output);
+        }
+        result?;
     }
     Ok(())
+}
+
+/// Says which arguments `rm` has removed and left, once the one at `failed_at` has failed.
+fn note_progress(args: &[OsString], failed_at: usize, output: &mut Output<'_>) {
+    let list = |args: &[OsString]| {
+        let quoted: Vec<String> = args
+            .iter()
+            .map(|arg| quote(&arg.to_string_lossy()))
+            .collect();
+        quoted.join(", ")
+    };
+
+    if failed_at > 0 && !output.is_for_person() {
+        output.note(&format!("Removed: {}", list(&args[..failed_at])));
+    }
+    output.note(&format!("Not removed: {}", list(&args[failed_at..])));
 }
 
 async fn run_one(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -181,7 +200,7 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
         ["mv"] => Box::pin(change::mv(&request, output)).await,
         ["rm"] => Box::pin(remove::rm(&request, output)).await,
         ["versions"] => Box::pin(history::versions(&request, output)).await,
-        ["find"] => Box::pin(search::find(&request, output)).await,
+        ["find"] => Box::pin(find::find(&request, output)).await,
         ["ls"] => Box::pin(content::ls(&request, output)).await,
         ["cat"] => Box::pin(content::cat(&request, output)).await,
         ["get"] => Box::pin(content::get(&request, output)).await,
@@ -205,7 +224,7 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
         ["health", "alerts"] => health::alerts(&request, output).await,
         ["health", "bandwidth"] => health::bandwidth(&request, output).await,
         ["health", "summary"] => summary::summary(&request, output).await,
-        ["health", "capacity"] => file_info::capacity(&request, output).await,
+        ["health", "capacity"] => space::capacity(&request, output).await,
         ["health", "raft"] => health::raft(&request, output).await,
         ["health", "assume-synced"] => health::assume_synced(&request, output).await,
         ["ipfs", "gc"] => health::gc(&request, output).await,
@@ -229,6 +248,7 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
         ["names", "rm"] => publish::rm(&request, output).await,
         ["token", "create"] => tokens::create(&request, output).await,
         ["token", "ls"] => tokens::ls(&request, output).await,
+        ["token", "quota"] => tokens::quota(&request, output).await,
         ["token", "revoke"] => tokens::revoke(&request, output).await,
         ["backup"] => backup::backup(&request, output).await,
         // A listing holds no lock, so it can be dropped at any point.
@@ -283,6 +303,40 @@ pub type DialerOf<'a> = &'a (dyn Fn(Option<[u8; 32]>) -> Dialer + Sync);
 /// Creates an API client from the global flags. The flags are validated in the same order as in the
 /// Go implementation.
 pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClient, Failure> {
+    let client = connect_with(globals, dialer, globals.bool("force-http")).await?;
+    if !may_skip_tls(globals) {
+        return Ok(client);
+    }
+
+    // A local API that has TLS is still reached with it.
+    let probe = timeout(HOST_CHECK_TIMEOUT, client.version()).await;
+    let is_plain = |error: client::Error| {
+        TransportFailure::of(&error.message) == Some(TransportFailure::PlainPort)
+    };
+    if probe.is_ok_and(|response| response.is_err_and(is_plain)) {
+        return connect_with(globals, dialer, true).await;
+    }
+    Ok(client)
+}
+
+/// Returns whether the only reason for TLS is a scoped token that does not leave this machine.
+fn may_skip_tls(globals: &Values) -> bool {
+    let has_flag = globals.bool("https") || globals.bool("force-http");
+    let has_scoped_token = tokens::given(globals).is_ok_and(|it| token_id_of(&it).is_some());
+    if has_flag || !has_scoped_token || !globals.string("basic-auth").is_empty() {
+        return false;
+    }
+
+    let hosts = hosts(globals, false);
+    hosts.is_ok_and(|hosts| hosts.iter().all(Host::is_loopback_without_scheme))
+}
+
+/// Like [`connect`]. With `allows_http`, credentials do not imply TLS.
+async fn connect_with(
+    globals: &Values,
+    dialer: DialerOf<'_>,
+    allows_http: bool,
+) -> Result<RestClient, Failure> {
     let secret = hex_secret(globals.string("secret"))
         .map_err(|error| Failure::new("parsing secret", error))?;
     let (username, password) = match globals.string("basic-auth").split_once(':') {
@@ -292,7 +346,7 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
     let token = tokens::given(globals).map_err(|error| Failure::new("reading the token", error))?;
 
     let has_credentials = !username.is_empty() || !token.is_empty();
-    let implies_https = has_credentials && !globals.bool("force-http");
+    let implies_https = has_credentials && !allows_http;
     let https = globals.bool("https") || implies_https;
 
     if !matches!(globals.string("encoding"), "text" | "json") {

@@ -28,7 +28,7 @@ pub(super) fn report(
         ["pin", "ls" | "removed" | "restore"]
         | ["token", "ls" | "revoke"]
         | ["moves" | "orphans", "ls"]
-        | ["why" | "rebalance"] => {}
+        | ["why" | "rebalance" | "find"] => {}
         _ => return Ok(()),
     }
 

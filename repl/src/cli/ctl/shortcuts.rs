@@ -1,14 +1,14 @@
-//! The commands `rm`, `find`, `du` and `gc`, which stand for longer ones.
+//! The commands `rm`, `du` and `gc`, which stand for longer ones.
 
 use std::ffi::OsString;
 
 use super::app;
-use super::folders::{remove, search};
+use super::folders::remove;
 use super::output::Failure;
 use crate::cli::declare::command;
-use crate::cli::table::{Command, Parsed, Run};
+use crate::cli::table::{Command, Flag, Run};
 
-/// The shortcuts that take the arguments of the command that they stand for.
+/// The shortcuts, and the commands whose arguments and flags they take.
 const ALIASES: [(&str, [&str; 2]); 3] = [
     ("rm", ["pin", "rm"]),
     ("du", ["health", "capacity"]),
@@ -16,6 +16,9 @@ const ALIASES: [(&str, [&str; 2]); 3] = [
 ];
 
 pub(super) fn rm_command() -> Command {
+    let mut flags = remove::flags();
+    flags.extend(app::unpin_flags());
+
     command(
         "rm",
         "<name|CID|folder/path>...",
@@ -24,37 +27,27 @@ pub(super) fn rm_command() -> Command {
 For a pin, it runs \"pin rm\", and \"pin restore\" undoes that. A path in a folder
 stays in its history: \"versions\" lists it, and \"cp --at\" brings it back.
 ",
-        remove::flags(),
+        flags,
     )
 }
 
-pub(super) fn find_command() -> Command {
-    command(
-        "find",
-        "TEXT...",
-        "Search the names and the metadata of what is stored",
-        "\nWithout a flag, it runs \"pin ls --long --text TEXT\".\n",
-        search::flags(),
-    )
-}
-
-pub(super) fn du_command() -> Command {
+pub(super) fn du_command(flags: Vec<Flag>) -> Command {
     command(
         "du",
         " ",
-        "Show the used and the free space",
+        "Show what takes the space, and what is free",
         "\nRuns \"health capacity\". \"ls\" shows the size of each pin.\n",
-        vec![],
+        flags,
     )
 }
 
-pub(super) fn gc_command() -> Command {
+pub(super) fn gc_command(flags: Vec<Flag>) -> Command {
     command(
         "gc",
         " ",
-        "Free the space of removed pins",
-        "\nRuns \"ipfs gc\". Afterwards, \"pin restore\" cannot bring their content back.\n",
-        vec![],
+        "Empty the trash",
+        "\nRuns \"ipfs gc\". Afterwards, \"pin restore\" cannot bring removed content back.\n",
+        flags,
     )
 }
 
@@ -64,44 +57,29 @@ pub(crate) fn alias(name: &str) -> Option<[&'static str; 2]> {
     Some(*path)
 }
 
-/// Returns the commands that a shortcut stands for, or `None` if `run` is no shortcut.
+/// Returns the commands that a shortcut stands for, or `None` if `run` is no shortcut. `rm` stands
+/// for one command for each argument.
 pub(super) fn expand(run: &Run) -> Result<Option<Vec<Run>>, Failure> {
-    let lines: Vec<Vec<OsString>> = match run.path[..] {
-        ["find"] if search::is_requested(&run.flags) => return Ok(None),
-        ["find"] if run.args.is_empty() => {
-            return Err(Failure::new("", "give a part of a name to search for"));
-        }
-        ["find"] => {
-            let words = ["pin", "ls", "--long", "--filter=pin,meta-pin", "--text"];
-            vec![with_argument(&words, run.args.join(" ".as_ref()))]
-        }
-        ["rm"] if run.args.is_empty() => {
-            return Err(Failure::new("", "give the name or the CID to remove"));
-        }
-        ["rm"] => {
-            let words = ["pin", "rm", "--no-status", "--"];
-            let args = run.args.iter().cloned();
-            args.map(|arg| with_argument(&words, arg)).collect()
-        }
-        [name] => match alias(name) {
-            Some(path) => vec![path.map(OsString::from).into()],
-            None => return Ok(None),
-        },
-        _ => return Ok(None),
+    let [name] = run.path[..] else {
+        return Ok(None);
+    };
+    let Some(path) = alias(name) else {
+        return Ok(None);
     };
 
-    let app = app();
-    let parse = |line| match app.parse(line, &|_| None) {
-        Parsed::Run(run) => Ok(run),
-        Parsed::Done(done) => Err(Failure::new("reading the arguments", done.stderr.trim())),
+    let with_args = |args: &[OsString]| {
+        let mut flags = run.flags.clone();
+        flags.is_shortcut = true;
+        Run {
+            path: path.into(),
+            globals: run.globals.clone(),
+            flags,
+            args: args.to_vec(),
+        }
     };
-    lines
-        .into_iter()
-        .map(parse)
-        .collect::<Result<_, _>>()
-        .map(Some)
-}
-
-fn with_argument(words: &[&str], argument: OsString) -> Vec<OsString> {
-    words.iter().map(OsString::from).chain([argument]).collect()
+    match (name, &run.args[..]) {
+        ("rm", []) => Err(Failure::new("", "give the name or the CID to remove")),
+        ("rm", args) => Ok(Some(args.chunks(1).map(with_args).collect())),
+        (_, args) => Ok(Some(vec![with_args(args)])),
+    }
 }

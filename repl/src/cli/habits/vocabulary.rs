@@ -266,12 +266,6 @@ pub(super) const CTL_FLAGS: &[Hint] = &[
         "To change the options of a pin, run \"pin edit --replication 2 NAME\".",
     ),
     (
-        "token create",
-        "quota",
-        "A token has no storage quota. \"token create NAME --scope own --expire-in 7d\" limits what \
-         it sees, and for how long.",
-    ),
-    (
         "archive verify",
         "read-data",
         "\"archive verify ARCHIVE\" reads the content without a flag.",

@@ -296,6 +296,11 @@ async fn next<S: Stream + Unpin>(
 }
 
 fn show_pin(mut found: FilePin, pipe: &mut Pipe) -> CommandResult {
+    // Only the long form of a pin has these columns.
+    if pipe.sorts_by_any(&["size", "kind", "file"]) {
+        return show(&found, pipe);
+    }
+
     if pipe.shows_labels() {
         found.pin.options.name = found.label().to_owned();
     }

@@ -4,8 +4,8 @@
 use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
-    Claim, MAX_FILE_NAMES, Party, PartyKind, Pin, PinMode, PinOptions, PinType, larger_factors,
-    later_expiry,
+    Claim, ClaimSize, MAX_FILE_NAMES, Party, PartyKind, Pin, PinMode, PinOptions, PinType,
+    larger_factors, later_expiry,
 };
 
 use super::super::request::{Options, Request, Source};
@@ -98,6 +98,11 @@ pub(super) fn claim(
     } else {
         PinMode::Recursive
     };
+    new.size = size_of_claim(claiming, &new, request.size);
+    if new.is_pending() {
+        new.options.mode = PinMode::Direct;
+    }
+
     let factors = new.factors();
     let claims = with_claim(claiming, new);
 
@@ -152,6 +157,20 @@ pub(super) fn claim(
         action => action,
     };
     Ok((pin, action))
+}
+
+/// Returns the size of the party's `new` claim. What it already keeps is not measured again.
+fn size_of_claim(claiming: Claiming<'_>, new: &Claim, requested: ClaimSize) -> ClaimSize {
+    let covers_new = |own: &&Claim| {
+        own.party == new.party && !own.is_pending() && (new.is_direct() || !own.is_direct())
+    };
+
+    match (requested, claiming.claims.iter().find(covers_new)) {
+        (ClaimSize::Measured(_), _) => requested,
+        (_, Some(own)) => own.size,
+        (_, None) if new.is_direct() => ClaimSize::Unknown,
+        (_, None) => requested,
+    }
 }
 
 /// Returns the file names of the party's `new` claim: the earlier ones, and then the `uploaded`.

@@ -2,8 +2,8 @@
 
 use cluster_api::{Error, Result};
 use cluster_types::{
-    Cid, Claim, FolderHold, Party, PartyKind, Pin, PinMode, VersionClaim, larger_factors,
-    later_expiry, peers_of,
+    Cid, Claim, ClaimSize, FolderHold, Party, PartyKind, Pin, PinMode, VersionClaim,
+    larger_factors, later_expiry, peers_of,
 };
 
 use super::super::request::Guests;
@@ -114,6 +114,12 @@ fn successor_claim(successor: Cid, party: &Party, replaced: &[Claim]) -> Option<
     let (first, others) = replaced.split_first()?;
     let mut claim = Claim::new(Party::successor(successor), first.options.clone());
     claim.peers = peers_of(replaced);
+    // Otherwise a guest could keep content for free, by replacing it with a pin that never arrives.
+    if matches!(first.size, ClaimSize::Measured(_)) && first.party == *party {
+        claim.size = first.size;
+        claim.payer = Some(party.clone());
+    }
+
     // A restricted party must not get around its size budget this way.
     if party.is_restricted() {
         claim.options.metadata = None;

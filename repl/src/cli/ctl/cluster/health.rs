@@ -68,13 +68,15 @@ pub(crate) async fn assume_synced(
     }
 }
 
-/// The result of `ipfs gc`. Its JSON also says what was kept.
+/// The result of `ipfs gc`. Its JSON also says what was kept and freed.
 #[derive(Serialize)]
 struct Collected {
     #[serde(flatten)]
     gc: GlobalRepoGc,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     kept: BTreeMap<String, KeptBlocks>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    freed: BTreeMap<String, u64>,
 }
 
 impl Text for Collected {
@@ -88,11 +90,13 @@ impl Text for Collected {
 
     fn table(&self, is_alone: bool) -> Option<Rows> {
         let mut table = self.rows(is_alone)?;
-        table.columns = &["peer", "removed blocks", "failed", "error"];
-        for row in &mut table.rows {
+        table.columns = &["peer", "freed", "removed blocks", "failed", "error"];
+        for (row, id) in table.rows.iter_mut().zip(self.gc.peer_map.keys()) {
             if row[2] == Cell::Number(0) {
                 row[2] = Cell::Empty;
             }
+            let freed = self.freed.get(id).copied();
+            row.insert(1, freed.map_or(Cell::Empty, Cell::Bytes));
         }
         Some(table)
     }
@@ -100,9 +104,17 @@ impl Text for Collected {
 
 /// Runs the `ipfs gc` command.
 pub(crate) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let mut report = request.client.collect_garbage(request.local()).await?;
+    // A script that runs Go's command gets Go's output.
+    let client = &request.client;
+    let mut report = if request.flags.is_shortcut || output.is_for_person() {
+        client.empty_trash(request.local()).await?
+    } else {
+        client.collect_garbage(request.local()).await?
+    };
+
     let collected = Collected {
         kept: std::mem::take(&mut report.kept),
+        freed: std::mem::take(&mut report.freed),
         gc: report.into(),
     };
     output.show(&collected)?;
@@ -114,6 +126,11 @@ pub(crate) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result
     }
     if output.is_for_person() && output.view().is_none() && !output.is_shell() {
         output.note(&gc_total(&collected.gc));
+    }
+    if !collected.freed.is_empty() && !output.is_json() {
+        let freed = collected.freed.values().copied();
+        let total = output.size(freed.fold(0, u64::saturating_add));
+        output.inform(&format!("Freed {total}."));
     }
     check_gc(&collected.gc)
 }

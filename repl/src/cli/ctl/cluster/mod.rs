@@ -6,7 +6,8 @@
 //! | [`health`], [`graph`], [`summary`] | most `health` commands, `ipfs gc` |
 //! | [`activity`], [`events`] | `activity`, `events` |
 //! | [`mfs`] | `ipfs restore-mfs` |
-//! | [`tokens`] | `token create`, `token ls`, `token revoke` |
+//! | [`space`] | `du` |
+//! | [`tokens`] | `token create`, `token ls`, `token quota`, `token revoke` |
 
 pub(super) mod activity;
 pub(super) mod events;
@@ -15,5 +16,6 @@ pub(crate) mod headlines;
 pub(super) mod health;
 pub(super) mod mfs;
 pub(super) mod peers;
+pub(crate) mod space;
 pub(crate) mod summary;
 pub(super) mod tokens;

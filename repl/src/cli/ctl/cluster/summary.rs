@@ -10,9 +10,9 @@ use cluster_types::{HealthReport, HealthState, HealthSummary, ProblemKind, Sever
 use tokio::time::{sleep, timeout};
 
 use super::headlines;
+use crate::cli::ctl::cluster::space::usable_space;
 use crate::cli::ctl::output::format::{Lines, Text, put, put_line};
 use crate::cli::ctl::output::{Failure, Output};
-use crate::cli::ctl::pinset::file_info::usable_space;
 use crate::cli::ctl::request::Request;
 use crate::cli::exit;
 use crate::escape::clean;

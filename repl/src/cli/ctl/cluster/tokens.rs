@@ -1,17 +1,18 @@
-//! Scoped API tokens: `token create`, `token ls`, `token revoke`, and the token that ctl itself
-//! sends.
+//! Scoped API tokens: the `token` commands, and the token that ctl itself sends.
 
 use std::io::Read as _;
 
 use cluster_types::api::phrases::OPEN_API;
 use cluster_types::go::time::Time;
 use cluster_types::{
-    CreatedToken, ListedToken, TOKEN_PREFIX, Token, TokenRequest, text, token_id_of,
+    CreatedToken, ListedToken, QuotaChange, TOKEN_PREFIX, Token, TokenRequest, check_token_name,
+    parse_quota, text, token_id_of,
 };
 use serde::Serialize;
 
+use super::space::usage_of;
 use crate::answer::{Cell, Rows};
-use crate::cli::ctl::output::format::{Lines, Text, put_line};
+use crate::cli::ctl::output::format::{Lines, Text, put, put_line};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::{command, group};
@@ -37,7 +38,8 @@ Each scope includes those above it:
   write  change and remove pins
   admin  manage peers, tokens and the IPFS daemons
 
-A token with the scope own adds pins, and sees and removes only its own.
+A token with the scope own adds pins, and sees and removes only its own. It can have
+a quota, which belongs to its name.
 A token with --publish can only publish, list and roll back the given names.
 ",
         vec![
@@ -60,6 +62,11 @@ A token with --publish can only publish, list and roll back the given names.
                 "Lifetime, for example 12h or 30d. Default: until it is revoked",
                 "",
             ),
+            Flag::string(
+                "quota",
+                "How much a token with the scope own may store, for example 5GB",
+                "",
+            ),
         ],
     );
 
@@ -78,11 +85,21 @@ A token with --publish can only publish, list and roll back the given names.
          they return.\nIts running requests end too. Its pins stay until \"pin release\" ends them.\n",
         vec![],
     );
+    let quota = command(
+        "quota",
+        "<name> <size|none>",
+        "Set or lift the quota of a token with the scope own",
+        "
+The quota limits the size of the token's pins, each counted once, on all peers and at
+once. A lower quota removes nothing. \"du\" shows what each guest uses.
+",
+        vec![],
+    );
 
     group(
         "token",
         "Manage scoped API tokens",
-        vec![create, ls, revoke],
+        vec![create, ls, quota, revoke],
     )
 }
 
@@ -119,10 +136,20 @@ pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
         output.note("Warning: --expire-in is empty, so the token is valid until you revoke it.");
     }
 
+    let has_quota = request.flags.is_set("quota");
+    if has_quota && !is_own {
+        return Err(Failure::new("", "--quota needs --scope own"));
+    }
+
     let client = &request.client;
     let created = if !names.is_empty() {
         client
             .create_token_for_names(&wanted.name, names, wanted.expire_in)
+            .await?
+    } else if has_quota {
+        let quota_bytes = parse_quota(flag("quota")).map_err(|cause| Failure::new("", cause))?;
+        client
+            .create_guest(&wanted.name, wanted.expire_in, quota_bytes)
             .await?
     } else if is_own {
         client
@@ -181,6 +208,24 @@ fn new_name(request: &Request<'_>) -> Result<String, Failure> {
 /// Runs the `token ls` command.
 pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.list(Some(&request.client.listed_tokens().await?))
+}
+
+/// Runs the `token quota` command.
+pub(crate) async fn quota(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let name = request.arg(0);
+    if request.args.len() != 2 || name.is_empty() {
+        return Err(Failure::new(
+            "",
+            "usage: token quota NAME 5GB, or token quota NAME none; \"du\" shows the quotas",
+        ));
+    }
+
+    check_token_name(&name).map_err(|cause| Failure::new("", cause))?;
+    let quota_bytes = parse_quota(&request.arg(1)).map_err(|cause| Failure::new("", cause))?;
+    let change = request.client.set_quota(&name, quota_bytes).await?;
+    output.show(&change)?;
+    warn(output, &change.warning);
+    Ok(())
 }
 
 /// Runs the `token revoke` command.
@@ -339,12 +384,17 @@ impl Text for RevokedToken {
 
 impl Text for ListedToken {
     fn text(&self, now: Time, out: &mut Lines) {
-        put_line!(
+        put!(
             out,
             "{} | Created by: {}",
             line(&self.details, &scope(self), self.state(now)),
             creator(self)
         );
+        if let Some(n_bytes) = self.quota_bytes {
+            let quota = out.size(n_bytes);
+            put!(out, " | Quota: {quota}");
+        }
+        out.end_line();
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -371,11 +421,19 @@ impl Text for ListedToken {
                 "anonymous" => Cell::Empty,
                 creator => Cell::text(creator),
             },
+            self.quota_bytes.map_or(Cell::Empty, Cell::Bytes),
         ];
         Some(Rows::one(
-            &["name", "scope", "state", "expires", "creator"],
+            &["name", "scope", "state", "expires", "creator", "quota"],
             cells,
         ))
+    }
+}
+
+impl Text for QuotaChange {
+    fn text(&self, _: Time, out: &mut Lines) {
+        let usage = usage_of(&self.guest, out);
+        put_line!(out, "{} | {usage}", self.guest.name);
     }
 }
 

@@ -51,6 +51,12 @@ impl Targets {
             let cause = format!("--all-versions needs a path in a folder, and {other:?} is none");
             return Err(Failure::new("reading the arguments", cause));
         }
+        if run.flags.bool("wait")
+            && let Some(path) = targets.paths.first()
+        {
+            let cause = format!("--wait is for pins, and {path:?} stays in its folder's history");
+            return Err(Failure::new("reading the arguments", cause));
+        }
         Ok(targets)
     }
 }

@@ -8,12 +8,13 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, future, stream};
 use glob::Pattern;
 
 use crate::cli::ctl::content::tree::{self, Node};
+use crate::cli::ctl::lookup::find::{Wanted, comparable};
 use crate::cli::ctl::lookup::{labels, names};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::table::{Flag, Values};
 
-/// Declares the flags of `find`.
+/// Declares the flags with which `find` looks inside directories.
 pub(crate) fn flags() -> Vec<Flag> {
     vec![
         Flag::bool(
@@ -35,33 +36,39 @@ struct Root {
     path: ContentPath,
 }
 
-/// A part of a name, or a pattern such as `*.txt` for all of it, in lower case.
-struct Wanted {
+/// Tests the names of entries. The text is a part of a name, or a pattern for all of it.
+struct Matcher<'a> {
+    wanted: &'a Wanted,
     text: String,
     pattern: Option<Pattern>,
 }
 
-impl Wanted {
-    fn new(text: String) -> Self {
-        let pattern = Pattern::new(&text).ok();
-        Self { text, pattern }
+impl<'a> Matcher<'a> {
+    fn new(wanted: &'a Wanted) -> Self {
+        let text = comparable(&wanted.text);
+        Self {
+            wanted,
+            pattern: Pattern::new(&text).ok(),
+            text,
+        }
     }
 
     fn matches(&self, name: &str) -> bool {
-        let name = name.to_lowercase();
-        name.contains(&self.text) || self.pattern.iter().any(|pattern| pattern.matches(&name))
+        let name = comparable(name);
+        let is_fit = |pattern: &Pattern| pattern.matches(&name);
+        let has_text = name.contains(&self.text) || self.pattern.iter().any(is_fit);
+        has_text && self.wanted.fits_glob(&name)
     }
 }
 
 /// Runs `find --inside`.
-pub(crate) async fn find(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(crate) async fn find(
+    request: &Request<'_>,
+    wanted: &Wanted,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let client = &request.client;
-    let text = request.args.join(OsStr::new(" "));
-    let text = text.to_string_lossy().to_lowercase();
-    if text.is_empty() {
-        return Err(Failure::new("", "give a part of a name to search for"));
-    }
-    let wanted = Wanted::new(text);
+    let wanted = Matcher::new(wanted);
 
     let roots = if request.flags.is_set("in") {
         let given = request.flags.string("in");
@@ -144,7 +151,7 @@ fn has_own_claim(pin: &Pin) -> bool {
 fn hits<'a>(
     client: &RestClient,
     root: Root,
-    wanted: &'a Wanted,
+    wanted: &'a Matcher<'a>,
 ) -> impl Stream<Item = client::Result<ContentEntry>> + use<'a> {
     let Root { label, path } = root;
     let is_hit = move |node: &Node| future::ready(wanted.matches(&node.entry.name));

@@ -1,8 +1,8 @@
 //! Finds the names of the CIDs in plain lines, in the output of Kubo's commands, and in CSV as
 //! spreadsheets save it.
 //!
-//! A line without a CID is an error, unless it is empty, a comment, a header or a title above the
-//! header.
+//! A line without a CID is an error, unless it is empty, a comment, a header, a title above the
+//! header, or a row of a table that is not about any content.
 
 mod pager;
 
@@ -22,6 +22,14 @@ use crate::render::view::excerpt;
 
 const DELIMITERS: [char; 4] = ['\t', ';', ',', '|'];
 
+/// Maximum number of lines of the first record with a CID.
+const MAX_RECORD_LINES: usize = 100;
+
+/// Headings of columns that say something else than a name.
+const OTHER_HEADINGS: [&str; 10] = [
+    "type", "pintype", "filetype", "mimetype", "kind", "mode", "status", "size", "date", "created",
+];
+
 /// How a cell begins whose formula has failed.
 const SPREADSHEET_ERRORS: [&str; 9] = [
     "#REF!", "#N/A", "#VALUE!", "#NAME?", "#NULL!", "#NUM!", "#DIV/0!", "#SPILL!", "#ERROR!",
@@ -35,14 +43,15 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
             .enumerate()
             .filter(|(_, line)| !is_ignored(line))
     };
-    let (first_at, first) = lines().find(|(_, line)| has_cid(line)).unwrap_or_default();
+    let (first_at, _) = lines().find(|(_, line)| has_cid(line)).unwrap_or_default();
+    let (first_at, first) = record_around(text, first_at);
     if is_yaml(lines().map(|(_, line)| line)) {
         note("The file seems to be YAML, so its names, totals and removals were not read.");
         return Pages::default();
     }
 
     let above = lines().take_while(|(at, _)| *at < first_at);
-    let header = find_header(above.clone(), first);
+    let header = find_header(above.clone(), &first);
 
     let start = header.map_or(first_at, |(at, _)| at);
     for (at, line) in above.take_while(|(at, _)| *at < start) {
@@ -73,7 +82,13 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
 
     let mut pager = Pager::new(text, start);
     if let Some(delimiter) = delimiter {
-        parse_table(text, start, header.is_some(), delimiter, labels, &mut pager);
+        let table = Table {
+            text,
+            start,
+            has_header: header.is_some(),
+            delimiter,
+        };
+        parse_table(table, labels, &mut pager, note);
     } else {
         // Files that were joined repeat the header.
         let header = header.map(|(_, line)| line);
@@ -84,6 +99,39 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
         parse_plain(rows, labels);
     }
     pager.into_pages()
+}
+
+/// Returns the index and the text of the CSV record that includes the line with the index `at`. A
+/// quoted field may have line breaks, which become spaces.
+fn record_around(text: &str, at: usize) -> (usize, String) {
+    let mut record = Vec::new();
+    let mut is_quoted = false;
+    for (index, line) in text.lines().enumerate() {
+        let has_odd_quotes = line.matches('"').count() % 2 == 1;
+        let opens_field = line.starts_with('"') || has_quoted_field(line);
+        is_quoted ^= has_odd_quotes && (is_quoted || opens_field);
+        record.push(line);
+
+        if is_quoted && record.len() < MAX_RECORD_LINES {
+            continue;
+        }
+        if index >= at && !is_quoted {
+            return (index + 1 - record.len(), record.join(" "));
+        }
+        if index >= at {
+            break;
+        }
+        is_quoted = false;
+        record.clear();
+    }
+
+    // The quote is never closed.
+    (at, text.lines().nth(at).unwrap_or_default().to_owned())
+}
+
+fn has_quoted_field(line: &str) -> bool {
+    let mut fields = line.split(DELIMITERS).skip(1);
+    fields.any(|field| field.starts_with('"'))
 }
 
 /// Returns whether the lines are nested YAML, with fields beside the CIDs.
@@ -344,15 +392,28 @@ struct Columns {
     has_status: bool,
 }
 
-/// Reads delimited rows, from the line with the index `start`.
-fn parse_table(
-    text: &str,
+/// Delimited rows, from the line with the index `start`.
+struct Table<'a> {
+    text: &'a str,
     start: usize,
     has_header: bool,
     delimiter: char,
+}
+
+/// Reads the rows of a table.
+fn parse_table(
+    table: Table<'_>,
     labels: &mut Labels,
     pager: &mut Pager,
+    note: &mut dyn FnMut(&str),
 ) {
+    let Table {
+        text,
+        start,
+        has_header,
+        delimiter,
+    } = table;
+
     // Comments are emptied first, because they may have unpaired quotes.
     let is_comment = |line: &str| line.trim_start().starts_with('#') && is_comment(line);
     let kept = text.lines().enumerate().map(|(at, line)| {
@@ -400,6 +461,14 @@ fn parse_table(
         }
 
         let cells = columns.cells(&header, &row.fields);
+        if row.width == width && columns.is_remark(&row, &cells) {
+            let shown = excerpt(&row.fields.join(" ").replace('\n', " "), 80);
+            note(&format!(
+                "line {} has no CID, and is skipped: {shown}",
+                row.number
+            ));
+            continue;
+        }
         pager.add_row(row.number, &cells, &row.fields);
 
         // An unquoted delimiter may have moved a value under the heading of a marker.
@@ -522,7 +591,8 @@ impl Columns {
                 })
             };
             let mut name = column_titled(header, &NAME_HEADINGS);
-            if name.is_none() && header.len() == 2 && has_words() {
+            let may_be_name = || column_titled(header, &OTHER_HEADINGS).is_none() && has_words();
+            if name.is_none() && header.len() == 2 && may_be_name() {
                 name = Some(other);
             }
 
@@ -587,6 +657,23 @@ impl Columns {
             Field::new(title, fields.get(at).map_or("", String::as_str))
         };
         (0..header.len().max(fields.len())).map(cell).collect()
+    }
+
+    /// Returns whether a full row is a heading, a total or a plan, and not a row with a wrong CID.
+    fn is_remark(&self, row: &Row, cells: &[Field]) -> bool {
+        let is_suspicious = |field: &String| {
+            let is_error = SPREADSHEET_ERRORS.iter().any(|error| field.contains(error));
+            is_error || has_cid(field) || words(field).any(resembles_cid)
+        };
+        // The source's own word on a row is handled with its state.
+        if row.fields.iter().any(is_suspicious) || !matches!(State::of(cells), State::Kept) {
+            return false;
+        }
+
+        let text = row.fields.get(self.cid).map_or("", |text| text.trim());
+        let is_only_field = self.cid == 0 && row.fields.len() == 1;
+        let is_total = ["total", "subtotal", "grandtotal", "sum"].contains(&heading(text).as_str());
+        text.is_empty() || is_only_field || is_total
     }
 
     /// Labels the CIDs of a row, or returns what is wrong with it.

@@ -65,6 +65,7 @@ pub(crate) fn kinds(path: &[&str]) -> &'static [Argument] {
         ["put"] => &[Locals, Target],
         ["publish"] => &[Published, Locals],
         ["names", _] => &[Published, Text],
+        ["token", "quota"] => &[Token, Text],
         ["token", "revoke"] | ["pin", "release"] => &[Token],
         ["peers", "maintenance"] => &[SWITCH, Peer],
         [

@@ -117,7 +117,7 @@ pub(crate) async fn resolve_pins(
                 } else {
                     format!("no pin has the name {text:?}")
                 };
-                if output.view().is_some() {
+                if output.view().is_some() || run.flags.is_shortcut {
                     return Err(Failure::new("", cause));
                 }
                 output.note(&cause);
@@ -376,7 +376,12 @@ async fn stored_pins(
         return Ok(Vec::new());
     }
 
-    let found = super::ownership::pins_named(client, text, lookup, warnings).await?;
+    let mut found = Vec::new();
+    for name in super::spellings::all_of(text) {
+        if found.is_empty() {
+            found = super::ownership::pins_named(client, &name, lookup, warnings).await?;
+        }
+    }
 
     if lookup == Lookup::Removal
         && let [cid] = found[..]

@@ -1,12 +1,9 @@
-//! The sizes, kinds and file names in `pin ls` and `pin edit`, and the `health capacity` command.
+//! The sizes, kinds and file names in `pin ls` and `pin edit`.
 
 use cluster_types::go::query::Query;
 use cluster_types::go::time::Time;
-use cluster_types::text::counted;
 use cluster_types::values::format_size;
-use cluster_types::{
-    Capacity, FileInfo, FileKind, FilePin, FileQuery, HealthPeer, Page, Pin, PinQuery, PinTypes,
-};
+use cluster_types::{FileInfo, FileKind, FilePin, FileQuery, Page, Pin, PinQuery, PinTypes};
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::{owners, query};
@@ -14,7 +11,6 @@ use crate::answer::{Cell, Rows};
 use crate::cli::ctl::cluster::summary;
 use crate::cli::ctl::folders::rows::one_for_each_folder;
 use crate::cli::ctl::lookup::labels;
-use crate::cli::ctl::lookup::peer_names::label;
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
 use crate::cli::ctl::output::rows::replication_factor;
 use crate::cli::ctl::output::{Failure, Output};
@@ -203,76 +199,5 @@ impl Text for FilePin {
 
     fn table(&self, _: bool) -> Option<Rows> {
         Some(table(self, ""))
-    }
-}
-
-/// Runs the `health capacity` command.
-pub(crate) async fn capacity(
-    request: &Request<'_>,
-    output: &mut Output<'_>,
-) -> Result<(), Failure> {
-    let factor = request.flags.int("replication");
-    let replicas = u64::try_from(factor).ok().filter(|n| *n > 0);
-    if request.flags.is_set("replication") && replicas.is_none() {
-        return Err(Failure::new(
-            "",
-            format!("invalid --replication {factor}: it must be a positive number"),
-        ));
-    }
-
-    let capacity = request.client.capacity(replicas).await?;
-    if !output.is_for_person() || capacity.peers == 0 {
-        return output.show(&capacity);
-    }
-
-    let copies = counted(capacity.replicas, "copy", "copies");
-    let free = usable_space(&capacity, output);
-    output.raw(&format!("Free: {free}, with {copies} of each file\n"))?;
-
-    let health = request.client.health_summary().await?;
-    output.list(Some(&health.peers))
-}
-
-/// Formats how much more content fits, for example `4.0 GB of 10 GB`.
-pub(crate) fn usable_space(capacity: &Capacity, output: &Output<'_>) -> String {
-    let free = output.size(capacity.usable_free_bytes);
-    format!("{free} of {}", output.size(capacity.usable_total_bytes))
-}
-
-impl Text for HealthPeer {
-    fn text(&self, _: Time, out: &mut Lines) {
-        out.line(label(&self.name, self.id));
-    }
-
-    fn rows(&self, _: bool) -> Option<Rows> {
-        let row = vec![
-            Cell::text(label(&self.name, self.id)),
-            Cell::text(if self.online { "online" } else { "offline" }),
-            self.used_bytes.map_or(Cell::Empty, Cell::Bytes),
-            self.total_bytes.map_or(Cell::Empty, Cell::Bytes),
-        ];
-        Some(Rows::one(&["peer", "state", "used", "limit"], row))
-    }
-}
-
-impl Text for Capacity {
-    fn text(&self, _: Time, out: &mut Lines) {
-        if self.peers == 0 {
-            return out.line("No peer has reported the size of its IPFS repository yet.");
-        }
-
-        let space = |free, total| format!("{} free of {}", out.size(free), out.size(total));
-        let raw = space(self.raw_free_bytes, self.raw_total_bytes);
-        let usable = space(self.usable_free_bytes, self.usable_total_bytes);
-        put_line!(
-            out,
-            "Raw:    {raw} on {}",
-            counted(self.peers, "peer", "peers")
-        );
-        put_line!(
-            out,
-            "Usable: {usable} with {}",
-            counted(self.replicas, "replica", "replicas")
-        );
     }
 }

@@ -8,7 +8,7 @@
 //! | [`why`], [`backup`] | `why`, `backup` |
 //! | [`owners`] | the owners in `ls`, `pin release` |
 //! | [`hand_over`] | `pin hand-over` |
-//! | [`file_info`] | the file details of `pin ls`, `health capacity` |
+//! | [`file_info`] | the file details of `pin ls` |
 //!
 //! [`query`] and [`wait`] implement flags that several commands share.
 

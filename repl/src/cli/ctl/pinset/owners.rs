@@ -166,13 +166,20 @@ struct Released {
     removed: usize,
     /// The number of pins that stay for others.
     kept_for_others: usize,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    dry_run: bool,
 }
 
 impl Text for Released {
     fn text(&self, _: Time, out: &mut Lines) {
+        let [removed, kept] = if self.dry_run {
+            ["Would remove", "Would keep"]
+        } else {
+            ["Removed", "Kept"]
+        };
         put_line!(
             out,
-            "Owner: {} | Removed: {} | Kept for others: {}",
+            "Owner: {} | {removed}: {} | {kept} for others: {}",
             self.owner,
             self.removed,
             self.kept_for_others
@@ -197,7 +204,8 @@ pub(crate) async fn release(request: &Request<'_>, output: &mut Output<'_>) -> R
         return Err(failed(cause));
     }
 
-    if !request.flags.bool("dry-run") {
+    let dry_run = request.flags.bool("dry-run");
+    if !dry_run {
         let requests = stream::iter(&pins).map(|(cid, _)| client.end_claim(*cid, &owner));
         let responses = requests.buffer_unordered(MAX_CONCURRENT);
         responses.try_for_each(|_| future::ok(())).await?;
@@ -208,6 +216,7 @@ pub(crate) async fn release(request: &Request<'_>, output: &mut Output<'_>) -> R
         owner,
         removed: pins.len() - kept_for_others,
         kept_for_others,
+        dry_run,
     })
 }
 

@@ -1,5 +1,7 @@
 //! The search, sort and pagination flags of `pin ls` and `status`.
 
+use std::collections::BTreeMap;
+
 use cluster_types::go::query::Query;
 use cluster_types::{Page, PinQuery, PinTypes};
 use futures::stream;
@@ -89,6 +91,11 @@ pub(crate) fn parameters(flags: &Values) -> Result<Query, Failure> {
         query.set(format!("meta-{key}"), value);
     }
     Ok(query)
+}
+
+/// Returns the entries of the flag `--metadata`.
+pub(crate) fn metadata_of(flags: &Values) -> Result<BTreeMap<String, String>, Failure> {
+    Ok(metadata(flags.list("metadata"))?.into_iter().collect())
 }
 
 /// Warns about query flags that were given together with a CID and therefore have no effect.

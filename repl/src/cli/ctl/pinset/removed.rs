@@ -10,7 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use super::file_info::all_names;
 use crate::answer::{Cell, Rows, essence};
 use crate::cli::ctl::lookup::names::{MAX_CANDIDATES, ambiguous};
-use crate::cli::ctl::lookup::{labels, ownership};
+use crate::cli::ctl::lookup::{labels, ownership, spellings};
 use crate::cli::ctl::output::format::{Lines, Text, date_and_time, put, put_line};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::{Request, cid};
@@ -34,10 +34,11 @@ pub(crate) fn pin_subcommands() -> Vec<Command> {
         command(
             "removed",
             " ",
-            "List removed and expired pins that can be restored",
+            "List the trash: removed and expired pins",
             "
 Lists the removed and expired pins that the contacted peer remembers, the most recent
-first. The peer's configuration limits how many it remembers, and for how long.
+first. Their content is kept while there is room, and the list says if it is gone.
+A token with the scope own lists its own removals.
 ",
             vec![
                 Flag::string(
@@ -67,14 +68,19 @@ Garbage collection may have deleted the content, so each line shows its state:
   missing  the pin stays incomplete unless another IPFS node provides the content
   unknown  some daemons could not be checked
 
+On a terminal, a pin whose content is missing is restored only with --force.
+
 Exit codes: 0 (success), 4 (content is missing), 5 (a pin could not be restored),
 1 (the peer cannot be reached), 2 (the peer refused the whole request).
 ",
-            vec![Flag::string(
-                "since",
-                "restore all pins removed within this `DURATION`, such as 1h",
-                "",
-            )],
+            vec![
+                Flag::string(
+                    "since",
+                    "restore all pins removed within this `DURATION`, such as 1h",
+                    "",
+                ),
+                Flag::bool("force", "restore a pin even if its content is missing"),
+            ],
         ),
         command(
             "forget",
@@ -92,17 +98,19 @@ be told; run it again when that member is online.
 
 /// Runs the `pin removed` command.
 pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let client = &request.client;
-    let since = since(request)?;
+    let records = request.client.trash(since(request)?);
     if request.flags.bool("long") {
-        output.stream(client.removed_files(since)).await
+        output.stream(records).await
     } else if output.is_data() {
-        output.stream(client.removed_pins(since)).await
+        output.stream(records.map_ok(without_file)).await
     } else {
-        output
-            .stream(client.removed_files(since).map_ok(with_one_name))
-            .await
+        output.stream(records.map_ok(with_one_name)).await
     }
+}
+
+fn without_file(mut record: RemovedPin) -> RemovedPin {
+    record.file = None;
+    record
 }
 
 /// Drops the file names of a removed pin. If the pin has no name, it takes the first of them.
@@ -117,9 +125,12 @@ fn with_one_name(mut record: RemovedPin) -> RemovedPin {
 
 /// Runs the `pin restore` command.
 pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let client = &request.client;
+    let needs_content = output.is_for_person() && !request.flags.bool("force");
     let results = match (since(request)?, request.args.is_empty()) {
-        (Some(since), true) => request.client.restore_pins(since),
-        (None, false) => restore_each(request.client.clone(), cids(request, output).await?),
+        (Some(since), true) if needs_content => client.restore_present(since),
+        (Some(since), true) => client.restore_pins(since),
+        (None, false) => restore_each(client.clone(), cids(request, output).await?, needs_content),
         (Some(_), false) => {
             return Err(Failure::new(
                 "",
@@ -161,11 +172,20 @@ pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
 
 /// Restores the pins one after another. An error that concerns only one CID becomes the result for
 /// that CID.
-fn restore_each(client: client::RestClient, cids: Vec<Cid>) -> client::Items<RestoredPin> {
+fn restore_each(
+    client: client::RestClient,
+    cids: Vec<Cid>,
+    needs_content: bool,
+) -> client::Items<RestoredPin> {
     let restore = move |cid: Cid| {
         let client = client.clone();
         async move {
-            match client.restore_pin(cid).await {
+            let restored = if needs_content {
+                client.restore_if_present(cid).await
+            } else {
+                client.restore_pin(cid).await
+            };
+            match restored {
                 Err(error) if !affects_all(&error) => {
                     Ok(RestoredPin::failed(Pin::new(cid), error.message))
                 }
@@ -285,7 +305,11 @@ fn only_match(text: &str, found: &[FilePin], output: &mut Output<'_>) -> Result<
 /// Returns whether `text` is a name of the removed pin, or its CID as the shell's tables abbreviate
 /// it.
 fn is_meant(record: &RemovedPin, text: &str) -> bool {
-    let is_named = |name: &&str| *name == text || Some(*name) == text.strip_suffix('/');
+    let wanted = spellings::composed(text);
+    let is_named = |name: &&str| {
+        let name = spellings::composed(name);
+        name == wanted || Some(&*name) == wanted.strip_suffix('/')
+    };
     all_names(&record.pin, record.file.as_ref())
         .iter()
         .any(is_named)
@@ -345,12 +369,12 @@ fn describe(content: ContentState) -> (&'static str, &'static str) {
 impl Text for RemovedPin {
     fn text(&self, _: Time, out: &mut Lines) {
         let names = all_names(&self.pin, self.file.as_ref()).join(", ");
-        put_line!(
-            out,
-            "{} | {names} | Removed: {}",
-            self.pin.cid,
-            date_and_time(self.removed_at)
-        );
+        let removed_at = date_and_time(self.removed_at);
+        put!(out, "{} | {names} | Removed: {removed_at}", self.pin.cid);
+        if self.content == Some(ContentState::Missing) {
+            out.push(" | Content: missing");
+        }
+        out.end_line();
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -369,9 +393,13 @@ impl Text for RemovedPin {
             Cell::text(all_names(&self.pin, self.file.as_ref()).join(", ")),
             size.map_or(Cell::Empty, Cell::Bytes),
             Cell::time(self.removed_at),
+            Cell::text(self.content.map_or("", |content| describe(content).0)),
             Cell::Cid(self.pin.cid),
         ];
-        Some(Rows::one(&["name", "size", "removed", "cid"], row))
+        Some(Rows::one(
+            &["name", "size", "removed", "content", "cid"],
+            row,
+        ))
     }
 }
 

@@ -69,7 +69,8 @@ pub(crate) async fn rm(
     }
 
     let target = TrackerStatus::UNPINNED;
-    if output.view().is_none() || request.flags.bool("wait") {
+    let is_brief = output.view().is_some() || request.flags.is_shortcut;
+    if !is_brief || request.flags.bool("wait") {
         finish_write(request, output, &removed, target, Instant::now()).await?;
     }
     if request.flags.bool("wait") {

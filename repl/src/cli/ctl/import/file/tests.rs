@@ -52,6 +52,32 @@ fn sizes_of_ipfs_ls_are_no_part_of_the_names() {
 }
 
 #[test]
+fn headings_and_totals_are_skipped_but_a_mistyped_cid_is_not() {
+    for text in [
+        "name,cid,size\nPhotos,,\na,@1,5\nb,@2,6\nTotal,,11",
+        "cid,name,size\n@1,a,5\n@2,b,6\nTotal,,11",
+    ] {
+        check(text, &["@1=a", "@2=b"]);
+    }
+
+    let mistyped = format!("name,cid\na,@1\nb,{}", &ONE[..45]);
+    assert_eq!(read(fill(&mistyped).as_bytes()).unwrap().len(), 2);
+}
+
+#[test]
+fn names_survive_a_first_description_with_two_lines() {
+    check(
+        "name,description,cid\na,\"one\ntwo\",@1\nb,three,@2",
+        &["@1=a", "@2=b"],
+    );
+}
+
+#[test]
+fn column_of_types_is_not_taken_for_the_names() {
+    check("cid,type\n@1,image\n@2,video", &["@1=", "@2="]);
+}
+
+#[test]
 fn usual_forms_give_the_same_pins() {
     for text in [
         "@1 a, b\n@2",

@@ -48,9 +48,9 @@ impl Usage {
 /// The usage of each party. The operator creates the parties, so they are few. The lock is never
 /// held across an await.
 #[derive(Default)]
-pub(super) struct WriteQuota(Mutex<HashMap<Party, Usage>>);
+pub(super) struct RateLimit(Mutex<HashMap<Party, Usage>>);
 
-impl WriteQuota {
+impl RateLimit {
     /// Counts a write of `n_bytes`, or refuses it.
     pub(super) fn charge(
         &self,
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn rewrites_are_limited_for_each_party_and_small_new_pins_are_free() {
-        let quota = WriteQuota::default();
+        let quota = RateLimit::default();
         let party = Party::secret("ci");
         let now = Instant::now();
         let status = |party: &Party, write, n_bytes, now| {
