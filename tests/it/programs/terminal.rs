@@ -43,6 +43,44 @@ async fn private_peer() -> Members {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn find_matches_either_normal_form_and_takes_globs_and_metadata() {
+    let members = private_peer().await;
+    let peer = &members.peers[0];
+    add(peer, "Mu\u{308}nchen.jpg", &["--metadata", "year=2026"]);
+    add(peer, "K\u{f6}ln.png", &[]);
+
+    for (arguments, wanted) in [
+        ("M\u{fc}nchen", "nchen.jpg"),
+        ("Ko\u{308}ln", "ln.png"),
+        ("--glob *.png", "ln.png"),
+        ("--glob M\u{fc}*", "nchen.jpg"),
+        ("--metadata year=2026", "nchen.jpg"),
+    ] {
+        let arguments: Vec<_> = ["find"].into_iter().chain(arguments.split(' ')).collect();
+        let (_, found, _) = ctl(peer, &arguments);
+        assert!(found.contains(wanted), "{arguments:?}: {found}");
+        assert_eq!(found.lines().count(), 1, "{arguments:?}: {found}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn terminal_does_not_restore_what_is_gone() {
+    let members = private_peer().await;
+    let peer = &members.peers[0];
+    add(peer, "notes.txt", &[]);
+    shown(peer, "rm --wait notes.txt").await;
+    shown(peer, "gc").await;
+
+    assert!(shown(peer, "pin removed").await.1.contains("missing"));
+    let (code, refusal) = shown(peer, "pin restore notes.txt").await;
+    assert!(code != 0 && refusal.contains("is gone"), "{refusal}");
+    assert!(members.pins(0).await.is_empty());
+
+    shown(peer, "pin restore --force notes.txt").await;
+    assert_eq!(members.pins(0).await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn files_are_listed_found_and_removed_by_name() {
     let members = private_peer().await;
     let peer = &members.peers[0];

@@ -97,7 +97,7 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn guest_opens_downloads_and_unpins_her_upload() {
+async fn guest_opens_removes_and_restores_her_upload() {
     let Some(mut browser) = Browser::start() else {
         return;
     };
@@ -107,14 +107,8 @@ async fn guest_opens_downloads_and_unpins_her_upload() {
     std::fs::write(dir.path().join("thesis.txt"), "chapter one").unwrap();
     let token = ctl(&["token", "create", "--name", "anna", "--scope", "own"]);
     let token = token.trim();
-    ctl(&[
-        "--force-http",
-        "--token",
-        token,
-        "add",
-        "--wait",
-        "thesis.txt",
-    ]);
+    // On loopback, the token needs no `--force-http`.
+    ctl(&["--token", token, "add", "--wait", "thesis.txt"]);
 
     browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
     browser.eval(&format!(
@@ -131,8 +125,9 @@ async fn guest_opens_downloads_and_unpins_her_upload() {
     browser.go("#/files");
     browser.wait("document.querySelector('tbody input').click() === undefined");
     browser.press("Remove selected");
-    browser.wait_for("This cannot be undone.");
+    browser.wait_for("while there is room");
     browser.eval("document.getElementById('question-yes').click()");
     browser.wait_for("Removed “thesis.txt”.");
-    assert!(!browser.text().contains("Undo"));
+    browser.press("Undo");
+    browser.wait("/thesis.txt/.test(document.querySelector('tbody')?.innerText)");
 }

@@ -180,6 +180,12 @@ fn create_and_revoke_token(browser: &mut Browser) {
     browser.wait_for("ipfsc_");
     submit(browser, "Revoke", &[]);
     browser.wait("/backup[^]*revoked/.test(document.querySelector('tbody').innerText)");
+
+    let guest = [("name", "eva"), ("scope", "own"), ("quota", "5GB")];
+    submit(browser, "Create token", &guest);
+    browser.wait_for("own, up to 5");
+    submit(browser, "Quota", &[("quota", "20GB")]);
+    browser.wait_for("own, up to 20");
 }
 
 fn reload_activity(browser: &mut Browser) {

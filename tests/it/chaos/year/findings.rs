@@ -49,6 +49,14 @@ pub(super) enum Finding {
     LinkOutlivesItsEnd,
     EndedLinkWorksAgain,
 
+    // Space.
+    QuotaIsExceeded,
+    UsageIsWrong,
+    RemovalCannotBeUndone,
+    TrashGoesEarly,
+    TrashGoesOutOfOrder,
+    TrashCountsAsUsed,
+
     // Current.
     SiteIsOutdated,
     IpnsRecordIsOutdated,

@@ -36,6 +36,20 @@ pub(super) async fn join(world: &World) -> Result<Rc<Machine>, String> {
     admit(world, install_tested(world).await?).await
 }
 
+/// Starts a machine with `up` and these flags, as a cluster of its own.
+pub(super) async fn start_alone(world: &World, flags: &[&str]) -> Result<Machine, String> {
+    let mut machine = world.buy_machine(tested_software(world)).await;
+    set_addresses(&mut machine);
+    machine.arguments = vec!["up".into()];
+    machine
+        .arguments
+        .extend(flags.iter().map(ToString::to_string));
+
+    machine.supervise();
+    wait_until_ready(world, &machine).await?;
+    Ok(machine)
+}
+
 /// Swaps or upgrades one peer after the other.
 pub(super) async fn replace_old_programs(world: &World) -> Result<(), String> {
     for machine in world.machines() {

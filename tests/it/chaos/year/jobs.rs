@@ -9,9 +9,11 @@ mod interrupted;
 mod links;
 mod mfs;
 mod mirror;
+mod quota;
 mod sites;
 mod slow_link;
 mod tokens;
+mod trash;
 mod uploads;
 
 use std::rc::Rc;
@@ -21,9 +23,11 @@ use self::folder::Folder;
 use self::links::Links;
 use self::mfs::Mfs;
 use self::mirror::Mirror;
+use self::quota::Quota;
 use self::sites::Sites;
 use self::slow_link::SlowLink;
 use self::tokens::Tokens;
+use self::trash::Trash;
 use self::uploads::{Api, Uploads};
 use super::judge;
 use super::world::{Fault, World};
@@ -38,6 +42,8 @@ pub(super) struct Jobs {
     mirror: Mirror,
     links: Links,
     tokens: Tokens,
+    quota: Quota,
+    trash: Trash,
     slow_link: SlowLink,
 }
 
@@ -52,6 +58,8 @@ impl Jobs {
             mirror: Mirror::new(world),
             links: Links::default(),
             tokens: Tokens::default(),
+            quota: Quota::default(),
+            trash: Trash::default(),
             slow_link: SlowLink::default(),
         }
     }
@@ -73,6 +81,8 @@ impl Jobs {
         self.folder.work(world).await;
         self.sites.work(world).await;
         self.links.work(world).await;
+        self.quota.work(world).await;
+        self.trash.work(world).await;
         self.slow_link.work(world, &mut self.uploads).await;
 
         if let Some(fault) = world.fault()
@@ -90,6 +100,7 @@ impl Jobs {
         self.sites.check(world).await;
         self.mirror.check(world).await;
         self.links.check(world).await;
+        self.trash.check(world).await;
     }
 
     pub(super) async fn prepare_night(&mut self, world: &World) {
