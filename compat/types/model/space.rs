@@ -80,8 +80,8 @@ impl Excess {
     /// Tells the guest with the token `name` why her request was refused.
     pub fn describe(self, name: &str) -> String {
         format!(
-            "{name} uses {} of {}, and this does not fit; remove something, or ask for a higher \
-             quota",
+            "{name} uses {} of {}, and this does not fit; remove something or ask for a higher \
+             quota, and then try again",
             size::bytes(self.used_bytes),
             size::bytes(self.quota_bytes)
         )

@@ -148,12 +148,16 @@ async fn run(
     let mut import = pin!(import_and_pin(
         params, options, upload, sink, describer, meter, outputs
     ));
-    let mut transfers = pin!(transfer::run(host, started));
-    let mut transfers_ended = false;
-    let result = loop {
-        tokio::select! {
-            result = &mut import => break result,
-            () = &mut transfers, if !transfers_ended => transfers_ended = true,
+    // The transfers are cancelled before the rollback. Otherwise a destination would take its
+    // stream for complete, and protect those blocks until their pin arrives.
+    let result = {
+        let mut transfers = pin!(transfer::run(host, started));
+        let mut transfers_ended = false;
+        loop {
+            tokio::select! {
+                result = &mut import => break result,
+                () = &mut transfers, if !transfers_ended => transfers_ended = true,
+            }
         }
     };
 

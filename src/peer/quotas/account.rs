@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use cluster_types::{Cid, Excess};
+use cluster_types::Cid;
 use ipld::read::walk::Fingerprint;
 
 /// What a claim of unknown size counts until it is measured. It is the usual size of a block.
@@ -167,15 +167,6 @@ impl Account {
                 entry.n_held_bytes = 0;
             }
         });
-    }
-
-    /// Describes a refusal under a quota.
-    pub(super) fn excess(&self, quota_bytes: u64, n_own_bytes: u64) -> Excess {
-        let n_used_bytes = self.n_used_bytes(Unknowns::Counted);
-        Excess {
-            used_bytes: n_used_bytes.saturating_sub(n_own_bytes),
-            quota_bytes,
-        }
     }
 
     fn update(&mut self, key: Fingerprint, change: impl FnOnce(&mut Entry)) {

@@ -115,9 +115,12 @@ impl Reservation {
 
     fn check(&self, account: &Account, n_bytes: u64, n_credit_bytes: u64) -> Result<(), Excess> {
         let limit = self.limit();
-        let n_wanted_bytes = account.n_used_bytes(self.unknowns).saturating_add(n_bytes);
-        if n_wanted_bytes > limit.saturating_add(n_credit_bytes) {
-            return Err(account.excess(limit, self.n_bytes()));
+        let n_used_bytes = account.n_used_bytes(self.unknowns);
+        if n_used_bytes.saturating_add(n_bytes) > limit.saturating_add(n_credit_bytes) {
+            return Err(Excess {
+                used_bytes: n_used_bytes.saturating_sub(self.n_bytes()),
+                quota_bytes: limit,
+            });
         }
         Ok(())
     }

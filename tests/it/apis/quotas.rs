@@ -174,6 +174,15 @@ async fn every_kind_of_upload_is_counted_until_the_quota_is_lifted() {
     eventually("nothing is left", has_no_pins).await.unwrap();
     assert_eq!(n_used_bytes(peer, &token).await, 0);
 
+    let is_emptied = async || {
+        peer.rest("POST", "/ipfs/gc").await;
+        let sizes = join_all((0..3).map(|at| repository_bytes(&members, at))).await;
+        sizes.iter().all(|n_bytes| *n_bytes < MB / 10)
+    };
+    eventually("only garbage is left", is_emptied)
+        .await
+        .unwrap();
+
     run(peer, "token quota eva 7MB");
     assert_eq!(upload(peer, &token, "format=car", &car).await.0, 200);
     assert_eq!(n_used_bytes(peer, &token).await / MB, 3);
@@ -197,7 +206,7 @@ async fn dag_that_lies_about_its_size_is_stopped_near_the_quota() {
     assert!(status < 300, "{text}");
     let request = final_status(peer, &token, root).await;
     assert_eq!(request["status"], "failed");
-    assert!(request.to_string().contains("of 5.0 MB"), "{request}");
+    assert!(request.to_string().contains(" kB of 5.0 MB"), "{request}");
 
     for at in 0..2 {
         assert!(repository_bytes(&members, at).await < 15 * MB);

@@ -369,7 +369,7 @@ async fn removed_pins_are_restored_and_forgotten() {
         browser
             .requests
             .iter()
-            .any(|url| url.ends_with(&format!("/removed/{}/restore", cid(1))))
+            .any(|url| url.ends_with(&format!("/removed/{}/restore?if-present=true", cid(1))))
     );
 
     browser.press("Removed");
@@ -387,7 +387,7 @@ async fn removed_pins_are_restored_and_forgotten() {
         browser
             .requests
             .iter()
-            .any(|url| url.ends_with("/removed/restore?since=24h"))
+            .any(|url| url.ends_with("/removed/restore?since=24h&if-present=true"))
     );
     let groups = "[...document.querySelectorAll('.results section')]\
                   .map((one) => [...one.querySelectorAll('h2, a, .reason')].map((part) => part.textContent))";

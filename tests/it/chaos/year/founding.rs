@@ -36,8 +36,8 @@ pub(super) async fn join(world: &World) -> Result<Rc<Machine>, String> {
     admit(world, install_tested(world).await?).await
 }
 
-/// Starts a machine with `up` and these flags, as a cluster of its own.
-pub(super) async fn start_alone(world: &World, flags: &[&str]) -> Result<Machine, String> {
+/// Starts the loner with `up` and these flags.
+pub(super) async fn start_loner(world: &World, flags: &[&str]) -> Result<Rc<Machine>, String> {
     let mut machine = world.buy_machine(tested_software(world)).await;
     set_addresses(&mut machine);
     machine.arguments = vec!["up".into()];
@@ -47,6 +47,9 @@ pub(super) async fn start_alone(world: &World, flags: &[&str]) -> Result<Machine
 
     machine.supervise();
     wait_until_ready(world, &machine).await?;
+
+    let machine = Rc::new(machine);
+    world.loner.replace(Some(Rc::clone(&machine)));
     Ok(machine)
 }
 

@@ -60,7 +60,7 @@ impl World {
 
     /// Skips time in one jump. To the programs, this is like a suspension of all machines.
     pub(super) async fn suspend(&self, time: Duration) {
-        let machines = self.machines();
+        let machines = self.all_machines();
         let machines = Vec::from_iter(machines.iter().map(Rc::as_ref));
         wait_until_idle(&machines).await;
         self.jump(&machines, time).await;
@@ -91,14 +91,14 @@ impl World {
     }
 
     pub(super) async fn step(&self, time: Duration) {
-        let machines = self.machines();
+        let machines = self.all_machines();
         self.step_on(&Vec::from_iter(machines.iter().map(Rc::as_ref)), time)
             .await;
     }
 
     /// Like [`Self::step`], with a machine that may be no member yet.
     pub(super) async fn step_with(&self, machine: &Machine, time: Duration) {
-        let members = self.machines();
+        let members = self.all_machines();
         let mut machines = Vec::from_iter(members.iter().map(Rc::as_ref));
         machines.push(machine);
         self.step_on(&machines, time).await;

@@ -58,6 +58,8 @@ pub(super) struct World {
     pub(super) started_at: Instant,
     /// The members, including one that is destroyed but not yet removed.
     pub(super) machines: RefCell<Vec<Rc<Machine>>>,
+    /// A machine that is a cluster of its own.
+    pub(super) loner: RefCell<Option<Rc<Machine>>>,
     pub(super) fault: RefCell<Option<Fault>>,
     /// What the victim has acknowledged during its fault. The others need it only afterwards.
     pub(super) stranded: RefCell<BTreeSet<String>>,
@@ -80,6 +82,7 @@ impl World {
             clock: Clock::new(lab.dir()).await,
             started_at: Instant::now(),
             machines: RefCell::default(),
+            loner: RefCell::default(),
             fault: RefCell::default(),
             stranded: RefCell::default(),
             stranger: RefCell::default(),
@@ -113,6 +116,13 @@ impl World {
 
     pub(super) fn machines(&self) -> Vec<Rc<Machine>> {
         self.machines.borrow().clone()
+    }
+
+    /// Returns the members and the loner, which all share one clock.
+    pub(super) fn all_machines(&self) -> Vec<Rc<Machine>> {
+        let mut machines = self.machines();
+        machines.extend(self.loner.borrow().clone());
+        machines
     }
 
     /// Returns the machine that the operator uses. Only a power cut restarts it, so that leaks add

@@ -96,7 +96,7 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
         for (at, line) in rows.clone() {
             pager.add_row(at + 1, &[], &line);
         }
-        parse_plain(rows, labels);
+        parse_plain(rows, labels, note);
     }
     pager.into_pages()
 }
@@ -347,7 +347,11 @@ fn has_sizes<'a>(lines: impl Iterator<Item = (usize, &'a str)>) -> bool {
 }
 
 /// Reads lines of a CID and an optional name.
-fn parse_plain<'a>(lines: impl Iterator<Item = (usize, &'a str)> + Clone, labels: &mut Labels) {
+fn parse_plain<'a>(
+    lines: impl Iterator<Item = (usize, &'a str)> + Clone,
+    labels: &mut Labels,
+    note: &mut dyn FnMut(&str),
+) {
     let has_types = has_pin_types(lines.clone());
     let has_sizes = has_sizes(lines.clone());
 
@@ -366,11 +370,26 @@ fn parse_plain<'a>(lines: impl Iterator<Item = (usize, &'a str)> + Clone, labels
                 label(labels, line, cid, &unquote(name), kind);
             }
             None if has_cid(line) => {}
+            None if begins_with_total(line) && !words(line).any(resembles_cid) => {
+                note_skipped(at + 1, line, note);
+            }
             None => {
                 labels.bad_lines.insert(at + 1, Fault::not_a_cid(line));
             }
         }
     }
+}
+
+fn begins_with_total(text: &str) -> bool {
+    let first = words(text).next().map(heading).unwrap_or_default();
+    ["total", "totals", "subtotal", "grand", "sum"].contains(&first.as_str())
+}
+
+fn note_skipped(number: usize, text: &str, note: &mut dyn FnMut(&str)) {
+    let shown = excerpt(&text.replace('\n', " "), 80);
+    note(&format!(
+        "line {number} has no CID, and is skipped: {shown}"
+    ));
 }
 
 /// A CSV record.
@@ -462,11 +481,7 @@ fn parse_table(
 
         let cells = columns.cells(&header, &row.fields);
         if row.width == width && columns.is_remark(&row, &cells) {
-            let shown = excerpt(&row.fields.join(" ").replace('\n', " "), 80);
-            note(&format!(
-                "line {} has no CID, and is skipped: {shown}",
-                row.number
-            ));
+            note_skipped(row.number, &row.fields.join(" "), note);
             continue;
         }
         pager.add_row(row.number, &cells, &row.fields);
@@ -672,8 +687,9 @@ impl Columns {
 
         let text = row.fields.get(self.cid).map_or("", |text| text.trim());
         let is_only_field = self.cid == 0 && row.fields.len() == 1;
-        let is_total = ["total", "subtotal", "grandtotal", "sum"].contains(&heading(text).as_str());
-        text.is_empty() || is_only_field || is_total
+        let has_total = row.fields.iter().any(|field| begins_with_total(field));
+        let is_number = text.chars().all(|c| c.is_ascii_digit());
+        text.is_empty() || is_only_field || begins_with_total(text) || has_total && is_number
     }
 
     /// Labels the CIDs of a row, or returns what is wrong with it.

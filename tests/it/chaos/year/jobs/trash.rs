@@ -3,6 +3,8 @@
 //! It is a cluster of its own, which the weekly `gc` does not reach. Each day, one file is added
 //! and removed. A short run has larger files, so that it fills the peer too.
 
+use std::rc::Rc;
+
 use test_support::with_file;
 
 use crate::chaos::machine::Machine;
@@ -25,7 +27,7 @@ struct Removal {
 
 #[derive(Default)]
 pub(super) struct Trash {
-    machine: Option<Machine>,
+    machine: Option<Rc<Machine>>,
     /// The removals whose content was there at the last check. The oldest is first.
     removals: Vec<Removal>,
     has_run_full: bool,
@@ -34,8 +36,8 @@ pub(super) struct Trash {
 impl Trash {
     pub(super) async fn work(&mut self, world: &World) {
         if world.day() == 1 && world.plan.has_settings_of_up() {
-            let storage = STORAGE_BYTES.to_string();
-            match founding::start_alone(world, &["--private", "--storage", &storage]).await {
+            let storage = format!("{STORAGE_BYTES}B");
+            match founding::start_loner(world, &["--private", "--storage", &storage]).await {
                 Ok(machine) => self.machine = Some(machine),
                 Err(cause) => world.report(cause.into()),
             }

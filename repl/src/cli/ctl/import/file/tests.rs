@@ -56,6 +56,8 @@ fn headings_and_totals_are_skipped_but_a_mistyped_cid_is_not() {
     for text in [
         "name,cid,size\nPhotos,,\na,@1,5\nb,@2,6\nTotal,,11",
         "cid,name,size\n@1,a,5\n@2,b,6\nTotal,,11",
+        "name;cid;size\na;@1;5\nb;@2;6\nSum;2;11",
+        "CID NAME\n@1 a\n@2 b\nTotal: 2 pins",
     ] {
         check(text, &["@1=a", "@2=b"]);
     }
