@@ -46,7 +46,8 @@ pub(super) fn gc_command(flags: Vec<Flag>) -> Command {
         "gc",
         " ",
         "Empty the trash",
-        "\nRuns \"ipfs gc\". Afterwards, \"pin restore\" cannot bring removed content back.\n",
+        "\nRuns \"ipfs gc\". Afterwards, \"pin restore\" cannot bring removed content back.\n\
+         On a terminal and in JSON, it reports the bytes that it has freed.\n",
         flags,
     )
 }

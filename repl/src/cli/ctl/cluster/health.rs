@@ -104,9 +104,10 @@ impl Text for Collected {
 
 /// Runs the `ipfs gc` command.
 pub(crate) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    // A script that runs Go's command gets Go's output.
+    // Go's command and the text for scripts keep their output. Cron would mail a new note.
     let client = &request.client;
-    let mut report = if request.flags.is_shortcut || output.is_for_person() {
+    let wants_sizes = output.is_for_person() || request.flags.is_shortcut && output.is_json();
+    let mut report = if wants_sizes {
         client.empty_trash(request.local()).await?
     } else {
         client.collect_garbage(request.local()).await?
