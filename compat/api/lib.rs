@@ -645,6 +645,20 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn content_list(&self, _path: &ContentPath) -> Result<Items<ContentEntry>> {
         Err(Error::internal("content is not offered by this peer"))
     }
+    /// Like [`Self::content_list`], without the first `offset` entries.
+    async fn content_list_from(
+        &self,
+        path: &ContentPath,
+        offset: u64,
+    ) -> Result<Items<ContentEntry>> {
+        let n_skipped = usize::try_from(offset).unwrap_or(usize::MAX);
+        let entries = self.content_list(path).await?;
+        Ok(Box::pin(futures::StreamExt::skip(entries, n_skipped)))
+    }
+    /// Streams a ZIP file that has the content at each path under the name beside it.
+    async fn content_zip(&self, _entries: &[(Vec<u8>, ContentPath)]) -> Result<Items<Bytes>> {
+        Err(Error::internal("content is not offered by this peer"))
+    }
     /// Streams stored content. Only blocks of pins are ever fetched from the network.
     async fn content_read(
         &self,

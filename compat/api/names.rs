@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use cluster_types::go::time::Duration;
 use cluster_types::{
     AddParams, ChangedFolder, Cid, CreatedToken, FolderMoment, FolderRequest, ImportOptions,
-    NameVersion, PathVersion, Pin, PublishedName, check_published_name,
+    NameVersion, PathVersion, Pin, PublishedName, RemovedPath, check_published_name,
 };
 
 use super::{Error, ErrorKind, Result, Upload};
@@ -115,6 +115,11 @@ pub trait NameApi: Send + Sync {
         _path: &str,
         _moment: Option<FolderMoment>,
     ) -> Result<Vec<PathVersion>> {
+        Err(no_folders())
+    }
+
+    /// Returns the paths that were removed from a folder and can be brought back, the latest first.
+    async fn removed_paths(&self, _name: &str) -> Result<Vec<RemovedPath>> {
         Err(no_folders())
     }
 

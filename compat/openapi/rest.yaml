@@ -687,9 +687,10 @@ paths:
   /content/{path}:
     parameters:
       - { name: path, in: path, required: true, description: "A CID, and optionally a path below it", schema: { type: string } }
-      - { name: format, in: query, description: "Without it, the bytes of a file", schema: { type: string, enum: [stat, ls, tar, car, tree, raw] } }
-      - { name: filename, in: query, description: The name of the download and of the root of a tar archive, schema: { type: string } }
+      - { name: format, in: query, description: "Without it, the bytes of a file", schema: { type: string, enum: [stat, ls, tar, zip, car, tree, raw] } }
+      - { name: filename, in: query, description: The name of the download and of the root of a tar or ZIP archive, schema: { type: string } }
       - { name: limit, in: query, description: "With `format=ls`, the maximum number of entries", schema: { type: integer, minimum: 1 } }
+      - { name: offset, in: query, description: "With `format=ls`, the number of entries to skip", schema: { type: integer, minimum: 0 } }
       - { name: blocks, in: query, description: "With `format=car`, up to 100 comma-separated CIDs of the only blocks to send", schema: { type: string } }
       - { name: from, in: query, description: "With `format=tree`, the link numbers that lead to the first block to send, such as `3.0.17`", schema: { type: string, pattern: "^([0-9]{1,9}(\\.[0-9]{1,9})*)?$" } }
     get:
@@ -1091,6 +1092,34 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
+  /names/{name}/removed:
+    get:
+      operationId: removedPaths
+      tags: [pins]
+      summary: Lists the paths that were removed from a folder and can be brought back, the latest first
+      description: To bring one back, send a change `link` with its CID.
+      parameters:
+        - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$" } }
+      responses:
+        "200":
+          description: Up to 1,000 paths
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  allOf:
+                    - { $ref: "#/components/schemas/PathVersion" }
+                    - type: object
+                      required: [path, removed_at]
+                      properties:
+                        path: { type: string, description: The percent-encoded path in the folder }
+                        removed_at: { $ref: "#/components/schemas/Time" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
   /tokens:
     get:
       operationId: tokens
@@ -1170,6 +1199,59 @@ paths:
         "200": { description: The usage with the new quota, content: { application/json: { schema: { $ref: "#/components/schemas/GuestUsage" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /tokens/{token}/sign-in:
+    post:
+      operationId: createSignIn
+      tags: [tokens]
+      summary: Creates a link to the web UI that gives one device the access of a token
+      description: Needs the scope `admin`. The link works once, within 24 hours.
+      parameters:
+        - { name: token, in: path, required: true, description: Its name, schema: { type: string } }
+        - { name: reached-at, in: query, description: "The URL at which the client reaches this API. Required unless the peer has a port for other machines.", schema: { type: string } }
+      responses:
+        "200":
+          description: The link, and the token that stands for it
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - { $ref: "#/components/schemas/ScopedToken" }
+                  - type: object
+                    required: [link, token, qr_code]
+                    properties:
+                      link: { type: string }
+                      token: { type: string, description: "The secret, which only `POST /sign-in` accepts" }
+                      qr_code: { type: array, items: { type: string }, description: "The rows of the link's QR code, with `1` for each dark module" }
+                      warning: { type: string }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /sign-in:
+    post:
+      operationId: signIn
+      tags: [tokens]
+      summary: Exchanges the secret of a sign-in link, sent as a bearer token, for a token
+      description: The new token has the name, the access and the expiry of the one for which the link was made.
+      security: [{}]
+      responses:
+        "200":
+          description: The token. Its secret is not shown again.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - { $ref: "#/components/schemas/ScopedToken" }
+                  - type: object
+                    required: [token]
+                    properties:
+                      token: { type: string, description: The secret }
+                      warning: { type: string }
+        "400": { $ref: "#/components/responses/Refused" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
@@ -2260,6 +2342,7 @@ components:
         peername: { type: string }
         build: { type: string, description: The version and commit of ipfs-cluster-rs; absent in older releases }
         own: { type: boolean, description: "Present if the token of the request has the scope `own`" }
+        has_link_address: { type: boolean, description: Present if the peer has an address for links that other machines can reach }
         party: { type: string, description: "The party of the request's claims, if its token has the scope `add` or `own`" }
         scope: { type: string, enum: [read, add, write, admin], description: The scope of the request's token if it has one }
         privacy: { type: string, enum: [public, private], description: "Whether the IPFS daemon has a swarm key; absent if that is unknown" }

@@ -25,6 +25,7 @@ use http_body::Frame;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use tracing::warn;
 
+use super::download::Selection;
 use super::error::{Failure, document};
 use super::{Answer, Call};
 
@@ -54,7 +55,12 @@ pub(super) async fn content(call: Call) -> Answer {
 async fn answer(call: Call) -> Answer {
     let path = path(&mux::decoded_path(call.request.uri()))?;
     let format = call.query.get("format");
-    for (parameter, needed) in [("blocks", "car"), ("limit", "ls"), ("from", "tree")] {
+    for (parameter, needed) in [
+        ("blocks", "car"),
+        ("limit", "ls"),
+        ("offset", "ls"),
+        ("from", "tree"),
+    ] {
         if call.query.contains(parameter) && format != needed {
             return Err(Failure::bad_request(format!(
                 "parameter {parameter} needs format={needed}"
@@ -74,6 +80,13 @@ async fn answer(call: Call) -> Answer {
             return Ok(respond::json(StatusCode::OK, &entry));
         }
         "tree" => return tree(call, path, name).await,
+        "zip" => {
+            let entries = match call.request.extensions().get::<Selection>() {
+                Some(selection) => selection.0.clone(),
+                None => vec![(name.clone(), path)],
+            };
+            return zip(&*call.api, &entries, &name).await;
+        }
         "tar" => (
             ContentFormat::Tar { name: name.clone() },
             "application/x-tar",
@@ -84,7 +97,7 @@ async fn answer(call: Call) -> Answer {
         "raw" => (ContentFormat::Raw, BINARY, ".bin"),
         other => {
             let message = format!(
-                "{UNKNOWN_FORMAT} stat, ls, tar, car, tree or raw, not {}",
+                "{UNKNOWN_FORMAT} stat, ls, tar, zip, car, tree or raw, not {}",
                 quote(other)
             );
             return Err(Failure::bad_request(message));
@@ -105,6 +118,20 @@ async fn answer(call: Call) -> Answer {
     };
     let file_name = [&name[..], extension.as_bytes()].concat();
     Ok(attachment(response, media_type, &file_name))
+}
+
+/// Responds with a ZIP file that is saved as `name`, with that extension.
+pub(super) async fn zip(
+    api: &dyn ClusterApi,
+    entries: &[(Vec<u8>, ContentPath)],
+    name: &[u8],
+) -> Answer {
+    let pieces = api.content_zip(entries).await.map_err(failure)?;
+    let response = Response::new(body(pieces).await?);
+
+    let stem = name.strip_suffix(b".zip").unwrap_or(name);
+    let file_name = [stem, b".zip"].concat();
+    Ok(attachment(response, "application/zip", &file_name))
 }
 
 /// Responds to `format=tree` with a CAR file that starts at the position in the parameter `from`.
@@ -202,10 +229,11 @@ pub(super) fn file_range<'a>(
 
 async fn list(call: Call, path: ContentPath) -> Answer {
     let limit = parse_limit(call.query.get("limit"))?;
+    let offset = parse_offset(call.query.get("offset"))?;
 
     let entries = call
         .api
-        .content_list(&path)
+        .content_list_from(&path, offset)
         .await
         .map_err(failure)?
         .take(limit);
@@ -235,6 +263,17 @@ fn parse_limit(text: &str) -> Result<usize, Failure> {
             quote(text)
         ))),
     }
+}
+
+/// Parses the number of entries that a listing skips.
+fn parse_offset(text: &str) -> Result<u64, Failure> {
+    if text.is_empty() {
+        return Ok(0);
+    }
+
+    text.parse().map_err(|_| {
+        Failure::bad_request(format!("the offset must be a number, not {}", quote(text)))
+    })
 }
 
 /// Waits for the first piece, so that an early failure still gets a status. A later one aborts the

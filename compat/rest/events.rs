@@ -45,6 +45,9 @@ struct AboutResponse {
     /// Whether the caller's token has the scope `own`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     own: bool,
+    /// Whether the peer has an address for links that other machines can reach.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_link_address: bool,
     /// The scope of the caller's token, if the request has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     scope: Option<&'static str>,
@@ -81,6 +84,7 @@ pub(super) async fn about(call: Call) -> Answer {
         peer: call.api.about().await?,
         build: cluster_types::build(),
         own: call.api.is_limited_to_own_pins(),
+        has_link_address: call.api.links().is_some_and(|links| links.has_address()),
     };
     Ok(respond::json(StatusCode::OK, &about))
 }

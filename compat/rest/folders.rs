@@ -1,4 +1,4 @@
-//! Handlers that change a folder and read its history (`/names/{name}/changes` and `/history`).
+//! Handlers that change a folder and read its history (below `/names/{name}`).
 
 use cluster_api::rpc::add::rest_options;
 use cluster_api::{FolderUpload, resolve_allocations};
@@ -65,6 +65,13 @@ pub(super) async fn versions(call: Call) -> Answer {
     let names = call.api.names()?;
     let name = call.params.get("name");
     let found = names.path_versions(name, query.get("path"), moment).await?;
+    Ok(respond::json(StatusCode::OK, &found))
+}
+
+/// Handles `GET /names/{name}/removed`: lists the removed paths that can be brought back.
+pub(super) async fn removed(call: Call) -> Answer {
+    let names = call.api.names()?;
+    let found = names.removed_paths(call.params.get("name")).await?;
     Ok(respond::json(StatusCode::OK, &found))
 }
 

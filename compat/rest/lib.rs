@@ -16,6 +16,7 @@ mod add;
 mod allocations;
 mod archive;
 mod content;
+pub mod download;
 mod error;
 mod events;
 mod file_info;
@@ -30,6 +31,7 @@ mod pins;
 mod query;
 mod removed;
 mod restore;
+mod sign_in;
 mod status;
 mod tokens;
 mod usage;
@@ -203,10 +205,13 @@ enum Endpoint {
     EndClaim,
     Space,
     SetQuota,
+    RemovedPaths,
+    CreateSignIn,
+    SignIn,
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 83] = [
+const ROUTES: [(&str, &str, Endpoint); 86] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -308,6 +313,9 @@ const ROUTES: [(&str, &str, Endpoint); 83] = [
     ("DELETE", "/pins/{hash}/claims", Endpoint::EndClaim),
     ("GET", "/space", Endpoint::Space),
     ("PUT", "/tokens/{token}/quota", Endpoint::SetQuota),
+    ("GET", "/names/{name}/removed", Endpoint::RemovedPaths),
+    ("POST", "/tokens/{token}/sign-in", Endpoint::CreateSignIn),
+    ("POST", "/sign-in", Endpoint::SignIn),
 ];
 
 impl Endpoint {
@@ -316,9 +324,9 @@ impl Endpoint {
     const fn permission(self) -> Permission {
         use Endpoint::*;
         Permission::Needs(match self {
-            Health | Ready => return Permission::Public,
+            Health | Ready | SignIn => return Permission::Public,
             Files | File | Capacity | Replicas | Space => Scope::Read,
-            SetQuota => Scope::Admin,
+            SetQuota | CreateSignIn => Scope::Admin,
             RenameFile | EndClaim => Scope::Write,
             Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph
             | Alerts | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary
@@ -326,7 +334,7 @@ impl Endpoint {
             | Moves | Maintenance | SafeToStop | Backup | Content | Claims | Removed => Scope::Read,
             Archive => Scope::Read,
             RecordRun => Scope::Write,
-            Names | Name | PathVersions => Scope::Read,
+            Names | Name | PathVersions | RemovedPaths => Scope::Read,
             Publish | Rollback | RemoveName | ChangeFolder | PurgePath => Scope::Write,
             Add | Pin | PinPath => Scope::Add,
             Unpin | UnpinPath | Edit | Recover | RecoverAll | Move | Restore | RestoreRecent => {
@@ -405,6 +413,9 @@ impl Endpoint {
             Self::RemoveName => names::remove(call).boxed(),
             Self::ChangeFolder => folders::change(call).boxed(),
             Self::PathVersions => folders::versions(call).boxed(),
+            Self::RemovedPaths => folders::removed(call).boxed(),
+            Self::CreateSignIn => sign_in::create(call).boxed(),
+            Self::SignIn => sign_in::redeem(call).boxed(),
             Self::PurgePath => folders::purge(call).boxed(),
             Self::Replicas => status::replicas(call).boxed(),
             Self::Why => status::why(call).boxed(),

@@ -30,7 +30,7 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::Answer;
-use super::content::{BINARY, attachment, body, failure, file_range};
+use super::content::{BINARY, attachment, body, failure, file_range, zip};
 use super::error::Failure;
 
 const ENDED: &str = "This link has expired, has been withdrawn, or is incomplete.";
@@ -161,7 +161,11 @@ async fn answer(api: Arc<dyn ClusterApi>, mut request: Request, visitor: PeerAdd
         return Ok(with_media_type(response, name));
     }
 
-    if Query::parse(request.uri().query().unwrap_or_default()).get("format") == "tar" {
+    let query = Query::parse(request.uri().query().unwrap_or_default());
+    if query.get("format") == "zip" {
+        return zip(&*api, &[(name.clone(), path.clone())], name).await;
+    }
+    if query.get("format") == "tar" {
         let format = ContentFormat::Tar { name: name.clone() };
         let pieces = api.content_read(path, format).await.map_err(failure)?;
         let response = Response::new(body(pieces).await?);

@@ -167,7 +167,7 @@ pub(super) fn switch(query: &Query, key: &str) -> Result<bool, Failure> {
     }
 }
 
-fn with_secret(body: &impl serde::Serialize) -> Response {
+pub(super) fn with_secret(body: &impl serde::Serialize) -> Response {
     let mut response = respond::json(StatusCode::OK, body);
     response
         .headers_mut()

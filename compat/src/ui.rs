@@ -2,7 +2,10 @@
 //!
 //! The files need no authentication, because they contain no cluster data. The UI signs in and
 //! fetches all data from the API itself, so the browser never stores credentials that it would
-//! attach to other sites' requests. All other requests pass through to the API unchanged.
+//! attach to other sites' requests. Apart from the download form, all other requests pass through to
+//! the API unchanged.
+
+use std::sync::Arc;
 
 use cluster_http::conn::{Handler, Request};
 use cluster_http::respond::{self, Body, Response};
@@ -12,12 +15,16 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 /// URL prefix of the web UI.
 const UI_PREFIX: &str = "/ui/";
 
+/// The target of the form with which the web UI starts a download.
+const DOWNLOAD_FORM: &str = "/ui/download";
+
 /// Content Security Policy: only same-origin scripts, styles and requests, and no conversion of
-/// strings to markup. Previews of images are `data:` URLs, and those of audio, video and PDF files
-/// are blobs with a fixed media type.
+/// strings to markup. Previews are `data:` URLs, or blobs with a fixed media type. The download form
+/// targets a hidden frame.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' \
-    data:; media-src blob:; frame-src blob:; connect-src 'self'; base-uri 'none'; form-action \
-    'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+    data: blob:; media-src blob:; frame-src 'self' blob:; connect-src 'self'; base-uri 'none'; \
+    form-action 'self'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types \
+    'none'";
 
 /// An embedded file of the web UI.
 struct Asset {
@@ -36,56 +43,84 @@ macro_rules! assets {
     };
 }
 
-const ASSETS: [Asset; 42] = assets! {
+const ASSETS: [Asset; 58] = assets! {
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
+    "files.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
     "about.js": "text/javascript; charset=utf-8",
     "activity.js": "text/javascript; charset=utf-8",
     "add.js": "text/javascript; charset=utf-8",
+    "addresses.js": "text/javascript; charset=utf-8",
     "api.js": "text/javascript; charset=utf-8",
     "app.js": "text/javascript; charset=utf-8",
-    "browse.js": "text/javascript; charset=utf-8",
     "claims.js": "text/javascript; charset=utf-8",
-    "content.js": "text/javascript; charset=utf-8",
     "copies.js": "text/javascript; charset=utf-8",
     "dom.js": "text/javascript; charset=utf-8",
     "download.js": "text/javascript; charset=utf-8",
+    "drag.js": "text/javascript; charset=utf-8",
     "edit.js": "text/javascript; charset=utf-8",
     "errors.js": "text/javascript; charset=utf-8",
     "file-info.js": "text/javascript; charset=utf-8",
+    "file-list.js": "text/javascript; charset=utf-8",
     "files.js": "text/javascript; charset=utf-8",
+    "folders.js": "text/javascript; charset=utf-8",
     "health.js": "text/javascript; charset=utf-8",
     "hidden.js": "text/javascript; charset=utf-8",
     "icons.js": "text/javascript; charset=utf-8",
+    "item-buttons.js": "text/javascript; charset=utf-8",
+    "items.js": "text/javascript; charset=utf-8",
     "listing.js": "text/javascript; charset=utf-8",
-    "names.js": "text/javascript; charset=utf-8",
+    "move.js": "text/javascript; charset=utf-8",
     "overview.js": "text/javascript; charset=utf-8",
+    "panel.js": "text/javascript; charset=utf-8",
     "peer.js": "text/javascript; charset=utf-8",
     "peers.js": "text/javascript; charset=utf-8",
-    "pin.js": "text/javascript; charset=utf-8",
+    "people.js": "text/javascript; charset=utf-8",
+    "pin-status.js": "text/javascript; charset=utf-8",
+    "pins.js": "text/javascript; charset=utf-8",
     "preview.js": "text/javascript; charset=utf-8",
     "privacy.js": "text/javascript; charset=utf-8",
     "problems.js": "text/javascript; charset=utf-8",
     "remedy.js": "text/javascript; charset=utf-8",
-    "removed.js": "text/javascript; charset=utf-8",
+    "remove.js": "text/javascript; charset=utf-8",
+    "rename.js": "text/javascript; charset=utf-8",
     "replicas.js": "text/javascript; charset=utf-8",
     "restore.js": "text/javascript; charset=utf-8",
-    "row-actions.js": "text/javascript; charset=utf-8",
+    "row-copies.js": "text/javascript; charset=utf-8",
     "share.js": "text/javascript; charset=utf-8",
-    "tokens.js": "text/javascript; charset=utf-8",
+    "shared.js": "text/javascript; charset=utf-8",
+    "sign-in.js": "text/javascript; charset=utf-8",
+    "sources.js": "text/javascript; charset=utf-8",
+    "thumbnails.js": "text/javascript; charset=utf-8",
+    "toolbar.js": "text/javascript; charset=utf-8",
+    "trash.js": "text/javascript; charset=utf-8",
     "troubles.js": "text/javascript; charset=utf-8",
     "types.js": "text/javascript; charset=utf-8",
     "upload-controls.js": "text/javascript; charset=utf-8",
     "upload.js": "text/javascript; charset=utf-8",
     "values.js": "text/javascript; charset=utf-8",
+    "versions.js": "text/javascript; charset=utf-8",
+    "viewer.js": "text/javascript; charset=utf-8",
 };
 
 /// Serves the web UI and passes all other requests to `handler`.
 pub(super) fn layer(handler: Handler) -> Handler {
-    std::sync::Arc::new(move |request, peer| match serve_asset(&request) {
-        Some(response) => Box::pin(async move { response }),
-        None => handler(request, peer),
+    Arc::new(move |request, peer| {
+        if let Some(response) = serve_asset(&request) {
+            return Box::pin(async move { response });
+        }
+        if request.method() != Method::POST || request.uri().path() != DOWNLOAD_FORM {
+            return handler(request, peer);
+        }
+
+        let handler = Arc::clone(&handler);
+        Box::pin(async move {
+            match cluster_rest::download::request_of(request).await {
+                Ok(request) => handler(request, peer).await,
+                Err(response) => *response,
+            }
+        })
     })
 }
 

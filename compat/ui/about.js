@@ -11,6 +11,22 @@ export function setAbout(about) {
   known = { ...about, gateways: Array.isArray(about.gateways) ? about.gateways.map(String) : [] };
 }
 
+let mayOnlyPublish = false;
+
+/** Records that the user's token may only publish some names. It cannot read `/about`. */
+export function setPublisher() {
+  mayOnlyPublish = true;
+}
+
+export function isPublisher() {
+  return mayOnlyPublish;
+}
+
+/** Returns whether the peer knows an address at which other machines can open its links. */
+export function hasLinkAddress() {
+  return known.has_link_address ?? false;
+}
+
 /** The scopes of tokens, from the narrowest to the widest. */
 const SCOPES = ['read', 'add', 'write', 'admin'];
 
@@ -21,6 +37,7 @@ export function isReadOnly() {
 
 /** Returns whether the user's token, if there is one, has a scope. @param {'add' | 'write' | 'admin'} scope */
 export function hasScope(scope) {
+  if (mayOnlyPublish) return false;
   if (known.own) return scope === 'add';
   return SCOPES.indexOf(known.scope ?? 'admin') >= SCOPES.indexOf(scope);
 }
@@ -40,13 +57,18 @@ export function mayUnpin() {
   return may(known.own ? 'add' : 'write');
 }
 
-/** Returns the URL of a published name: its own host, or else its current version on a gateway. @param {import('./types.js').PublishedName} published */
-export function siteAddress({ name, current }) {
-  if (!current) return null;
-  const [host] = Object.entries(known.sites ?? {}).find(([, served]) => served === name) ?? [];
-  if (!host) return fileAddress(current.cid);
-  // A name below localhost has no certificate, so it is opened on the gateway's own port.
-  return host.endsWith('.localhost') ? `http://${host}:${known.gateways[0]?.split('/')[4] ?? 80}/` : `https://${host}/`;
+/** Returns the hosts under which the peer serves published names. */
+export function siteHosts() {
+  return Object.entries(known.sites ?? {}).map(([host, name]) => {
+    // A name below localhost has no certificate, so it is opened on the gateway's own port.
+    const href = host.endsWith('.localhost') ? `http://${host}:${known.gateways[0]?.split('/')[4] ?? 80}/` : `https://${host}/`;
+    return { host, name, href };
+  });
+}
+
+/** Returns the URL of a published name's own host, if it has one. @param {import('./types.js').PublishedName} published */
+export function siteAddress(published) {
+  return siteHosts().find(({ name }) => name === published.name)?.href ?? null;
 }
 
 /**
@@ -63,7 +85,7 @@ export function shareLink(cid, filename) {
 
   const gateway = fileAddress(cid);
   if (gateway) return { href: gateway + query, isGateway: true };
-  return { href: `${location.origin}${location.pathname}#/browse/${cid}${query}`, isGateway: false };
+  return { href: `${location.origin}${location.pathname}#/files/${cid}${query}`, isGateway: false };
 }
 
 /** @param {string} host */

@@ -4,34 +4,31 @@
 import { isReadOnly, may } from './about.js';
 import { Refused, get, request } from './api.js';
 import { cidLink, details, el, errorText, fill, set, sure } from './dom.js';
-import { lastSearch } from './files.js';
 import { isCid } from './listing.js';
-import { cidVersion, setCidVersion, upload } from './upload.js';
+import { cidVersion, setCidVersion, upload, uploads } from './upload.js';
 import { acceptDrops, picker, uploadReport } from './upload-controls.js';
 
 /** @typedef {import('./types.js').View} View */
 
 /** @param {View} view */
 export function add({ root, signal }) {
-  root.append(el('p', { class: 'crumbs' }, el('a', { href: lastSearch() }, 'All files')), el('h1', {}, 'Add'));
+  root.append(el('p', { class: 'crumbs' }, el('a', { href: '#/files' }, 'Files')), el('h1', {}, 'Add'));
   if (!may('add')) {
     root.append(el('p', { class: 'card' }, isReadOnly() ? 'This peer follows a cluster, so it cannot add or remove pins.' : 'Your token may only read.'));
     return;
   }
   const name = el('input', { name: 'name', autocomplete: 'off' });
   const wrap = el('input', { name: 'wrap', type: 'checkbox' });
-  const hidden = el('input', { name: 'include-hidden', type: 'checkbox' });
-  /** @type {import('./upload-controls.js').Uploader} */
-  const uploader = {
-    begin: (selection) => {
-      upload(selection, name.value.trim(), wrap.checked);
-      name.value = '';
-    },
-    includesHidden: () => hidden.checked,
+  const hidden = el('input', { name: 'include-hidden', type: 'checkbox', checked: uploads.includesHidden });
+  hidden.addEventListener('change', () => { uploads.includesHidden = hidden.checked; });
+  /** @param {import('./upload.js').Selection} selection */
+  const begin = (selection) => {
+    upload(selection, name.value.trim(), wrap.checked);
+    name.value = '';
   };
   const drop = el('div', { class: 'drop' }, el('p', {}, 'Drop files or folders here'),
-    el('p', { class: 'actions' }, picker('Choose files', false, uploader, 'primary'), picker('Choose a folder', true, uploader)));
-  acceptDrops(drop, uploader, signal);
+    el('p', { class: 'actions' }, picker('Choose files', false, begin, 'primary'), picker('Choose a folder', true, begin)));
+  acceptDrops(() => drop, begin, signal);
   root.append(uploadReport(signal), el('div', { class: 'columns' },
     el('section', { class: 'card' }, el('h2', {}, 'Upload'), drop,
       el('p', {}, el('label', {}, 'Name (optional)', name)),
@@ -63,7 +60,7 @@ async function mayPin(target, signal) {
     if (error instanceof Refused && error.code < 500) return true;
     throw error;
   }
-  return sure('Replace the existing pin?', 'This CID is already pinned. Pinning it again erases its name, metadata and expiry. To keep them, open the pin and choose Edit.', 'Replace');
+  return sure('Replace the existing pin?', 'This CID is already pinned. Pinning it again erases its name, metadata and expiry. To keep them, open its details and choose Edit.', 'Replace');
 }
 
 /** @param {AbortSignal} signal */

@@ -90,9 +90,11 @@ export function parse(text) {
   }
 }
 
+/** @typedef {{ user: string, password: string, stays: boolean }} Credentials */
+
 /**
  * Prompts the user for credentials. Set by app.js.
- * @type {(reason: string, wantsToken: boolean) => Promise<{ user: string, password: string }>}
+ * @type {(reason: string, wantsToken: boolean) => Promise<Credentials>}
  */
 let ask = () => Promise.reject(new Refused(401, 'unauthorized'));
 
@@ -117,13 +119,27 @@ export function whenOnOneMachine(warning) {
 
 /** @returns {Record<string, string>} */
 export function authorization() {
-  const kept = sessionStorage.getItem(KEPT);
+  const kept = sessionStorage.getItem(KEPT) ?? localStorage.getItem(KEPT);
   return kept ? { Authorization: kept } : {};
+}
+
+/**
+ * Keeps a token in the browser's storage. Unlike a cookie, it is never sent with the requests of other sites.
+ * @param {string} token @param {boolean} stays Whether it outlasts the tab.
+ */
+function keepToken(token, stays) {
+  sessionStorage.removeItem(KEPT);
+  (stays ? localStorage : sessionStorage).setItem(KEPT, `Bearer ${token}`);
+}
+
+function forgetToken() {
+  sessionStorage.removeItem(KEPT);
+  localStorage.removeItem(KEPT);
 }
 
 /** Forgets the token and the stored events, and reloads the page to clear what it shows. */
 export function signOut() {
-  sessionStorage.removeItem(KEPT);
+  forgetToken();
   sessionStorage.removeItem(EVENTS_KEY);
   location.reload();
 }
@@ -168,12 +184,13 @@ async function credentialsMode() {
  * @param {string} path
  * @param {Record<string, string>} headers
  * @param {AbortSignal} [signal]
+ * @param {string} [body]
  */
-async function send(method, path, headers, signal) {
+async function send(method, path, headers, signal, body) {
   const mode = await credentialsMode();
   // The peer keeps successful reads with this header out of its default log.
   headers = { ...headers, 'X-Cluster-Console': '1' };
-  return fetch(address(path), { method, headers, signal, credentials: mode, cache: 'no-store' }).catch(broken);
+  return fetch(address(path), { method, headers, body, signal, credentials: mode, cache: 'no-store' }).catch(broken);
 }
 
 /** Exchanges the user's password for a token, so that the password need not be stored. */
@@ -181,10 +198,10 @@ async function signIn() {
   let reason = '';
   const wantsToken = (await send('GET', '/version', {})).headers.get('X-Cluster-Sign-In') === 'token';
   for (;;) {
-    const { user, password } = await ask(reason, wantsToken);
+    const { user, password, stays } = await ask(reason, wantsToken);
     // A scoped token is used as it is. If it is invalid, the next request prompts again.
     if (/^ipfsc_\w+$/.test(password)) {
-      sessionStorage.setItem(KEPT, `Bearer ${password}`);
+      keepToken(password, stays);
       return;
     }
     if (wantsToken) {
@@ -195,11 +212,19 @@ async function signIn() {
     const basic = `Basic ${btoa(String.fromCharCode(...bytes))}`;
     const response = await send('POST', '/token', { Authorization: basic });
     if (response.ok) {
-      sessionStorage.setItem(KEPT, `Bearer ${(await response.json()).token}`);
+      keepToken((await response.json()).token, stays);
       return;
     }
     reason = 'The user name or password is wrong.';
   }
+}
+
+/** Exchanges the secret of a sign-in link for a token. @param {string} secret @param {boolean} stays */
+export async function redeemSignIn(secret, stays) {
+  const response = await send('POST', '/sign-in', { Authorization: `Bearer ${secret}` });
+  if (!response.ok) throw await refusal(response);
+  keepToken((await response.json()).token, stays);
+  sessionStorage.removeItem(EVENTS_KEY);
 }
 
 /** Signs in. Concurrent callers share one prompt. */
@@ -215,17 +240,18 @@ export function signedIn() {
  * @param {string} path
  * @param {AbortSignal} [signal]
  * @param {Record<string, string>} [headers]
+ * @param {string} [body]
  */
-export async function request(method, path, signal, headers) {
+export async function request(method, path, signal, headers, body) {
   for (;;) {
     const sent = authorization();
-    const response = await send(method, path, { ...headers, ...sent }, signal);
+    const response = await send(method, path, { ...headers, ...sent }, signal, body);
     if (response.headers.has(ONE_MACHINE)) warn();
     if (response.ok) return response;
     if (response.status !== 401) throw await refusal(response);
     // Prompt only if no other request has signed in since this one was sent.
     if (sent.Authorization === authorization().Authorization) {
-      sessionStorage.removeItem(KEPT);
+      forgetToken();
       await signedIn();
     }
   }

@@ -1,138 +1,152 @@
 // @ts-check
-// The application shell: routing between views, signing in, and the connection indicator.
+// The application shell: the tabs, the choice of a page, and the connection indicator.
 
-import { Refused, authorization, follow, get, signOut, whenOnOneMachine, whenUnauthorized } from './api.js';
-import { decode, el, errorText, note, set } from './dom.js';
-import { hasScope, isGuest, setAbout } from './about.js';
+import { hasScope, isGuest, isPublisher, setAbout, setPublisher } from './about.js';
 import { activity, lastEventId, remember } from './activity.js';
 import { add } from './add.js';
-import { browse } from './browse.js';
+import { currentAddress } from './addresses.js';
+import {
+  authorization,
+  follow,
+  get,
+  Refused,
+  signOut,
+  whenOnOneMachine,
+  whenUnauthorized,
+} from './api.js';
+import { decode, el, errorText, note, set } from './dom.js';
 import { errors } from './errors.js';
 import { files } from './files.js';
 import { renewHealth, watchHealth } from './health.js';
-import { names, publishedName } from './names.js';
 import { overview } from './overview.js';
 import { peer } from './peer.js';
 import { peers } from './peers.js';
-import { pin } from './pin.js';
+import { people } from './people.js';
+import { pins } from './pins.js';
 import { renewPrivacy, showPrivacy, watchPrivacy } from './privacy.js';
-import { removed } from './removed.js';
+import { watchProblems } from './problems.js';
 import { replicas } from './replicas.js';
-import { tokens } from './tokens.js';
+import { shared } from './shared.js';
+import { askForCredentials, signInPage } from './sign-in.js';
+import { trash } from './trash.js';
 
 /** @typedef {import('./types.js').ClusterEvent} ClusterEvent */
-/** @typedef {import('./types.js').View} View */
+/** @typedef {{ title: string, show: (view: import('./types.js').View) => void, tab: string }} Page */
 
-/** The views by the name in their URL, each with its tab. @type {Record<string, { title: string, link?: string, show: (view: View) => void, tab: string }>} */
-const PAGES = {
-  overview: { title: 'Overview', link: 'Summary', show: overview, tab: 'overview' },
-  errors: { title: 'Errors', show: errors, tab: 'overview' },
-  replicas: { title: 'Copies', show: replicas, tab: 'overview' },
-  activity: { title: 'Activity', show: activity, tab: 'overview' },
-  files: { title: 'Files', link: 'All', show: files, tab: 'files' },
-  pin: { title: 'File', show: pin, tab: 'files' },
-  browse: { title: 'Browse', show: browse, tab: 'files' },
-  add: { title: 'Add', show: add, tab: 'files' },
-  names: { title: 'Published names', link: 'Published', show: names, tab: 'files' },
-  name: { title: 'Published name', show: publishedName, tab: 'files' },
-  removed: { title: 'Removed', show: removed, tab: 'files' },
-  peers: { title: 'Peers', show: peers, tab: 'peers' },
-  peer: { title: 'Peer', show: peer, tab: 'peers' },
-  tokens: { title: 'Tokens', show: tokens, tab: 'tokens' },
-};
+/** @type {Page} */
+const FILES = { title: 'Files', show: files, tab: 'files' };
 
-/** The groups of views that link to each other in place of a title. */
-const SECTIONS = [['overview', 'errors', 'replicas', 'activity'], ['files', 'names', 'removed']];
-const GUEST_SECTIONS = [['files', 'removed']];
+/**
+ * The pages by the name in their address.
+ * @type {Map<string, Page>}
+ */
+const PAGES = new Map([
+  ['files', FILES],
+  ['add', { title: 'Add', show: add, tab: 'files' }],
+  ['shared', { title: 'Shared', show: shared, tab: 'shared' }],
+  ['trash', { title: 'Trash', show: trash, tab: 'trash' }],
+  ['people', { title: 'People', show: people, tab: 'people' }],
+  ['overview', { title: 'Overview', show: overview, tab: 'overview' }],
+  ['peers', { title: 'Peers', show: peers, tab: 'overview' }],
+  ['peer', { title: 'Peer', show: peer, tab: 'overview' }],
+  ['errors', { title: 'Errors', show: errors, tab: 'overview' }],
+  ['replicas', { title: 'Copies', show: replicas, tab: 'overview' }],
+  ['pins', { title: 'Pins', show: pins, tab: 'overview' }],
+  ['activity', { title: 'Activity', show: activity, tab: 'overview' }],
+]);
+
+/** The pages under Machines, which link to each other in place of a title. */
+const MACHINES = ['overview', 'peers', 'errors', 'replicas', 'pins', 'activity'];
+
+const SIGN_IN = /^#\/sign-in\/(\w+)/;
 
 const main = /** @type {HTMLElement} */ (document.getElementById('main'));
 const lost = /** @type {HTMLElement} */ (document.getElementById('lost'));
 const leave = /** @type {HTMLElement} */ (document.getElementById('sign-out'));
 const question = /** @type {HTMLDialogElement} */ (document.getElementById('question'));
+const tabs = document.querySelectorAll('#tabs a');
 
 /** @type {Set<(event: ClusterEvent) => void>} */
 const listeners = new Set();
-/** Whether the token may use only one view of its section. */
-let isLimited = false;
+/** @type {Page | undefined} */
+let shownPage;
 let shown = new AbortController();
 
-/** Renders the links to the views of a view's section. @param {string} current */
-function sectionLinks(current) {
-  const sections = seesOnlyOwnFiles ? GUEST_SECTIONS : SECTIONS;
-  const section = sections.find((names) => names.includes(current));
-  return section && el('nav', { class: 'section', 'aria-label': 'Section' },
-    section.map((name) => el('a', { href: `#/${name}`, 'aria-current': name === current ? 'page' : null }, PAGES[name]?.link ?? PAGES[name]?.title)));
+/**
+ * Whether the event stream is connected, or null until that is known.
+ * @type {boolean | null}
+ */
+let wasLive = null;
+
+/** When the last event or heartbeat arrived. */
+let heardAt = new Date();
+
+/** @param {string} tab */
+function mayOpen(tab) {
+  if (isPublisher()) return tab === 'files';
+  if (isGuest()) return tab === 'files' || tab === 'trash';
+  return hasScope('admin') || (tab !== 'shared' && tab !== 'people');
 }
 
-/** @param {boolean} isFirst */
-function show(isFirst) {
-  // Bookmarks from earlier releases call the list of files "pins".
-  if (/^#\/?pins\b/.test(location.hash)) history.replaceState(null, '', location.hash.replace(/\/?pins/, '/files'));
-  const [first = '', ...rest] = location.hash.replace(/^#\/?|\?.*/g, '').split('/');
-  // A guest may not ask the peers about a pin, so the page of a pin shows only its content.
-  const wanted = first === 'pin' && isGuest() ? 'browse' : first;
-  const name = Object.hasOwn(PAGES, wanted) ? wanted : 'overview';
-  const page = PAGES[name];
-  if (!page) return;
+/** @param {string} current */
+function machineLinks(current) {
+  const links = MACHINES.map((name) => {
+    const attributes = { href: `#/${name}`, 'aria-current': name === current ? 'page' : null };
+    return el('a', attributes, PAGES.get(name)?.title);
+  });
+  return el('nav', { class: 'section', 'aria-label': 'Section' }, links);
+}
+
+/** Moves to the present form of the address, and returns its page and its parts. */
+function route() {
+  let hash = currentAddress(location.hash);
+  const [name = '', ...rest] = hash.replace(/^#\/|\?.*/g, '').split('/');
+  const wanted = PAGES.get(name);
+  const page = wanted && mayOpen(wanted.tab) ? wanted : FILES;
+  if (page !== wanted) hash = '#/files';
+
+  if (hash !== location.hash) history.replaceState(null, '', hash);
+  return { page, name: page === wanted ? name : 'files', argument: decode(rest.join('/')) };
+}
+
+function show() {
+  const { page, name, argument } = route();
+  // The file browser follows its own addresses, so that it keeps its list below the viewer.
+  if (page === FILES && shownPage === FILES) return;
+
+  const isFirst = !shownPage;
+  shownPage = page;
   shown.abort();
-  question.close('no');
   shown = new AbortController();
-  const { signal } = shown;
+  question.close('no');
+
   const root = el('div');
-  main.replaceChildren((isLimited ? null : sectionLinks(name)) ?? '', root);
+  main.replaceChildren(MACHINES.includes(name) ? machineLinks(name) : '', root);
   document.title = `${page.title} – IPFS Cluster`;
-  for (const link of document.querySelectorAll('#tabs a')) {
+  document.body.dataset.tab = page.tab;
+  for (const link of tabs) {
     set(link, 'aria-current', link.getAttribute('href') === `#/${page.tab}` ? 'true' : null);
   }
-  page.show({
-    root,
-    signal,
-    argument: decode(rest.join('/')),
-    onEvent: (run) => {
-      listeners.add(run);
-      signal.addEventListener('abort', () => listeners.delete(run));
-    },
-  });
-  // Moving the focus makes a screen reader announce the new view. On first load it reads everything anyway.
+
+  const { signal } = shown;
+  /** @type {import('./types.js').View['onEvent']} */
+  const onEvent = (run, until = signal) => {
+    listeners.add(run);
+    until.addEventListener('abort', () => listeners.delete(run));
+  };
+  page.show({ root, signal, argument, onEvent });
+
+  // Moving the focus makes a screen reader announce the new page.
   if (isFirst) return;
   main.focus({ preventScroll: true });
   window.scrollTo(0, 0);
 }
 
-whenOnOneMachine(() => note('Only one machine has this change so far.'));
-
-whenUnauthorized((reason, wantsToken) => {
-  const dialog = /** @type {HTMLDialogElement} */ (document.getElementById('login'));
-  const form = /** @type {HTMLFormElement} */ (dialog.querySelector('form'));
-  const why = /** @type {HTMLElement} */ (document.getElementById('login-reason'));
-  why.textContent = reason || (wantsToken ? 'Enter your token. An administrator creates one with “ipfs-cluster-ctl token create”.' : 'Enter your user name and password. A token needs no user name.');
-  for (const label of form.querySelectorAll('label:has([name=user])')) label.toggleAttribute('hidden', wantsToken);
-  for (const label of form.querySelectorAll('#login-secret')) label.textContent = wantsToken ? 'Token' : 'Password';
-  form.reset();
-  dialog.showModal();
-  return new Promise((resolve) => {
-    const closed = () => {
-      const data = new FormData(form);
-      const user = String(data.get('user') ?? '');
-      const password = String(data.get('password') ?? '');
-      // Reopen the dialog if it was closed with Escape, because nothing can be shown without credentials.
-      if (!password) return dialog.showModal();
-      dialog.removeEventListener('close', closed);
-      form.reset();
-      leave.hidden = false;
-      resolve({ user, password });
-    };
-    dialog.addEventListener('close', closed);
-  });
-});
-
-/** @param {import('./types.js').About} about */
-function introduce(about) {
-  setAbout(about);
-  showPrivacy(about.privacy);
-  seesOnlyOwnFiles = about.own ?? false;
-  const name = document.getElementById('peername');
-  if (name) name.textContent = about.peername || 'IPFS Cluster';
+/** @param {ClusterEvent} event */
+function onClusterEvent(event) {
+  if (event.type === 'alive') return;
+  remember(event);
+  dispatch(event);
 }
 
 /** @param {ClusterEvent} event */
@@ -141,66 +155,83 @@ function dispatch(event) {
   for (const listener of [...listeners]) listener(event);
 }
 
-/** Whether the token has the scope `own`. It cannot follow events. */
-let seesOnlyOwnFiles = false;
-
-/** Whether the event stream is connected; null until known. @type {boolean | null} */
-let wasLive = null;
-
-/** When the last event or heartbeat arrived. */
-let heardAt = new Date();
-
 /** @param {boolean} isLive */
 function showLive(isLive) {
   if (isLive) heardAt = new Date();
   document.body.dataset.live = String(isLive);
   if (isLive === wasLive) return;
+
   renewPrivacy();
   if (wasLive !== null) renewHealth();
   const until = wasLive ? ` The data shown is from ${heardAt.toLocaleTimeString()}.` : '';
   lost.textContent = isLive ? '' : `The peer does not respond.${until} Reconnecting automatically.`;
-  // The cluster may have changed while disconnected, so the views must reload.
-  if (isLive && wasLive === false) dispatch({ id: 0, type: 'missed', at: new Date().toISOString() });
+
+  // The cluster may have changed meanwhile, so the page must reload.
+  if (isLive && wasLive === false) dispatch({ id: 0, type: 'missed', at: heardAt.toISOString() });
   wasLive = isLive;
 }
 
-async function start() {
-  // The views depend on this response. Rendering them earlier, and again when it arrives, would discard the user's input.
-  const failure = await get('/about').then(introduce, (error) => error);
-  // Only a token for publishing may not read this. It cannot follow events either.
-  const mayOnlyPublish = failure instanceof Refused && failure.code === 403;
-  isLimited = mayOnlyPublish;
-  if (failure && !mayOnlyPublish) note(errorText(failure));
-  if (!mayOnlyPublish) watchPrivacy();
-  if (seesOnlyOwnFiles) {
-    for (const link of document.querySelectorAll('nav a')) link.toggleAttribute('hidden', link.getAttribute('href') !== '#/files');
-    if (!/^#\/(files|add|pin|browse|removed)/.test(location.hash)) history.replaceState(null, '', '#/files');
+/** Learns what the peer and the user's token allow. */
+async function introduce() {
+  try {
+    /** @type {import('./types.js').About} */
+    const about = await get('/about');
+    setAbout(about);
+    showPrivacy(about.privacy);
+    const name = document.getElementById('peername');
+    if (name) name.textContent = about.peername || 'IPFS Cluster';
+  } catch (error) {
+    // Only a token for publishing may not read this.
+    if (error instanceof Refused && error.code === 403) setPublisher();
+    else note(errorText(error));
   }
-  if (!hasScope('admin')) document.querySelector('#tabs a[href="#/tokens"]')?.toggleAttribute('hidden', true);
-  if (mayOnlyPublish) {
-    for (const link of document.querySelectorAll('#tabs a')) link.toggleAttribute('hidden', true);
+}
+
+function wireShell() {
+  for (const link of tabs) {
+    link.toggleAttribute('hidden', !mayOpen(link.getAttribute('href')?.slice(2) ?? ''));
   }
-  if (mayOnlyPublish && !location.hash.startsWith('#/name')) history.replaceState(null, '', '#/names');
   leave.hidden = !authorization().Authorization;
   leave.addEventListener('click', signOut);
   document.getElementById('question-no')?.addEventListener('click', () => question.close('no'));
-  // Following the link would change the URL fragment, and so the view.
+
+  // Following the link would change the address, and so the page.
   document.querySelector('.skip')?.addEventListener('click', (event) => {
     event.preventDefault();
     main.focus();
   });
-  show(true);
-  window.addEventListener('hashchange', () => show(false));
-  // Stop the browser from navigating to a file that is dropped outside the drop zone.
-  for (const type of ['dragover', 'drop']) window.addEventListener(type, (event) => event.preventDefault());
-  if (isLimited) return;
 
-  watchHealth();
-  follow((event) => {
-    if (event.type === 'alive') return;
-    remember(event);
-    dispatch(event);
-  }, showLive, lastEventId());
+  // The browser would open a file that is dropped where nothing accepts it.
+  for (const type of ['dragover', 'drop']) {
+    window.addEventListener(type, (event) => event.preventDefault());
+  }
 }
 
+async function start() {
+  const [, secret] = SIGN_IN.exec(location.hash) ?? [];
+  window.addEventListener('hashchange', () => {
+    if (secret || SIGN_IN.test(location.hash)) location.reload();
+    else if (shownPage) show();
+  });
+  if (secret) {
+    document.body.dataset.tab = 'sign-in';
+    return signInPage(main, secret);
+  }
+
+  // Rendering a page earlier, and again when this arrives, would discard the user's input.
+  await introduce();
+  wireShell();
+  show();
+  if (isPublisher()) return;
+
+  watchPrivacy();
+  if (isGuest()) return;
+
+  watchHealth();
+  watchProblems();
+  follow(onClusterEvent, showLive, lastEventId());
+}
+
+whenOnOneMachine(() => note('Only one machine has this change so far.'));
+whenUnauthorized(askForCredentials);
 start();

@@ -55,7 +55,7 @@ export function isKept(cid) {
 /** Renders the section "Needed by", unless only the users need the pin. @param {Claim[]} claims */
 export function neededBy(claims) {
   if (!otherClaims(claims).length) return [];
-  return [el('h2', {}, 'Needed by'), el('ul', { class: 'plain card claims' }, claims.map((claim) => el('li', {},
+  return [el('h4', {}, 'Needed by'), el('ul', { class: 'plain claims' }, claims.map((claim) => el('li', {},
     el('strong', {}, el('bdi', {}, claim.kind === 'users' ? 'You' : claim.description)), claim.name && [' as ', named(claim.name)],
     el('div', { class: 'soft' }, `${copies(claim)}; `, claim.expire_at.startsWith('0001-') ? 'no expiry' : ['expires ', time(claim.expire_at)]))))];
 }
@@ -84,7 +84,7 @@ export async function removalWarning(cids, signal) {
   }
   const nPublished = shared.filter((claims) => claims.some(isVersion)).length;
   const subjectOf = (/** @type {number} */ n) => (cids.length === 1 ? 'It is' : `${number(n)} of them ${n === 1 ? 'is' : 'are'}`);
-  const kept = nPublished ? `${subjectOf(nPublished)} published. A published version stays until you remove it with “ipfs-cluster-ctl names rm”. ` : '';
+  const kept = nPublished ? `${subjectOf(nPublished)} published. A version stays as long as its folder or site keeps it. ` : '';
   shared = shared.map((claims) => claims.filter((claim) => !isVersion(claim))).filter((claims) => claims.length);
   if (!shared.length) return kept;
   const parties = [...new Set(shared.flat().map((claim) => claim.description))];

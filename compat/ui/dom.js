@@ -282,9 +282,10 @@ let answer = () => {};
  * @param {string} text
  * @param {string} yes The label of the confirm button.
  * @param {HTMLElement[]} [fields] Form fields to show below the text.
+ * @param {string} [kind] The class of the confirm button.
  * @returns {Promise<boolean>}
  */
-export function sure(title, text, yes, fields = []) {
+export function sure(title, text, yes, fields = [], kind = fields.length ? 'primary' : 'danger') {
   answer(false);
   const dialog = /** @type {HTMLDialogElement} */ (document.getElementById('question'));
   /** @param {string} id @param {string} text */
@@ -297,7 +298,7 @@ export function sure(title, text, yes, fields = []) {
   setText('question-yes', yes);
   setText('question-error', '');
   document.getElementById('question-fields')?.replaceChildren(...fields);
-  set(/** @type {Element} */ (document.getElementById('question-yes')), 'class', fields.length ? 'primary' : 'danger');
+  set(/** @type {Element} */ (document.getElementById('question-yes')), 'class', kind);
   dialog.returnValue = 'no';
   dialog.showModal();
   return new Promise((resolve) => {
@@ -362,7 +363,8 @@ const MAX_PAUSE = 30000;
 
 /**
  * Returns a throttled version of `run`. Runs never overlap, and the pause between them grows with their duration.
- * Network failures are not reported here, because the application shell shows them.
+ * Its property `now` skips the pause, for a change that the user has just made. Network failures are not reported
+ * here, because the application shell shows them.
  * @param {AbortSignal} signal
  * @param {number} every The minimum pause between runs, in milliseconds.
  * @param {() => Promise<void>} run
@@ -370,12 +372,15 @@ const MAX_PAUSE = 30000;
 export function renewing(signal, every, run) {
   let isRunning = false;
   let isDue = false;
+  let isUrgent = false;
+  let endPause = () => {};
   const begin = async () => {
     isDue = true;
     if (isRunning) return;
     isRunning = true;
     while (isDue && !signal.aborted) {
       isDue = false;
+      isUrgent = false;
       const began = performance.now();
       try {
         await run();
@@ -383,11 +388,19 @@ export function renewing(signal, every, run) {
         if (!isAbort(error) && !(error instanceof Unreachable)) note(errorText(error));
       }
       const pause = Math.max(every, Math.min(10 * (performance.now() - began), MAX_PAUSE));
-      await new Promise((resolve) => setTimeout(resolve, pause));
+      await new Promise((resolve) => {
+        endPause = () => resolve(undefined);
+        setTimeout(endPause, isUrgent ? 0 : pause);
+      });
     }
     isRunning = false;
   };
-  return begin;
+  const now = () => {
+    isUrgent = true;
+    endPause();
+    return begin();
+  };
+  return Object.assign(begin, { now });
 }
 
 /**

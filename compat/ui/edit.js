@@ -1,41 +1,11 @@
 // @ts-check
 // Dialogs that change pins. Each resolves to a message for the user, or to nothing if it was cancelled.
 
-import { isGuest } from './about.js';
-import { Refused, collect, request } from './api.js';
-import { claimsOf, isInternalKey, isKept, otherClaims, removalWarning, visibleMetadata } from './claims.js';
-import { counted, el, errorText, field, formDialog, note, peerSelect, short, sure } from './dom.js';
-import { batches, sharedNames } from './file-info.js';
-import { offerUndo } from './restore.js';
+import { request } from './api.js';
+import { claimsOf, isInternalKey, otherClaims, visibleMetadata } from './claims.js';
+import { counted, el, errorText, field, formDialog, peerSelect } from './dom.js';
+import { configureFolder } from './folders.js';
 import { apiDuration } from './values.js';
-
-const REMOVAL_EFFECT = 'It goes to the trash, where it is kept while there is room.';
-
-const GUEST_REMOVAL_EFFECT = `${REMOVAL_EFFECT} This includes any copy that you have uploaded under another name.`;
-
-/** Returns the text of the confirmation of a removal: what else goes, and whether it can come back. @param {string[]} cids @param {AbortSignal} signal */
-async function removalEffects(cids, signal) {
-  if (isGuest()) return GUEST_REMOVAL_EFFECT;
-  return `${await sharedFilesWarning(cids, signal)}${await removalWarning(cids, signal)}${REMOVAL_EFFECT}`;
-}
-
-/** Returns a sentence for each pin that several files share. @param {string[]} cids @param {AbortSignal} signal */
-async function sharedFilesWarning(cids, signal) {
-  let warning = '';
-  try {
-    for (const some of batches(cids)) {
-      for (const { file } of await collect(`/files?cids=${some}`, signal)) {
-        const names = sharedNames(file).map((name) => `“${name}”`);
-        if (names.length) warning += `${names.join(' and ')} have the same content, so they are removed together. `;
-      }
-    }
-  } catch (error) {
-    signal.throwIfAborted();
-    const hasNoFileNames = error instanceof Refused && error.code === 404;
-    if (!hasNoFileNames) warning += `The check for other files with the same content failed (${errorText(error)}). `;
-  }
-  return warning;
-}
 
 /** The replication factor that means every peer. */
 const EVERYWHERE = -1;
@@ -64,11 +34,12 @@ function copyFields(min, max) {
   };
 }
 
-/** @param {string} cid @param {string} oldName */
-export function renamePin(cid, oldName) {
-  const name = el('input', { name: 'name', value: oldName, required: true, autocomplete: 'off' });
-  return formDialog('Rename', '', 'Rename', [field('Name', name)], async () => {
-    if (name.value !== oldName) await request('PATCH', `/pins/${cid}?${new URLSearchParams({ name: name.value })}`);
+/** Sets the number of copies of a folder's present and later versions. @param {string} name @param {import('./types.js').Pin} pin The pin of its latest version. */
+export function setFolderCopies(name, pin) {
+  const copies = copyFields(pin.replication_factor_min, pin.replication_factor_max);
+  return formDialog(`Copies of “${name}”`, '', 'Save', copies.nodes, async () => {
+    await configureFolder(name, Object.fromEntries(new URLSearchParams(copies.query())));
+    return 'Saved.';
   });
 }
 
@@ -133,37 +104,6 @@ export async function setCopies(cids) {
     if (failure) throw new Error(`Changed ${files(done.length)}. ${failure}`);
     return `Changed ${files(done.length)}.`;
   });
-}
-
-/**
- * Asks for confirmation, removes pins, and reports the outcome in a notification that offers to undo it.
- * @param {{ cid: string, name: string }[]} pins
- * @param {AbortSignal} signal
- * @returns {Promise<boolean>} Whether a pin was removed.
- */
-export async function removePins(pins, signal) {
-  const cids = pins.map(({ cid }) => cid);
-  const names = pins.map(({ cid, name }) => (name ? `“${name}”` : short(cid))).join(', ');
-  const what = pins.length === 1 ? names : files(pins.length);
-  const list = pins.length === 1 ? '' : `${names}. `;
-  if (!(await sure(`Remove ${what}?`, list + await removalEffects(cids, signal), 'Remove'))) return false;
-
-  const { done, failure } = await forEach(cids, 'DELETE', '');
-  if (!done.length) throw new Error(failure);
-
-  const sentences = [`Removed ${failure ? files(done.length) : what}.`, failure];
-  const removed = pins.filter(({ cid }) => done.includes(cid));
-  if (isGuest()) {
-    offerUndo(sentences.join(' '), removed);
-    return true;
-  }
-
-  const kept = await Promise.all(done.map(isKept));
-  const nKept = kept.filter(Boolean).length;
-  if (nKept) sentences.push(`A published name or the MFS keeps ${pins.length === 1 ? 'its content' : files(nKept)}.`);
-  if (kept.includes(null)) sentences.push('It is unknown whether somebody else keeps the content.');
-  offerUndo(sentences.join(' '), removed);
-  return true;
 }
 
 /** Sends one request for each pin. Returns those that have succeeded, and the last error. @param {string[]} cids @param {string} method @param {string} query */

@@ -1,304 +1,458 @@
 // @ts-check
-// The Files view: uploading, and searching, sorting and paging through the pinset.
+// The Files page: one browser for the top list, folders and pinned directories.
+//
+// The address says what is shown. `#/files/TOP/PATH` is a directory, or a file in the viewer. Its
+// query can have a search (`text`), an `owner`, and the item of the side panel (`details`).
 
-import { isGuest, may, mayUnpin } from './about.js';
-import { isAbort } from './api.js';
-import { copiesBadge, wantedCopies } from './copies.js';
-import { action, el, errorText, fill, named, number, peerLink, pinLink, renewing, table, time } from './dom.js';
-import { removePins, setCopies } from './edit.js';
-import { filesOf, labelOf, percentages, sharedNames } from './file-info.js';
-import { health, healthChanges, latestHealth } from './health.js';
-import { icon } from './icons.js';
-import { MAX_LISTED, PAGE_ROWS, isPair, pages, sortsStates, states } from './listing.js';
-import { rowActions } from './row-actions.js';
-import { upload, uploads, watchUploads } from './upload.js';
-import { acceptDrops, picker, uploadReport } from './upload-controls.js';
-import { size } from './values.js';
+import { isGuest, isPublisher } from './about.js';
+import { get, isAbort, Refused, Unreachable, visibleText } from './api.js';
+import { counted, el, errorText, fill, number, renewing } from './dom.js';
+import { acceptDrags, mayUpload } from './drag.js';
+import { FileList } from './file-list.js';
+import { iconControl, itemButtons } from './item-buttons.js';
+import { ancestorsOf, fileChanges, hrefOf, isDirectory, isSegment, keyOf } from './items.js';
+import { panel } from './panel.js';
+import { usage } from './people.js';
+import { watchCopies } from './row-copies.js';
+import { directoryPages, findItem, Listing, PAGE_ITEMS, searchPages, topPages } from './sources.js';
+import { isImage } from './thumbnails.js';
+import { toolbar } from './toolbar.js';
+import { clearPlainSuccess } from './upload.js';
+import { uploadReport } from './upload-controls.js';
+import { Viewer } from './viewer.js';
 
-/** @typedef {import('./types.js').View} View */
-/** @typedef {import('./listing.js').Row} Row */
+/** @typedef {import('./items.js').Item} Item */
 
-/** @type {[string, string][]} */
-const STATES = [
-  ['', 'Any'],
-  ['error,unexpectedly_unpinned', 'Failed'],
-  ['queued,pinning', 'Fetching'],
-  ['pinned', 'Stored'],
-];
+/** Number of pages that are read without scrolling. A list that fits into them is sorted. */
+const FIRST_PAGES = 4;
 
-const NEWEST = '-created';
+/** Maximum number of pages of one list. */
+const MAX_PAGES = 400;
 
-/** @type {[string, string][]} */
-const ORDERS = [[NEWEST, 'Newest'], ['created', 'Oldest'], ['-size', 'Largest'], ['name', 'Name'], ['file_name', 'Original name']];
+/** Maximum number of search results. */
+const MAX_RESULTS = 1000;
 
-/** What a pin needs to be listed in each of the orders that leave pins out. @type {Record<string, string>} */
-const NEEDS = { '-size': ' of known size', file_name: ' with a file name', name: ' with a name' };
+/** How often a list is read again without an event, in milliseconds. A guest gets no events. */
+const RELOAD_EVERY = 15000;
 
-/** Maximum number of listed pins whose progress is fetched. Each needs a request to all its peers. */
-const MAX_PERCENTAGES = 8;
+/** How soon a list is read again while a new pin has no size, in milliseconds. */
+const SIZE_RETRY = 2000;
 
-/** For how long after its creation a pin without a size is checked again, in milliseconds. */
+/** For how long after its creation a pin can be expected to get a size, in milliseconds. */
 const SIZE_TIMEOUT = 120000;
 
-/** How long after the last keystroke a search starts, in milliseconds. */
-const TYPING_PAUSE = 250;
+const CHANGES = /^(pinned|unpinned|reallocated|missed|started)$/;
 
-/** The most recent query, so that returning from a pin restores the list. */
-let last = { text: '', state: '', peer: '', order: NEWEST, page: 0 };
-let pageOf = pages(last);
-
-/** Returns the URL fragment of the most recent query. */
-export function lastSearch() {
-  const { text, state, order, peer } = last;
-  const query = String(new URLSearchParams(Object.entries({ text, state, order: order === NEWEST ? '' : order, peer }).filter(([, value]) => value)));
-  return query ? `#/files?${query}` : '#/files';
-}
-
-/** Starts a new query. @param {string} text @param {string} state @param {string} order @param {string} peer */
-function search(text, state, order, peer) {
-  last = { text, state, peer, order: order && (!state || sortsStates(order)) ? order : NEWEST, page: 0 };
-  pageOf = pages(last);
-}
-
-/** Takes the query from the URL, unless it is the most recent one, which keeps its page. */
-function readSearch() {
-  if (location.hash === lastSearch()) return;
-  const query = new URLSearchParams(location.hash.replace(/^[^?]*/, ''));
-  /** @param {string} name @param {[string, string][]} choices */
-  const choice = (name, choices) => choices.find(([value]) => value === query.get(name))?.[0] ?? '';
-  search(query.get('text') ?? '', choice('state', STATES), choice('order', ORDERS), query.get('peer') ?? '');
-}
-
-/** @param {View} view */
+/** @param {import('./types.js').View} view */
 export function files(view) {
-  const { root, signal, onEvent } = view;
-  readSearch();
-  /** The selected CIDs. Only pins on the visible page can be selected. @type {Set<string>} */
-  const selected = new Set();
-  const all = el('input', { type: 'checkbox', name: 'all' });
-  const nSelected = el('span', { class: 'soft' });
-  const bulk = [may('write') && action('Set copies', () => load(), () => setCopies(selected)), action('Remove selected', () => load(), removeSelected, 'danger')];
-  const selection = el('p', { class: 'actions toolbar', hidden: true }, el('label', { class: 'check' }, all, 'Select this page'), bulk, nSelected);
-  const text = el('input', { name: 'text', 'aria-label': 'Search', type: 'search', placeholder: 'Search', autocomplete: 'off', spellcheck: 'false' });
-  const state = el('select', { name: 'state', 'aria-label': 'State' }, STATES.map(([value, name]) => el('option', { value }, name)));
-  const order = el('select', { name: 'order', 'aria-label': 'Order' }, ORDERS.map(([value, name]) => el('option', { value }, name)));
-  const status = el('p', { class: 'status', role: 'status' });
-  const notice = el('p', { class: 'card', role: 'status', hidden: true },
-    'An offline peer reports no failures. ', el('a', { href: '#/replicas' }, 'Show all files that lack copies'));
-  const back = el('button', { disabled: true, onclick: () => turn(-1) }, 'Previous');
-  const next = el('button', { disabled: true, onclick: () => turn(1) }, 'Next');
-  const place = el('span', { class: 'soft' });
-  const pager = el('nav', { class: 'actions', 'aria-label': 'Pages of the list', hidden: true }, back, next, place);
-  const list = table('Files', ['Name', 'Size', 'Added', 'Copies', 'Actions'], (/** @type {Row} */ row) => row.cid,
-    (row) => [...cells(row), rowActions(row, signal, load)]);
-  list.node.classList.add('files');
-  /** @type {import('./upload-controls.js').Uploader} */
-  const uploader = { begin: (selection) => upload(selection, '', false), includesHidden: () => false };
-  if (may('add')) acceptDrops(list.node, uploader, signal);
-  fill(root,
-    el('h1', { class: 'hidden' }, 'Files'),
-    may('add') && el('p', { class: 'actions corner' }, picker('Upload', false, uploader, 'primary'), picker('Upload a folder', true, uploader, 'wide'),
-      el('a', { class: 'button', href: '#/add', title: 'More ways to add', 'aria-label': 'More ways to add' }, '…')),
-    uploadReport(signal, true),
-    el('form', { class: 'filters', role: 'search', onsubmit: (/** @type {Event} */ event) => { event.preventDefault(); begin(); } },
-      text, state, order),
-    last.peer && el('p', {}, 'Only files for ', peerLink(last.peer), '. ', el('a', { href: '#/files' }, 'Show all')),
-    notice, selection, list.node, status, pager);
-  text.value = last.text;
-  drawQuery();
-  /** The timer of the search that typing has scheduled. @type {number | undefined} */
-  let typing;
-  text.addEventListener('input', () => {
-    clearTimeout(typing);
-    typing = setTimeout(begin, TYPING_PAUSE);
-  });
-  signal.addEventListener('abort', () => clearTimeout(typing));
-  state.addEventListener('change', begin);
-  order.addEventListener('change', begin);
-  all.addEventListener('change', () => {
-    selected.clear();
-    if (all.checked) for (const row of rows) selected.add(row.cid);
-    drawRows();
-  });
-  list.node.addEventListener('change', ({ target }) => {
-    if (!(target instanceof HTMLInputElement)) return;
-    if (target.checked) selected.add(target.value);
-    else selected.delete(target.value);
-    drawRows();
-  });
+  new FilesPage(view).start();
+}
 
-  /** @type {Row[]} */
-  let rows = [];
-  let isLast = true;
-  /** Number of pins on all pages, if known. @type {number | null} */
-  let total = null;
-  let reading = new AbortController();
-  signal.addEventListener('abort', () => reading.abort());
+function readAddress() {
+  const [path = '', ...rest] = location.hash.replace(/^#\/?files/, '').split('?');
+  const query = new URLSearchParams(rest.join('?'));
+  const segments = path.split('/').filter(Boolean);
+  return {
+    // The names stay percent-encoded, because they need not be UTF-8.
+    path: segments.map((segment) => segment.replace(/[^\x21-\x7e]/gu, encodeURIComponent)),
+    text: query.get('text') ?? '',
+    owner: query.get('owner') ?? '',
+    details: query.get('details'),
+    filename: visibleText(query.get('filename') ?? ''),
+  };
+}
 
-  /** The problems of the cluster when the copies were last read. */
-  let knownProblems = JSON.stringify(latestHealth()?.problems);
-  healthChanges.addEventListener('change', () => {
-    const problems = JSON.stringify(latestHealth()?.problems);
-    if (problems !== knownProblems) renewList();
-    knownProblems = problems;
-  }, { signal });
+class FilesPage {
+  /**
+   * What the list shows. Its directory is null for the top, and undefined if there is none.
+   * @type {{ directory: Item | null | undefined, text: string, owner: string }}
+   */
+  shown = { directory: undefined, text: '', owner: '' };
+  /** @type {Listing | null} */
+  listing = null;
+  /** Whether the user has asked for an order, which needs all entries. */
+  wantsOrder = false;
+  /**
+   * The layout that the user has chosen. Without one, images get a grid.
+   * @type {boolean | null}
+   */
+  wantsGrid = null;
+  /**
+   * What a search has left out.
+   * @type {Set<string>}
+   */
+  gaps = new Set();
+  /** @type {{ key: string, stop: AbortController, parts: ReturnType<typeof panel> } | null} */
+  openPanel = null;
+  loading = new AbortController();
+  isLoading = false;
+  /** Whether a change has happened during the running load. */
+  isStale = false;
+  status = el('p', { class: 'status', role: 'status' });
+  empty = el('p', { class: 'empty', hidden: true });
+  space = el('p', { class: 'soft' });
+  selection = el('div', { class: 'actions toolbar', role: 'group', 'aria-label': 'Selection' });
+  side = el('div', { class: 'side' });
 
-  function drawQuery() {
-    state.value = last.state;
-    order.value = last.order;
-    for (const option of order.options) option.disabled = Boolean(last.state) && !sortsStates(option.value);
+  /** @param {import('./types.js').View} view */
+  constructor(view) {
+    const { signal } = view;
+    this.view = view;
+    this.bar = toolbar(
+      { onSearch: (text) => this.search(text), onToggleGrid: () => this.toggleGrid() },
+      signal,
+    );
+    this.list = new FileList(
+      {
+        detailsHref: (item) => this.listHref({ details: keyOf(item) }),
+        onEnd: () => this.readMore(),
+        onSort: () => this.sort(),
+        onSelect: () => this.drawSelection(),
+      },
+      signal,
+    );
+    this.viewer = new Viewer(() => location.replace(this.listHref()), signal);
+    this.renewCopies = watchCopies(this.list, signal);
+    this.reload = renewing(signal, 500, () => this.refresh());
+    this.page = el('div', { class: 'files' }, this.list.node, this.empty, this.status, this.space);
   }
 
-  function begin() {
-    clearTimeout(typing);
-    // One search is one step in the browser's history, however many keys it takes.
-    const refinesText = last.text && last.state === state.value && last.order === order.value;
-    search(text.value.trim(), state.value, order.value, last.peer);
-    drawQuery();
-    if (location.hash !== lastSearch()) history[refinesText ? 'replaceState' : 'pushState'](null, '', lastSearch());
-    load();
+  start() {
+    const { root, signal, onEvent } = this.view;
+    const browser = el('div', { class: 'browser' }, this.page, this.side);
+    root.append(this.bar.node, uploadReport(signal, true), this.selection, browser);
+    this.selection.hidden = true;
+
+    const selection = () => this.list.selection();
+    acceptDrags({ page: this.page, at: (node) => this.placeOf(node), selection }, signal);
+    window.addEventListener('hashchange', () => this.onAddress(), { signal });
+    fileChanges.addEventListener('change', this.reload.now, { signal });
+
+    // A search reads many directories, so only the user's own changes repeat it.
+    const reloadList = () => !this.shown.text && !document.hidden && this.reload();
+    onEvent((event) => (CHANGES.test(event.type) ? reloadList() : this.renewCopies()));
+    const timer = setInterval(reloadList, RELOAD_EVERY);
+    signal.addEventListener('abort', () => {
+      clearInterval(timer);
+      this.loading.abort();
+      this.openPanel?.stop.abort();
+    });
+    this.load(true);
   }
 
-  async function removeSelected() {
-    const chosen = rows.filter((row) => selected.has(row.cid));
-    await removePins(chosen.map((row) => ({ cid: row.cid, name: labelOf(row) })), signal);
+  /**
+   * Returns the address of the list.
+   * @param {Record<string, string>} [changes]
+   */
+  listHref(changes = {}) {
+    const { directory, text, owner } = this.shown;
+    const pairs = Object.entries({ text, owner, ...changes }).filter(([, value]) => value);
+    const query = String(new URLSearchParams(pairs));
+    return hrefOf(directory) + (query ? `?${query}` : '');
   }
 
-  /** Loads and draws the current page. */
-  async function load(isTurn = false) {
-    reading.abort();
-    reading = new AbortController();
-    const own = reading.signal;
-    // Show a loading message only if the request is slow.
-    const slow = setTimeout(() => { status.textContent = 'Looking'; }, 300);
+  /** @param {HTMLElement} node */
+  placeOf(node) {
+    const { directory } = this.shown;
+    const { key } = node.dataset;
+    if (key === undefined) return directory;
+    if (key === '') return null;
+
+    const ancestors = directory ? ancestorsOf(directory) : [];
+    return this.list.find(key) ?? ancestors.find((ancestor) => keyOf(ancestor) === key);
+  }
+
+  onAddress() {
+    const address = readAddress();
+    const key = address.path.join('/');
+    const { directory, text, owner } = this.shown;
+    const isSameQuery = address.text === text && address.owner === owner;
+    const isSameList = directory !== undefined && key === keyOf(directory) && isSameQuery;
+
+    // A file of the list opens above it, so that the viewer leads to the list's other files.
+    const item = this.list.find(key);
+    if (isSameList) this.drawOverlays(null);
+    else if (item && !isDirectory(item)) this.drawOverlays(item);
+    else this.load(true);
+  }
+
+  async refresh() {
+    if (this.isLoading) this.isStale = true;
+    else await this.load(false);
+  }
+
+  /** @param {boolean} isNewAddress */
+  async load(isNewAddress) {
+    this.loading.abort();
+    const loading = new AbortController();
+    this.loading = loading;
+    this.isLoading = true;
+    const hash = location.hash;
+
     try {
-      let found = await pageOf(last.page, own, isTurn);
-      while (!found.rows.length && last.page > 0) {
-        last.page -= 1;
-        found = await pageOf(last.page, own, isTurn);
-      }
-      if (own.aborted) return;
-      const known = new Map(rows.map((row) => [row.cid, row]));
-      for (const row of found.rows) {
-        row.peers ??= known.get(row.cid)?.peers ?? null;
-        row.file ??= known.get(row.cid)?.file ?? null;
-        row.percent = known.get(row.cid)?.percent;
-      }
-      ({ rows, isLast } = found);
-      clearTimeout(slow);
-      const isAll = !last.text && !last.state && !last.peer && !NEEDS[last.order];
-      total = found.total ?? (isAll && !isLast ? total : null);
-      draw();
-      await Promise.all([readStates(own), isAll && !isLast && count(own)]);
+      await this.read(isNewAddress, loading.signal);
     } catch (error) {
-      if (isAbort(error)) return;
-      status.textContent = errorText(error);
-      status.hidden = false;
-    } finally {
-      clearTimeout(slow);
+      if (loading.signal.aborted || isAbort(error)) return;
+      // The header reports a peer that does not respond, and the old list is still of use.
+      const keepsList = !isNewAddress && (error instanceof Unreachable || hash !== location.hash);
+      if (!keepsList) this.drawFailure(error);
+    }
+    if (loading.signal.aborted) return;
+
+    this.isLoading = false;
+    if (this.isStale) this.reload.now();
+    this.isStale = false;
+  }
+
+  /**
+   * @param {boolean} isNewAddress
+   * @param {AbortSignal} signal
+   */
+  async read(isNewAddress, signal) {
+    const wanted = await this.findList(isNewAddress, signal);
+    const { directory, text, owner } = wanted;
+    const gaps = new Set();
+    let pages = directory ? directoryPages(directory, signal) : topPages('', owner, signal);
+    if (text) pages = searchPages(directory, text, (gap) => gaps.add(gap), signal);
+
+    // A reload replaces the list only when it is as long as before.
+    const listing = new Listing(pages);
+    const isSame = !isNewAddress && this.listing !== null;
+    await listing.readUpTo(isSame ? (this.listing?.nPages ?? 1) : Number(!text));
+    signal.throwIfAborted();
+
+    const isNewPlace = keyOf(directory) !== keyOf(this.shown.directory);
+    this.shown = { directory, text, owner };
+    this.listing = listing;
+    this.gaps = gaps;
+    if (!isSame) this.enter(isNewPlace);
+    this.draw();
+    this.drawOverlays(this.viewedItem(wanted));
+
+    const nPages = text ? MAX_RESULTS : FIRST_PAGES;
+    while (this.mayReadMore() && listing.nPages < nPages) {
+      await listing.readUpTo(listing.nPages + 1);
+      this.draw();
+    }
+    this.drawOverlays(this.viewedItem(wanted));
+    if (listing.items.some(awaitsSize)) setTimeout(this.reload, SIZE_RETRY);
+    if (isGuest()) fill(this.space, usage((await get('/space', signal)).guests[0]));
+  }
+
+  /**
+   * Finds the list that the address stands for, and the file to show above it.
+   * @param {boolean} isNewAddress
+   * @param {AbortSignal} signal
+   */
+  async findList(isNewAddress, signal) {
+    const { path, text, owner, filename } = readAddress();
+    if (!path.every(isSegment)) throw new Error('This is not a valid path.');
+
+    const item = path.length ? await findItem(path, filename, signal) : null;
+    if (item && isPublisher()) return { directory: null, text, owner, file: item, path };
+    if (!item || isDirectory(item)) return { directory: item, text, owner, file: null, path };
+
+    // On a reload, the viewer keeps the search from which it was opened.
+    const around = isNewAddress ? { directory: ancestorsOf(item).at(-1), text, owner } : this.shown;
+    const parent = keyOf(around.directory);
+    const directory = parent ? await findItem(parent.split('/'), '', signal) : null;
+    return { directory, text: around.text, owner: around.owner, file: item, path };
+  }
+
+  /**
+   * Returns the file of the present address, which may have changed since it was looked up.
+   * @param {{ file: Item | null, path: string[] }} found
+   */
+  viewedItem({ file, path }) {
+    const key = readAddress().path.join('/');
+    if (key === path.join('/')) return file;
+
+    const item = this.list.find(key);
+    return item && !isDirectory(item) ? item : null;
+  }
+
+  /** @param {boolean} isNewPlace */
+  enter(isNewPlace) {
+    this.wantsOrder = false;
+    this.list.reset();
+    if (!isNewPlace) return;
+
+    this.wantsGrid = null;
+    clearPlainSuccess();
+    this.bar.title.focus({ preventScroll: true });
+    window.scrollTo(0, 0);
+  }
+
+  mayReadMore() {
+    const { listing } = this;
+    if (!listing || listing.isComplete) return false;
+    return this.shown.text ? listing.items.length < MAX_RESULTS : listing.nPages < MAX_PAGES;
+  }
+
+  async readMore() {
+    if (!this.isLoading && this.mayReadMore()) await this.readPages(1);
+  }
+
+  async sort() {
+    this.wantsOrder = true;
+    this.draw();
+    if (!this.shown.text) await this.readPages(MAX_PAGES);
+  }
+
+  /** @param {number} nPages */
+  async readPages(nPages) {
+    const { listing } = this;
+    try {
+      await listing?.readUpTo(Math.min(listing.nPages + nPages, MAX_PAGES));
+      if (listing === this.listing) this.draw();
+    } catch (error) {
+      // A reload has ended this reading, and has read fewer pages.
+      if (!isAbort(error)) this.drawFailure(error);
+      else if (this.wantsOrder) setTimeout(() => this.wantsOrder && this.sort(), SIZE_RETRY);
     }
   }
 
-  /** @param {AbortSignal} own */
-  async function count(own) {
-    total = (await health(own)).pins;
-    draw();
+  /** @param {string} text */
+  search(text) {
+    if (text === this.shown.text) return;
+
+    // One search is one step in the browser's history, however many keys it takes.
+    const href = this.listHref({ text, owner: '' });
+    if (this.shown.text) location.replace(href);
+    else location.hash = href;
   }
 
-  function draw() {
-    const first = last.page * PAGE_ROWS;
-    const seen = first + rows.length;
-    const n = total === MAX_LISTED && last.state ? `${number(total)} or more`
-      : total && total > seen ? number(total) : isLast ? number(seen) : `More than ${number(seen)}`;
-    status.textContent = `${n} ${seen === 1 && isLast ? 'file' : 'files'}${NEEDS[last.order] ?? ''}`;
-    status.hidden = !seen;
-    const lacksCopies = latestHealth()?.problems.some(({ kind }) => kind === 'pins_unavailable' || kind === 'pins_under_replicated');
-    notice.hidden = !(last.state.includes('error') && lacksCopies);
-    drawRows();
-    place.textContent = rows.length ? `${number(first + 1)} to ${number(seen)}` : '';
-    back.disabled = last.page === 0;
-    next.disabled = isLast;
-    pager.hidden = back.disabled && isLast;
+  toggleGrid() {
+    this.wantsGrid = !this.list.node.classList.contains('grid');
+    this.draw();
   }
 
-  function drawRows() {
-    const isSearch = last.text || last.state || last.peer || NEEDS[last.order];
-    const hint = isPair(last.text) ? ' With “=”, only metadata is searched. To find a name, type a part of it without “=”.' : ' The search does not look inside folders.';
-    list.draw(rows, isSearch ? `Nothing matches.${last.text && hint}` : `Nothing is stored yet.${!may('add') ? '' : ' Drop files or folders here.'}`);
-    for (const cid of selected) if (!rows.some((row) => row.cid === cid)) selected.delete(cid);
-    for (const box of list.node.querySelectorAll('input')) box.checked = selected.has(box.value);
-    all.checked = selected.size > 0 && selected.size === rows.length;
-    nSelected.textContent = selected.size ? `${number(selected.size)} selected` : '';
-    selection.hidden = !selected.size;
+  draw() {
+    const { directory, text } = this.shown;
+    const items = this.listing?.items ?? [];
+    const isComplete = this.listing?.isComplete ?? true;
+    const isGrid = this.wantsGrid ?? (!text && items.filter(isImage).length > items.length / 2);
+
+    this.bar.show(directory, text);
+    this.bar.showLayout(isGrid);
+    this.list.setGrid(isGrid);
+    const isSorted = isComplete || this.wantsOrder;
+    this.list.show(items, { isSorted, showsPlaces: Boolean(text) });
+
+    this.empty.hidden = items.length > 0 || !isComplete;
+    this.empty.textContent = this.emptyText();
+    fill(this.status, this.statusText());
+    this.renewCopies();
   }
 
-  /** @param {number} by */
-  async function turn(by) {
-    last.page += by;
-    list.node.scrollIntoView({ block: 'start' });
-    await load(true);
+  emptyText() {
+    const { directory, text, owner } = this.shown;
+    if (text) return 'Nothing matches.';
+    if (owner) return 'Nothing is stored.';
+
+    const fact = directory ? 'This folder is empty.' : 'Nothing is stored yet.';
+    return mayUpload(directory) ? `${fact} Drop files or folders here.` : fact;
   }
 
-  /** @param {AbortSignal} own */
-  async function readStates(own) {
-    const now = new Map(rows.map((row) => [row.cid, row]));
-    const incomplete = rows.filter((row) => !row.file || awaitsSize(row));
-    const pins = await filesOf(incomplete.map((row) => row.cid), own);
-    for (const row of incomplete) row.file = pins.get(row.cid)?.file ?? row.file;
-    drawRows();
-    await states([...now.keys()], own, (info) => {
-      const row = now.get(info.cid);
-      if (row) row.peers = info.peer_map;
-    });
-    drawRows();
-    await Promise.all([...now.values()].filter((row) => hasStatus(row, /^pinning/)).slice(0, MAX_PERCENTAGES).map(async (row) => {
-      const peers = await percentages(row.cid, own);
-      row.percent = peers.size ? Math.min(...peers.values()) : undefined;
-      drawRows();
-    }));
+  statusText() {
+    const { text, owner } = this.shown;
+    const n = this.listing?.items.length ?? 0;
+    const gaps = [...this.gaps].slice(0, 3).join(' ');
+    const all = owner && [
+      ` from ${visibleText(owner)}. `,
+      el('a', { href: '#/files' }, 'Show all'),
+    ];
+    if (this.listing?.isComplete) {
+      return [n || owner ? counted(n, 'item', 'items') : '', ...(all || []), gaps && `. ${gaps}`];
+    }
+
+    if (text) return this.mayReadMore() ? 'Searching' : `The first ${number(n)} results. ${gaps}`;
+    if (!this.mayReadMore()) return `Only the first ${number(MAX_PAGES * PAGE_ITEMS)} are listed.`;
+    if (this.wantsOrder) return 'Reading all items to sort them';
+    return `More than ${number(n)} items. To sort them, click on a column’s header.`;
   }
 
-  const renewStates = renewing(signal, 1000, () => readStates(signal));
+  /** @param {unknown} error */
+  drawFailure(error) {
+    const isAbsent = error instanceof Refused && (error.code === 404 || error.code === 400);
+    this.shown = { directory: undefined, text: '', owner: '' };
+    this.listing = null;
+    this.list.reset();
+    this.bar.show(undefined, '');
+    this.drawOverlays(null);
 
-  const renewList = renewing(signal, 1500, () => load());
-  renewList();
-  // A guest gets no events.
-  if (isGuest()) watchUploads(() => uploads.part === null && renewList(), signal);
-  onEvent((event) => {
-    const isShown = rows.some((row) => row.cid === event.cid);
-    if (['pinned', 'unpinned', 'reallocated', 'missed', 'started'].includes(event.type)) renewList();
-    else if (isShown) renewStates();
-  });
-  // Events cover only the contacted peer's statuses, so pins that are in progress are polled.
-  const timer = setInterval(() => {
-    if (!document.hidden && rows.some((row) => hasStatus(row, /queued|pinning/) || awaitsSize(row))) renewStates();
-  }, 3000);
-  signal.addEventListener('abort', () => clearInterval(timer));
+    this.empty.hidden = false;
+    this.empty.textContent = isAbsent ? 'There is no such file or folder.' : errorText(error);
+    fill(this.status);
+  }
+
+  drawSelection() {
+    const current = () => this.list.selection();
+    const n = current().length;
+    this.selection.hidden = !n;
+    if (!n) return;
+
+    const clear = iconControl('button', 'Clear selection', { onclick: () => this.list.select([]) });
+    const buttons = itemButtons(['Download', 'Move', 'Remove'], current, this.view.signal);
+    fill(this.selection, el('span', {}, `${number(n)} selected`), buttons, clear);
+  }
+
+  /**
+   * Shows the viewer and the panel that the address asks for.
+   * @param {Item | null} file
+   */
+  drawOverlays(file) {
+    const { details } = readAddress();
+    const viewed = isPublisher() ? null : file;
+    const closed = viewed ? null : this.viewer.item;
+    if (viewed) {
+      const others = this.list.items.filter((item) => !isDirectory(item));
+      this.viewer.show(viewed, others, details !== null);
+    } else {
+      this.viewer.hide();
+    }
+
+    const own = file ?? this.shown.directory;
+    const described = details ? this.list.find(details) : own;
+    this.drawPanel(details === null ? null : (described ?? null), viewed);
+    if (closed) this.list.rowOf(closed)?.querySelector('a')?.focus();
+    document.title = `${own?.name ?? 'Files'} – IPFS Cluster`;
+  }
+
+  /**
+   * @param {Item | null} item
+   * @param {Item | null} viewed
+   */
+  drawPanel(item, viewed) {
+    const key = item ? `${keyOf(item)} ${Boolean(viewed)}` : '';
+    const old = this.openPanel;
+    if (old && old.key !== key) {
+      old.stop.abort();
+      old.parts.node.remove();
+      this.openPanel = null;
+    }
+    if (!item) return;
+
+    if (!this.openPanel) {
+      const stop = new AbortController();
+      const close = () => {
+        location.replace(viewed ? hrefOf(viewed) : this.listHref());
+        const link = viewed ? this.viewer.node : this.list.rowOf(item)?.querySelector('a');
+        (link ?? this.bar.title).focus();
+      };
+      const parts = panel(item, close, { signal: stop.signal, onEvent: this.view.onEvent });
+      this.openPanel = { key, stop, parts };
+      (viewed ? this.viewer.side : this.side).append(parts.node);
+      parts.node.focus({ preventScroll: true });
+    }
+    this.openPanel.parts.update(item);
+  }
 }
 
-/** @param {Row} row @param {RegExp} pattern */
-function hasStatus(row, pattern) {
-  return Object.values(row.peers ?? {}).some(({ status }) => pattern.test(status));
-}
-
-/** Returns whether the peer is likely to learn the pin's size soon. No event announces that. @param {Row} row */
-function awaitsSize(row) {
-  return row.file?.size === null && Date.now() - Date.parse(row.created) < SIZE_TIMEOUT;
-}
-
-/** @param {Row} row */
-function cells(row) {
-  const statuses = Object.entries(row.peers ?? {}).filter(([, { status }]) => status !== 'remote');
-  const wanted = wantedCopies(row, statuses.map(([peer]) => peer));
-  const name = labelOf(row);
-  const others = sharedNames(row.file).filter((other) => other !== name);
-  const entry = el('div', { class: 'entry' },
-    mayUnpin() && el('input', { type: 'checkbox', value: row.cid, 'aria-label': `Select ${name || row.cid}` }),
-    icon(row.file?.kind, row.file?.name || name), pinLink(row.cid, name));
-  return [
-    [entry, ...others.map((other) => el('div', { class: 'soft' }, named(`also ${other}`)))],
-    typeof row.file?.size === 'number' ? size(row.file.size) : '–',
-    [time(row.created), row.expires && el('div', { class: 'soft' }, 'expires ', time(row.expires))],
-    row.peers ? copiesBadge(statuses.map(([, { status }]) => status), wanted, row.percent) : '…',
-  ];
+/**
+ * Returns whether the peer is likely to learn an item's size soon. No event announces that.
+ * @param {Item} item
+ */
+function awaitsSize({ size, time }) {
+  return size === null && !isPublisher() && Date.now() - Date.parse(time ?? '') < SIZE_TIMEOUT;
 }

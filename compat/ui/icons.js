@@ -4,6 +4,7 @@
 import { svg } from './dom.js';
 
 const SHEET = 'M14 3H7a2 2 0 0 0-2 2v14a2 2 0 0 0 2 2h10a2 2 0 0 0 2-2V8zM14 3v5h5';
+const CROSS = 'M6 6l12 12M18 6L6 18';
 const FRAME = 'M5 4h14a2 2 0 0 1 2 2v12a2 2 0 0 1-2 2H5a2 2 0 0 1-2-2V6a2 2 0 0 1 2-2z';
 
 /** The label and the outline of each kind of content other than a file. @type {Record<string, [string, string]>} */
@@ -35,6 +36,16 @@ const ACTIONS = {
   Share: 'M10 14a4 4 0 0 0 6 0l3-3a4 4 0 0 0-6-6l-1 1M14 10a4 4 0 0 0-6 0l-3 3a4 4 0 0 0 6 6l1-1',
   Rename: 'M4 20l1-4L16 5l3 3L8 19zM14 7l3 3',
   Remove: 'M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13',
+  Move: 'M4 12h12M12 7l5 5-5 5M20 5v14',
+  Details: 'M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18zM12 11v5M12 8h.01',
+  Grid: 'M4 4h7v7H4zM13 4h7v7h-7zM4 13h7v7H4zM13 13h7v7h-7z',
+  List: 'M4 6h16M4 12h16M4 18h16',
+  Previous: 'M15 5l-7 7 7 7',
+  Next: 'M9 5l7 7-7 7',
+  Close: CROSS,
+  'Close details': CROSS,
+  'Clear selection': CROSS,
+  'Copy CID': 'M9 9h11v11H9zM5 15H4V4h11v1',
 };
 
 /** @param {string} verb */

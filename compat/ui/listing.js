@@ -1,7 +1,7 @@
 // @ts-check
 // Pagination of the pinset. The peer searches and sorts, so the browser usually holds only the visible page.
 
-import { Refused, get, lines, page } from './api.js';
+import { lines, page } from './api.js';
 import { batches, rememberLabel } from './file-info.js';
 
 /** @typedef {import('./types.js').FilePin} FilePin */
@@ -135,50 +135,23 @@ function many({ text, state, order, peer }) {
   if (peer) conditions.set('peer', peer);
   /** The cursor of each page. @type {string[]} */
   const cursors = [''];
-  const hidesVersions = !text && !state && !peer;
   return async (n, signal) => {
     let cursor = cursors[n];
     if (cursor === undefined) return { rows: [], isLast: true };
-    /** @type {any[]} */
-    const found = [];
-    /** @type {Set<string> | undefined} */
-    let current;
     for (;;) {
       if (cursor) conditions.set('cursor', cursor);
       else conditions.delete('cursor');
-      conditions.set('limit', String(PAGE_ROWS - found.length));
       const { items, next } = await page(`${state ? '/pins' : '/files'}?${conditions}`, signal);
-      if (hidesVersions && items.some(isOnlyVersion)) current ??= await currentVersions(signal);
-      const shown = items.filter((pin) => !current || !isOnlyVersion(pin) || current.has(pin.cid));
-      found.push(...shown);
-      // Continue if versions were left out, or if the peer reached its scan limit without a match.
-      if (next && (shown.length < items.length || !found.length)) {
+      // Continue if the peer reached its scan limit without a match.
+      if (next && !items.length) {
         cursor = next;
         continue;
       }
       cursors.length = n + 1;
       if (next) cursors.push(next);
-      return { rows: found.map(toRow), isLast: !next };
+      return { rows: items.map(toRow), isLast: !next };
     }
   };
-}
-
-/** Returns whether only published names need a pin. @param {FilePin} pin */
-function isOnlyVersion({ metadata }) {
-  const claims = Object.keys(metadata ?? {}).filter((key) => key.startsWith('pinned-for:'));
-  return claims.length > 0 && claims.every((key) => key.startsWith('pinned-for:name/'));
-}
-
-/** Returns the CIDs of the current versions of all published names, if the token may read them. @param {AbortSignal} signal */
-async function currentVersions(signal) {
-  try {
-    /** @type {import('./types.js').PublishedName[]} */
-    const names = await get('/names', signal);
-    return new Set(names.flatMap(({ current, versions }) => (current ?? versions[0])?.cid ?? []));
-  } catch (error) {
-    if (error instanceof Refused) return undefined;
-    throw error;
-  }
 }
 
 /**

@@ -42,7 +42,7 @@ export function peer(view) {
     fill(problems, found.problems.filter((problem) => problem.peer === id && problem.kind !== 'peer_offline').map(({ message }) => el('p', { class: 'card' }, message)));
     fill(facts,
       fact('State', own ? peerState(own, draining?.left === 0) : found.state === 'unknown' ? 'unknown' : 'not a member of the cluster'),
-      fact('Files', el('a', { href: `#/files?peer=${encodeURIComponent(id)}` }, typeof own?.pins === 'number' ? number(own.pins) : 'Show')),
+      fact('Files', el('a', { href: `#/pins?peer=${encodeURIComponent(id)}` }, typeof own?.pins === 'number' ? number(own.pins) : 'Show')),
       fact('Used', own ? capacity(own) : 'unknown'),
       own?.build && fact('Program', own.build));
     toMove = draining ? Math.max(toMove, draining.left ?? 0) : 0;

@@ -1,9 +1,9 @@
 // @ts-check
-// Previews of files. Stored content never runs: text is inserted as text, and images are shown by <img> from data:
-// URLs, which do not have the web UI's origin even if the user opens them in a tab. Audio, video and PDF files become
-// blobs with one of the media types below, so the browser passes them to its player or viewer and never parses markup.
+// Previews of files. Stored content never runs: text is inserted as text, and SVG is shown by <img> from a data: URL,
+// which does not have the web UI's origin even if the user opens it in a tab. Other images, audio, video and PDF files
+// become blobs with one of the media types below, so the browser never parses them as markup.
 
-import { readBytes } from './api.js';
+import { get, readBytes } from './api.js';
 import { el } from './dom.js';
 import { size } from './values.js';
 
@@ -11,12 +11,13 @@ import { size } from './values.js';
 const MAX_TEXT_BYTES = 64e3;
 
 /** Maximum size of an image that is shown. */
-const MAX_IMAGE_BYTES = 10e6;
+const MAX_IMAGE_BYTES = 50e6;
 
 /** The media types of images, with the patterns of their first bytes. @type {[string, RegExp][]} */
 const IMAGES = [
   ['image/png', /^\x89PNG/],
   ['image/jpeg', /^\xff\xd8\xff/],
+  ['image/bmp', /^BM[^]{4}\0{4}/],
   ['image/gif', /^GIF8[79]a/],
   ['image/webp', /^RIFF[^]{4}WEBP/],
   ['image/avif', /^[^]{4}ftypavi[fs]/],
@@ -43,9 +44,11 @@ const notice = (text) => el('p', { class: 'empty' }, text);
 
 /**
  * Renders a file's preview, or the reason why it has none.
- * @param {string} path The route of the file. @param {string} name @param {number} bytes @param {AbortSignal} signal
+ * @param {string} path The route of the file. @param {string} name @param {number | null} knownBytes @param {AbortSignal} signal
  */
-export async function preview(path, name, bytes, signal) {
+export async function preview(path, name, knownBytes, signal) {
+  /** @type {number} */
+  const bytes = knownBytes ?? (await get(`${path}?format=stat`, signal)).size;
   if (!bytes) return notice('This file is empty.');
   const start = await readBytes(path, MAX_TEXT_BYTES, signal);
   const isWhole = bytes <= MAX_TEXT_BYTES;
@@ -53,7 +56,8 @@ export async function preview(path, name, bytes, signal) {
   const [type] = IMAGES.find(([, pattern]) => pattern.test(signature)) ?? [];
   if (type) {
     if (bytes > MAX_IMAGE_BYTES) return notice(`Images larger than ${size(MAX_IMAGE_BYTES)} have no preview.`);
-    const src = await dataUrl(new Blob([isWhole ? start : await readBytes(path, MAX_IMAGE_BYTES, signal)], { type }));
+    const blob = new Blob([isWhole ? start : await readBytes(path, bytes, signal)], { type });
+    const src = type === 'image/svg+xml' ? await dataUrl(blob) : blobUrl(blob, signal);
     const image = el('img', { src, alt: `Preview of ${name}`, onerror: () => image.replaceWith(notice('The browser cannot show this image.')) });
     return image;
   }
@@ -73,8 +77,7 @@ export async function preview(path, name, bytes, signal) {
 
 /** Renders a player or a PDF viewer. @param {Blob} blob @param {string} name @param {AbortSignal} signal */
 function media(blob, name, signal) {
-  const src = URL.createObjectURL(blob);
-  signal.addEventListener('abort', () => URL.revokeObjectURL(src));
+  const src = blobUrl(blob, signal);
   if (blob.type === 'application/pdf') return el('iframe', { src, title: `Preview of ${name}` });
   const player = el(blob.type.startsWith('audio/') ? 'audio' : 'video', {
     src, controls: true, 'aria-label': `Preview of ${name}`, onerror: () => player.replaceWith(notice('The browser cannot play this file.')),
@@ -93,8 +96,16 @@ function toText(bytes, isWhole) {
   }
 }
 
+/** Returns a URL that lasts until `signal` is aborted. @param {Blob} blob @param {AbortSignal} signal */
+function blobUrl(blob, signal) {
+  signal.throwIfAborted();
+  const url = URL.createObjectURL(blob);
+  signal.addEventListener('abort', () => URL.revokeObjectURL(url));
+  return url;
+}
+
 /** @param {Blob} blob @returns {Promise<string>} */
-function dataUrl(blob) {
+export function dataUrl(blob) {
   return new Promise((resolve, reject) => {
     const reader = new FileReader();
     reader.addEventListener('load', () => resolve(String(reader.result)));

@@ -3,13 +3,15 @@
 
 import { may } from './about.js';
 import { request } from './api.js';
-import { action, details, el, label, pinLink, sure } from './dom.js';
-import { renewHealth } from './health.js';
+import { action, counted, details, el, fill, label, pinLink, set, sure } from './dom.js';
+import { healthChanges, latestHealth, renewHealth } from './health.js';
 
 /** @typedef {import('./types.js').Headline} Headline */
 
 /** Maximum number of files that are named for one problem. */
 const MAX_NAMED = 3;
+
+const FOR_GOOD = 'Removed files are deleted for good, and can no longer be restored.';
 
 /** The colour and the label of each severity. @type {Record<string, [string, string]>} */
 const SEVERITIES = { critical: ['bad', 'critical'], warning: ['busy', 'warning'] };
@@ -17,15 +19,28 @@ const SEVERITIES = { critical: ['bad', 'critical'], warning: ['busy', 'warning']
 /** The view and its link text for each step that the web UI can take. @type {Record<string, [string, string]>} */
 const STEPS = {
   audit: ['#/replicas', 'Show files'],
-  activity: ['#/files?state=queued%2Cpinning', 'Show files'],
+  activity: ['#/pins?state=queued%2Cpinning', 'Show files'],
   errors: ['#/errors', 'Show errors'],
   rebalance: ['#/replicas/rebalance', 'Preview a rebalance'],
   moves: ['#/replicas', 'Show moves'],
-  names: ['#/names', 'Show names'],
-  tokens: ['#/tokens', 'Show tokens'],
+  names: ['#/files', 'Show folders'],
+  tokens: ['#/people', 'Show people'],
   peers: ['#/peers', 'Show peers'],
   raft: ['#/peers', 'Show peers'],
 };
+
+/** Keeps the banner above the pages up to date. It names the worst problem. */
+export function watchProblems() {
+  const banner = /** @type {HTMLElement} */ (document.getElementById('problem'));
+  healthChanges.addEventListener('change', () => {
+    const headlines = latestHealth()?.headlines.filter(({ severity }) => severity in SEVERITIES) ?? [];
+    const worst = headlines.find(({ severity }) => severity === 'critical') ?? headlines[0];
+    const link = headlines.length > 1 ? `Show ${counted(headlines.length, 'problem', 'problems')}` : 'Show the problem';
+
+    set(banner, 'data-severity', worst?.severity ?? null);
+    fill(banner, worst && [worst.text, ' ', el('a', { href: '#/overview' }, link)]);
+  });
+}
 
 /** @param {Headline[]} headlines */
 export function problemList(headlines) {
@@ -50,12 +65,24 @@ function nextStep({ kind, step = '', command, peers, examples }) {
 }
 
 export function freeSpaceButton() {
-  return action('Free space', renewHealth, collectGarbage, 'primary');
+  return action('Free space', renewHealth, freeSpace, 'primary');
 }
 
-async function collectGarbage() {
-  if (!(await sure('Free space?', 'Removed files are deleted for good, and can no longer be restored.', 'Delete them'))) return;
+async function freeSpace() {
+  if (!(await sure('Free space?', FOR_GOOD, 'Delete them'))) return;
+  if (await collectGarbage()) return 'Deleted the removed files.';
 
+  location.hash = '#/pins?order=-size';
+  return 'No removed file was taking space. Remove some of these, or raise the limit with “up --storage”.';
+}
+
+export async function emptyTrash() {
+  if (!(await sure('Empty the trash?', `${FOR_GOOD} Files from a folder stay in its history, unless you delete them first.`, 'Empty trash'))) return;
+  return (await collectGarbage()) ? 'Deleted the removed files.' : 'No removed file was taking space.';
+}
+
+/** Returns whether anything was deleted. */
+async function collectGarbage() {
   /** @type {{ peer_map: Record<string, { peername: string, error: string, keys: { error: string }[] | null }> }} */
   const { peer_map: peers } = await (await request('POST', '/ipfs/gc')).json();
   let nBlocks = 0;
@@ -64,8 +91,5 @@ async function collectGarbage() {
     if (failure) throw new Error(`${peername} could not free all its space: ${failure}`);
     nBlocks += keys?.length ?? 0;
   }
-  if (nBlocks) return 'Deleted the removed files.';
-
-  location.hash = '#/files?order=-size';
-  return 'No removed file was taking space. Remove some of these, or raise the limit with “up --storage”.';
+  return nBlocks > 0;
 }

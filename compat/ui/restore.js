@@ -2,8 +2,9 @@
 // Restoring removed pins, and the report of the results. A restore continues while the user switches views.
 
 import { lines, parse, request } from './api.js';
-import { counted, el, errorText, note, number, pinLink } from './dom.js';
+import { counted, el, errorText, number, pinLink } from './dom.js';
 import { lastLabel } from './file-info.js';
+import { announceChange } from './items.js';
 
 /** @typedef {import('./types.js').RestoredPin} RestoredPin */
 
@@ -41,14 +42,11 @@ const emptyReport = () => ({
 let report = null;
 let nRunning = 0;
 
-/** Dispatches `change` when a restore starts or ends. */
-export const restores = new EventTarget();
-
 /** Adds results to the report as they arrive. @param {AsyncIterable<RestoredPin>} results */
 async function record(results) {
   const own = report = nRunning && report ? report : emptyReport();
   nRunning += 1;
-  restores.dispatchEvent(new Event('change'));
+  announceChange();
   try {
     for await (const result of results) {
       if (!result.error) own.nRestored += 1;
@@ -62,7 +60,7 @@ async function record(results) {
     own.error = `The restore did not finish: ${errorText(error)}`;
   }
   nRunning -= 1;
-  restores.dispatchEvent(new Event('change'));
+  announceChange();
 }
 
 /** @param {{ cid: string, name: string }[]} pins @returns {AsyncGenerator<RestoredPin, void, void>} */
@@ -76,9 +74,12 @@ async function* restoreEach(pins) {
   }
 }
 
-/** @param {{ cid: string, name: string }[]} pins */
-export function restorePins(pins) {
-  return record(restoreEach(pins));
+/** Returns whether all pins have come back as they were. Otherwise the report says what has not. @param {{ cid: string, name: string }[]} pins */
+export async function restorePins(pins) {
+  await record(restoreEach(pins));
+  const isClean = !report?.error && !report?.groups.some(({ count }) => count);
+  if (isClean && !nRunning) report = null;
+  return isClean;
 }
 
 /** Restores the pins that were removed recently. @param {string} since A duration in Go's syntax. */
@@ -86,18 +87,11 @@ export function restoreSince(since) {
   return record(lines(`/removed/restore?since=${since}&if-present=true`, undefined, 'POST'));
 }
 
-/** Reports a removal in a notification with an Undo button. @param {string} text @param {{ cid: string, name: string }[]} pins */
-export function offerUndo(text, pins) {
-  const undo = async () => {
-    await restorePins(pins);
-    if (report?.error || report?.groups.some(({ count }) => count)) {
-      location.hash = '#/removed';
-      return;
-    }
-    report = null;
-    note('Restored.');
-  };
-  note(text, pins.length ? { label: 'Undo', run: undo } : undefined);
+/** Like `restorePins`, but opens the page of the report if there is one. @param {{ cid: string, name: string }[]} pins */
+export async function undoUnpins(pins) {
+  const isClean = await restorePins(pins);
+  if (!isClean) location.hash = '#/trash';
+  return isClean;
 }
 
 /** Renders the results of the latest restore. */

@@ -62,14 +62,20 @@
 
 /**
  * A file or directory. `segment` is its exact name, percent-encoded.
- * @typedef {{ name: string, segment: string, cid: string, kind: string, size: number, target?: string }} Entry
+ * @typedef {{ name: string, segment: string, cid: string, kind: string, size: number, target?: string, mtime?: number }} Entry
  */
 
-/** @typedef {{ version: number, id: string, cid: string, state: string, published_at: string }} NameVersion */
+/** @typedef {{ version: number, id: string, cid: string, state: string, published_at: string, replication_factor_min: number, replication_factor_max: number }} NameVersion */
+
+/** What a path in a folder has had at one time. @typedef {{ time: string, state: string, cid: string, kind: string, size: number, source: string }} PathVersion */
+
+/** @typedef {PathVersion & { path: string, removed_at: string }} RemovedPath */
+
+/** @typedef {{ name: string, used_bytes: number, quota_bytes: number | null }} GuestUsage */
 
 /** @typedef {{ source: string, checked_at: string | null, state: string, detail: string }} FollowStatus */
 
-/** @typedef {{ name: string, keep: number, current: NameVersion | null, versions: NameVersion[], follows?: FollowStatus }} PublishedName */
+/** Only a folder has `latest`. @typedef {{ name: string, keep: number, current: NameVersion | null, latest?: NameVersion, versions: NameVersion[], follows?: FollowStatus }} PublishedName */
 
 /** @typedef {{ peers: number, replicas: number, usable_total_bytes: number, usable_free_bytes: number }} Capacity */
 
@@ -86,7 +92,7 @@
  * @property {Record<string, string> | null} metadata
  */
 
-/** @typedef {{ pin: Pin, removed_at: string, content?: string, file?: { name: string } }} RemovedPin */
+/** @typedef {{ pin: Pin, removed_at: string, content?: string, file?: FileInfo }} RemovedPin */
 
 /** @typedef {{ pin: { cid: string, name: string }, content: string, was_expired: boolean, error?: string }} RestoredPin */
 
@@ -191,7 +197,7 @@
 
 /** @typedef {{ cluster_links: Record<string, string[] | null> | null }} Graph */
 
-/** @typedef {{ peername: string, read_only: boolean, gateways: string[], privacy?: string, own?: boolean, scope?: string, public_gateways?: string[], sites?: Record<string, string> }} About */
+/** @typedef {{ peername: string, read_only: boolean, gateways: string[], privacy?: string, own?: boolean, has_link_address?: boolean, scope?: string, public_gateways?: string[], sites?: Record<string, string> }} About */
 
 /** @typedef {{ name: string, cid: string | null, size?: number }} Added */
 
@@ -219,7 +225,7 @@
  * @property {HTMLElement} root The element that the view renders into.
  * @property {AbortSignal} signal Aborted when the user leaves the view.
  * @property {string} argument The part of the URL fragment after the view's name.
- * @property {(run: (event: ClusterEvent) => void) => void} onEvent Registers a listener until the user leaves.
+ * @property {(run: (event: ClusterEvent) => void, until?: AbortSignal) => void} onEvent Registers a listener, by default until the user leaves.
  */
 
 export {};

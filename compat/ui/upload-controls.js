@@ -7,38 +7,45 @@ import { skippedText } from './hidden.js';
 import { freeSpaceButton } from './problems.js';
 import { NO_SPACE, chosen, clearUploads, dropped, stopUploads, uploads, watchUploads } from './upload.js';
 
-/**
- * @typedef {object} Uploader
- * @property {(selection: import('./upload.js').Selection) => void} begin Starts the upload.
- * @property {() => boolean} includesHidden Returns whether the hidden files of directories are uploaded too.
- */
+/** @typedef {import('./upload.js').Selection} Selection */
 
 /**
  * Renders a button that opens the browser's file chooser, and the hidden input behind it.
- * @param {string} text @param {boolean} isFolder @param {Uploader} uploader @param {string} [kind] The button's class.
+ * @param {string} text @param {boolean} isFolder @param {(selection: Selection) => void} begin @param {string} [kind] The button's class.
  */
-export function picker(text, isFolder, { begin, includesHidden }, kind) {
+export function picker(text, isFolder, begin, kind) {
   const input = el('input', { type: 'file', multiple: true, webkitdirectory: isFolder, hidden: true, 'aria-label': text });
   input.addEventListener('change', () => {
-    begin(chosen([...(input.files ?? [])], includesHidden()));
+    begin(chosen([...(input.files ?? [])], uploads.includesHidden));
     input.value = '';
   });
   return [el('button', { type: 'button', class: kind, onclick: () => input.click() }, text), input];
 }
 
 /**
- * Accepts files that are dropped anywhere in the window, and gives `zone` the class `over` while they are dragged.
- * @param {HTMLElement} zone @param {Uploader} uploader @param {AbortSignal} signal
+ * Accepts files that are dropped anywhere in the window. While they are dragged, their zone has the class `over`.
+ * @param {(target: EventTarget | null) => HTMLElement} zoneAt Returns the zone that takes a drop on an element.
+ * @param {(selection: Selection, zone: HTMLElement) => void} begin
+ * @param {AbortSignal} signal
  */
-export function acceptDrops(zone, { begin, includesHidden }, signal) {
-  /** @param {boolean} isOver */
-  const mark = (isOver) => zone.classList.toggle('over', isOver);
-  document.addEventListener('dragover', (event) => mark(Boolean(event.dataTransfer?.types.includes('Files'))), { signal });
-  document.addEventListener('dragleave', (event) => event.relatedTarget || mark(false), { signal });
-  document.addEventListener('drop', async (event) => {
-    mark(false);
+export function acceptDrops(zoneAt, begin, signal) {
+  /** @type {HTMLElement | null} */
+  let marked = null;
+  /** @param {HTMLElement | null} zone */
+  const mark = (zone) => {
+    marked?.classList.remove('over');
+    marked = zone;
+    marked?.classList.add('over');
+  };
+  document.addEventListener('dragover', (event) => event.dataTransfer?.types.includes('Files') && mark(zoneAt(event.target)), { signal });
+  document.addEventListener('dragleave', (event) => event.relatedTarget || mark(null), { signal });
+  document.addEventListener('drop', async ({ dataTransfer, target }) => {
+    mark(null);
+    if (!dataTransfer?.types.includes('Files')) return;
+
+    const zone = zoneAt(target);
     try {
-      if (event.dataTransfer?.types.includes('Files')) begin(await dropped(event.dataTransfer, includesHidden()));
+      begin(await dropped(dataTransfer, uploads.includesHidden), zone);
     } catch (error) {
       note(errorText(error));
     }

@@ -1,9 +1,12 @@
 // @ts-check
 // The upload queue. Uploads continue while the user switches views.
 
+import { isGuest } from './about.js';
 import { ONE_MACHINE, Unreachable, address, authorization, isAbort, parse, request, signedIn, visibleText } from './api.js';
 import { errorText, note, number } from './dom.js';
 import { addSkipped, emptiedDirectories, hiddenEntry } from './hidden.js';
+import { announceChange } from './items.js';
+import { topItemsNamed } from './sources.js';
 import { size } from './values.js';
 
 /** @typedef {import('./types.js').Added} Added */
@@ -11,7 +14,7 @@ import { size } from './values.js';
 
 /** The files to upload, and the paths of the hidden entries that were skipped. @typedef {{ items: Item[], hidden: string[] }} Selection */
 
-/** The files that become one pin. @typedef {{ title: string, isNamed: boolean, isWrapped: boolean, cidVersion: string, items: Item[], hidden: string[], bytes: number }} Job */
+/** The files that become one pin, or one version of a folder. `route` has the query. @typedef {{ title: string, route: string, items: Item[], hidden: string[] }} Job */
 
 /** @typedef {{ title: string, cid: string | null, error: string, warning: string, hasFolder: boolean }} Outcome */
 
@@ -57,6 +60,8 @@ export const uploads = {
   outcomes: [],
   /** The hidden entries that were skipped since the queue was last idle. */
   skipped: NONE_SKIPPED,
+  /** Whether the hidden files of directories are uploaded too. */
+  includesHidden: false,
 };
 
 /** @type {Set<() => void>} */
@@ -93,6 +98,12 @@ export function clearUploads() {
   show({ text: '', outcomes: [], skipped: NONE_SKIPPED });
 }
 
+/** Forgets the finished uploads if there is nothing to say about them. */
+export function clearPlainSuccess() {
+  const hasRemarks = uploads.skipped.count > 0 || uploads.outcomes.some(({ error, warning }) => error || warning);
+  if (!isRunning && !hasRemarks) clearUploads();
+}
+
 /** Aborts the running upload and clears the queue. */
 export function stopUploads() {
   waiting.length = 0;
@@ -105,31 +116,58 @@ export function stopUploads() {
  * @param {string} name
  * @param {boolean} isWrapped
  */
-export function upload({ items, hidden }, name, isWrapped) {
-  if (!items.length && !hidden.length) return note('The selection contains no files.');
-  if (items.length > MAX_FILES) {
-    return note(`The web UI uploads at most ${number(MAX_FILES)} files at once. For more, use ipfs-cluster-ctl add -r.`);
-  }
-
+export function upload(selection, name, isWrapped) {
   /** @type {Map<string, Job>} */
   const jobs = new Map();
   /** @param {string} path */
   const jobOf = (path) => {
     const top = isWrapped ? '' : path.split('/')[0] ?? '';
-    const job = jobs.get(top) ?? { title: name || top, isNamed: Boolean(name), isWrapped, cidVersion: cidVersion(), items: [], hidden: [], bytes: 0 };
+    const title = name || top;
+    // If the content is already pinned, the pin keeps its options. Only a name that the user has typed replaces its name.
+    const query = importQuery({ 'stream-channels': 'false', name: title, existing: name ? 'merge' : 'keep' });
+    if (isWrapped) query.set('wrap-with-directory', 'true');
+
+    const job = jobs.get(top) ?? { title, route: `/add?${query}`, items: [], hidden: [] };
     jobs.set(top, job);
     return job;
   };
-  for (const item of items) {
-    const job = jobOf(item.path);
-    job.items.push(item);
-    job.bytes += item.file.size;
-    total += item.file.size;
-  }
-  for (const path of hidden) jobOf(path).hidden.push(path);
+  for (const item of selection.items) jobOf(item.path).items.push(item);
+  for (const path of selection.hidden) jobOf(path).hidden.push(path);
+  enqueue(selection, [...jobs.values()]);
+}
 
+/**
+ * Queues files as one new version of a folder.
+ * @param {Selection} selection
+ * @param {string} folder
+ * @param {string} directory The path in the folder, with a final slash.
+ */
+export function uploadToFolder(selection, folder, directory) {
+  const tops = new Set(selection.items.map(({ path }) => path.split('/')[0] ?? ''));
+  const title = tops.size === 1 ? [...tops].join() : `${number(tops.size)} items`;
+  enqueue(selection, [{ title, route: `/names/${folder}/changes?${importQuery({ to: directory })}`, ...selection }]);
+}
+
+/** @param {Record<string, string>} others */
+function importQuery(others) {
+  return new URLSearchParams({ 'cid-version': cidVersion(), 'raw-leaves': String(cidVersion() === '1'), ...others });
+}
+
+/** @param {Item[]} items */
+function bytesOf(items) {
+  return items.reduce((sum, { file }) => sum + file.size, 0);
+}
+
+/** @param {Selection} selection @param {Job[]} jobs */
+function enqueue({ items, hidden }, jobs) {
+  if (!items.length && !hidden.length) return note('The selection contains no files.');
+  if (items.length > MAX_FILES) {
+    return note(`The web UI uploads at most ${number(MAX_FILES)} files at once. For more, use ipfs-cluster-ctl put -r.`);
+  }
+
+  total += bytesOf(items);
   show({ skipped: addSkipped(isRunning ? uploads.skipped : NONE_SKIPPED, hidden) });
-  waiting.push(...jobs.values());
+  waiting.push(...jobs);
   if (!isRunning) work();
 }
 
@@ -139,21 +177,19 @@ async function work() {
   n = { added: 0, failed: 0 };
   window.addEventListener('beforeunload', ask);
   for (let job = waiting.shift(); job; job = waiting.shift()) {
-    const { bytes } = job;
+    const bytes = bytesOf(job.items);
     const title = visibleText(job.title);
     /** @type {Outcome} */
     const outcome = { title, cid: null, error: '', warning: '', hasFolder: job.items.some(({ path }) => path.includes('/')) };
     try {
       if (!job.items.length) throw new Error(ONLY_HIDDEN);
-      const { added, isOnOneMachine } = await send(job, (now) => {
+      const { cid, isOnOneMachine } = await store(job, (now) => {
         const all = Math.min(sent + Math.min(now, bytes), total);
         const more = waiting.length ? `, ${number(waiting.length)} more to come` : '';
         const how = now < bytes ? `${size(all)} of ${size(total)} sent` : 'sent; the peers are storing it';
         show({ part: total ? all / total : 1, text: `${title ? `${title}: ` : ''}${how}${more}` });
       });
-      // The root is the last entry of the response.
-      outcome.cid = added[added.length - 1]?.cid ?? null;
-      if (!outcome.cid) throw new Error('The response has no CID, so it may not be stored.');
+      outcome.cid = cid;
       if (isOnOneMachine) outcome.warning = ON_ONE_MACHINE;
       n.added += 1;
     } catch (error) {
@@ -165,12 +201,29 @@ async function work() {
       }
     }
     sent += bytes;
+    announceChange();
     show({ outcomes: [outcome, ...uploads.outcomes].slice(0, MAX_OUTCOMES) });
   }
   window.removeEventListener('beforeunload', ask);
   [total, sent, isRunning] = [0, 0, false];
   const done = n.added === 1 && !n.failed ? 'Uploaded.' : `${number(n.added)} uploaded.`;
   show({ part: null, text: stopped.signal.aborted ? 'Stopped.' : n.failed ? `${n.added ? `${done} ` : ''}${number(n.failed)} failed.` : done });
+}
+
+/** Uploads a job, so that it is the newest version of its name. @param {Job} job @param {(bytes: number) => void} onProgress */
+async function store(job, onProgress) {
+  const { added, isOnOneMachine } = await send(job, onProgress);
+  // The root is the last entry of the response. A folder responds with its new version.
+  const cid = [added].flat().at(-1)?.cid;
+  if (!cid) throw new Error('The response has no CID, so it may not be stored.');
+  if (!isGuest()) return { cid, isOnOneMachine };
+
+  // A guest's pin keeps the time of its first upload, so an earlier version has to be stored anew.
+  const rows = await topItemsNamed(job.title, stopped.signal);
+  if (!rows.some(({ top }) => top.earlier.some((pin) => pin.cid === cid))) return { cid, isOnOneMachine };
+
+  await request('DELETE', `/pins/${cid}`);
+  return { cid, isOnOneMachine: (await send(job, onProgress)).isOnOneMachine };
 }
 
 /** Makes the browser ask for confirmation before leaving. @param {BeforeUnloadEvent} event */
@@ -198,13 +251,9 @@ function partsOf(items, hidden) {
  * Sends one upload. It uses XMLHttpRequest, because fetch does not report upload progress.
  * @param {Job} job
  * @param {(bytes: number) => void} onProgress
- * @returns {Promise<{ added: Added[], isOnOneMachine: boolean }>}
+ * @returns {Promise<{ added: Added | Added[], isOnOneMachine: boolean }>}
  */
-async function send({ title, isNamed, isWrapped, cidVersion, items, hidden }, onProgress) {
-  const query = new URLSearchParams({ 'stream-channels': 'false', 'cid-version': cidVersion, 'raw-leaves': String(cidVersion === '1'), name: title });
-  // If the content is already pinned, the pin keeps its options. Only a name that the user has typed replaces its name.
-  query.set('existing', isNamed ? 'merge' : 'keep');
-  if (isWrapped) query.set('wrap-with-directory', 'true');
+async function send({ route, items, hidden }, onProgress) {
   const form = new FormData();
   // The peer expects URL-encoded file names.
   for (const { path, file } of partsOf(items, hidden)) form.append('file', file, path.split('/').map(encodeURIComponent).join('/'));
@@ -218,7 +267,7 @@ async function send({ title, isNamed, isWrapped, cidVersion, items, hidden }, on
       // Once the peer has the whole request, it may pin the content even if the connection closes.
       let isSent = false;
       sending.upload.addEventListener('load', () => { isSent = true; });
-      sending.open('POST', address(`/add?${query}`));
+      sending.open('POST', address(route));
       for (const [name, value] of Object.entries(authorization())) sending.setRequestHeader(name, value);
       sending.upload.addEventListener('progress', (event) => onProgress(event.loaded));
       sending.addEventListener('load', () => resolve({

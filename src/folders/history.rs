@@ -24,12 +24,12 @@ pub struct Found {
 }
 
 /// A whole version, or the part of one that a pack has.
-struct Record {
+pub(crate) struct Record {
     number: u64,
-    from: u64,
+    pub(crate) from: u64,
     /// For a part of a version, the stamp of the next version.
-    until: Option<u64>,
-    tree: Cid,
+    pub(crate) until: Option<u64>,
+    pub(crate) tree: Cid,
     source: ContentPath,
 }
 
@@ -155,7 +155,7 @@ impl Job<'_> {
         )))
     }
 
-    async fn existing(&self) -> Result<Folder> {
+    pub(crate) async fn existing(&self) -> Result<Folder> {
         let folder = self.read().await?;
         if !folder.exists() {
             return Err(Error::absent(format!("there is no folder {:?}", self.name)));
@@ -164,7 +164,7 @@ impl Job<'_> {
     }
 
     /// Returns all records, the oldest first.
-    async fn records(&self, folder: &Folder) -> Result<Vec<Record>> {
+    pub(crate) async fn records(&self, folder: &Folder) -> Result<Vec<Record>> {
         let stored = folder.versions.iter().filter(|it| it.was_stored());
         let mut records: Vec<Record> = stored
             .map(|version| Record {
@@ -224,7 +224,7 @@ impl Job<'_> {
 }
 
 impl Record {
-    fn found(&self, path: &FolderPath, cid: Cid, state: PathState) -> Found {
+    pub(crate) fn found(&self, path: &FolderPath, cid: Cid, state: PathState) -> Found {
         let mut source = self.source.clone();
         source.segments.extend(path.names.iter().cloned());
         Found {

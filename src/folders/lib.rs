@@ -22,6 +22,7 @@ mod merge;
 mod packs;
 mod path;
 mod purge;
+pub mod removals;
 #[cfg(test)]
 mod tests;
 mod thinning;

@@ -9,6 +9,7 @@
 //!
 //! Every block is read through the [`Source`] of a request, so its rules apply to every traversal.
 
+pub mod archive;
 pub mod car;
 pub mod directory;
 mod links;
@@ -22,6 +23,7 @@ pub mod tree;
 pub mod unixfs;
 pub mod versions;
 pub mod walk;
+pub mod zip;
 
 use cluster_types::Cid;
 use cluster_types::rpc::Failure;

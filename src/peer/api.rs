@@ -355,7 +355,19 @@ impl ClusterApi for Cluster {
     }
 
     async fn content_list(&self, path: &ContentPath) -> Result<Items<ContentEntry>> {
-        self.inner.content.list(self.reading(), path).await
+        self.content_list_from(path, 0).await
+    }
+
+    async fn content_list_from(
+        &self,
+        path: &ContentPath,
+        offset: u64,
+    ) -> Result<Items<ContentEntry>> {
+        self.inner.content.list(self.reading(), path, offset).await
+    }
+
+    async fn content_zip(&self, entries: &[(Vec<u8>, ContentPath)]) -> Result<Items<bytes::Bytes>> {
+        self.inner.content.zip(self.reading(), entries).await
     }
 
     async fn content_read(

@@ -474,6 +474,22 @@ impl ClusterApi for OwnView {
         self.0.content_list(path).await
     }
 
+    async fn content_list_from(
+        &self,
+        path: &ContentPath,
+        offset: u64,
+    ) -> Result<Items<ContentEntry>> {
+        self.check_readable(path).await?;
+        self.0.content_list_from(path, offset).await
+    }
+
+    async fn content_zip(&self, entries: &[(Vec<u8>, ContentPath)]) -> Result<Items<Bytes>> {
+        for (_, path) in entries {
+            self.check_readable(path).await?;
+        }
+        self.0.content_zip(entries).await
+    }
+
     async fn content_read(
         &self,
         path: &ContentPath,

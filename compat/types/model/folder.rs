@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::why::{read_cid, write_cid};
 use super::{Cid, ContentPath, FileKind, NameVersion, PinOptions, excerpt};
+use crate::go::query::path_escape_raw;
 use crate::go::quote::quote;
 use crate::go::time::Time;
 use crate::values::parse_duration;
@@ -165,6 +166,31 @@ impl PathVersion {
             kind: entry.kind,
             size: entry.size,
             source: source.to_string(),
+        }
+    }
+}
+
+/// A file or directory that was removed from a folder.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RemovedPath {
+    /// The path in the folder, percent-encoded.
+    pub path: String,
+    /// The time of the first version without it.
+    pub removed_at: Time,
+    /// What the path had last.
+    #[serde(flatten)]
+    pub content: PathVersion,
+}
+
+impl RemovedPath {
+    /// Describes the removal of the path with these names.
+    pub fn new(names: &[Vec<u8>], removed_at: Time, content: PathVersion) -> Self {
+        let segments: Vec<String> = names.iter().map(|name| path_escape_raw(name)).collect();
+        Self {
+            path: segments.join("/"),
+            removed_at,
+            content,
         }
     }
 }

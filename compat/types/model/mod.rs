@@ -88,7 +88,7 @@ pub use self::file_info::{
 pub use self::file_query::{FileQuery, FileSort};
 pub use self::folder::{
     ChangedFolder, FolderChange, FolderMoment, FolderRequest, MAX_FOLDER_CHANGES, PathState,
-    PathVersion,
+    PathVersion, RemovedPath,
 };
 pub use self::follow_status::{FollowState, FollowStatus};
 pub use self::graph::ConnectGraph;

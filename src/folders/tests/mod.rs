@@ -3,6 +3,7 @@
 mod changes;
 mod history;
 mod merges;
+mod removals;
 mod seeds;
 mod world;
 

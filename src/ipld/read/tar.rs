@@ -5,29 +5,18 @@
 //! blocking reader, while this stream awaits blocks and passes them on without a copy. It also
 //! writes long names as GNU extensions, where Kubo writes PAX records.
 
-mod paths;
-
 use bytes::Bytes;
-use cluster_types::Cid;
 use futures::stream::{BoxStream, Stream};
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use self::paths::Symlinks;
-use super::directory::Entries;
-use super::unixfs::{self, Entry, EntryKind};
-use super::walk::MAX_LINK_BYTES;
+use super::archive::{self, OnDenied, Piece};
+use super::unixfs::{Entry, EntryKind};
 use super::{Error, Source};
 
 /// Size of a tar block. Headers and file contents are padded to a multiple of this size.
 const BLOCK: usize = 512;
 /// Largest value of a 12-byte numeric tar field, which holds eleven octal digits and a terminator.
 const MAX_OCTAL: u64 = 0o77_777_777_777;
-/// Maximum directory nesting depth of a tar archive.
-const MAX_DEPTH: usize = 1024;
-/// Maximum length of an entry's path and of a symbolic link's target.
-const MAX_PATH_BYTES: usize = 64 << 10;
-/// Maximum number of bytes of a file name quoted in an error message.
-const MAX_SHOWN_BYTES: usize = 255;
 
 /// How modification times are written.
 #[derive(Clone, Copy, Default)]
@@ -50,13 +39,6 @@ pub fn pack(
     pack_with(source, entry, name, times, OnDenied::Fail)
 }
 
-/// What an entry that the source's filter denies does to an archive.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum OnDenied {
-    Fail,
-    Skip,
-}
-
 /// Like [`pack`], with a choice about denied entries.
 pub fn pack_with(
     source: Source,
@@ -65,217 +47,47 @@ pub fn pack_with(
     times: Times,
     on_denied: OnDenied,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-    let is_valid = paths::check_name(&name, 0).is_ok() && paths::depth(&name) == 0;
-    let name = if is_valid {
-        name
-    } else {
-        entry.cid.to_string().into_bytes()
-    };
-
-    let state = State {
-        source,
-        root: Some((entry.cid, name)),
-        open: Vec::new(),
-        path: Vec::new(),
-        symlinks: Symlinks::default(),
-        body: None,
+    let pieces = archive::walk(source, entry.cid, name, on_denied).boxed();
+    let writer = Writer {
+        pieces: Some(pieces),
         padding: 0,
-        is_done: false,
         times,
-        on_denied,
     };
-    stream::try_unfold(state, |mut state| async move {
-        let piece = state.next().await?;
-        Ok(piece.map(|piece| (piece, state)))
+    stream::try_unfold(writer, |mut writer| async move {
+        let bytes = writer.next().await?;
+        Ok(bytes.map(|bytes| (bytes, writer)))
     })
 }
 
-/// A directory whose entries are being written to the archive.
-struct OpenDirectory {
-    cid: Cid,
-    entries: Entries,
-    /// The parent directory's path, prefix-compressed against this directory's path: the length of
-    /// the common prefix, and the remaining bytes. Storing a full path for each level would take
-    /// quadratic memory.
-    parent_path: (usize, Vec<u8>),
-}
-
-struct State {
-    source: Source,
-    /// CID and name of the root entry, until it has been written.
-    root: Option<(Cid, Vec<u8>)>,
-    /// Stack of the directories being written, with the innermost last.
-    open: Vec<OpenDirectory>,
-    /// Path of the innermost open directory.
-    path: Vec<u8>,
-    symlinks: Symlinks,
-    /// Content stream of the file that is being written.
-    body: Option<BoxStream<'static, Result<Bytes, Error>>>,
+struct Writer {
+    /// `None` after the end of the archive.
+    pieces: Option<BoxStream<'static, Result<Piece, Error>>>,
     /// Number of zero bytes that pad the current file to a whole tar block.
     padding: usize,
-    is_done: bool,
     times: Times,
-    on_denied: OnDenied,
 }
 
-impl State {
+impl Writer {
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        if let Some(body) = &mut self.body {
-            if let Some(piece) = body.next().await {
-                return piece.map(Some);
-            }
-            self.body = None;
-            if self.padding > 0 {
-                let padding = std::mem::take(&mut self.padding);
-                return Ok(Some(Bytes::from(vec![0; padding])));
-            }
-        }
-
-        let Some((cid, path)) = self.next_allowed().await? else {
-            if self.is_done {
-                return Ok(None);
-            }
-            // Two empty tar blocks end the archive.
-            self.is_done = true;
-            return Ok(Some(Bytes::from(vec![0; 2 * BLOCK])));
-        };
-
-        let entry = unixfs::stat(&self.source, cid).await?;
-        self.check(&entry, &path).map_err(|why| {
-            Error::message(format!(
-                "the entry {:?} cannot be packed: {why}",
-                shown(&path)
-            ))
-        })?;
-
-        let header = header(&entry, &path, self.times);
-        match &entry.kind {
-            EntryKind::Directory => self.enter(cid, path).await?,
-            EntryKind::File => {
-                self.padding = (BLOCK - (entry.size % BLOCK as u64) as usize) % BLOCK;
-                self.body = Some(unixfs::bytes(self.source.clone(), cid, 0..entry.size).boxed());
-            }
-            EntryKind::Symlink(_) => {}
-        }
-        Ok(Some(Bytes::from(header)))
-    }
-
-    /// Like [`Self::next_entry`], after applying the filter.
-    async fn next_allowed(&mut self) -> Result<Option<(Cid, Vec<u8>)>, Error> {
-        while let Some((cid, path)) = self.next_entry().await? {
-            match self.check_filter(&cid, &path) {
-                Err(Error::Denied) if self.on_denied == OnDenied::Skip => {
-                    tokio::task::coop::consume_budget().await;
+        while let Some(pieces) = &mut self.pieces {
+            let bytes = match pieces.try_next().await? {
+                Some(Piece::Entry(entry, path)) => {
+                    self.padding = (BLOCK - (entry.size % BLOCK as u64) as usize) % BLOCK;
+                    header(&entry, &path, self.times).into()
                 }
-                checked => return checked.map(|()| Some((cid, path))),
-            }
+                Some(Piece::Data(data)) => data,
+                Some(Piece::EndOfFile) if self.padding == 0 => continue,
+                Some(Piece::EndOfFile) => vec![0; self.padding].into(),
+                None => {
+                    // Two empty tar blocks end the archive.
+                    self.pieces = None;
+                    vec![0; 2 * BLOCK].into()
+                }
+            };
+            return Ok(Some(bytes));
         }
         Ok(None)
     }
-
-    fn check_filter(&self, cid: &Cid, path: &[u8]) -> Result<(), Error> {
-        // The first segment is the name of the archive's root.
-        if let Some(filter) = self.source.filter()
-            && let Some(at) = path.iter().position(|byte| *byte == b'/')
-        {
-            filter.check_entry(&path[at + 1..], cid)?;
-        }
-        self.source.check_block(cid)
-    }
-
-    /// Returns the CID and path of the next archive entry in depth-first order.
-    async fn next_entry(&mut self) -> Result<Option<(Cid, Vec<u8>)>, Error> {
-        while let Some(directory) = self.open.last_mut() {
-            if let Some(link) = directory.entries.next().await? {
-                let path = paths::join(&self.path, &link.name)
-                    .map_err(|why| bad_name(&directory.cid, &link.name, why))?;
-                return Ok(Some((link.cid, path)));
-            }
-
-            let (n_shared, rest) = &directory.parent_path;
-            self.path.truncate(*n_shared);
-            self.path.extend_from_slice(rest);
-            self.open.pop();
-        }
-        Ok(self.root.take())
-    }
-
-    /// Checks an entry against the length and depth limits, and against earlier symbolic links.
-    fn check(&mut self, entry: &Entry, path: &[u8]) -> Result<(), String> {
-        let target = match &entry.kind {
-            EntryKind::Symlink(target) => Some(&target[..]),
-            _ => None,
-        };
-
-        for (what, text) in [("path", path), ("target", target.unwrap_or_default())] {
-            if text.len() > MAX_PATH_BYTES {
-                return Err(format!(
-                    "its {what} has {} bytes, the limit is {MAX_PATH_BYTES}",
-                    text.len()
-                ));
-            }
-        }
-
-        if target.is_some_and(|target| target.contains(&0)) {
-            return Err("its target has a NUL byte".into());
-        }
-
-        // The limit applies to both the number of open directories and the depth of the path. They
-        // can differ, because entry names may contain `..` or `/`.
-        if entry.kind == EntryKind::Directory
-            && self.open.len().max(paths::depth(path)) >= MAX_DEPTH
-        {
-            return Err(format!(
-                "the tree is nested too deep, the limit is {MAX_DEPTH} levels"
-            ));
-        }
-
-        self.symlinks.admit(path, target)
-    }
-
-    /// Opens a directory and pushes it onto the stack of open directories.
-    async fn enter(&mut self, cid: Cid, path: Vec<u8>) -> Result<(), Error> {
-        let max_bytes = self
-            .open
-            .last()
-            .map_or(MAX_LINK_BYTES, |parent| parent.entries.unused_bytes());
-        let entries = Entries::open_within(&self.source, cid, max_bytes).await?;
-        let entries = entries.ok_or_else(|| Error::message(format!("{cid} is no directory")))?;
-
-        // Checking the names now lets an invalid name in the root directory fail the request before
-        // the response starts.
-        let depth = paths::depth(&path);
-        for name in entries.known_names() {
-            paths::check_name(name, depth).map_err(|why| bad_name(&cid, name, why))?;
-        }
-
-        let n_shared = self
-            .path
-            .iter()
-            .zip(&path)
-            .take_while(|(one, other)| one == other)
-            .count();
-        let parent_path = (n_shared, self.path[n_shared..].to_vec());
-        self.path = path;
-        self.open.push(OpenDirectory {
-            cid,
-            entries,
-            parent_path,
-        });
-        Ok(())
-    }
-}
-
-fn bad_name(directory: &Cid, name: &[u8], why: &str) -> Error {
-    Error::message(format!(
-        "the entry {:?} of {directory} cannot be packed: {why}",
-        shown(name)
-    ))
-}
-
-/// Returns the last [`MAX_SHOWN_BYTES`] bytes of a name for use in an error message.
-fn shown(name: &[u8]) -> std::borrow::Cow<'_, str> {
-    String::from_utf8_lossy(&name[name.len().saturating_sub(MAX_SHOWN_BYTES)..])
 }
 
 /// Encodes the tar header of an entry, preceded by a PAX extended header if necessary.
@@ -375,9 +187,8 @@ fn ustar(name: &[u8], kind: u8, mode: u32, size: u64, target: &[u8], mtime: i64)
 
 #[cfg(test)]
 mod tests {
-    use futures::TryStreamExt as _;
-
     use super::*;
+    use crate::read::unixfs;
     use crate::testing;
 
     #[tokio::test]

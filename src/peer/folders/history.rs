@@ -6,6 +6,7 @@ use cluster_api::{Error, ErrorKind, Result};
 use cluster_types::backoff::Policy;
 use cluster_types::{
     ChangedFolder, ContentEntry, FileKind, FolderChange, FolderMoment, FolderRequest, PathVersion,
+    RemovedPath,
 };
 use folders::history::Found;
 use folders::{Contact, Folder, FolderPath, Host as _, Progress};
@@ -36,6 +37,16 @@ impl Cluster {
         };
 
         let described = stream::iter(found).map(|found| self.describe(found));
+        described.buffered(MAX_CONCURRENT_READS).try_collect().await
+    }
+
+    pub(crate) async fn read_removals(&self, name: &str) -> Result<Vec<RemovedPath>> {
+        let removals = self.inner.folders.host.job(name).removals().await?;
+
+        let described = stream::iter(removals).map(|removal| async move {
+            let content = self.describe(removal.found).await?;
+            Ok(RemovedPath::new(&removal.names, removal.time, content))
+        });
         described.buffered(MAX_CONCURRENT_READS).try_collect().await
     }
 

@@ -13,7 +13,7 @@ use ipld::read::{BlockSource, NewBlockSource, NewFilter};
 
 use super::daemons::{Daemons, returns_content, run_on};
 use super::holders::{Fetchable, Holders};
-use super::reader::Reader;
+use super::reader::{Reader, zip_of};
 use crate::handles::Handles;
 use crate::links::OpenLink;
 use crate::memory::{Memory, Share};
@@ -135,10 +135,11 @@ impl Content {
         &self,
         caller: Caller<'_>,
         path: &ContentPath,
+        offset: u64,
     ) -> Result<Items<ContentEntry>> {
         let memory = self.admit(caller).await?;
         let reader = self.reader(caller, path, false)?;
-        Ok(holding(memory, reader.list().await?))
+        Ok(holding(memory, reader.list(offset).await?))
     }
 
     pub(crate) async fn read(
@@ -179,6 +180,20 @@ impl Content {
         let memory = self.admit(caller).await?;
         let reader = self.reader(caller, path, false)?;
         Ok(holding(memory, reader.tree(from).await?))
+    }
+
+    pub(crate) async fn zip(
+        &self,
+        caller: Caller<'_>,
+        entries: &[(Vec<u8>, ContentPath)],
+    ) -> Result<Items<Bytes>> {
+        let memory = self.admit(caller).await?;
+
+        let mut readers = Vec::new();
+        for (name, path) in entries {
+            readers.push((name.clone(), self.reader(caller, path, false)?));
+        }
+        Ok(holding(memory, zip_of(readers)))
     }
 
     /// Checks that the caller may read content, and waits for the memory of its request.

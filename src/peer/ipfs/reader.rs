@@ -15,11 +15,12 @@ use cluster_types::go::time::Time;
 use cluster_types::{Block, Cid, ContentEntry, ContentFormat, ContentPath, FileKind, byte_text};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::pb::PbLink;
+use ipld::read::archive::{self, OnDenied, Piece};
 use ipld::read::car::{self, ExportScope, ExportSpec};
 use ipld::read::directory::Entries;
 use ipld::read::path::{self, Namespace, Path};
 use ipld::read::walk::MAX_VISITED;
-use ipld::read::{BlockSource, Error, Filter, Source, tar, tree, unixfs};
+use ipld::read::{BlockSource, Error, Filter, Source, tar, tree, unixfs, zip};
 use macros::outline_futures;
 
 /// Number of entries of a directory, or of listed blocks, that are read at a time.
@@ -102,8 +103,8 @@ impl Reader {
         }
     }
 
-    /// Lists the directory at the path.
-    pub(super) async fn list(self) -> api::Result<Items<ContentEntry>> {
+    /// Lists the directory at the path, without its first `offset` entries.
+    pub(super) async fn list(self, offset: u64) -> api::Result<Items<ContentEntry>> {
         let name = self.path.name();
         let (source, cid) = self.open().await.map_err(api_error)?;
         let entry = describe(&source, cid, &name).await.map_err(api_error)?;
@@ -112,9 +113,15 @@ impl Reader {
             FileKind::Directory => Entries::open(&source, cid).await.map_err(api_error)?,
             _ => None,
         };
-        let entries = entries.ok_or_else(|| {
+        let mut entries = entries.ok_or_else(|| {
             api::Error::bad_request(format!("{:?} is not a directory", entry.name))
         })?;
+
+        for _ in 0..offset {
+            if entries.next().await.map_err(api_error)?.is_none() {
+                break;
+            }
+        }
 
         let links = stream::try_unfold(entries, |mut entries| async move {
             Ok::<_, Error>(entries.next().await?.map(|link| (link, entries)))
@@ -133,13 +140,24 @@ impl Reader {
         ))
     }
 
+    const fn on_denied(&self) -> OnDenied {
+        match self.shared_as {
+            Some(_) => OnDenied::Skip,
+            None => OnDenied::Fail,
+        }
+    }
+
+    /// Streams the tree at the path for an archive, in which it is called `name`.
+    async fn walk(self, name: Vec<u8>) -> Result<impl Stream<Item = Result<Piece, Error>>, Error> {
+        let on_denied = self.on_denied();
+        let (source, cid) = self.open().await?;
+        Ok(archive::walk(source, cid, name, on_denied))
+    }
+
     /// Streams the content at the path.
     pub(super) async fn read(self, format: ContentFormat) -> api::Result<Items<Bytes>> {
         let name = self.path.name();
-        let on_denied = match self.shared_as {
-            Some(_) => tar::OnDenied::Skip,
-            None => tar::OnDenied::Fail,
-        };
+        let on_denied = self.on_denied();
         let (source, cid) = self.open().await.map_err(api_error)?;
 
         match format {
@@ -185,6 +203,12 @@ impl Reader {
             ContentFormat::Raw => Ok(items(stream::iter([source.block(cid).await]))),
         }
     }
+}
+
+/// Streams a ZIP file that has the content of each reader under a name.
+pub(super) fn zip_of(entries: Vec<(Vec<u8>, Reader)>) -> Items<Bytes> {
+    let trees = stream::iter(entries).then(|(name, reader)| reader.walk(name));
+    items(zip::pack(trees.try_flatten().boxed(), Time::now().unix()))
 }
 
 /// Streams a CAR file with the root `root` that contains exactly the blocks `cids`. It fails before

@@ -47,6 +47,27 @@ pub(super) fn choose(
         .ok_or_else(|| no_address(own.may_have_domain))
 }
 
+/// Returns whether the configuration has an address that other machines can reach.
+pub(super) fn is_reachable(find: Option<&AddressFinder>) -> bool {
+    let own = find.map(|find| find()).unwrap_or_default();
+    own.public.is_some() || own.remote.is_some()
+}
+
+/// Chooses the URL with which a sign-in link starts. The gateway's domain does not serve the web UI.
+pub(super) fn choose_for_web_ui(
+    reached_at: &str,
+    find: Option<&AddressFinder>,
+) -> Result<(String, Reach)> {
+    let remote = find.and_then(|find| find().remote);
+    let used = parse_address(reached_at);
+    match remote {
+        Some(remote) if !matches!(used, Ok((_, Reach::LocalNetwork | Reach::Internet))) => {
+            parse_address(&remote)
+        }
+        _ => used,
+    }
+}
+
 /// Explains how a peer gets an address that others can reach.
 fn no_address(may_have_domain: bool) -> Error {
     let for_internet = if may_have_domain {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use cluster_api::{ClusterApi, Error, ErrorKind, LinkApi, Result, Session};
 use cluster_types::{
-    ContentEntry, ContentPath, CreatedLink, FileKind, LINK_PREFIX, LinkRequest, Pin, Scope,
-    TokenRequest, check_token_name, link_segment,
+    ContentEntry, ContentPath, CreatedLink, CreatedToken, FileKind, LINK_PREFIX, LinkRequest, Pin,
+    Scope, TokenRequest, check_token_name, link_segment,
 };
 use macros::outline_futures;
 use wire::tokens::{LinkSource, LinkState};
@@ -151,6 +151,42 @@ impl LinkApi for Cluster {
             ..Self::of(Arc::clone(&self.inner))
         });
         Ok((Session { token, api }, path))
+    }
+
+    fn has_address(&self) -> bool {
+        address::is_reachable(self.inner.link_addresses.get())
+    }
+
+    async fn create_sign_in(
+        &self,
+        token_name: &str,
+        reached_at: &str,
+        creator: &str,
+    ) -> Result<CreatedLink> {
+        refuse_follower(&self.inner.config)?;
+        let addresses = self.inner.link_addresses.get();
+        let (address, reach) = address::choose_for_web_ui(reached_at, addresses)?;
+        let tokens = self.token_registry()?;
+        let created = tokens.create_sign_in(token_name, creator).await?;
+
+        // A browser does not send the fragment, so no log gets the secret.
+        let link = format!("{address}/ui/#/sign-in/{}", created.token);
+        let warning = match reach {
+            Reach::Machine => "the link works only on this machine",
+            Reach::LocalNetwork => "the link works only in your own network",
+            Reach::Internet => "",
+        };
+        Ok(CreatedLink::new(
+            link,
+            created.token,
+            created.details,
+            warning.to_owned(),
+        ))
+    }
+
+    async fn sign_in(&self, secret: &str) -> Result<CreatedToken> {
+        refuse_follower(&self.inner.config)?;
+        self.token_registry()?.sign_in(secret).await
     }
 }
 

@@ -7,7 +7,7 @@ use cluster_api::{Error, FolderUpload, LocalBlocks, NameApi, Publication, Result
 use cluster_types::go::time::Duration;
 use cluster_types::{
     ChangedFolder, CreatedToken, FolderMoment, FolderRequest, NameVersion, PathVersion,
-    PublishedName, Scope, TokenRequest, check_publishable_names, check_published_name,
+    PublishedName, RemovedPath, Scope, TokenRequest, check_publishable_names, check_published_name,
     check_token_name,
 };
 use futures::{TryStreamExt as _, future};
@@ -184,6 +184,10 @@ impl NameApi for Cluster {
         moment: Option<FolderMoment>,
     ) -> Result<Vec<PathVersion>> {
         Box::pin(self.read_history(name, path, moment)).await
+    }
+
+    async fn removed_paths(&self, name: &str) -> Result<Vec<RemovedPath>> {
+        Box::pin(self.read_removals(name)).await
     }
 
     async fn purge_path(

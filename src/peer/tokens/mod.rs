@@ -13,6 +13,7 @@ mod quotas;
 mod registry;
 mod revocations;
 mod set;
+mod sign_in;
 mod sync;
 
 use std::collections::{HashMap, HashSet};
@@ -169,7 +170,7 @@ impl Tokens {
         })
     }
 
-    /// Returns all tokens, oldest first.
+    /// Returns all tokens except those of sign-in links, oldest first.
     pub fn list(&self) -> Vec<ListedToken> {
         let snapshot = self.registry.snapshot();
         let listed = |record: &Record| {
@@ -185,7 +186,9 @@ impl Tokens {
             listed
         };
 
-        let mut tokens: Vec<ListedToken> = snapshot.set.records().map(listed).collect();
+        let records = snapshot.set.records();
+        let records = records.filter(|record| record.publish != [set::SIGN_IN]);
+        let mut tokens: Vec<ListedToken> = records.map(listed).collect();
         tokens.sort_by_cached_key(|token| (token.details.created_at, token.details.name.clone()));
         tokens
     }
@@ -224,10 +227,12 @@ impl Tokens {
         };
 
         let matching: Vec<Token> = self
-            .list()
-            .into_iter()
-            .map(|token| token.details)
-            .filter(&is_wanted)
+            .registry
+            .snapshot()
+            .set
+            .records()
+            .filter(|record| is_wanted(&record.token))
+            .map(|record| record.token.clone())
             .collect();
         if matching.is_empty() {
             return Err(unknown_token(name_or_id));
@@ -270,7 +275,7 @@ impl Tokens {
     /// Returns the token that has this secret. Fails if the token is unknown, revoked or expired, or
     /// is that of a link.
     pub async fn verify(&self, secret: &str) -> Result<Token> {
-        if set::is_link(secret) {
+        if set::is_link(secret) || set::signs_in_as(secret).is_some() {
             return Err(unauthorized("the secret of a link works only in that link"));
         }
         self.find_active(secret).await
@@ -372,7 +377,10 @@ fn check_room_for(name: &str, set: &TokenSet) -> Result<()> {
             "a token named {name} exists already; revoke it or choose another name"
         )));
     }
+    check_limit(set)
+}
 
+fn check_limit(set: &TokenSet) -> Result<()> {
     if set.records().len() >= MAX_TOKENS {
         return Err(Error::bad_request(format!(
             "the cluster has {MAX_TOKENS} tokens, which is the limit"

@@ -24,6 +24,12 @@ const OWN_SUFFIX: &str = "own";
 /// The end of the secret of a link. It is not hexadecimal either.
 const LINK_SUFFIX: &str = "link";
 
+/// Stands for a sign-in link in the list of names of a token's record.
+pub(super) const SIGN_IN: &str = "(sign-in)";
+
+/// In the secret of a sign-in link, this precedes the ID of the token whose access it gives.
+const SIGN_IN_MARK: &str = "for";
+
 /// Maximum length of the path that a link shares.
 pub(crate) const MAX_SHARE_BYTES: usize = 600;
 
@@ -95,6 +101,22 @@ pub(super) fn into_link((record, secret): (Record, String), path: String) -> (Re
     (record, secret)
 }
 
+/// Turns a new token without limits into a sign-in link for the token with the ID `token_id`.
+pub(super) fn into_sign_in((record, secret): (Record, String), token_id: &str) -> (Record, String) {
+    let secret = format!("{secret}_{SIGN_IN_MARK}{token_id}");
+    let record = Record {
+        sha256: hash(&secret),
+        publish: vec![SIGN_IN.to_owned()],
+        ..record
+    };
+    (record, secret)
+}
+
+/// Returns the ID of the token whose access a secret gives, if it is that of a sign-in link.
+pub(super) fn signs_in_as(secret: &str) -> Option<&str> {
+    encoded_names(secret)?.strip_prefix(SIGN_IN_MARK)
+}
+
 /// Returns whether a secret is that of a link. The hash covers that too.
 pub(super) fn is_link(secret: &str) -> bool {
     encoded_names(secret) == Some(LINK_SUFFIX)
@@ -142,6 +164,7 @@ fn hash(secret: &str) -> String {
     let domain = match encoded_names(secret) {
         Some(OWN_SUFFIX) => "own:",
         Some(LINK_SUFFIX) => "link:",
+        Some(_) if signs_in_as(secret).is_some() => "sign-in:",
         Some(_) => "publish:",
         None => "",
     };
@@ -232,7 +255,8 @@ impl TokenSet {
             }
 
             record.created_by = plain_creator(&record.created_by);
-            if record.publish != [OWN] && check_publishable_names(&record.publish).is_err() {
+            let is_mark = record.publish == [OWN] || record.publish == [SIGN_IN];
+            if !is_mark && check_publishable_names(&record.publish).is_err() {
                 record.publish.clear();
             }
             if record.share.len() > MAX_SHARE_BYTES {

@@ -263,6 +263,12 @@ impl Browser {
         self.wait(expression);
     }
 
+    /// Lets [`Self::wait_after_reload`] wait for a further reload.
+    pub(crate) fn forget_reloads(&mut self) {
+        self.requests.retain(|url| url.ends_with("/ui/app.js"));
+        self.requests.truncate(1);
+    }
+
     /// Waits until the page shows `text`.
     pub(crate) fn wait_for(&mut self, text: &str) {
         self.wait(&format!(
@@ -283,8 +289,19 @@ impl Browser {
         let find = format!(
             "[...document.querySelectorAll('button, a')]\
              .find((one) => one.innerText.trim() === {} && one.checkVisibility() \
-             && !one.disabled && !one.hasAttribute('aria-busy'))",
+             && !one.disabled && !one.hasAttribute('aria-busy') && !one.closest('[inert]') \
+             && (one.closest('dialog') || !document.querySelector('dialog[open]')))",
             json!(text)
+        );
+        self.call_on(&find, "click");
+    }
+
+    /// Clicks the control whose `aria-label` is `label`, once it is not busy.
+    pub(crate) fn press_labelled(&mut self, label: &str) {
+        let find = format!(
+            "[...document.querySelectorAll('[aria-label]:not([aria-busy])')]\
+             .find((one) => one.ariaLabel === {} && !one.closest('[inert]'))",
+            json!(label)
         );
         self.call_on(&find, "click");
     }
@@ -351,15 +368,19 @@ impl Browser {
         }
     }
 
-    /// Presses a key: `Tab`, `Enter` or `Escape`.
+    /// Presses a key: `Tab`, `Enter`, `Space`, `ArrowLeft`, `ArrowRight` or `Escape`.
     pub(crate) fn key(&mut self, key: &str) {
         let (code, text) = match key {
             "Tab" => (9, None),
             "Enter" => (13, Some("\r")),
+            "Space" => (32, Some(" ")),
+            "ArrowLeft" => (37, None),
+            "ArrowRight" => (39, None),
             _ => (27, None),
         };
+        let name = if key == "Space" { " " } else { key };
         let mut event =
-            json!({ "type": "keyDown", "key": key, "code": key, "windowsVirtualKeyCode": code });
+            json!({ "type": "keyDown", "key": name, "code": key, "windowsVirtualKeyCode": code });
         if let Some(text) = text {
             event["text"] = text.into();
         }

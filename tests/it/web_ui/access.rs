@@ -59,8 +59,8 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
         ["quiet.wav", "fake.pdf"].map(|name| ctl(&["add", "-Q", "--wait", name]).trim().to_owned());
 
     browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
-    browser.wait_for("docs@2");
-    assert!(!browser.text().contains("docs@1") && browser.text().contains("Upload"));
+    browser.wait_for("quiet.wav");
+    assert!(!browser.text().contains("docs@") && browser.text().contains("Upload"));
     browser.eval(
         "(async () => { const { token } = await (await fetch('/tokens?name=guest&scope=read', \
          { method: 'POST' })).json(); \
@@ -68,7 +68,7 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
     );
     browser.call("Page.reload", serde_json::json!({}));
     browser.wait_after_reload("/Sign out[^]*quiet.wav/.test(document.body.innerText)");
-    for absent in ["Upload", "Tokens", "Select this page"] {
+    for absent in ["Upload", "People", "Shared", "New folder"] {
         assert!(!browser.text().contains(absent), "{absent}");
     }
 
@@ -82,9 +82,10 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
     assert_ne!(browser.eval("document.title"), "taken");
 
     browser.go("#/name/docs");
-    browser.wait_for("Open the site");
-    assert!(!browser.text().contains("Roll back"));
-    let site = browser.eval("document.querySelector('main a[target]').href");
+    browser.wait_for("Version 1");
+    browser.wait_for("Open");
+    assert!(!browser.text().contains("Restore"));
+    let site = browser.eval("document.querySelector('.panel a[target]').href");
     assert_eq!(
         reqwest::get(site.as_str().unwrap())
             .await
@@ -94,40 +95,4 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
             .unwrap(),
         "second"
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn guest_opens_removes_and_restores_her_upload() {
-    let Some(mut browser) = Browser::start() else {
-        return;
-    };
-    let dir = tempfile::tempdir().unwrap();
-    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
-    let ctl = |args: &[&str]| stdout(ctl_at(&demo.peers()[0].rest.to_string(), dir.path(), args));
-    std::fs::write(dir.path().join("thesis.txt"), "chapter one").unwrap();
-    let token = ctl(&["token", "create", "--name", "anna", "--scope", "own"]);
-    let token = token.trim();
-    // On loopback, the token needs no `--force-http`.
-    ctl(&["--token", token, "add", "--wait", "thesis.txt"]);
-
-    browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
-    browser.eval(&format!(
-        "sessionStorage.setItem(`ipfs-cluster authorization ${{location.origin}}/`, 'Bearer {token}')"
-    ));
-    browser.call("Page.reload", serde_json::json!({}));
-    browser.wait_after_reload("/Sign out[^]*thesis.txt/.test(document.body.innerText)");
-    browser.wait("document.querySelector('#privacy:not([data-privacy=unknown])')");
-    browser.eval("document.querySelector('main a[href^=\"#/pin/\"]').click()");
-
-    browser.wait_for("chapter one");
-    assert!(browser.text().contains("Download") && browser.text().contains("thesis.txt"));
-
-    browser.go("#/files");
-    browser.wait("document.querySelector('tbody input').click() === undefined");
-    browser.press("Remove selected");
-    browser.wait_for("while there is room");
-    browser.eval("document.getElementById('question-yes').click()");
-    browser.wait_for("Removed “thesis.txt”.");
-    browser.press("Undo");
-    browser.wait("/thesis.txt/.test(document.querySelector('tbody')?.innerText)");
 }

@@ -17,6 +17,7 @@ use crate::drivers::browser::Browser;
 use crate::node::cluster as node_cluster;
 use crate::web_ui::basics::{check_accessible_names, served, served_behind};
 use crate::web_ui::peers::{address, listen_on};
+use crate::web_ui::session::confirm;
 
 /// Presses a button, fills in the dialog that it opens, confirms it, and waits until it has closed.
 fn submit(browser: &mut Browser, button: &str, fields: &[(&str, &str)]) {
@@ -25,20 +26,8 @@ fn submit(browser: &mut Browser, button: &str, fields: &[(&str, &str)]) {
     browser.wait("!document.getElementById('question').open");
 }
 
-/// Fills in the open dialog and confirms it.
-fn confirm(browser: &mut Browser, fields: &[(&str, &str)]) {
-    browser.wait("document.getElementById('question').open");
-    for (name, value) in fields {
-        browser.eval(&format!(
-            "document.querySelector('#question [name={name}]').value = {}",
-            json!(value)
-        ));
-    }
-    browser.eval("document.getElementById('question-yes').click()");
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn pins_peers_and_tokens_can_be_managed() {
+async fn pins_and_peers_can_be_managed() {
     let Some(mut browser) = Browser::start() else {
         return;
     };
@@ -50,7 +39,7 @@ async fn pins_peers_and_tokens_can_be_managed() {
         }
     })
     .await;
-    browser.open(&address(port));
+    browser.open(&format!("{}#/overview", address(port)));
     browser.wait("document.querySelectorAll('tbody .badge.good').length === 3");
     // The CID contains its content, so no peer has to fetch it.
     let pin = "fetch('../pins/bafkqabdsnuqgc?name=draft&meta-owner=ann&replication=1', { method: 'POST' }).then((r) => r.status)";
@@ -68,13 +57,12 @@ async fn pins_peers_and_tokens_can_be_managed() {
     drain_and_undrain(&mut browser, "Replace");
     members.peers[2].kill();
     remove_offline_peer(&mut browser);
-    create_and_revoke_token(&mut browser);
     reload_activity(&mut browser);
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 
 fn search_by_cid_prefix(browser: &mut Browser) {
-    browser.go("#/files?text=bafkqabd");
+    browser.go("#/pins?text=bafkqabd");
     browser.press("draft");
 }
 
@@ -88,7 +76,7 @@ fn correct_refused_edit(browser: &mut Browser) {
     );
     confirm(browser, &[("expire-in", "30d")]);
     browser.wait_for("Saved.");
-    browser.wait("document.querySelector('h1').innerText === 'second draft'");
+    browser.wait("document.getElementById('panel-title').innerText === 'second draft'");
     assert!(
         browser
             .requests
@@ -103,8 +91,8 @@ fn edit_pin(browser: &mut Browser) {
         "Edit",
         &[("name", "final"), ("added", "year=2026")],
     );
-    browser.wait("document.querySelector('h1').innerText === 'final'");
-    browser.wait("/owner\\s+ann\\s+year\\s+2026/.test(document.querySelector('.facts').innerText)");
+    browser.wait("document.getElementById('panel-title').innerText === 'final'");
+    browser.wait("/owner\\s+ann\\s+year\\s+2026/.test(document.querySelector('.panel').innerText)");
 }
 
 fn move_replica(browser: &mut Browser) {
@@ -124,7 +112,7 @@ fn decline_to_overwrite_pin(browser: &mut Browser) {
 }
 
 fn set_copies_of_selection(browser: &mut Browser) {
-    browser.go("#/files");
+    browser.go("#/pins");
     browser.wait("document.querySelector('tbody input').click() === undefined");
     submit(
         browser,
@@ -140,7 +128,7 @@ fn unpin_selection(browser: &mut Browser) {
     browser.wait("!document.querySelector('tbody input').checked");
     browser.eval("document.querySelector('tbody input').click()");
     submit(browser, "Remove selected", &[]);
-    browser.wait_for("Nothing is stored yet.");
+    browser.wait_for("Nothing is pinned.");
 }
 
 fn start_and_end_maintenance(browser: &mut Browser) {
@@ -168,24 +156,6 @@ fn remove_offline_peer(browser: &mut Browser) {
     assert!((0..600).any(|_| browser.eval(is_missing) == true));
     submit(browser, "Remove", &[]);
     browser.wait_for("The peer was removed.");
-}
-
-fn create_and_revoke_token(browser: &mut Browser) {
-    browser.go("#/tokens");
-    submit(
-        browser,
-        "Create token",
-        &[("name", "backup"), ("lifetime", "30d")],
-    );
-    browser.wait_for("ipfsc_");
-    submit(browser, "Revoke", &[]);
-    browser.wait("/backup[^]*revoked/.test(document.querySelector('tbody').innerText)");
-
-    let guest = [("name", "eva"), ("scope", "own"), ("quota", "5GB")];
-    submit(browser, "Create token", &guest);
-    browser.wait_for("own, up to 5");
-    submit(browser, "Quota", &[("quota", "20GB")]);
-    browser.wait_for("own, up to 20");
 }
 
 fn reload_activity(browser: &mut Browser) {
@@ -317,7 +287,7 @@ async fn claims_are_listed_and_their_metadata_is_hidden() {
     browser.press("Remove");
     browser.wait_for(r#"It is needed by the token "ci"."#);
     browser.press("Cancel");
-    browser.go("#/files");
+    browser.go("#/pins");
     browser.wait("document.querySelector('tbody input').click() === undefined");
     browser.press("Remove selected");
     browser.wait_for(r#"It is needed by the token "ci"."#);
@@ -372,7 +342,7 @@ async fn removed_pins_are_restored_and_forgotten() {
             .any(|url| url.ends_with(&format!("/removed/{}/restore?if-present=true", cid(1))))
     );
 
-    browser.press("Removed");
+    browser.press("Trash");
     browser.wait_for("Only the 300 most recent removals are shown.");
     assert_eq!(
         browser.eval("document.querySelectorAll('tbody tr').length"),
@@ -381,6 +351,7 @@ async fn removed_pins_are_restored_and_forgotten() {
     browser.press("Restore");
     browser.wait_for("stay incomplete unless another IPFS node provides the content");
 
+    browser.eval("document.querySelector('main > div > details').open = true");
     submit(&mut browser, "Restore the last day", &[]);
     browser.wait_for("Restored 3 files. The content of 1 is still there.");
     assert!(
@@ -400,8 +371,8 @@ async fn removed_pins_are_restored_and_forgotten() {
     assert_eq!(browser.eval(groups), expected);
     check_accessible_names(&mut browser, "removed");
 
-    submit(&mut browser, "Forget", &[]);
-    browser.wait_for("The file was forgotten.");
+    submit(&mut browser, "Delete", &[]);
+    browser.wait_for("Deleted “old0”.");
     assert!(
         browser
             .requests
@@ -448,7 +419,7 @@ async fn uploading_again_keeps_name_metadata_and_replicas() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("letter.txt");
     std::fs::write(&file, "Dear all").unwrap();
-    browser.open(&address(port));
+    browser.open(&format!("{}#/overview", address(port)));
     browser.wait("document.querySelectorAll('tbody .badge.good').length === 3");
     assert_eq!(upload(&mut browser, &file, "", 1)[0], "letter.txt");
 
@@ -463,7 +434,7 @@ async fn uploading_again_keeps_name_metadata_and_replicas() {
     browser
         .wait("document.querySelector('#question[open] [name=everywhere]').click() === undefined");
     confirm(&mut browser, &fields);
-    browser.wait("document.querySelector('h1').innerText === 'invitation'");
+    browser.wait("document.getElementById('panel-title').innerText === 'invitation'");
 
     assert_eq!(
         upload(&mut browser, &file, "", 2),

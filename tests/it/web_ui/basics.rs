@@ -20,12 +20,12 @@ use test_support::{cid, eventually};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::apis::content::{ctl_at, stdout};
 use crate::drivers::browser::Browser;
 
 /// A pin name that would create an image element if the UI failed to escape it.
 const MARKUP: &str = "<img src=x onerror=\"document.title='taken'\">\n&amp;";
 
-/// The text of the file whose preview is in the manual.
 const NOTES: &str = "Harbour archive, spring edition\n\n- 214 new photos of the old shipyard\n\
                      - Both lectures now have subtitles\n- The map shows the eastern pier\n";
 
@@ -174,7 +174,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.set_screen(1280, 800, false);
     browser.open(&url(&peer.rest));
     browser.wait("location.pathname === '/ui/'");
-    browser.wait("document.querySelector('[data-health]')");
+    browser.wait("location.hash === '#/files'");
     browser.go("#/peers");
     browser.wait_for("ipfs-cluster-service invite");
     browser.wait("[...document.querySelectorAll('tbody tr')].filter((row) => row.innerText.includes('online')).length === 3");
@@ -243,6 +243,8 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     client.pin(raw, &options).await.unwrap();
     browser.go("#/files");
     browser.wait_for("onerror=");
+    browser.go("#/pins");
+    browser.wait_for("onerror=");
     assert_eq!(
         browser.eval("document.querySelectorAll('main img').length"),
         0
@@ -250,13 +252,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     client.unpin(raw).await.unwrap();
     browser.wait("!document.body.innerText.includes('onerror=')");
     browser.wait("document.querySelectorAll('tbody tr').length === 6 && document.body.innerText.match(/[23] copies/g)?.length === 6");
-    check_accessible_names(&mut browser, "files");
-    browser.press("Dismiss");
-    save_screenshot(&mut browser, "files.png");
-    browser.press("release notes.txt");
-    browser.wait("document.querySelector('pre') && document.body.innerText.includes('3 copies')");
-    save_screenshot(&mut browser, "pin.png");
-    browser.press("All files");
+    check_accessible_names(&mut browser, "pins");
 
     browser.fill("input[type=search]", "LECTURE");
     browser.wait("document.querySelectorAll('tbody tr').length === 2");
@@ -267,8 +263,9 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.wait("document.querySelector('tbody th').innerText === 'lecture 1.webm'");
 
     browser.eval("document.querySelector('tbody a').click()");
-    browser.wait("document.querySelector('h1').innerText === 'lecture 1.webm' && document.querySelectorAll('tbody tr').length === 3");
+    browser.wait("document.getElementById('panel-title').innerText === 'lecture 1.webm' && document.querySelectorAll('.panel tbody tr').length === 3");
     check_accessible_names(&mut browser, "pin");
+    browser.wait("document.querySelector('.panel a[target]')");
     let file = browser
         .eval("[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open').href");
     let served = reqwest::get(file.as_str().unwrap()).await.unwrap();
@@ -282,9 +279,11 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.press("Remove");
     browser.wait("document.getElementById('question').open");
     browser.eval("document.getElementById('question-yes').click()");
-    // After the unpin, the pin list must keep its search filter and no longer show the removed pin.
-    browser.wait("location.hash === '#/files?text=LECTURE&order=name' && document.querySelectorAll('tbody tr').length === 1");
+    browser
+        .wait("location.hash === '#/files' && document.querySelectorAll('tbody tr').length === 5");
     assert_eq!(client.allocations("all").count().await, 5);
+
+    save_pictures_of_files(&mut browser, &peer.rest, dir.path());
 
     browser.go("#/peers");
     browser.wait("document.querySelectorAll('tbody tr').length === 3");
@@ -294,7 +293,8 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     for (width, is_dark) in [(360, true), (2560, false)] {
         browser.set_screen(width, 800, is_dark);
         for page in [
-            "overview", "peers", "files", "errors", "replicas", "tokens", "add", "activity",
+            "overview", "peers", "files", "shared", "trash", "people", "errors", "replicas",
+            "pins", "add", "activity",
         ] {
             browser.go(&format!("#/{page}"));
             let title = page.replace("replicas", "copies");
@@ -318,6 +318,46 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     demo.stop().await;
 }
 
+/// Saves the manual's pictures of the file browser if `BLESS` is set.
+fn save_pictures_of_files(browser: &mut Browser, rest: &Multiaddr, dir: &Path) {
+    if std::env::var_os("BLESS").is_none() {
+        return;
+    }
+
+    let ctl = |args: &[&str]| stdout(ctl_at(&rest.to_string(), dir, args));
+    for n in 1..=15 {
+        std::fs::write(dir.join("sea.svg"), seascape(n)).unwrap();
+        ctl(&["put", "sea.svg", &format!("harbour/pier {n}.svg")]);
+    }
+    std::fs::write(dir.join("draft.txt"), "Harbour archive").unwrap();
+    for source in ["draft.txt", "release notes.txt"] {
+        ctl(&["put", source, "papers/notes.txt"]);
+    }
+
+    browser.press("Dismiss");
+    browser.wait_for("papers");
+    browser.press_labelled("Details papers");
+    browser.wait("/Version 1[^]*3 copies/.test(document.querySelector('.panel').innerText)");
+    browser.wait("!document.querySelector('.copies .badge')");
+    save_screenshot(browser, "files.png");
+
+    browser.press("harbour");
+    browser.wait("document.querySelectorAll('.frame img').length === 15");
+    save_screenshot(browser, "photos.png");
+}
+
+/// Draws a sun above the sea, in colours that depend on `n`.
+fn seascape(n: u32) -> String {
+    let sky = n * 37 % 80 + 170 * (n % 2);
+    let sun = 8 + n * 11 % 26;
+    format!(
+        r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 40 30">
+        <path d="M0 0h40v30H0z" fill="hsl({sky} 65% 80%)"/>
+        <circle cx="{sun}" cy="14" r="5" fill="hsl(42 95% 65%)"/>
+        <path d="M0 18q10-3 20 0t20 0v12H0z" fill="hsl(200 55% 40%)"/></svg>"#
+    )
+}
+
 /// Returns the CID that the UI shows next to a file name.
 fn cid_of(browser: &mut Browser, name: &str) -> cluster_compat::types::Cid {
     let find = format!(
@@ -333,12 +373,15 @@ pub(crate) async fn served(fake: &FakeCluster, config: HttpApi) -> (String, Join
     served_behind(fake, config, |handler| handler).await
 }
 
-/// Middleware that lists pins for a search of files, because the fake cluster knows nothing about
-/// files.
+/// Middleware that answers requests for files with pins, because the fake cluster knows nothing
+/// about files.
 fn files_as_pins(handler: Handler) -> Handler {
     Arc::new(move |mut request, peer| {
-        if let Some(query) = request.uri().to_string().strip_prefix("/files?filter=") {
+        let target = request.uri().to_string();
+        if let Some(query) = target.strip_prefix("/files?filter=") {
             *request.uri_mut() = format!("/allocations?filter={query}").parse().unwrap();
+        } else if let Some(cid) = target.strip_prefix("/files?cids=") {
+            *request.uri_mut() = format!("/allocations/{cid}").parse().unwrap();
         }
         handler(request, peer)
     })

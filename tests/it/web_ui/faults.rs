@@ -90,13 +90,13 @@ async fn ten_thousand_errors_are_counted_grouped_and_retried() {
     browser.wait_for("Retrying ");
     assert!(fake.calls().contains(&"recover_all".to_owned()));
 
-    browser.go("#/files");
+    browser.go("#/pins");
     browser.wait("document.querySelector('select[name=state]')");
     browser.eval(
         "document.querySelector('select[name=state]').selectedIndex = 1; \
          document.querySelector('select[name=state]').dispatchEvent(new Event('change'))",
     );
-    browser.wait_for("10,000 or more files");
+    browser.wait_for("10,000 or more pins");
     browser.press("Next");
     browser.wait_for("51 to 100");
     assert_eq!(browser.errors, Vec::<String>::new());
@@ -142,12 +142,13 @@ async fn unusual_names_and_errors_render_safely_on_a_small_screen() {
     for name in NAMES {
         let shown = serde_json::json!(name.replace('\u{202e}', r"\u{202e}"));
         let has_name = format!(
-            "[...document.querySelectorAll('tbody th')].some((one) => one.textContent === {shown})"
+            "[...document.querySelectorAll('tbody .name')].some((one) => one.textContent === {shown})"
         );
         assert_eq!(browser.eval(&has_name), true, "{name:?}");
     }
     for page in [
         "files",
+        "pins",
         "peers",
         "errors",
         "add",
@@ -201,6 +202,8 @@ async fn malformed_responses_are_reported_and_the_ui_keeps_working() {
     for page in [
         "peers",
         "files",
+        "pins",
+        "trash",
         "errors",
         "overview",
         &format!("pin/{}", cid(1)),
@@ -281,7 +284,7 @@ async fn search_and_unpin_work_with_the_keyboard_only() {
     browser.wait("document.querySelectorAll('tbody tr').length === 1");
     browser.tab_to("lighthouse");
     browser.key("Enter");
-    browser.wait("document.querySelector('h1').innerText === 'lighthouse'");
+    browser.wait("document.getElementById('viewer-title').innerText === 'lighthouse'");
     browser.tab_to("Remove");
     browser.key("Enter");
     browser.wait("document.getElementById('question').open");
@@ -299,7 +302,7 @@ async fn search_and_unpin_work_with_the_keyboard_only() {
     browser.wait("document.getElementById('question').open");
     browser.tab_to("Remove");
     browser.key("Enter");
-    browser.wait("location.hash === '#/files?text=light'");
+    browser.wait_for("Removed “lighthouse”.");
     assert_eq!(fake.pins().len(), 2);
     assert_eq!(browser.errors, Vec::<String>::new());
 }

@@ -1,4 +1,4 @@
-//! Tests the web UI's views of files and published names in Chromium.
+//! Tests the web UI's previews, downloads and uploads in Chromium.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -11,10 +11,10 @@ use cluster_compat::testing::cluster::FakeCluster;
 use http::StatusCode;
 use ipfs_cluster::daemon::demo::Demo;
 use serde_json::{Value, json};
-use test_support::eventually;
 
 use crate::drivers::browser::Browser;
 use crate::web_ui::basics::{check_accessible_names, check_width, served, served_behind, url};
+use crate::web_ui::session::{ROW_NAMES, Session, confirm, download, paths_in_zip};
 
 const PAGE: &str = "<script>document.title = 'taken'</script><h1>Hello</h1>";
 
@@ -62,7 +62,7 @@ fn write(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
 }
 
 /// Makes the page send `token` from now on, as after a sign-in.
-fn use_token(browser: &mut Browser, token: &str) {
+pub(super) fn use_token(browser: &mut Browser, token: &str) {
     let key = "`ipfs-cluster authorization ${location.origin}/`";
     browser.eval(&format!(
         "sessionStorage.setItem({key}, {})",
@@ -70,39 +70,11 @@ fn use_token(browser: &mut Browser, token: &str) {
     ));
 }
 
-/// Creates a token in the Tokens view, and returns its secret.
-fn create_token(browser: &mut Browser, scope: &str, published: &str) -> String {
-    browser.go("#/tokens");
-    browser.press("Create token");
-    browser.wait_for("sees and removes only its own files");
-    browser.fill("#question [name=name]", "guest");
-    browser.eval(&format!(
-        "{{ const form = document.querySelector('#question form').elements; form.scope.value = '{scope}'; \
-         form.scope.dispatchEvent(new Event('change')); form.publish.value = '{published}'; }}"
-    ));
-    browser.press("Create");
-    browser.wait_for("ipfsc_");
-    browser
-        .eval("document.querySelector('main code').innerText")
-        .as_str()
-        .unwrap()
-        .to_owned()
-}
-
-/// Presses a download button, and returns the content of the file that the browser saves.
-async fn download(browser: &mut Browser, button: &str, name: &str) -> Vec<u8> {
-    let dir = tempfile::tempdir().unwrap();
-    browser.call(
-        "Page.setDownloadBehavior",
-        json!({ "behavior": "allow", "downloadPath": dir.path() }),
-    );
-    browser.press(button);
-    let path = dir.path().join(name);
-    let is_saved = async || path.metadata().is_ok_and(|file| file.len() > 0);
-    eventually("the browser saves the file", is_saved)
-        .await
-        .unwrap();
-    std::fs::read(path).unwrap()
+/// Presses a button of the viewer or the side panel, and returns the file that the browser saves.
+async fn download_shown(browser: &mut Browser, name: &str) -> Vec<u8> {
+    let button = "document.querySelector(':is(.viewer, .panel) [title=Download]')";
+    let press = |browser: &mut Browser| browser.wait(&format!("{button}.click() === undefined"));
+    download(browser, name, press).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,11 +99,10 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     // The URL is that of an earlier release.
     browser.set_screen(360, 640, false);
     browser.open(&format!(
-        "{}/ui/#/pins?text=site",
+        "{}/ui/#/files?text=site",
         url(&demo.peers()[0].rest)
     ));
-    browser.wait("/^site\\s+\\d+ kB[^]*1 copy/.test(document.querySelector('tbody tr').innerText)");
-    assert_eq!(browser.eval("location.hash"), "#/files?text=site");
+    browser.wait("/^site\\s+\\d+ kB/.test(document.querySelector('tbody tr').innerText.trim())");
     assert_eq!(
         browser.eval("document.querySelector('tbody svg').ariaLabel"),
         "Folder"
@@ -142,61 +113,53 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     check_view(&mut browser, "files");
 
     browser.press("site");
-    browser.wait("document.querySelector('.entries')");
-    let entries = "[...document.querySelectorAll('.entries tbody th')].map((one) => one.innerText)";
+    browser.wait_for("long.txt");
     assert_eq!(
-        browser.eval(entries),
+        browser.eval(ROW_NAMES),
         json!(["café #1", "100%.bin", "index.html", "long.txt"])
     );
     check_view(&mut browser, "directory");
-    let tar = download(&mut browser, "Download as tar", "site.tar").await;
-    assert!(tar.windows(PAGE.len()).any(|part| part == PAGE.as_bytes()));
 
-    // With a token, the page itself has to fetch previews and downloads.
-    let token = create_token(&mut browser, "read", "");
+    // A download carries the token in a form.
+    let token = ctl(&demo, &["token", "create", "reader", "--scope", "read"]);
     use_token(&mut browser, &token);
     browser.go(&format!("#/pin/{root}"));
+    let zip = download_shown(&mut browser, "site.zip").await;
+    assert!(paths_in_zip(&zip).contains(&"site/café #1/logo.svg".to_owned()));
     browser.press("index.html");
     browser.wait(&format!(
         "document.querySelector('pre').textContent === {}",
         json!(PAGE)
     ));
     check_view(&mut browser, "text");
-    browser.press("site");
+    browser.press_labelled("Close");
     browser.press("café #1");
     browser.press("logo.svg");
-    browser.wait("document.querySelector('.content img[src^=\"data:\"]').naturalWidth === 40");
+    browser.wait("document.querySelector('.stage img[src^=\"data:\"]').naturalWidth === 40");
     check_view(&mut browser, "image");
-    assert_eq!(browser.eval("document.title"), "Browse – IPFS Cluster");
-    browser.eval("navigator.clipboard.writeText = async (text) => { window.copied = text; }");
-    browser.press("Copy link");
-    let link = browser.eval("window.copied");
+    assert_eq!(browser.eval("document.title"), "logo.svg – IPFS Cluster");
+    browser.press_labelled("Details");
+    let link = copy_link(&mut browser);
     assert_eq!(
-        reqwest::get(link.as_str().unwrap())
-            .await
-            .unwrap()
-            .text()
-            .await
-            .unwrap(),
+        reqwest::get(link).await.unwrap().text().await.unwrap(),
         DRAWING
     );
-    browser.press("site");
-    browser.press("long.txt");
+    browser.go(&format!("#/files/{root}/long.txt"));
     browser.wait_for("Only the first 64 kB are shown.");
     assert_eq!(
         browser.eval("document.querySelector('pre').textContent.length"),
         64_000 / 3
     );
-    browser.press("site");
-    browser.press("100%.bin");
+    browser.go(&format!("#/files/{root}/100%25.bin"));
     browser.wait_for("Only text, images, audio, video and PDF files have a preview.");
-    assert!(download(&mut browser, "Download", "100%.bin").await == binary);
+    assert!(download_shown(&mut browser, "100%.bin").await == binary);
     browser.go(&format!("#/browse/{root}/%2e%2e/%2e%2e/id"));
     browser.wait_for("This is not a valid path.");
     browser.go("#/files");
     browser.go(&format!("#/browse/{root}/..%2F..%2Fid"));
     browser.wait_for("This is not a valid path.");
     browser.go("#/files");
+    browser.wait_for("1 item");
     browser.choose(
         "input[type=file]:not([webkitdirectory])",
         &[site.join("index.html")],
@@ -210,10 +173,10 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     demo.stop().await;
 }
 
-/// Presses "Copy link", and returns the link.
+/// Presses "Copy IPFS link", and returns the link.
 fn copy_link(browser: &mut Browser) -> String {
     browser.eval("navigator.clipboard.writeText = async (text) => { window.copied = text; }");
-    browser.press("Copy link");
+    browser.press("Copy IPFS link");
     browser.eval("window.copied").as_str().unwrap().to_owned()
 }
 
@@ -243,44 +206,42 @@ async fn link_to_an_entry_does_not_reveal_its_directory() {
         "{}/ui/#/browse/{root}/holiday",
         url(&demo.peers()[0].rest)
     ));
-    browser.wait("document.querySelector('.entries')");
     let link = copy_link(&mut browser);
     assert!(link.ends_with(&format!("/ipfs/{holiday_cid}")), "{link}");
 
     browser.press(name);
     browser.wait("document.querySelector('pre')");
+    browser.press_labelled("Details");
     let link = copy_link(&mut browser);
     assert!(
         link.ends_with(&format!("/ipfs/{file_cid}{query}")),
         "{link}"
     );
     assert_eq!(
-        browser.eval("document.querySelector('main a[target]').href"),
+        browser.eval("document.querySelector('.panel a[target]').href"),
         json!(link)
     );
     let response = reqwest::get(link.as_str()).await.unwrap();
     assert_eq!(response.text().await.unwrap(), "sand");
 
-    // The demo listens only on this machine, so a link that expires would be of no use.
-    browser.press("Share");
-    browser.press("Create link");
-    browser.wait_for("other machines cannot reach this peer");
-    browser.errors.retain(|error| !error.contains("400"));
-    browser.eval("document.getElementById('question').close()");
-
     // Without a gateway, the link leads to the web UI.
     browser.eval("import('./about.js').then((about) => about.setAbout({ gateways: [] }))");
-    browser.press("holiday");
-    browser.wait("document.querySelector('.entries')");
-    browser.press(name);
-    browser.wait("document.querySelector('pre')");
+    browser.press_labelled("Close details");
+    browser.wait("!document.querySelector('.panel')");
+    browser.press_labelled("Details");
     let link = copy_link(&mut browser);
-    let fragment = format!("#/browse/{file_cid}{query}");
+    let fragment = format!("#/files/{file_cid}{query}");
     assert!(link.ends_with(&format!("/ui/{fragment}")), "{link}");
 
-    browser.go(&fragment);
+    // Earlier releases have made such links with another beginning.
+    ctl(&demo, &["pin", "rm", &file_cid]);
+    browser.go("#/trash");
+    browser.go(&fragment.replace("files", "browse"));
     browser.wait("document.querySelector('pre').textContent === 'sand'");
-    assert_eq!(browser.eval("document.querySelector('h1').innerText"), name);
+    assert_eq!(
+        browser.eval("document.getElementById('viewer-title').innerText"),
+        name
+    );
     assert_eq!(browser.errors, Vec::<String>::new());
     drop(browser);
     demo.stop().await;
@@ -311,7 +272,7 @@ async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
     ));
     browser.go(&format!("#/files?text={name}"));
     browser.wait(&format!(
-        "document.querySelector('tbody th a').hash === '#/pin/{cid}'"
+        "document.querySelector('tbody th a').hash === '#/files/{cid}'"
     ));
     ctl(&demo, &["pin", "rm", &cid]);
     browser.go("#/removed");
@@ -327,12 +288,6 @@ async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
     demo.stop().await;
 }
 
-/// Presses one of the buttons in the list of files, which have only an icon.
-fn press_in_row(browser: &mut Browser, label: &str) {
-    let button = format!("document.querySelector('tbody button[aria-label=\"{label}\"]')");
-    browser.wait(&format!("{button}.click() === undefined"));
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn row_renames_and_removes_a_file_which_downloads_under_its_new_name() {
     let Some(mut browser) = Browser::start() else {
@@ -344,18 +299,15 @@ async fn row_renames_and_removes_a_file_which_downloads_under_its_new_name() {
     ctl(&demo, &["add", "--wait", scan.to_str().unwrap()]);
     browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
 
-    press_in_row(&mut browser, "Rename scan001.txt");
+    browser.press_labelled("Rename scan001.txt");
     browser.wait("document.getElementById('question').open");
     browser.eval("document.querySelector('#question input').value = 'lease'");
     browser.press("Rename");
     browser.press("lease");
-    assert_eq!(
-        download(&mut browser, "Download", "lease.txt").await,
-        b"signed"
-    );
+    assert_eq!(download_shown(&mut browser, "lease.txt").await, b"signed");
 
-    browser.press("All files");
-    press_in_row(&mut browser, "Remove lease");
+    browser.press_labelled("Close");
+    browser.press_labelled("Remove lease");
     browser.wait_for("Remove “lease”?");
     browser.press("Remove");
     browser.wait_for("Nothing is stored yet.");
@@ -377,8 +329,7 @@ async fn list_and_unpin_dialogs_name_all_files_that_share_a_pin() {
 
     browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
     browser.wait_for("also contract.txt");
-    browser.eval("document.querySelector('tbody input').click()");
-    browser.press("Remove selected");
+    browser.press_labelled("Remove scan.txt");
     browser.wait_for(warning);
     browser.press("Cancel");
 
@@ -398,6 +349,7 @@ fn upload_with_both_import_options(browser: &mut Browser, demo: &Demo, file: &Pa
         ));
         browser.press("Dismiss");
         browser.go("#/files");
+        browser.wait("document.querySelector('tbody th a')");
         browser.drop_on(
             ".files",
             &[file.to_owned()],
@@ -408,9 +360,8 @@ fn upload_with_both_import_options(browser: &mut Browser, demo: &Demo, file: &Pa
             demo,
             &[&["add", "-Q", "--no-pin"], flags, &[file.to_str().unwrap()]].concat(),
         );
-        browser.wait(&format!(
-            "document.querySelector('tbody th a').hash === '#/pin/{cid}'"
-        ));
+        browser.wait("document.querySelector('tbody th a')");
+        assert!(ctl(demo, &["pin", "ls"]).contains(&cid));
     }
     browser.go("#/add");
     check_view(browser, "add");
@@ -453,6 +404,7 @@ async fn uploads_and_searches_say_what_they_leave_out() {
     );
     browser.wait(&format!("document.querySelector('tbody a[href$={cid}]')"));
 
+    browser.go("#/pins");
     browser.fill("input[name=text]", "a=b.txt");
     browser.wait_for("only metadata is searched");
     drop(browser);
@@ -534,69 +486,23 @@ async fn directory_upload_skips_hidden_files_like_ctl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn published_name_is_rolled_back_with_a_token_for_publishing() {
-    let Some(mut browser) = Browser::start() else {
+async fn removing_a_pin_says_that_a_published_version_keeps_it() {
+    let Some(mut session) = Session::start().await else {
         return;
     };
-    let dir = tempfile::tempdir().unwrap();
-    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
-    for text in ["one", "second"] {
-        ctl(
-            &demo,
-            &[
-                "publish",
-                "docs",
-                write(dir.path(), "index.html", text).to_str().unwrap(),
-            ],
-        );
-    }
-    browser.open(&format!("{}/ui/#/files", url(&demo.peers()[0].rest)));
-    browser.press("Published");
-    browser.wait("/^docs\\s+2\\s/.test(document.querySelector('tbody tr').innerText)");
-    check_view(&mut browser, "names");
-    browser.press("docs");
-    browser
-        .wait("/Version 2\\s+current[^]*6 B[^]*Version 1\\s+previous[^]*3 B/.test(document.body.innerText)");
-    check_view(&mut browser, "name");
-    browser.eval("document.querySelector('tbody a.cid').click()");
+    session.write("index.html", "one");
+    session.ctl(&["publish", "docs", "index.html"]);
+    let cid = session.ctl(&["add", "-Q", "--name", "draft", "index.html"]);
+
+    let browser = &mut session.browser;
+    browser.go(&format!("#/pin/{cid}"));
     browser.wait_for("Needed by");
     browser.press("Remove");
-    browser.wait_for("A published version stays");
-    // The unpin ends the users' claim, but not that of the version.
-    ctl(
-        &demo,
-        &["add", dir.path().join("index.html").to_str().unwrap()],
-    );
-    browser.eval("document.getElementById('question-yes').click()");
+    browser.wait_for("A version stays");
+    confirm(browser, &[]);
     browser.wait_for("A published name or the MFS keeps its content.");
-
-    ctl(
-        &demo,
-        &[
-            "publish",
-            "other",
-            write(dir.path(), "index.html", "third").to_str().unwrap(),
-        ],
-    );
-    let token = create_token(&mut browser, "publish", "docs");
-    browser.wait_for("publish: docs");
-    use_token(&mut browser, &token);
-    browser.call("Page.reload", json!({}));
-    browser.wait_after_reload(r"/^docs\s/.test(document.querySelector('tbody').innerText)");
-    assert_eq!(
-        browser.eval("document.querySelectorAll('tbody tr').length"),
-        1
-    );
-    browser.press("docs");
-    browser.press("Roll back");
-    browser.wait_for("Roll back to version 1?");
-    browser.eval("document.getElementById('question-yes').click()");
-    browser.wait_for("Version 1 is current.");
-    assert!(!browser.text().contains("does not respond"));
-    assert_eq!(ctl(&demo, &["cat", "docs"]), "one");
-    assert_eq!(browser.errors, Vec::<String>::new());
-    drop(browser);
-    demo.stop().await;
+    session.wait_for_rows(&["docs"]);
+    session.stop().await;
 }
 
 /// Middleware that reports two problems, and a file of 1 GiB that a peer is fetching.
@@ -641,7 +547,7 @@ fn with_large_file(handler: Handler) -> Handler {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn problem_leads_to_a_large_file_which_is_streamed_to_disk() {
+async fn problem_leads_to_a_file_that_is_being_fetched() {
     let Some(mut browser) = Browser::start() else {
         return;
     };
@@ -649,7 +555,7 @@ async fn problem_leads_to_a_large_file_which_is_streamed_to_disk() {
         served_behind(&FakeCluster::new(), HttpApi::rest(), with_large_file).await;
     browser.open(&format!("{address}/ui/#/files"));
     browser.wait_for("0 of 1 copy, fetching 42%");
-    browser.press("Overview");
+    browser.press("Machines");
     browser.wait_for("3.1 kB");
     let problems = "[...document.querySelectorAll('.examples')]\
                     .map((one) => [...one.closest('li').querySelectorAll('a, code')].map((part) => part.textContent))";
@@ -662,22 +568,6 @@ async fn problem_leads_to_a_large_file_which_is_streamed_to_disk() {
     browser.press("See why");
     browser.wait_for("fetching 42%");
     browser.wait("document.querySelector('pre')");
-
-    // A file in the page's private storage replaces the one that the user would choose.
-    let file = "(await navigator.storage.getDirectory()).getFileHandle('film', { create: true })";
-    browser.eval(&format!("window.showSaveFilePicker = async () => {file}"));
-    use_token(&mut browser, "any");
-    browser.press("Download");
-    browser.wait_for("film.mkv was downloaded.");
-    assert_eq!(
-        browser.eval(&format!(
-            "(async () => (await (await {file}).getFile()).text())()"
-        )),
-        "123"
-    );
-    browser.eval("window.showSaveFilePicker = undefined");
-    browser.press("Download");
-    browser.wait_for("This browser downloads at most 512 MB");
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 

@@ -12,6 +12,7 @@ use test_support::{Peer, cid, eventually, free_port};
 
 use crate::drivers::browser::Browser;
 use crate::node::cluster as node_cluster;
+use crate::web_ui::files::check_view;
 
 /// Number of pins in the large pinset.
 const N_PINS: usize = 50_000;
@@ -114,12 +115,14 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.go("#/files");
     browser.wait_for("2 of 3 copies");
     browser.wait("document.getElementById('health').innerText === 'Degraded'");
-    browser.go("#/overview");
+    browser.wait("document.getElementById('problem').innerText.includes('garden is offline')");
+    check_view(&mut browser, "degraded");
+    browser.press("Machines");
     browser.wait_for("garden is offline. 2 files have too few copies");
 
     // The gateway that the UI links to serves the directory's files under their original paths.
     browser.go(&format!("#/pin/{root}"));
-    browser.wait("document.querySelector('h1').innerText === 'photos'");
+    browser.wait("document.querySelector('.panel a[target]')");
     let file = browser
         .eval("[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open').href");
     let menu = reqwest::get(format!(
@@ -146,7 +149,7 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     .unwrap();
 
     browser.go(&format!("#/pin/{root}"));
-    browser.press("Remove");
+    browser.wait("document.querySelector('.panel [title=Remove]').click() === undefined");
     browser.wait("document.getElementById('question').open");
     browser.eval("document.getElementById('question-yes').click()");
     browser
@@ -179,9 +182,9 @@ async fn follower_ui_is_read_only() {
     browser.open(&format!("{}#/files", address(port)));
     browser.wait("document.querySelectorAll('tbody tr').length === 3");
     browser.go(&format!("#/pin/{}", cid(1)));
-    browser.wait("document.querySelector('h1').innerText === 'pin 1'");
+    browser.wait("document.getElementById('panel-title').innerText === 'pin 1'");
     assert_eq!(
-        browser.eval("document.querySelector('button.danger:not(dialog *)')"),
+        browser.eval("document.querySelector('[title=Remove], [title=Rename]')"),
         Value::Null
     );
     browser.go("#/add");
@@ -214,15 +217,20 @@ async fn large_pinset_is_paged_and_searched_on_the_server() {
         browser.wait(holds);
         times.push(format!("{what} {:.2?}", began.elapsed()));
     };
-    let began = Instant::now();
     browser.go("#/files");
+    browser.wait_for("More than 2,000 items.");
+    browser.go("#/add");
+    browser.requests.clear();
+
+    let began = Instant::now();
+    browser.go("#/pins");
     until(
         &mut browser,
         "open",
         began,
         "document.querySelectorAll('tbody tr').length === 50",
     );
-    browser.wait_for("50,000 files");
+    browser.wait_for("50,000 pins");
     let first = browser.eval("document.querySelector('tbody th').innerText");
     for (what, place) in [
         ("Next", "51 to 100"),

@@ -46,7 +46,7 @@ async fn privacy_is_shown_in_every_view_and_explained_on_request() {
             &format!("Response.json({{ privacy: '{privacy}' }})"),
         );
         browser.set_screen(360, 640, false);
-        for view in ["overview", "peers", "tokens", "names", "files", "add"] {
+        for view in ["overview", "peers", "people", "trash", "files", "add"] {
             browser.go(&format!("#/{view}"));
             wait_for_badge(&mut browser, badge);
         }

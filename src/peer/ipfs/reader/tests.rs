@@ -79,7 +79,7 @@ async fn listing_describes_missing_and_foreign_entries() {
     let root = directory(&[(b"a\xff", file.cid), (b"b", missing.cid), (b"c", map.cid)]);
     let blocks = [&root, &file, &map];
     let entries: Vec<_> = request(&blocks, b"")
-        .list()
+        .list(0)
         .await
         .unwrap()
         .try_collect()

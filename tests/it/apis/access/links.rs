@@ -86,7 +86,8 @@ async fn link_reads_its_own_content_and_nothing_around_it() {
     assert_eq!((part.status, part.text().as_str()), (206, "sea"));
 
     let listing = open(&peer, &directory).await.text().await.unwrap();
-    assert!(listing.contains("href=\"./%3Cb%3E100%25%3F.txt\">&lt;b&gt;100%?.txt<"));
+    assert!(listing.contains("href=\"./%3Cb%3E100%25%3F.txt\""));
+    assert!(listing.contains(">&lt;b&gt;100%?.txt<"));
     let odd = open(&peer, &format!("{directory}%3Cb%3E100%25%3F.txt")).await;
     assert_eq!(odd.text().await.unwrap(), "odd");
 
@@ -97,6 +98,7 @@ async fn link_reads_its_own_content_and_nothing_around_it() {
             format!("%2Fipfs%2F{root}%2Fdiary.txt"),
             format!("?format=car&blocks={root}"),
             "?format=tar".to_owned(),
+            "?format=zip".to_owned(),
             "absent".to_owned(),
         ] {
             let response = open(&peer, &format!("{link}{escape}")).await;
@@ -279,8 +281,9 @@ async fn browser_opens_a_link_at_the_public_gateway_and_runs_none_of_its_scripts
         "http://127.0.0.1:{port}{}",
         path.trim_end_matches('/')
     ));
-    for name in ["more/", "card.html"] {
-        let find = format!("[...document.links].find((link) => link.text === '{name}')?.href");
+    for name in ["more", "card.html"] {
+        let find =
+            format!("[...document.links].find((link) => link.text.startsWith('{name}'))?.href");
         let target = value_in_sandbox(&mut browser, &find).await;
         browser.open(target.as_str().unwrap());
     }

@@ -41,12 +41,12 @@ fn all_routes() -> Vec<(&'static str, String, Permission)> {
 }
 
 #[test]
-fn only_health_checks_are_public_and_read_scope_cannot_write() {
+fn only_health_checks_and_sign_in_are_public_and_read_scope_cannot_write() {
     for (socket, line, permission) in all_routes() {
         let is_probe = line == "GET /health" || line == "GET /health/ready";
         assert_eq!(
             permission == Permission::Public,
-            is_probe,
+            is_probe || line == "POST /sign-in",
             "{socket} {line}"
         );
         let is_write = socket != "proxy" && !line.starts_with("GET ") && !line.starts_with("HEAD ");

@@ -1,4 +1,4 @@
-//! Validates the paths in a tar archive, so that extracting it cannot write outside of the
+//! Validates the paths in an archive, so that extracting it cannot write outside of the
 //! archive's root.
 //!
 //! Entry names are untrusted, and the archive may be extracted on any operating system. A backslash

@@ -1,0 +1,200 @@
+// @ts-check
+// Removes items after a confirmation, and offers to undo that.
+
+import { isGuest } from './about.js';
+import { collect, Refused, request } from './api.js';
+import { isKept, removalWarning } from './claims.js';
+import { counted, errorText, note, sure } from './dom.js';
+import { batches, sharedNames } from './file-info.js';
+import { changeFolder, confirmChange, folderOf, restOfAddress } from './folders.js';
+import { ancestorsOf, announceChange, folderPath, hrefOf, isAtTop, keyOf } from './items.js';
+import { undoUnpins } from './restore.js';
+
+/** @typedef {import('./items.js').Item} Item */
+
+/**
+ * What a removal has done so far.
+ * @typedef {object} Removed
+ * @property {Item[]} items
+ * @property {{ cid: string, name: string }[]} pins The pins to restore.
+ * @property {(() => Promise<void>)[]} undoSteps The changes that bring back entries of folders.
+ */
+
+/** Maximum number of items that a confirmation names. */
+const MAX_NAMED = 10;
+
+/** @param {Item[]} items */
+export function nameOfAll(items) {
+  return items.length === 1 ? `“${items[0]?.name}”` : counted(items.length, 'item', 'items');
+}
+
+/**
+ * Groups items by the ID of their top. It omits those that are inside another of them.
+ * @param {Item[]} items
+ */
+export function byTop(items) {
+  const keys = new Set(items.map(keyOf));
+  /** @type {Map<string, Item[]>} */
+  const groups = new Map();
+  for (const item of items) {
+    if (ancestorsOf(item).some((ancestor) => keys.has(keyOf(ancestor)))) continue;
+
+    const group = groups.get(item.top.id) ?? [];
+    group.push(item);
+    groups.set(item.top.id, group);
+  }
+  return groups;
+}
+
+/**
+ * Goes to the directory around an item, if the address is at or inside the item.
+ * @param {Item} item
+ */
+export function leave(item) {
+  if (restOfAddress(hrefOf(item)) !== null) location.replace(hrefOf(ancestorsOf(item).at(-1)));
+}
+
+/**
+ * @param {Item[]} items
+ * @param {AbortSignal} signal
+ */
+export async function remove(items, signal) {
+  const groups = [...byTop(items).values()];
+  for (const [first] of groups) {
+    if (first && !isAtTop(first) && !(await confirmChange(first.top))) return;
+  }
+  if (!(await sure(`Remove ${nameOfAll(items)}?`, await effects(items, signal), 'Remove'))) return;
+
+  /** @type {Removed} */
+  const removed = { items: [], pins: [], undoSteps: [] };
+  let failure = '';
+  for (const group of groups) {
+    try {
+      await removeGroup(group, removed);
+    } catch (error) {
+      failure = errorText(error);
+    }
+  }
+  for (const item of removed.items) leave(item);
+  announceChange();
+  if (!removed.items.length) throw new Error(failure);
+
+  const sentences = [
+    `Removed ${nameOfAll(removed.items)}.`,
+    failure && `The others failed: ${failure}`,
+    await keptContent(removed.items),
+  ];
+  note(sentences.join(' '), { label: 'Undo', run: () => undo(removed) });
+}
+
+/**
+ * @param {Item[]} group Entries of one folder, or one row of the top list.
+ * @param {Removed} removed
+ */
+async function removeGroup(group, removed) {
+  const [first] = group;
+  if (!first) return;
+
+  const { top, name } = first;
+  if (!isAtTop(first)) {
+    const folder = await folderOf(top);
+    const paths = group.map((item) => ({ path: folderPath(item), cid: item.cid }));
+    await changeFolder(
+      folder,
+      paths.map(({ path, cid }) => ({ op: 'remove', path, recursive: true, expect: cid })),
+    );
+    const links = paths.map(({ path, cid }) => ({ op: 'link', cid, to: path }));
+    removed.undoSteps.push(() => changeFolder(folder, links));
+  } else if (top.published) {
+    /** @type {{ cid: string }[]} */
+    const versions = await (await request('DELETE', `/names/${top.id}`)).json();
+    for (const cid of new Set(versions.map(({ cid }) => cid))) removed.pins.push({ cid, name });
+  } else {
+    for (const cid of pinnedCids(first)) {
+      await request('DELETE', `/pins/${encodeURIComponent(cid)}`);
+      removed.pins.push({ cid, name });
+    }
+  }
+  removed.items.push(...group);
+}
+
+/** @param {Removed} removed */
+async function undo({ pins, undoSteps }) {
+  try {
+    for (const step of undoSteps) await step();
+    if (await undoUnpins(pins)) note('Restored.');
+  } catch (error) {
+    note(errorText(error));
+  }
+}
+
+/**
+ * Returns the CIDs that are unpinned to remove an item.
+ * @param {Item} item
+ */
+function pinnedCids(item) {
+  const { published, cid, earlier } = item.top;
+  return isAtTop(item) && !published ? [cid, ...earlier.map((pin) => pin.cid)] : [];
+}
+
+/**
+ * Returns the text of the confirmation: what else goes, and whether it can come back.
+ * @param {Item[]} items
+ * @param {AbortSignal} signal
+ */
+async function effects(items, signal) {
+  const tops = items.filter(isAtTop).map(({ top }) => top);
+  const cids = items.flatMap(pinnedCids);
+  const nEarlier = tops.reduce((sum, top) => sum + top.earlier.length, 0);
+  const names = items.slice(0, MAX_NAMED).map(({ name }) => `“${name}”`);
+  if (items.length > MAX_NAMED) names.push('…');
+
+  const sentences = [
+    items.length > 1 && `${names.join(', ')}.`,
+    nEarlier > 0 && `This includes ${counted(nEarlier, 'earlier version', 'earlier versions')}.`,
+    tops.some((top) => top.published) && 'All versions of the folder go, and its links end.',
+    isGuest() && 'This includes any copy that you have uploaded under another name.',
+    !isGuest() && (await sharedFilesWarning(cids, signal)),
+    !isGuest() && (await removalWarning(cids, signal)),
+    tops.length
+      ? 'It goes to the trash, where it is kept while there is room.'
+      : 'It goes to the trash, where it stays as long as the folder keeps its history.',
+  ];
+  return sentences.filter(Boolean).join(' ');
+}
+
+/**
+ * Returns a sentence for each pin that several files share.
+ * @param {string[]} cids
+ * @param {AbortSignal} signal
+ */
+async function sharedFilesWarning(cids, signal) {
+  let warning = '';
+  try {
+    for (const some of batches(cids)) {
+      for (const { file } of await collect(`/files?cids=${some}`, signal)) {
+        const names = sharedNames(file).map((name) => `“${name}”`);
+        if (!names.length) continue;
+        warning += `${names.join(' and ')} have the same content, so they are removed together. `;
+      }
+    }
+  } catch (error) {
+    signal.throwIfAborted();
+    const hasNoFileNames = error instanceof Refused && error.code === 404;
+    if (hasNoFileNames) return warning;
+    warning += `The check for other files with the same content failed (${errorText(error)}). `;
+  }
+  return warning;
+}
+
+/**
+ * Says if the content of removed pins stays, because an unpin does not end every claim.
+ * @param {Item[]} items
+ */
+async function keptContent(items) {
+  if (isGuest()) return '';
+
+  const kept = await Promise.all(items.flatMap(pinnedCids).map(isKept));
+  if (kept.includes(true)) return 'A published name or the MFS keeps its content.';
+  return kept.includes(null) ? 'It is unknown whether somebody else keeps the content.' : '';
+}
