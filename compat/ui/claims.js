@@ -71,16 +71,17 @@ function copies({ replication_factor_min: min, replication_factor_max: max }) {
 /**
  * Returns the sentences that tell who else needs pins that the user is about to remove, or an empty string.
  * @param {string[]} cids
+ * @param {boolean} sparesGuests
  * @param {AbortSignal} signal
  */
-export async function removalWarning(cids, signal) {
+export async function removalWarning(cids, sparesGuests, signal) {
   /** @type {Claim[][]} */
   let shared;
   try {
     shared = (await Promise.all(cids.map((cid) => claimsOf(cid, signal)))).map(otherClaims).filter((claims) => claims.length);
   } catch (error) {
     signal.throwIfAborted();
-    return `It is removed for everybody, and the check for who else needs it failed (${errorText(error)}). `;
+    return `The check for who else needs it failed (${errorText(error)}). `;
   }
   const nPublished = shared.filter((claims) => claims.some(isVersion)).length;
   const subjectOf = (/** @type {number} */ n) => (cids.length === 1 ? 'It is' : `${number(n)} of them ${n === 1 ? 'is' : 'are'}`);
@@ -89,5 +90,6 @@ export async function removalWarning(cids, signal) {
   if (!shared.length) return kept;
   const parties = [...new Set(shared.flat().map((claim) => claim.description))];
   const more = parties.length > MAX_NAMED ? `; and ${number(parties.length - MAX_NAMED)} more` : '';
-  return `${subjectOf(shared.length)} needed by ${parties.slice(0, MAX_NAMED).join('; ')}${more}. This removes it for them too. ${kept}`;
+  const effect = sparesGuests ? 'Friends keep their copies, but programs do not.' : 'This removes it for them too.';
+  return `${subjectOf(shared.length)} needed by ${parties.slice(0, MAX_NAMED).join('; ')}${more}. ${effect} ${kept}`;
 }

@@ -296,6 +296,7 @@ export function sure(title, text, yes, fields = [], kind = fields.length ? 'prim
   setText('question-title', title);
   setText('question-text', text);
   setText('question-yes', yes);
+  setText('question-no', 'Cancel');
   setText('question-error', '');
   document.getElementById('question-fields')?.replaceChildren(...fields);
   set(/** @type {Element} */ (document.getElementById('question-yes')), 'class', kind);
@@ -312,6 +313,19 @@ export function sure(title, text, yes, fields = [], kind = fields.length ? 'prim
     };
     dialog.addEventListener('close', closed);
   });
+}
+
+/**
+ * Shows a secret that has just been created, with a button that copies it. Closing the dialog undoes nothing.
+ * @param {string} title
+ * @param {string} text
+ * @param {HTMLElement[]} fields
+ * @param {{ kind: string, value: string }} secret Its kind is a noun, such as “link”.
+ */
+export async function showSecret(title, text, fields, { kind, value }) {
+  const answered = sure(title, text, `Copy ${kind}`, fields);
+  fill(/** @type {Element} */ (document.getElementById('question-no')), 'Done');
+  if (await answered) await copy(value, `The ${kind} is in the clipboard.`);
 }
 
 /**

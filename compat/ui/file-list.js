@@ -55,6 +55,11 @@ export class FileList {
   #selected = new Set();
   /** The key of the item that was last selected, from which Shift selects a range. */
   #anchor = '';
+  /**
+   * The row that last had the focus, and its position.
+   * @type {{ row: Element, at: number } | null}
+   */
+  #focused = null;
   #nRows = ROWS_PER_STEP;
   #column = 'Name';
   #isDescending = false;
@@ -76,6 +81,8 @@ export class FileList {
 
     this.#all.addEventListener('change', () => this.select(this.#all.checked ? this.items : []));
     this.#body.addEventListener('click', (event) => this.#onClick(event));
+    this.#body.addEventListener('focusin', (event) => this.#onFocus(event));
+    document.addEventListener('close', () => this.#keepFocus(), { capture: true, signal });
 
     this.observer = new IntersectionObserver((entries) => this.#onEndSeen(entries), {
       rootMargin: '600px',
@@ -109,6 +116,7 @@ export class FileList {
   reset() {
     this.#nRows = ROWS_PER_STEP;
     this.#selected.clear();
+    this.#focused = null;
     this.show([], { isSorted: true, showsPlaces: false });
   }
 
@@ -197,6 +205,22 @@ export class FileList {
     this.select(this.selection());
   }
 
+  /** @param {FocusEvent} event */
+  #onFocus({ target }) {
+    const row = target instanceof Element ? target.closest('tr') : null;
+    this.#focused = row && { row, at: row.sectionRowIndex };
+  }
+
+  /** Gives the focus to the row that has taken the place of a removed or renamed one. */
+  #keepFocus() {
+    const focused = this.#focused;
+    const isLost = document.activeElement?.matches('body, dialog:not([open]) *');
+    if (!focused || focused.row.isConnected || !isLost) return;
+
+    const row = this.#body.children[focused.at] ?? this.#body.lastElementChild;
+    row?.querySelector('a')?.focus({ preventScroll: true });
+  }
+
   /** @param {IntersectionObserverEntry[]} entries */
   #onEndSeen(entries) {
     if (!entries.at(-1)?.isIntersecting) return;
@@ -224,6 +248,8 @@ export class FileList {
       if (row === next) next = row.nextElementSibling;
       else this.#body.insertBefore(row, next);
     }
+
+    this.#keepFocus();
 
     // Observing again reports an end that is still in view.
     this.observer.unobserve(this.#end);

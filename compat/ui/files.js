@@ -137,6 +137,11 @@ class FilesPage {
       this.loading.abort();
       this.openPanel?.stop.abort();
     });
+    // The top list takes uploads before it has been read.
+    if (!readAddress().path.length) {
+      this.shown.directory = null;
+      this.bar.show(null, readAddress().text);
+    }
     this.load(true);
   }
 

@@ -83,11 +83,30 @@ export function latestVersion({ latest, current, versions }) {
 }
 
 /**
+ * Returns the name that a pin's owner has given it. The pin itself shows that of a folder's version
+ * if it is one too.
+ * @param {FilePin} pin
+ */
+export function ownersLabel(pin) {
+  const parties = partiesOf(pin);
+  const owner = parties.find((party) => OWNER.test(party));
+  const isVersion = parties.some((party) => party.startsWith('name/'));
+  if (isOurs(pin) || !owner || !isVersion) return labelOf(pin);
+
+  try {
+    return String(JSON.parse(pin.metadata?.[CLAIM_PREFIX + owner] ?? '').name ?? labelOf(pin));
+  } catch {
+    // Anybody can write metadata through a Go peer.
+    return labelOf(pin);
+  }
+}
+
+/**
  * @param {FilePin} pin
  * @returns {Item}
  */
 export function pinItem(pin) {
-  const name = labelOf(pin).trim() ? labelOf(pin) : short(pin.cid);
+  const name = ownersLabel(pin).trim() ? ownersLabel(pin) : short(pin.cid);
   return {
     ...bareItem(pin.cid, name),
     top: { id: pin.cid, cid: pin.cid, name, pin, earlier: [] },

@@ -5,7 +5,6 @@ import { hasScope, may } from './about.js';
 import { get, request } from './api.js';
 import {
   action,
-  copy,
   counted,
   el,
   field,
@@ -13,6 +12,7 @@ import {
   formDialog,
   named,
   poll,
+  showSecret,
   sure,
   table,
   time,
@@ -164,9 +164,7 @@ async function giveAccess() {
   const remark = warning && `Note that ${warning}.`;
   const text = `Give it to the program, as CLUSTER_TOKEN for ctl. It is not shown again. ${remark}`;
   const shown = field('Token', secretField('token', token));
-  if (await sure(`The token of “${name}”`, text, 'Copy token', [shown])) {
-    await copy(token, 'The token is in the clipboard.');
-  }
+  await showSecret(`The token of “${name}”`, text, [shown], { kind: 'token', value: token });
 }
 
 function accessForm() {
@@ -179,6 +177,12 @@ function accessForm() {
   const quotaField = field('Quota (optional)', quota);
   const sitesField = field('Names that it may publish', sites);
   name.required = true;
+
+  const hint = el('p', { class: 'soft', role: 'status' });
+  name.addEventListener('input', () => {
+    const plain = plainName(name.value);
+    hint.textContent = plain && plain !== name.value.trim() ? `It will be “${plain}”.` : '';
+  });
 
   const choices = PURPOSES.map(({ scope, title, text }, n) => {
     const radio = el('input', { type: 'radio', name: 'purpose', value: scope, checked: n === 0 });
@@ -218,7 +222,11 @@ function accessForm() {
   };
 
   const ends = field('Ends after (optional)', lifetime);
-  return { fields: [field('Name', name), purposes, quotaField, sitesField, ends], chosen, toQuery };
+  return {
+    fields: [field('Name', name), hint, purposes, quotaField, sitesField, ends],
+    chosen,
+    toQuery,
+  };
 }
 
 /**

@@ -7,7 +7,15 @@ import { isKept, removalWarning } from './claims.js';
 import { counted, errorText, note, sure } from './dom.js';
 import { batches, sharedNames } from './file-info.js';
 import { changeFolder, confirmChange, folderOf, restOfAddress } from './folders.js';
-import { ancestorsOf, announceChange, folderPath, hrefOf, isAtTop, keyOf } from './items.js';
+import {
+  ancestorsOf,
+  announceChange,
+  folderPath,
+  hrefOf,
+  isAtTop,
+  isOurs,
+  keyOf,
+} from './items.js';
 import { undoUnpins } from './restore.js';
 
 /** @typedef {import('./items.js').Item} Item */
@@ -111,11 +119,20 @@ async function removeGroup(group, removed) {
     for (const cid of new Set(versions.map(({ cid }) => cid))) removed.pins.push({ cid, name });
   } else {
     for (const cid of pinnedCids(first)) {
-      await request('DELETE', `/pins/${encodeURIComponent(cid)}`);
+      const query = sparesGuests(first) ? '?spare-guests=true' : '';
+      await request('DELETE', `/pins/${encodeURIComponent(cid)}${query}`);
       removed.pins.push({ cid, name });
     }
   }
   removed.items.push(...group);
+}
+
+/**
+ * The user's own file goes without the same file of a guest. A guest's row goes for everybody.
+ * @param {Item} item
+ */
+function sparesGuests({ top }) {
+  return !isGuest() && isOurs(top.pin);
 }
 
 /** @param {Removed} removed */
@@ -145,6 +162,8 @@ function pinnedCids(item) {
 async function effects(items, signal) {
   const tops = items.filter(isAtTop).map(({ top }) => top);
   const cids = items.flatMap(pinnedCids);
+  const spared = items.filter(sparesGuests).flatMap(pinnedCids);
+  const others = cids.filter((cid) => !spared.includes(cid));
   const nEarlier = tops.reduce((sum, top) => sum + top.earlier.length, 0);
   const names = items.slice(0, MAX_NAMED).map(({ name }) => `“${name}”`);
   if (items.length > MAX_NAMED) names.push('…');
@@ -155,7 +174,8 @@ async function effects(items, signal) {
     tops.some((top) => top.published) && 'All versions of the folder go, and its links end.',
     isGuest() && 'This includes any copy that you have uploaded under another name.',
     !isGuest() && (await sharedFilesWarning(cids, signal)),
-    !isGuest() && (await removalWarning(cids, signal)),
+    !isGuest() && (await removalWarning(spared, true, signal)),
+    !isGuest() && (await removalWarning(others, false, signal)),
     tops.length
       ? 'It goes to the trash, where it is kept while there is room.'
       : 'It goes to the trash, where it stays as long as the folder keeps its history.',
@@ -195,6 +215,6 @@ async function keptContent(items) {
   if (isGuest()) return '';
 
   const kept = await Promise.all(items.flatMap(pinnedCids).map(isKept));
-  if (kept.includes(true)) return 'A published name or the MFS keeps its content.';
+  if (kept.includes(true)) return 'A friend, a folder or the MFS keeps its content.';
   return kept.includes(null) ? 'It is unknown whether somebody else keeps the content.' : '';
 }

@@ -3,7 +3,7 @@
 
 import { hasLinkAddress, hasScope, isLoopback } from './about.js';
 import { address, get, Refused, request } from './api.js';
-import { copy, el, field, formDialog, sure } from './dom.js';
+import { el, field, formDialog, showSecret, sure } from './dom.js';
 import { announceChange, contentPath, isAtTop } from './items.js';
 
 /** @typedef {import('./items.js').Item} Item */
@@ -17,9 +17,11 @@ const LIFETIMES = [
   ['8760h', 'A year'],
 ];
 
-const ONLY_HERE =
-  'It works only on this machine, because the peer has no address that others can reach. ' +
-  'The manual says under “Share a link” how to give it one.';
+export const HOW_TO_OPEN =
+  'To let your network in, run “ipfs-cluster-service config set api.remote.listen_multiaddress ' +
+  '/ip4/0.0.0.0/tcp/9093”, restart the peer, and create a new link.';
+
+const ONLY_HERE = `It works only on this machine. ${HOW_TO_OPEN}`;
 
 /** @param {Token} token */
 export function isActive({ revoked_at, expires_at, ended }) {
@@ -83,9 +85,8 @@ export async function share(item) {
  */
 async function showLink(link, warning) {
   const text = `Copy it now, because it is not shown again. You can end it under Shared. ${warning}`;
-  if (await sure('Your link', text, 'Copy link', [field('Link', secretField('link', link))])) {
-    await copy(link, 'The link is in the clipboard.');
-  }
+  const fields = [field('Link', secretField('link', link))];
+  await showSecret('Your link', text, fields, { kind: 'link', value: link });
 }
 
 /**

@@ -1,9 +1,10 @@
 // @ts-check
 // Signing in: the dialog that asks for credentials, and the single-use links for new devices.
 
+import { isLoopback } from './about.js';
 import { address, Refused, redeemSignIn, request } from './api.js';
-import { action, copy, details, el, field, fill, sure, svg } from './dom.js';
-import { secretField } from './share.js';
+import { action, details, el, field, fill, showSecret, svg } from './dom.js';
+import { HOW_TO_OPEN, secretField } from './share.js';
 
 /** The width of the light border that a QR code needs, in modules. */
 const QUIET_ZONE = 4;
@@ -95,16 +96,18 @@ export async function showSignInLink(name, token, tokenWarning = '') {
   const fields = [field('Link', secretField('link', link)), el('div', {}, qrCode(rows))];
   if (token) {
     const shown = field('Token, which is not shown again', secretField('token', token));
-    fields.push(details('For the command line', shown));
+    const remark = tokenWarning && el('p', { class: 'soft' }, `Note that ${tokenWarning}.`);
+    fields.push(details('For the command line', shown, remark));
   }
 
-  if (tokenWarning) fields.push(el('p', { class: 'soft' }, `Note that ${tokenWarning}.`));
-
-  const reach = warning ? `Note that ${warning}.` : '';
-  const text = `Send it, or scan the code. It signs in one device, within 24 hours. ${reach}`;
-  if (await sure(`Sign-in link for “${name}”`, text, 'Copy link', fields)) {
-    await copy(link, 'The link is in the clipboard.');
-  }
+  const isOnlyHere = isLoopback(new URL(link).hostname);
+  const sentences = [
+    'It signs in one device, within 24 hours.',
+    warning && `Note that ${warning}.`,
+    isOnlyHere ? HOW_TO_OPEN : 'Send it, or scan the code.',
+  ];
+  const text = sentences.filter(Boolean).join(' ');
+  await showSecret(`Sign-in link for “${name}”`, text, fields, { kind: 'link', value: link });
 }
 
 /** @param {string[]} rows Each dark module is a `1`. */

@@ -5,7 +5,7 @@ import { isGuest, isPublisher } from './about.js';
 import { collect, get, isAbort, page, Refused, withDeadline } from './api.js';
 import { visibleMetadata } from './claims.js';
 import { short } from './dom.js';
-import { filesOf, labelOf, rememberLabel, sharedNames } from './file-info.js';
+import { filesOf, rememberLabel, sharedNames } from './file-info.js';
 import {
   bareItem,
   contentPath,
@@ -15,6 +15,7 @@ import {
   isSomebodysFile,
   latestVersion,
   nameItem,
+  ownersLabel,
   ownersOf,
   pinItem,
 } from './items.js';
@@ -151,7 +152,7 @@ export async function* topPages(text, owner, signal) {
  * @param {string} text
  */
 function showsText(pin, text) {
-  const names = [pin.name, pin.file?.name ?? '', ...sharedNames(pin.file)];
+  const names = [ownersLabel(pin), pin.file?.name ?? '', ...sharedNames(pin.file)];
   const texts = [...names, ...visibleMetadata(pin.metadata).flat()];
   return pin.cid.startsWith(text) || texts.some((one) => contains(one, text));
 }
@@ -162,7 +163,7 @@ function showsText(pin, text) {
  */
 function versionGroup(pin) {
   const owners = isOurs(pin) ? [] : ownersOf(pin);
-  const name = labelOf(pin).trim().normalize();
+  const name = ownersLabel(pin).trim().normalize();
   return name ? JSON.stringify([owners, name]) : pin.cid;
 }
 
@@ -319,7 +320,7 @@ async function findTop(id, fallbackName, signal) {
   if (!pin) return bareItem(id, fallbackName || short(id));
 
   const item = pinItem(pin);
-  const rows = labelOf(pin).trim() ? await topItemsNamed(labelOf(pin), signal) : [];
+  const rows = ownersLabel(pin).trim() ? await topItemsNamed(item.name, signal) : [];
   return rows.find((row) => row.top.pin?.cid === pin.cid) ?? item;
 }
 

@@ -57,6 +57,8 @@ export function toolbar(owner, signal) {
   );
   menu.addEventListener('click', () => menu.matches(':popover-open') && menu.hidePopover());
   const open = el('button', { class: 'primary narrow', popovertarget: 'adding' }, 'Add');
+  menu.hidden = true;
+  open.hidden = true;
 
   const tools = el('div', { class: 'tools' }, form, layout, open, menu);
   return {

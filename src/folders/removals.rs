@@ -27,6 +27,13 @@ pub struct Removal {
     pub found: Found,
 }
 
+/// The contents that have got new paths between two whole versions. Before the oldest there is none.
+#[derive(Default)]
+struct Arrivals {
+    between: Option<(Option<Cid>, Cid)>,
+    contents: HashSet<Cid>,
+}
+
 impl Job<'_> {
     /// Returns the removed paths, the latest first. A path that was moved is not among them, and
     /// neither is one that exists again.
@@ -46,6 +53,7 @@ impl Job<'_> {
 
         let mut removals = Vec::new();
         let mut seen = HashSet::new();
+        let mut arrivals = Arrivals::default();
         for at in (0..records.len()).rev() {
             let record = &records[at];
             let Some(next) = records.get(at + 1) else {
@@ -53,7 +61,7 @@ impl Job<'_> {
             };
             let time = time_of(record.until.unwrap_or(next.from));
 
-            for (path, cid) in self.removed_after(&records, at).await? {
+            for (path, cid) in self.removed_after(&records, at, &mut arrivals).await? {
                 let exists = self.editor.lookup(latest, &path.names).await?.is_some();
                 if exists || !seen.insert(path.names.clone()) {
                     continue;
@@ -73,19 +81,26 @@ impl Job<'_> {
     }
 
     /// Returns what the record at an index has, and the next whole version has at no new path.
-    async fn removed_after(&self, records: &[Record], at: usize) -> Result<Vec<(FolderPath, Cid)>> {
+    async fn removed_after(
+        &self,
+        records: &[Record],
+        at: usize,
+        arrivals: &mut Arrivals,
+    ) -> Result<Vec<(FolderPath, Cid)>> {
         let is_whole = |record: &&Record| record.until.is_none();
         let Some(after) = records[at + 1..].iter().find(is_whole) else {
             return Ok(Vec::new());
         };
 
         let mut dropped = self.dropped(records[at].tree, after.tree).await?;
-        if let Some(before) = records[..=at].iter().rfind(is_whole)
-            && !dropped.is_empty()
-        {
-            let arrivals = self.arrivals(before.tree, after.tree).await?;
-            dropped.retain(|(_, cid)| !arrivals.contains(cid));
+        let before = records[..=at].iter().rfind(is_whole);
+        let before = before.map(|record| record.tree);
+        if !dropped.is_empty() && arrivals.between != Some((before, after.tree)) {
+            arrivals.contents = self.arrivals(before, after.tree).await?;
+            arrivals.between = Some((before, after.tree));
         }
+
+        dropped.retain(|(_, cid)| !arrivals.contents.contains(cid));
         Ok(dropped)
     }
 
@@ -111,9 +126,9 @@ impl Job<'_> {
     }
 
     /// Returns the contents that the tree `after` has at paths where `before` has others, or none.
-    async fn arrivals(&self, before: Cid, after: Cid) -> Result<HashSet<Cid>> {
+    async fn arrivals(&self, before: Option<Cid>, after: Cid) -> Result<HashSet<Cid>> {
         let mut arrivals = HashSet::new();
-        let mut pending = vec![(Some(before), after)];
+        let mut pending = vec![(before, after)];
         while let Some((before, after)) = pending.pop() {
             let entries = match before {
                 Some(before) => self.editor.only_in(after, before).await?,

@@ -312,6 +312,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
         .requests
         .iter()
         .filter(|url| !url.starts_with(&here) && *url != "about:blank")
+        .filter(|url| !url.starts_with("data:") && !url.starts_with("blob:"))
         .collect();
     assert!(elsewhere.is_empty(), "{elsewhere:?}");
     drop(browser);

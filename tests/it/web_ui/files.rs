@@ -500,7 +500,7 @@ async fn removing_a_pin_says_that_a_published_version_keeps_it() {
     browser.press("Remove");
     browser.wait_for("A version stays");
     confirm(browser, &[]);
-    browser.wait_for("A published name or the MFS keeps its content.");
+    browser.wait_for("A friend, a folder or the MFS keeps its content.");
     session.wait_for_rows(&["docs"]);
     session.stop().await;
 }
@@ -533,7 +533,7 @@ fn with_large_file(handler: Handler) -> Handler {
             "/health/capacity" => {
                 json!({ "peers": 3, "replicas": 2, "usable_total_bytes": 4096, "usable_free_bytes": 3072 })
             }
-            "/files" | "/allocations" => pin,
+            "/allocations" | "/allocations/big" => pin,
             "/pins" => json!({ "cid": "big", "peer_map": { "x": fetching } }),
             "/pins/big/why" => json!({ "cid": "big", "pin": pin, "peers": [fetching] }),
             "/pins/big/claims" => json!([]),

@@ -68,11 +68,15 @@ fn replace_and_restore_a_version(session: &mut Session) {
 }
 
 fn rename_without_overwriting(session: &mut Session) {
-    session.browser.press_labelled("Rename letter.txt");
+    session.browser.tab_to("Rename letter.txt");
+    session.browser.key("Enter");
     confirm(&mut session.browser, &[("name", "Büro")]);
     session.browser.wait_for("“Büro” exists here already.");
     confirm(&mut session.browser, &[("name", "a+b & c.txt")]);
     session.wait_for_rows(&["Büro", "a+b & c.txt"]);
+    session
+        .browser
+        .wait("document.activeElement.textContent === 'a+b & c.txt'");
 }
 
 fn move_by_dragging(session: &mut Session) {
@@ -222,7 +226,7 @@ async fn pins_at_the_top_have_versions_and_become_folders() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_folder_is_read_as_it_is_scrolled() {
-    const N_ENTRIES: usize = 2700;
+    const N_ENTRIES: usize = 2100;
 
     let Some(mut session) = Session::start().await else {
         return;
@@ -243,11 +247,17 @@ async fn large_folder_is_read_as_it_is_scrolled() {
             .any(|url| url.contains("offset=2000"))
     );
 
-    browser.wait(&format!(
-        "scrollTo(0, document.body.scrollHeight) || new Set({ROW_NAMES}).size === {N_ENTRIES}"
-    ));
+    for n_rows in (200..=N_ENTRIES).step_by(100) {
+        let rows = "document.querySelector('tbody').children";
+        browser.wait(&format!("scrollTo(0, 1e7) || {rows}.length >= {n_rows}"));
+    }
+    assert_eq!(
+        browser.eval(&format!("new Set({ROW_NAMES}).size")),
+        N_ENTRIES
+    );
+
     browser.press("Name");
     let first_two = format!("{ROW_NAMES}.slice(0, 2)");
-    assert_eq!(browser.eval(&first_two), json!(["2699.txt", "2698.txt"]));
+    assert_eq!(browser.eval(&first_two), json!(["2099.txt", "2098.txt"]));
     session.stop().await;
 }

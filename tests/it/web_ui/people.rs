@@ -135,6 +135,24 @@ fn check_as_operator(session: &mut Session) {
     browser.wait_for("Ended");
     browser.press("eva");
     session.wait_for_rows(&["budget.txt"]);
+
+    // The operator stores the same content, and removes his copy.
+    session.write("mine.txt", "hers");
+    session.ctl(&[
+        "add",
+        "--cid-version",
+        "1",
+        "--name",
+        "mine.txt",
+        "mine.txt",
+    ]);
+    session.browser.press_labelled("Remove mine.txt");
+    session.browser.wait_for("Friends keep their copies");
+    confirm(&mut session.browser, &[]);
+    session
+        .browser
+        .wait_for("A friend, a folder or the MFS keeps its content.");
+    session.wait_for_rows(&["budget.txt"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,7 +164,7 @@ async fn each_program_gets_the_token_for_its_purpose() {
     for (scope, title) in [("add", "Backup job"), ("read", "Monitoring")] {
         give_access(&mut session, scope, &[("name", scope), ("lifetime", "30d")]);
         let token = session.dialog_value("token");
-        session.browser.press("Cancel");
+        session.browser.press("Done");
         session.browser.wait_for(title);
 
         let about = reqwest::Client::new().get(format!("{}/about", session.url()));

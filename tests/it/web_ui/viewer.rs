@@ -92,10 +92,10 @@ async fn check_sharing(session: &mut Session) {
     confirm(&mut session.browser, &[]);
     let link = session.dialog_value("link");
     session.browser.wait_for("It works only on this machine");
-    session.browser.press("Cancel");
+    session.browser.press("Done");
 
     let page = reqwest::get(&link).await.unwrap().text().await.unwrap();
-    assert_eq!(page.matches("loading=\"lazy\"").count(), N_PHOTOS);
+    assert_eq!(page.matches("class=\"photo\"").count(), N_PHOTOS);
     assert!(!page.contains("<script"));
     let zip = reqwest::get(format!("{link}?format=zip")).await.unwrap();
     let paths = paths_in_zip(&zip.bytes().await.unwrap());
