@@ -1,7 +1,10 @@
 //! Selects jemalloc for the programs that run a peer. After a burst of allocations, glibc's
 //! allocator keeps most of the freed memory until the process exits.
+//!
+//! A 32-bit program keeps glibc's. jemalloc would be built for pages of 4 KiB there, and would
+//! abort on the kernel of a Raspberry Pi 5.
 
-#![cfg(all(target_os = "linux", target_env = "gnu"))]
+#![cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 
 #[global_allocator]
 static HEAP: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -8,6 +8,7 @@ mod commit;
 mod filesystem;
 mod index_watermark;
 mod overlay;
+pub(super) mod platform;
 mod salvage;
 mod space;
 mod staged;
@@ -152,6 +153,8 @@ impl Db {
     }
 
     fn open_for(dir: &Path, map_size_bytes: u64, mode: Mode) -> Result<Self, Error> {
+        platform::check(dir)?;
+        let map_size_bytes = map_size_bytes.min(platform::MAX_MAP_SIZE_BYTES);
         prepare_directory(dir, map_size_bytes, mode)?;
         space::preallocate_lock_file(dir)?;
 
@@ -394,7 +397,7 @@ fn open_env(
     loop {
         let mut options = EnvOpenOptions::new().read_txn_without_tls();
         options.max_dbs(MAX_TABLES).max_readers(MAX_READERS);
-        options.map_size(usize::try_from(size).unwrap_or(usize::MAX / 2));
+        options.map_size(size as usize);
 
         if is_filling {
             // SAFETY: `NO_SYNC` weakens only durability, and a staged database is not used until it

@@ -149,8 +149,8 @@ pub enum Error {
     },
     /// The database has reached the configured size of its memory map.
     #[error(
-        "the database is full: its map of {map_size_bytes} bytes is used up; raise \
-         datastore.lmdb.map_size_bytes"
+        "the database is full: its map of {map_size_bytes} bytes is used up; {}",
+        disk::platform::advice_for_full_map(*map_size_bytes)
     )]
     Full {
         /// The size of the memory map.

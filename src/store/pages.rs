@@ -2,7 +2,7 @@
 //!
 //! LMDB trusts its pages, so a damaged page makes the process crash or miss rows. The contents of
 //! rows are left to [`crate::Db::verify`]. The layouts are those of `MDB_page`, `MDB_node`,
-//! `MDB_db` and `MDB_meta` in LMDB's `mdb.c`.
+//! `MDB_db` and `MDB_meta` in LMDB's `mdb.c`. Page numbers and counts have the size of a pointer.
 
 mod reader;
 
@@ -21,21 +21,38 @@ use super::{Error, Table};
 const START_PAGES: u64 = 49_152;
 const START_LIMIT: Duration = Duration::from_secs(2);
 
-/// LMDB's magic number and file version. On a 64-bit machine they follow the 16-byte page header.
-const MAGIC: u32 = 0xbeef_c0de;
+/// Number of bytes of a page number or a count.
+const WORD: usize = size_of::<usize>();
+
+/// The root of an empty tree.
+const NO_PAGE: u64 = usize::MAX as u64;
+
+/// LMDB's magic number and file version, which follow the header of a meta page.
+pub(super) const MAGIC: u32 = 0xbeef_c0de;
 const VERSION: u64 = 1;
 
 /// The highest file version that LMDB has used, in its development builds.
 const MAX_VERSION: u64 = 999;
 
-/// Number of bytes in use at the start of a meta page.
-const META_BYTES: usize = 152;
+/// Number of bytes that describe a tree.
+const TREE_BYTES: usize = 8 + 5 * WORD;
+
+/// The offsets of the fields of a meta page, and the number of its bytes that are in use.
+const FREE_TREE_AT: usize = PAGE_HEADER_BYTES + 8 + 2 * WORD;
+const MAIN_TREE_AT: usize = FREE_TREE_AT + TREE_BYTES;
+const LAST_PAGE_AT: usize = MAIN_TREE_AT + TREE_BYTES;
+const META_BYTES: usize = LAST_PAGE_AT + 2 * WORD;
 
 /// Maximum number of pages that may be missing at the end of an intact file. LMDB does not write
 /// pages that a transaction allocated and freed again.
 const MAX_UNWRITTEN_PAGES: u64 = 1 << 20;
 
-const PAGE_HEADER_BYTES: usize = 16;
+/// The offsets of the fields of a page's header. An overflow page has its number of pages in place
+/// of the two bounds of the free space.
+const PAGE_FLAGS_AT: usize = WORD + 2;
+const BOUNDS_AT: usize = WORD + 4;
+
+const PAGE_HEADER_BYTES: usize = WORD + 8;
 const NODE_HEADER_BYTES: usize = 8;
 
 /// LMDB's page type flags.
@@ -164,11 +181,11 @@ struct Meta {
 
 impl Meta {
     fn parse(page: &[u8]) -> Option<Self> {
-        let page_bytes =
-            number::<4>(page, 40).filter(|n| n.is_power_of_two() && (512..=1 << 16).contains(n))?;
-        let is_meta =
-            number::<2>(page, 10)? & META != 0 && number::<4>(page, 16)? == u64::from(MAGIC);
-        let version = number::<4>(page, 20)?;
+        let page_bytes = number::<4>(page, FREE_TREE_AT)
+            .filter(|n| n.is_power_of_two() && (512..=1 << 16).contains(n))?;
+        let is_meta = number::<2>(page, PAGE_FLAGS_AT)? & META != 0
+            && number::<4>(page, PAGE_HEADER_BYTES)? == u64::from(MAGIC);
+        let version = number::<4>(page, PAGE_HEADER_BYTES + 4)?;
         if !is_meta || !(VERSION..=MAX_VERSION).contains(&version) {
             return None;
         }
@@ -176,13 +193,13 @@ impl Meta {
         Some(Self {
             version,
             page_bytes,
-            free: Tree::parse(b"free pages", page.get(40..)?)?,
+            free: Tree::parse(b"free pages", page.get(FREE_TREE_AT..)?)?,
             main: Tree {
                 is_main: true,
-                ..Tree::parse(b"tables", page.get(88..)?)?
+                ..Tree::parse(b"tables", page.get(MAIN_TREE_AT..)?)?
             },
-            last_page: number::<8>(page, 136)?,
-            transaction: number::<8>(page, 144)?,
+            last_page: number::<WORD>(page, LAST_PAGE_AT)?,
+            transaction: number::<WORD>(page, LAST_PAGE_AT + WORD)?,
         })
     }
 
@@ -191,11 +208,12 @@ impl Meta {
     fn read(file: &File) -> Result<Option<Self>, Fault> {
         let page = read_page(file, 0, 0, META_BYTES)?;
 
-        // Recognize the layouts of 32-bit machines, LMDB 1.0 and big-endian machines, which this
+        // Recognize the layouts of other word sizes, LMDB 1.0 and big-endian machines, which this
         // check skips.
         let has = |at: usize, magic: u32| number::<4>(&page, at) == Some(magic.into());
         let is_big_endian = has(12, MAGIC.swap_bytes()) || has(16, MAGIC.swap_bytes());
-        if has(12, MAGIC) || has(24, MAGIC) || is_big_endian {
+        let is_elsewhere = |at: usize| at != PAGE_HEADER_BYTES && has(at, MAGIC);
+        if [12, 16, 24].into_iter().any(is_elsewhere) || is_big_endian {
             return Ok(None);
         }
 
@@ -242,8 +260,8 @@ impl Tree {
             is_sorted: number::<2>(bytes, 4)? == 0,
             is_main: false,
             depth: number::<2>(bytes, 6)?,
-            n_pages: number::<8>(bytes, 8)?.saturating_add(number::<8>(bytes, 16)?),
-            root: number::<8>(bytes, 40)?,
+            n_pages: number::<WORD>(bytes, 8)?.saturating_add(number::<WORD>(bytes, 8 + WORD)?),
+            root: number::<WORD>(bytes, TREE_BYTES - WORD)?,
         })
     }
 }
@@ -310,7 +328,7 @@ impl Checker {
     /// Checks one B-tree, stopping at the first damaged page.
     fn tree(&mut self, tree: &Tree) -> Result<(), Fault> {
         match (tree.root, tree.depth) {
-            (u64::MAX, _) => Ok(()),
+            (NO_PAGE, _) => Ok(()),
             (root, depth @ 1..=MAX_DEPTH) => self.subtree(tree, root, depth, KeyRange::default()),
             (root, _) => Err(root.into()),
         }
@@ -346,14 +364,11 @@ impl Checker {
                 rest,
             } = *node;
             match flags {
-                high if depth > 1 => self.subtree(
-                    tree,
-                    high << 32 | size,
-                    depth - 1,
-                    range.of_child(&nodes, i),
-                )?,
+                _ if depth > 1 => {
+                    self.subtree(tree, node.child(), depth - 1, range.of_child(&nodes, i))?
+                }
                 TABLE if tree.is_main => self.tables.push(Tree::parse(key, rest).ok_or(at)?),
-                BIG => self.overflow(number::<8>(rest, 0).ok_or(at)?, size)?,
+                BIG => self.overflow(number::<WORD>(rest, 0).ok_or(at)?, size)?,
                 0 if !key.is_empty() && size <= rest.len() as u64 => {}
                 _ => return Err(at.into()),
             }
@@ -362,7 +377,7 @@ impl Checker {
     }
 
     fn overflow(&mut self, at: u64, size: u64) -> Result<(), Fault> {
-        let n_pages = number::<4>(&self.page(at, OVERFLOW)?, 12).ok_or(at)?;
+        let n_pages = number::<4>(&self.page(at, OVERFLOW)?, BOUNDS_AT).ok_or(at)?;
         let fits = PAGE_HEADER_BYTES as u64 + size <= n_pages * self.page_bytes
             && at + n_pages <= self.n_pages;
         if fits { Ok(()) } else { Err(at.into()) }
@@ -377,7 +392,8 @@ impl Checker {
         }
 
         let page = read_page(&self.file, at, self.page_bytes, self.page_bytes as usize)?;
-        let is_valid = number::<8>(&page, 0) == Some(at) && number::<1>(&page, 10) == Some(kind);
+        let is_valid =
+            number::<WORD>(&page, 0) == Some(at) && number::<1>(&page, PAGE_FLAGS_AT) == Some(kind);
         if is_valid { Ok(page) } else { Err(at.into()) }
     }
 }
@@ -415,10 +431,17 @@ struct Node<'p> {
     rest: &'p [u8],
 }
 
+impl Node<'_> {
+    /// Returns the page to which an entry of a branch points.
+    fn child(&self) -> u64 {
+        (self.flags << 32 | self.size) & NO_PAGE
+    }
+}
+
 /// Parses the entries of a page. Returns `None` if there are none or if one lies outside the page.
 fn nodes(page: &[u8]) -> Option<Vec<Node<'_>>> {
-    let lower = number::<2>(page, 12)? as usize;
-    let upper = number::<2>(page, 14)? as usize;
+    let lower = number::<2>(page, BOUNDS_AT)? as usize;
+    let upper = number::<2>(page, BOUNDS_AT + 2)? as usize;
     let offsets = page
         .get(PAGE_HEADER_BYTES..lower)
         .filter(|offsets| !offsets.is_empty() && lower <= upper)?;

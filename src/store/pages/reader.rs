@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::{
-    BIG, BRANCH, Checker, Fault, LEAF, MAX_DEPTH, Node, PAGE_HEADER_BYTES, Scope, Tree, nodes,
-    number, read_page,
+    BIG, BRANCH, Checker, Fault, LEAF, MAX_DEPTH, NO_PAGE, Node, PAGE_FLAGS_AT, PAGE_HEADER_BYTES,
+    Scope, Tree, WORD, nodes, number, read_page,
 };
 use crate::disk::DATA_FILE;
 use crate::{Error, Table};
@@ -60,7 +60,7 @@ impl Reader {
         match Self::read_tables(&dir.join(DATA_FILE)) {
             Ok(Some(reader)) => Ok(reader),
             Ok(None) => Err(failed(format!(
-                "{DATA_FILE} is missing, or was not written by a 64-bit little-endian machine"
+                "{DATA_FILE} is missing, or was written by another kind of machine"
             ))),
             Err(Fault::Page(page)) => Err(failed(format!("{DATA_FILE} is damaged at page {page}"))),
             Err(Fault::Io(cause)) => Err(failed(cause.to_string())),
@@ -142,7 +142,7 @@ impl Reader {
         let tree = self
             .tables
             .iter()
-            .find(|tree| tree.name == table.name() && tree.root != u64::MAX)?;
+            .find(|tree| tree.name == table.name() && tree.root != NO_PAGE)?;
         Some((tree.root, tree.depth.clamp(1, MAX_DEPTH)))
     }
 
@@ -158,13 +158,13 @@ impl Reader {
 
     fn parse(&self, page: &[u8], at: u64, depth: u64) -> Option<Decoded> {
         let kind = if depth > 1 { BRANCH } else { LEAF };
-        if number::<8>(page, 0)? != at || number::<1>(page, 10)? != kind {
+        if number::<WORD>(page, 0)? != at || number::<1>(page, PAGE_FLAGS_AT)? != kind {
             return None;
         }
 
         let nodes = nodes(page)?.into_iter();
         if kind == BRANCH {
-            let children = nodes.map(|node| (node.key.to_vec(), node.flags << 32 | node.size));
+            let children = nodes.map(|node| (node.key.to_vec(), node.child()));
             return Some(Decoded::Branch(children.collect()));
         }
 
@@ -183,7 +183,7 @@ impl Reader {
         }
 
         let (start, own_pages) = if node.flags == BIG {
-            let first_page = number::<8>(node.rest, 0)?;
+            let first_page = number::<WORD>(node.rest, 0)?;
             let first = first_page
                 .checked_mul(self.page_bytes)
                 .filter(|at| *at < 1 << 62)?;
