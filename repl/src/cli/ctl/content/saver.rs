@@ -9,7 +9,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -35,6 +35,8 @@ struct Directory {
     mtime: Option<SystemTime>,
     /// The entries that have been replayed.
     names: HashSet<OsString>,
+    /// Their inode numbers. If the file system ignores case, a second name leads to one of them.
+    inodes: HashSet<u64>,
 }
 
 struct OpenFile {
@@ -111,11 +113,20 @@ impl Saver {
     /// keeps full access.
     pub(super) fn create(&mut self, entry: &Entry) -> io::Result<()> {
         let is_kept = self.is_replaying && self.keep_leftover(&entry.kind)?;
+        let depth = self.directories.len();
 
         match self.create_entry(entry, is_kept) {
-            Err(cause) if cause.kind() == ErrorKind::AlreadyExists => Err(occurs_twice()),
-            result => result,
+            Err(cause) if cause.kind() == ErrorKind::AlreadyExists => return Err(occurs_twice()),
+            result => result?,
         }
+
+        if self.is_replaying
+            && let Some(parent) = self.directories[..depth].last_mut()
+        {
+            let inode = fs::symlink_metadata(&self.path)?.ino();
+            parent.inodes.insert(inode);
+        }
+        Ok(())
     }
 
     /// Creates the entry or, if `is_kept`, reopens what an earlier run has left.
@@ -150,6 +161,7 @@ impl Saver {
                     path,
                     mtime,
                     names: HashSet::new(),
+                    inodes: HashSet::new(),
                 });
             }
             EntryKind::Symlink(target) => {
@@ -166,13 +178,16 @@ impl Saver {
     /// else is removed.
     fn keep_leftover(&mut self, kind: &EntryKind) -> io::Result<bool> {
         let name = self.path.file_name().unwrap_or_default().to_owned();
-        if let Some(directory) = self.directories.last_mut()
-            && !directory.names.insert(name)
-        {
-            return Err(occurs_twice());
+        let found = fs::symlink_metadata(&self.path).ok();
+        if let Some(directory) = self.directories.last_mut() {
+            let inode = found.as_ref().map(fs::Metadata::ino);
+            let is_replayed = inode.is_some_and(|inode| directory.inodes.contains(&inode));
+            if is_replayed || !directory.names.insert(name) {
+                return Err(occurs_twice());
+            }
         }
 
-        let is_kept = fs::symlink_metadata(&self.path).is_ok_and(|found| match kind {
+        let is_kept = found.is_some_and(|found| match kind {
             EntryKind::File => found.is_file(),
             EntryKind::Directory => found.is_dir(),
             EntryKind::Symlink(_) => false,
@@ -292,4 +307,46 @@ fn time_of((seconds, nanos): (i64, u32)) -> Option<SystemTime> {
         UNIX_EPOCH.checked_add(whole)
     };
     time?.checked_add(Duration::from_nanos(nanos.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::Cid;
+
+    use super::*;
+
+    fn entry(kind: EntryKind, size: u64) -> Entry {
+        Entry {
+            cid: Cid::default(),
+            kind,
+            size,
+            total: size,
+            mode: None,
+            mtime: None,
+        }
+    }
+
+    #[test]
+    fn resumed_run_does_not_overwrite_a_file_through_its_other_name() {
+        for second in [EntryKind::File, EntryKind::Directory] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::write(dir.path().join("A"), "upper").unwrap();
+            // A hard link stands in for a file system that ignores case.
+            if !dir.path().join("a").exists() {
+                fs::hard_link(dir.path().join("A"), dir.path().join("a")).unwrap();
+            }
+
+            let mut saver = Saver::new(dir.path().to_owned(), true);
+            saver.create(&entry(EntryKind::Directory, 0)).unwrap();
+            saver.select(b"A");
+            saver.create(&entry(EntryKind::File, 5)).unwrap();
+            saver.append(b"upper", true).unwrap();
+            saver.close(1).unwrap();
+
+            saver.select(b"a");
+            let refusal = saver.create(&entry(second, 0)).unwrap_err();
+            assert!(refusal.to_string().contains("does not tell it apart"));
+            assert_eq!(fs::read(dir.path().join("A")).unwrap(), b"upper");
+        }
+    }
 }
