@@ -51,12 +51,12 @@ impl Notice {
 
     /// Records that no second machine has confirmed a write.
     pub fn set(&self) {
-        self.is_set.store(true, Ordering::Relaxed);
+        self.is_set.store(true, Ordering::SeqCst);
     }
 
     /// Returns whether [`Notice::set`] has been called.
     pub fn is_set(&self) -> bool {
-        self.is_set.load(Ordering::Relaxed)
+        self.is_set.load(Ordering::SeqCst)
     }
 }
 

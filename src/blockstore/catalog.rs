@@ -130,7 +130,7 @@ impl Catalog {
 
     /// Returns whether records were lost from both copies. It does not block.
     pub(crate) fn has_loss(&self) -> bool {
-        self.has_loss.load(Ordering::Relaxed)
+        self.has_loss.load(Ordering::SeqCst)
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
@@ -214,7 +214,7 @@ impl Catalog {
 
         for (key, value) in changes {
             if key == LOSS_KEY {
-                self.has_loss.store(value.is_some(), Ordering::Relaxed);
+                self.has_loss.store(value.is_some(), Ordering::SeqCst);
             }
             rows.set_and_spill(key, value);
         }
@@ -224,15 +224,15 @@ impl Catalog {
     /// Syncs the second copy, and compacts or repairs the journal if that is due.
     pub(crate) fn maintain(&self) -> io::Result<()> {
         let mut journal = self.journal.lock();
-        if self.needs_reload.load(Ordering::Relaxed) {
+        if self.needs_reload.load(Ordering::SeqCst) {
             let (rows, loaded, has_loss) = load(&self.dir)?;
             if has_loss || loaded.next_number < journal.next_number {
                 rows.set_and_spill(LOSS_KEY.to_vec(), Some(Vec::new()));
-                self.has_loss.store(true, Ordering::Relaxed);
+                self.has_loss.store(true, Ordering::SeqCst);
             }
             *self.rows.write() = Arc::new(rows);
             *journal = loaded;
-            self.needs_reload.store(false, Ordering::Relaxed);
+            self.needs_reload.store(false, Ordering::SeqCst);
         }
 
         let written = self.write_what_is_due(&mut journal);
@@ -280,7 +280,7 @@ impl Catalog {
     }
 
     fn unreadable(&self, cause: &io::Error) -> Error {
-        self.needs_reload.store(true, Ordering::Relaxed);
+        self.needs_reload.store(true, Ordering::SeqCst);
         Error::message(format!(
             "reading the catalog in {}: {cause}",
             self.dir.display()

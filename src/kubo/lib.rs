@@ -454,7 +454,7 @@ impl Client {
     /// Returns whether the daemon is the IPFS proxy of a nested cluster, according to the last
     /// `pin/ls` response.
     pub fn is_cluster(&self) -> bool {
-        self.inner.daemon.is_cluster.load(Ordering::Relaxed)
+        self.inner.daemon.kind().is_cluster
     }
 
     /// Records that the daemon is the embedded IPFS node.

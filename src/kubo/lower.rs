@@ -179,12 +179,13 @@ impl Client {
 
     /// Returns whether the daemon is known to be the proxy of a lower cluster that has no claims.
     pub fn is_go_cluster(&self) -> bool {
-        self.is_cluster() && !self.merges_pins()
+        let kind = self.inner.daemon.kind();
+        kind.is_cluster && !kind.merges_pins
     }
 
     /// Returns the ID by which a lower Rust cluster names itself. Older releases give none.
     pub fn lower_cluster_id(&self) -> Option<PeerId> {
-        *self.inner.daemon.cluster_id.lock()
+        self.inner.daemon.kind().cluster_id
     }
 
     /// Returns whether the operator relies on the list of pins of a lower Go cluster.
@@ -325,9 +326,7 @@ impl Client {
 
     /// Finds out what the daemon is, with a question about `cid`, unless that is known.
     async fn learn_kind(&self, cid: &Cid) -> Result<(), Error> {
-        if self.inner.go_cluster.ledger.get().is_some()
-            && !self.inner.daemon.is_kind_known.load(Ordering::Relaxed)
-        {
+        if self.inner.go_cluster.ledger.get().is_some() && !self.inner.daemon.kind().is_known {
             self.pin_ls_cid(cid, -1).await?;
         }
         Ok(())

@@ -2,7 +2,6 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use base::observe::metrics;
 use cluster_types::{Cid, TrackerStatus, parse_cid};
@@ -315,7 +314,7 @@ impl Inner {
     /// cluster, the request is repeated with `cluster-status=true`, and later requests include that
     /// parameter from the start.
     async fn list(&self, path: &str, limit: Limit) -> Result<Reply, Error> {
-        let is_cluster = || self.daemon.is_cluster.load(Ordering::Relaxed);
+        let is_cluster = || self.daemon.kind().is_cluster;
         if !is_cluster() {
             let reply = self.daemon.post(path, None, Outgoing::Empty, limit).await?;
             if !is_cluster() {
@@ -384,7 +383,7 @@ impl Listing {
         };
 
         // A Go proxy lists every pin, whichever type was requested.
-        let is_cluster = self.client.daemon.is_cluster.load(Ordering::Relaxed);
+        let is_cluster = self.client.daemon.kind().is_cluster;
         let kind = self.kind;
         let is_requested = |line: &LsLine<'_>| !is_cluster || line.kind.0 == kind;
         let ready = &mut self.ready;

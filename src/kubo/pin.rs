@@ -250,7 +250,7 @@ impl Client {
     /// Returns whether the daemon is the IPFS proxy of a lower cluster that keeps the options of
     /// existing pins.
     pub fn merges_pins(&self) -> bool {
-        self.inner.daemon.merges_pins.load(Ordering::Relaxed)
+        self.inner.daemon.kind().merges_pins
     }
 
     /// Sends a `pin/add` request and follows its progress. The first block must arrive within

@@ -2,7 +2,6 @@
 //! response.
 
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
@@ -83,6 +82,21 @@ impl Limit {
 /// An HTTP response whose body has not been read yet.
 type RawResponse = Response<client::Reply<Outgoing>>;
 
+/// What the daemon is, according to its `pin/ls` responses.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Kind {
+    /// Whether a response has shown all of this.
+    pub(super) is_known: bool,
+    /// Whether the last response came from the IPFS proxy of another cluster rather than from Kubo.
+    pub(super) is_cluster: bool,
+    /// Whether that proxy keeps the options of an existing pin if it is pinned again.
+    pub(super) merges_pins: bool,
+    /// The ID by which that proxy names its cluster.
+    pub(super) cluster_id: Option<cluster_types::PeerId>,
+    /// Whether a response has shown that the daemon is not such a proxy.
+    is_kubo: bool,
+}
+
 /// The HTTP endpoint of the daemon, with its connection pool and rate limiter.
 #[derive(Debug)]
 pub(super) struct Daemon {
@@ -97,19 +111,10 @@ pub(super) struct Daemon {
     host: HeaderValue,
     pub(super) authorization: Option<HeaderValue>,
     pub(super) throttle: Throttle,
-    /// Whether the last `pin/ls` response came from the IPFS proxy of another cluster rather than
-    /// from Kubo.
-    pub(super) is_cluster: AtomicBool,
-    /// Whether a response has shown what the daemon is.
-    pub(super) is_kind_known: AtomicBool,
-    /// Notified when that becomes known or changes.
+    /// The lock is held only to copy or replace it.
+    kind: parking_lot::Mutex<Kind>,
+    /// Notified when the kind becomes known or changes.
     pub(super) kind_changed: tokio::sync::Notify,
-    /// Whether that proxy keeps the options of an existing pin if it is pinned again.
-    pub(super) merges_pins: AtomicBool,
-    /// The ID by which that proxy names its cluster. The lock is held only to copy it.
-    pub(super) cluster_id: parking_lot::Mutex<Option<cluster_types::PeerId>>,
-    /// Whether a `pin/ls` response has shown that the daemon is not such a proxy.
-    is_kubo: AtomicBool,
     /// The ID of this peer, by which a lower cluster tells its claims from those of others.
     pub(super) identity: OnceLock<HeaderValue>,
     /// The key by which the embedded node recognises this peer.
@@ -199,12 +204,8 @@ impl Daemon {
             host,
             authorization,
             throttle: Throttle::new(PAUSE),
-            is_cluster: AtomicBool::new(false),
-            is_kind_known: AtomicBool::new(false),
-            cluster_id: parking_lot::Mutex::default(),
+            kind: parking_lot::Mutex::default(),
             kind_changed: tokio::sync::Notify::new(),
-            merges_pins: AtomicBool::new(false),
-            is_kubo: AtomicBool::new(false),
             identity: OnceLock::new(),
             peer_key: OnceLock::new(),
         })
@@ -378,22 +379,27 @@ impl Daemon {
             .is_some_and(|name| name.as_bytes().starts_with(PROXY));
         // Only the response to a request for statuses tells a Rust cluster from a Go cluster.
         let is_known = !is_cluster || path.ends_with(super::ls::WITH_STATUSES);
+
+        let mut kind = self.kind.lock();
         if is_known {
-            self.merges_pins
-                .store(headers.contains_key(MERGES_PINS), Ordering::Relaxed);
             let id = headers.get(CLUSTER_ID).and_then(|id| id.to_str().ok());
-            *self.cluster_id.lock() = id.and_then(|id| id.parse().ok());
+            kind.cluster_id = id.and_then(|id| id.parse().ok());
+            kind.merges_pins = headers.contains_key(MERGES_PINS);
         }
 
-        self.is_kubo
-            .store(!is_cluster && is_success, Ordering::Relaxed);
-        let has_changed = self.is_cluster.swap(is_cluster, Ordering::Relaxed) != is_cluster;
-        if has_changed {
-            self.is_kind_known.store(false, Ordering::Relaxed);
-        }
-        if is_known && !self.is_kind_known.swap(true, Ordering::Relaxed) {
+        let was_known = kind.is_known && kind.is_cluster == is_cluster;
+        kind.is_kubo = !is_cluster && is_success;
+        kind.is_cluster = is_cluster;
+        kind.is_known = is_known || was_known;
+        drop(kind);
+
+        if is_known && !was_known {
             self.kind_changed.notify_one();
         }
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        *self.kind.lock()
     }
 
     fn reply(&self, path: &str, response: RawResponse) -> Reply {
@@ -463,8 +469,7 @@ impl Daemon {
         let is_streamed = !matches!(body, Outgoing::Empty);
         // Go's proxy discards a part of an unfinished upload when the response starts, unless the
         // connection will close.
-        let must_close =
-            matches!(body, Outgoing::Blocks(_)) && self.is_cluster.load(Ordering::Relaxed);
+        let must_close = matches!(body, Outgoing::Blocks(_)) && self.kind().is_cluster;
 
         let mut request = Request::new(body);
         *request.method_mut() = target.method.clone();
@@ -499,7 +504,7 @@ impl Daemon {
             headers.insert(TRACEPARENT, traceparent);
         }
         if let Some(identity) = self.identity.get()
-            && !self.is_kubo.load(Ordering::Relaxed)
+            && !self.kind().is_kubo
         {
             headers.insert(FROM_CLUSTER, identity.clone());
         }

@@ -101,7 +101,7 @@ impl Readiness {
 
             tokio::join!(this.consensus.wait_for_initial_sync(), this.sync.synced());
             this.tracker.on_initial_sync().await;
-            this.has_synced.store(true, Ordering::Relaxed);
+            this.has_synced.store(true, Ordering::SeqCst);
         });
     }
 
@@ -133,7 +133,7 @@ impl Readiness {
             Stage::Daemon => Err(NO_DAEMON),
             Stage::Ready if self.joiner.is_joining() => Err(NOT_JOINED),
             Stage::Ready if !self.sync.is_synced() => Err(NEVER_SYNCED),
-            Stage::Ready if !self.has_synced.load(Ordering::Relaxed) => Err(CATCHING_UP),
+            Stage::Ready if !self.has_synced.load(Ordering::SeqCst) => Err(CATCHING_UP),
             Stage::Ready => Ok(()),
         }
     }

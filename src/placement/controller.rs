@@ -341,7 +341,7 @@ impl Controller {
     /// later scan of the pinset finds the pin.
     pub(super) fn try_submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
         let Ok(permit) = Arc::clone(&self.windows[lane as usize]).try_acquire_owned() else {
-            self.has_blocked_pins.store(true, Ordering::Relaxed);
+            self.has_blocked_pins.store(true, Ordering::SeqCst);
             return;
         };
 
@@ -366,7 +366,7 @@ impl Controller {
             loop {
                 if let Err(reason) = controller.reconcile_in(cid, &mut slot).await {
                     debug!(target: "cluster", "{cid} keeps its allocations for now: {reason}");
-                    controller.has_blocked_pins.store(true, Ordering::Relaxed);
+                    controller.has_blocked_pins.store(true, Ordering::SeqCst);
                     if let Some(blocked) = slot.blocked.take() {
                         let _ = blocked.send(reason.to_string());
                     }

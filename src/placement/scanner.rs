@@ -114,7 +114,7 @@ impl Scanner {
 
     /// Asks for a scan of the whole pinset.
     pub(super) fn request_scan(&self) {
-        self.is_scan_wanted.store(true, Ordering::Relaxed);
+        self.is_scan_wanted.store(true, Ordering::SeqCst);
     }
 
     /// Schedules a follow-up check if the allocations that were just written are not final. The
@@ -130,7 +130,7 @@ impl Scanner {
         } else {
             self.controller
                 .has_blocked_pins
-                .store(true, Ordering::Relaxed);
+                .store(true, Ordering::SeqCst);
         }
     }
 
@@ -186,16 +186,16 @@ impl Scanner {
             }
 
             let has_blocked_pins = &self.controller.has_blocked_pins;
-            let is_retry = has_blocked_pins.load(Ordering::Relaxed)
+            let is_retry = has_blocked_pins.load(Ordering::SeqCst)
                 && (has_peer_changed || view.now >= scanned_at + retries.delay(n_retries));
             let deadlines = [due_at, next_at, Some(scanned_at + SCAN_EVERY)];
             let is_due = deadlines.into_iter().flatten().any(|at| at <= view.now);
-            let is_wanted = self.is_scan_wanted.swap(false, Ordering::Relaxed);
+            let is_wanted = self.is_scan_wanted.swap(false, Ordering::SeqCst);
             if !is_wanted && !is_due && !is_retry {
                 continue;
             }
 
-            let had_blocked_pins = has_blocked_pins.swap(false, Ordering::Relaxed);
+            let had_blocked_pins = has_blocked_pins.swap(false, Ordering::SeqCst);
             n_retries = if had_blocked_pins {
                 n_retries.saturating_add(1)
             } else {
@@ -351,7 +351,7 @@ impl Scanner {
         if rank(&pin.cid, &self.context.peer, &crew.busy) > 0 {
             self.controller
                 .has_blocked_pins
-                .store(true, Ordering::Relaxed);
+                .store(true, Ordering::SeqCst);
             return None;
         }
         Some(due_at + self.delay(&pin.cid, &crew.live))
@@ -423,7 +423,7 @@ impl Scanner {
                 Some(at) if at > crew.view.now => self
                     .controller
                     .has_blocked_pins
-                    .store(true, Ordering::Relaxed),
+                    .store(true, Ordering::SeqCst),
                 Some(_) => self.submit(cid).await,
                 None => {}
             }

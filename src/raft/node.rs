@@ -78,13 +78,13 @@ impl LeaderContact {
         *self.at.lock() = Instant::now();
         *self.voted_at.lock() = None;
         if let Some(committed) = committed {
-            self.committed.fetch_max(committed.index, Ordering::Relaxed);
+            self.committed.fetch_max(committed.index, Ordering::SeqCst);
         }
     }
 
     /// Returns the highest commit index that a leader has reported.
     pub(super) fn committed(&self) -> u64 {
-        self.committed.load(Ordering::Relaxed)
+        self.committed.load(Ordering::SeqCst)
     }
 }
 

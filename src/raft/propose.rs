@@ -168,7 +168,7 @@ impl Proposals {
             LeaderError::Shutdown
         };
 
-        let was_sent = is_claimed.swap(true, Ordering::Relaxed);
+        let was_sent = is_claimed.swap(true, Ordering::SeqCst);
         DeliveryError::without_reply(cause, was_sent)
     }
 
@@ -181,7 +181,7 @@ impl Proposals {
         drop(batches.permits.acquire_many(MAX_BATCHES).await);
 
         let n_in_doubt = batches.n_in_doubt.load(Ordering::Relaxed);
-        while batches.n_decided.load(Ordering::Relaxed) < n_in_doubt {
+        while batches.n_decided.load(Ordering::SeqCst) < n_in_doubt {
             // Commit an empty batch as a barrier: an earlier batch that is not committed before it
             // never will be.
             let leader = client
@@ -191,14 +191,14 @@ impl Proposals {
             if leader.is_some()
                 && let Ok(Some(index)) = propose(client, &mut Vec::new(), client.deadline()).await
             {
-                batches.last_index.fetch_max(index, Ordering::Relaxed);
-                batches.n_decided.store(n_in_doubt, Ordering::Relaxed);
+                batches.last_index.fetch_max(index, Ordering::SeqCst);
+                batches.n_decided.store(n_in_doubt, Ordering::SeqCst);
             } else {
                 tokio::time::sleep(client.retry_delay).await;
             }
         }
 
-        let last_index = batches.last_index.load(Ordering::Relaxed);
+        let last_index = batches.last_index.load(Ordering::SeqCst);
         while client.wait_applied(last_index).await.is_err() {
             tokio::time::sleep(client.retry_delay).await;
         }
@@ -299,7 +299,7 @@ async fn fill_batch(
     while let Some(write) =
         candidate.take_if(|write| n_bytes == 0 || n_bytes + write.change.len() <= MAX_BATCH_BYTES)
     {
-        if !write.respond_to.is_closed() && !write.is_claimed.swap(true, Ordering::Relaxed) {
+        if !write.respond_to.is_closed() && !write.is_claimed.swap(true, Ordering::SeqCst) {
             n_bytes += write.change.len();
             batch.deadline = batch.deadline.max(write.deadline);
             batch.writes.push(write);
@@ -335,7 +335,7 @@ async fn commit_batch(
 
     let response = propose(client, &mut writes, deadline).await;
     match &response {
-        Ok(Some(index)) => _ = batches.last_index.fetch_max(*index, Ordering::Relaxed),
+        Ok(Some(index)) => _ = batches.last_index.fetch_max(*index, Ordering::SeqCst),
         Ok(None) | Err(DeliveryError::NotSent(_)) => {}
         Err(_) => _ = batches.n_in_doubt.fetch_add(1, Ordering::Relaxed),
     }

@@ -94,7 +94,7 @@ impl LossSigns {
     /// Returns the number of signs so far, unless all of them have been handled.
     fn unhandled(&self) -> Option<u64> {
         let n_seen = self.n_seen.load(Ordering::Relaxed);
-        (self.n_handled.load(Ordering::Relaxed) < n_seen).then_some(n_seen)
+        (self.n_handled.load(Ordering::SeqCst) < n_seen).then_some(n_seen)
     }
 }
 
@@ -195,7 +195,7 @@ impl Tracker {
             unpinned = Unpinned::new(reported);
             self.restore_pins(&ReportedReplicas::default(), &mut unpinned)
                 .await?;
-            signs.n_handled.fetch_max(n_seen, Ordering::Relaxed);
+            signs.n_handled.fetch_max(n_seen, Ordering::SeqCst);
         }
         Ok(unpinned.into_dags())
     }

@@ -165,7 +165,7 @@ impl Tracker {
 
     /// Returns whether a loss was seen since the last full comparison, or a sample shows one.
     pub(super) async fn suspects_losses(&self) -> Result<bool, Error> {
-        Ok(self.shared.has_seen_loss.load(Ordering::Relaxed) || self.sample_has_losses().await?)
+        Ok(self.shared.has_seen_loss.load(Ordering::SeqCst) || self.sample_has_losses().await?)
     }
 
     /// Asks the daemon for the next few confirmed pins.

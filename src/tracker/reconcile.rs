@@ -110,7 +110,7 @@ pub(super) async fn requeue_all_lost(shared: &Arc<Shared>) -> Result<u64, Error>
     }
 
     requeued?;
-    shared.has_seen_loss.store(false, Ordering::Relaxed);
+    shared.has_seen_loss.store(false, Ordering::SeqCst);
     Ok(n_lost)
 }
 
@@ -213,7 +213,7 @@ impl Tracker {
             for cid in cids {
                 let held = shared.ipfs.pin_ls_cid(&cid, depth).await;
                 if held.map_err(Error::Listing)?.to_tracker_status() == TrackerStatus::UNPINNED {
-                    shared.has_seen_loss.store(true, Ordering::Relaxed);
+                    shared.has_seen_loss.store(true, Ordering::SeqCst);
                     lost.push(cid);
                 }
             }

@@ -61,7 +61,7 @@ impl Tracker {
                 tracker.shared.reconcile_requested.notify_one();
                 return stream::empty().boxed();
             }
-            tracker.shared.has_seen_loss.store(false, Ordering::Relaxed);
+            tracker.shared.has_seen_loss.store(false, Ordering::SeqCst);
             tracker
                 .retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED)
                 .boxed()

@@ -496,7 +496,7 @@ impl Shared {
             }
             _ if question == Question::Unconfirmed(depth) => return Ok(otherwise),
             TrackerStatus::UNPINNED => {
-                self.has_seen_loss.store(true, Ordering::Relaxed);
+                self.has_seen_loss.store(true, Ordering::SeqCst);
                 return Ok(otherwise);
             }
             TrackerStatus::PIN_ERROR => (Replica::Missing, status),

@@ -144,7 +144,7 @@ impl Shared {
 
     /// Builds the status of a pin that the daemon has lost, and records that a loss was seen.
     fn lost_pin_info(&self, me: &LocalPeer, pin: Pin) -> PinInfo {
-        self.has_seen_loss.store(true, Ordering::Relaxed);
+        self.has_seen_loss.store(true, Ordering::SeqCst);
         with_error(
             me.pin_info(pin, TrackerStatus::UNEXPECTEDLY_UNPINNED),
             UNEXPECTEDLY_UNPINNED.to_owned(),

@@ -139,7 +139,7 @@ impl Health {
     /// Records that all pins were found complete by a check that began after `n_losses` losses.
     pub fn record_pin_check(&self, n_losses: u64) {
         self.extend_doubt();
-        self.n_checked_losses.store(n_losses, Ordering::Relaxed);
+        self.n_checked_losses.store(n_losses, Ordering::SeqCst);
 
         let mut doubt = self.doubt.lock();
         doubt.is_open &= self.needs_pin_check();
@@ -163,7 +163,7 @@ impl Health {
     }
 
     pub fn needs_pin_check(&self) -> bool {
-        *self.n_losses.borrow() > self.n_checked_losses.load(Ordering::Relaxed)
+        *self.n_losses.borrow() > self.n_checked_losses.load(Ordering::SeqCst)
     }
 
     pub(super) fn wake(&self) {

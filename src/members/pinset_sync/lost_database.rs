@@ -165,12 +165,12 @@ impl PinsetSync {
         match self.best_supply().await {
             Supply::Nothing => return,
             // The doubt stays, because such members can later confirm each other.
-            Supply::MaybeOutdated => self.has_outdated_source.store(true, Ordering::Relaxed),
+            Supply::MaybeOutdated => self.has_outdated_source.store(true, Ordering::SeqCst),
             Supply::Current => {}
         }
 
         let is_recovered = match daemon {
-            _ if !self.has_outdated_source.load(Ordering::Relaxed) => true,
+            _ if !self.has_outdated_source.load(Ordering::SeqCst) => true,
             Some(daemon) => self.has_all_pins_of(daemon).await,
             None => false,
         };

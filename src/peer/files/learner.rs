@@ -107,7 +107,7 @@ impl Learner {
         match pin {
             Some(pin) if is_content(pin) => self.wait(pin.cid, 0),
             Some(_) => {}
-            None => self.has_missed.store(true, Ordering::Relaxed),
+            None => self.has_missed.store(true, Ordering::SeqCst),
         }
     }
 
@@ -120,7 +120,7 @@ impl Learner {
             ));
             self.has_waiting.notify_one();
         } else if n_attempts == 0 {
-            self.has_missed.store(true, Ordering::Relaxed);
+            self.has_missed.store(true, Ordering::SeqCst);
         }
     }
 
@@ -255,7 +255,7 @@ impl Learner {
                 .pinset
                 .len()
                 .map_or(0, |n| u32::try_from(n).unwrap_or(u32::MAX));
-            let is_due = self.has_missed.swap(false, Ordering::Relaxed)
+            let is_due = self.has_missed.swap(false, Ordering::SeqCst)
                 || ended_at.elapsed() >= MIN_ROUND_PAUSE.max(ROUND_PAUSE_PER_PIN * n_pins)
                 || (was_alone && !self.exchange.partners().is_empty());
 

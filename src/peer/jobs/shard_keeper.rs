@@ -129,7 +129,7 @@ impl ShardKeeper {
             pin.pin_type != PinType::Data || self.roots.lock().contains(&pin.cid)
         });
         if is_relevant {
-            self.has_sharded_pins.store(true, Ordering::Relaxed);
+            self.has_sharded_pins.store(true, Ordering::SeqCst);
             self.changed.notify_one();
         }
     }
@@ -137,7 +137,7 @@ impl ShardKeeper {
     /// Records that any member has removed a pin.
     pub(crate) fn on_unpinned(&self, cid: &Cid) {
         self.broken.lock().remove(cid);
-        if self.has_sharded_pins.load(Ordering::Relaxed) {
+        if self.has_sharded_pins.load(Ordering::SeqCst) {
             self.changed.notify_one();
         }
     }
@@ -182,7 +182,7 @@ impl ShardKeeper {
     }
 
     async fn pass(&self, before: &Findings) -> Result<Findings> {
-        self.has_sharded_pins.store(false, Ordering::Relaxed);
+        self.has_sharded_pins.store(false, Ordering::SeqCst);
         let types =
             PinTypes(PinType::Meta.bit() | PinType::ClusterDag.bit() | PinType::Shard.bit());
         let mut pins = self
@@ -194,7 +194,7 @@ impl ShardKeeper {
         let mut roots = Vec::new();
         let mut unused = BTreeSet::new();
         while let Some(pin) = pins.try_next().await? {
-            self.has_sharded_pins.store(true, Ordering::Relaxed);
+            self.has_sharded_pins.store(true, Ordering::SeqCst);
             if pin.pin_type == PinType::Meta {
                 roots.push(pin.cid);
             } else {

@@ -115,7 +115,7 @@ impl Undo {
 
     /// Records that the daemon has collected garbage.
     pub(crate) fn on_collected(&self) {
-        self.has_collected.store(true, Ordering::Relaxed);
+        self.has_collected.store(true, Ordering::SeqCst);
     }
 
     async fn read<T: Send + 'static>(

@@ -72,11 +72,11 @@ impl Checksums {
     }
 
     fn is_complete(&self) -> bool {
-        self.is_complete.load(Ordering::Relaxed)
+        self.is_complete.load(Ordering::SeqCst)
     }
 
     fn mark_complete(&self) {
-        self.is_complete.store(true, Ordering::Relaxed);
+        self.is_complete.store(true, Ordering::SeqCst);
     }
 }
 

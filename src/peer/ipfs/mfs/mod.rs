@@ -285,14 +285,14 @@ impl MfsReplicator {
         self.placement.set_has_mfs(true).await;
 
         match write {
-            MfsWrite::Starting if self.has_writes.load(Ordering::Relaxed) => {}
+            MfsWrite::Starting if self.has_writes.load(Ordering::SeqCst) => {}
             MfsWrite::Starting => {
                 if let Err(cause) = self.prepare_write().await {
                     debug!(target: "cluster", "cannot check the MFS root: {cause}");
                 }
             }
             MfsWrite::Finished => {
-                self.has_writes.store(true, Ordering::Relaxed);
+                self.has_writes.store(true, Ordering::SeqCst);
                 self.written.notify_one();
             }
         }
@@ -335,7 +335,7 @@ impl MfsReplicator {
     /// to its content.
     pub(crate) async fn before_unpin(&self) {
         let until = Instant::now() + REPLICATION_TIMEOUT;
-        if self.has_writes.load(Ordering::Relaxed) {
+        if self.has_writes.load(Ordering::SeqCst) {
             while matches!(self.sync().await, Ok(Some(_))) && Instant::now() < until {
                 sleep(PENDING_BACKOFF.first()).await;
             }
@@ -375,7 +375,7 @@ impl MfsReplicator {
     async fn sync_in_turn(&self) -> Result<Option<Pin>> {
         // If the daemon is down, it may return without its data, so earlier writes no longer
         // explain a change.
-        let has_writes = self.has_writes.swap(false, Ordering::Relaxed);
+        let has_writes = self.has_writes.swap(false, Ordering::SeqCst);
         let was_watching = std::mem::take(&mut self.progress.lock().is_watching);
 
         let (party, link_party) = self.parties().await?;
@@ -407,7 +407,7 @@ impl MfsReplicator {
         if synced.is_ok() {
             self.progress.lock().fault.clear();
         } else if has_writes {
-            self.has_writes.store(true, Ordering::Relaxed);
+            self.has_writes.store(true, Ordering::SeqCst);
         }
         synced
     }
@@ -415,10 +415,10 @@ impl MfsReplicator {
     /// Pins the current root, and leaves all that needs other peers to the next synchronisation.
     /// Returns `None` if MFS is empty. The caller has the turn.
     async fn pin_without_release(&self, party: &Party) -> Result<Option<Pin>> {
-        let has_writes = self.has_writes.load(Ordering::Relaxed);
+        let has_writes = self.has_writes.load(Ordering::SeqCst);
         let was_watching = std::mem::take(&mut self.progress.lock().is_watching);
         let reading = self.read_root().await.inspect_err(|_| {
-            self.has_writes.store(false, Ordering::Relaxed);
+            self.has_writes.store(false, Ordering::SeqCst);
         })?;
         self.update_history(party, reading, has_writes, was_watching)
             .await?;
@@ -756,10 +756,10 @@ impl MfsReplicator {
     /// Returns whether a client's write is reported now or within a moment. The report follows the
     /// daemon's response, so the effect of a write can be seen before it.
     async fn is_written_soon(&self) -> bool {
-        if !self.has_writes.load(Ordering::Relaxed) {
+        if !self.has_writes.load(Ordering::SeqCst) {
             sleep(DEBOUNCE).await;
         }
-        self.has_writes.load(Ordering::Relaxed)
+        self.has_writes.load(Ordering::SeqCst)
     }
 
     fn read(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {

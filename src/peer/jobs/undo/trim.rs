@@ -75,7 +75,7 @@ impl Undo {
             pause = TRIM_EVERY.max(started_at.elapsed() * TRIM_PAUSE_FACTOR);
 
             // Only the embedded node collects garbage without a request through the cluster.
-            let has_collected = self.has_collected.swap(false, Ordering::Relaxed);
+            let has_collected = self.has_collected.swap(false, Ordering::SeqCst);
             let is_due = self.ipfs.is_embedded() && pruned_at.add(PRUNE_EVERY) <= Time::now();
             if has_collected || is_due {
                 pruned_at = Time::now();
