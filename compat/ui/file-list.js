@@ -167,6 +167,11 @@ export class FileList {
     return this.#rows.get(keyOf(item))?.node;
   }
 
+  /** Returns whether the user sees the end of the items that have been read. */
+  isAtEnd() {
+    return this.#nRows >= this.items.length && this.#end.getBoundingClientRect().top < innerHeight;
+  }
+
   /** Returns the items whose rows are on the screen. */
   inView() {
     return this.items.slice(0, this.#nRows).filter((item) => {

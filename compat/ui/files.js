@@ -14,7 +14,7 @@ import { ancestorsOf, fileChanges, hrefOf, isDirectory, isSegment, keyOf } from 
 import { panel } from './panel.js';
 import { usage } from './people.js';
 import { watchCopies } from './row-copies.js';
-import { directoryPages, findItem, Listing, PAGE_ITEMS, searchPages, topPages } from './sources.js';
+import { directoryPages, findItem, Listing, searchPages, topPages } from './sources.js';
 import { isImage } from './thumbnails.js';
 import { toolbar } from './toolbar.js';
 import { clearPlainSuccess } from './upload.js';
@@ -25,9 +25,6 @@ import { Viewer } from './viewer.js';
 
 /** Number of pages that are read without scrolling. A list that fits into them is sorted. */
 const FIRST_PAGES = 4;
-
-/** Maximum number of pages of one list. */
-const MAX_PAGES = 400;
 
 /** Maximum number of search results. */
 const MAX_RESULTS = 1000;
@@ -86,7 +83,9 @@ class FilesPage {
   openPanel = null;
   loading = new AbortController();
   isLoading = false;
-  /** Whether a change has happened during the running load. */
+  /** Number of running requests for further pages. A reload would end them. */
+  nReadings = 0;
+  /** Whether a reload has had to wait. */
   isStale = false;
   status = el('p', { class: 'status', role: 'status' });
   empty = el('p', { class: 'empty', hidden: true });
@@ -182,7 +181,7 @@ class FilesPage {
   }
 
   async refresh() {
-    if (this.isLoading) this.isStale = true;
+    if (this.isLoading || this.nReadings) this.isStale = true;
     else await this.load(false);
   }
 
@@ -205,8 +204,8 @@ class FilesPage {
     if (loading.signal.aborted) return;
 
     this.isLoading = false;
-    if (this.isStale) this.reload.now();
-    this.isStale = false;
+    this.catchUp();
+    if (this.list.isAtEnd()) this.readMore();
   }
 
   /**
@@ -234,7 +233,7 @@ class FilesPage {
     this.draw();
     this.drawOverlays(this.viewedItem(wanted));
 
-    const nPages = text ? MAX_RESULTS : FIRST_PAGES;
+    const nPages = text || this.wantsOrder ? Infinity : FIRST_PAGES;
     while (this.mayReadMore() && listing.nPages < nPages) {
       await listing.readUpTo(listing.nPages + 1);
       this.draw();
@@ -290,31 +289,38 @@ class FilesPage {
 
   mayReadMore() {
     const { listing } = this;
-    if (!listing || listing.isComplete) return false;
-    return this.shown.text ? listing.items.length < MAX_RESULTS : listing.nPages < MAX_PAGES;
+    if (!listing || listing.isComplete || listing.isFull()) return false;
+    return !this.shown.text || listing.items.length < MAX_RESULTS;
   }
 
   async readMore() {
-    if (!this.isLoading && this.mayReadMore()) await this.readPages(1);
+    if (!this.isLoading && !this.nReadings && this.mayReadMore()) await this.readPages(1);
   }
 
   async sort() {
     this.wantsOrder = true;
     this.draw();
-    if (!this.shown.text) await this.readPages(MAX_PAGES);
+    if (!this.shown.text) await this.readPages(Infinity);
   }
 
   /** @param {number} nPages */
   async readPages(nPages) {
     const { listing } = this;
+    this.nReadings += 1;
     try {
-      await listing?.readUpTo(Math.min(listing.nPages + nPages, MAX_PAGES));
+      await listing?.readUpTo(listing.nPages + nPages);
       if (listing === this.listing) this.draw();
     } catch (error) {
-      // A reload has ended this reading, and has read fewer pages.
       if (!isAbort(error)) this.drawFailure(error);
-      else if (this.wantsOrder) setTimeout(() => this.wantsOrder && this.sort(), SIZE_RETRY);
     }
+    this.nReadings -= 1;
+    this.catchUp();
+  }
+
+  /** Makes up for a reload that had to wait. */
+  catchUp() {
+    if (this.isStale) this.reload.now();
+    this.isStale = false;
   }
 
   /** @param {string} text */
@@ -372,7 +378,7 @@ class FilesPage {
     }
 
     if (text) return this.mayReadMore() ? 'Searching' : `The first ${number(n)} results. ${gaps}`;
-    if (!this.mayReadMore()) return `Only the first ${number(MAX_PAGES * PAGE_ITEMS)} are listed.`;
+    if (!this.mayReadMore()) return `Only the first ${number(n)} are listed.`;
     if (this.wantsOrder) return 'Reading all items to sort them';
     return `More than ${number(n)} items. To sort them, click on a column’s header.`;
   }

@@ -30,8 +30,11 @@ import {
  * @typedef {AsyncGenerator<Item[], Item[], void>} Pages
  */
 
-/** Number of pins or entries per request. */
-export const PAGE_ITEMS = 500;
+/** Number of pins per request, and of entries in the first requests for a directory. */
+const PAGE_ITEMS = 500;
+
+/** The number of items after which a list reads no further page. */
+const MAX_ITEMS = 200000;
 
 /** Maximum number of requests with which one search reads directories. */
 const MAX_SEARCHED_PAGES = 2000;
@@ -39,14 +42,15 @@ const MAX_SEARCHED_PAGES = 2000;
 /** How long a search waits for one directory, in milliseconds. */
 const DIRECTORY_TIMEOUT = 10000;
 
-/** Maximum number of pages of entries that are kept in memory. */
-const MAX_CACHED_PAGES = 200;
+/** Maximum number of entries that are kept in memory. */
+const MAX_CACHED_ENTRIES = 250000;
 
 /**
  * The entries of directories by their CID and offset. They never change.
  * @type {Map<string, Entry[]>}
  */
 const cachedPages = new Map();
+let nCachedEntries = 0;
 
 /** The items of a source that have been read so far. */
 export class Listing {
@@ -60,11 +64,15 @@ export class Listing {
     this.pages = pages;
   }
 
+  isFull() {
+    return this.items.length >= MAX_ITEMS;
+  }
+
   /** @param {number} nPages How many pages should have been read afterwards. */
   async readUpTo(nPages) {
-    while (!this.isComplete && this.nPages < nPages) {
+    while (!this.isComplete && !this.isFull() && this.nPages < nPages) {
       const { value, done } = await this.pages.next();
-      this.items.push(...(value ?? []));
+      this.items = this.items.concat(value ?? []);
       this.nPages += 1;
       this.isComplete = Boolean(done);
     }
@@ -184,12 +192,20 @@ export async function topItemsNamed(name, signal) {
  * @returns {Pages}
  */
 export async function* directoryPages(directory, signal) {
-  for (let offset = 0; ; offset += PAGE_ITEMS) {
+  for (let offset = 0; ; offset += pageSize(offset)) {
     const entries = await entriesAt(directory, offset, signal);
-    const items = entries.slice(0, PAGE_ITEMS).map((entry) => entryItem(directory, entry));
-    if (entries.length <= PAGE_ITEMS) return items;
+    const items = entries.slice(0, pageSize(offset)).map((entry) => entryItem(directory, entry));
+    if (entries.length <= pageSize(offset)) return items;
     yield items;
   }
+}
+
+/**
+ * Later pages are longer, because the peer has to pass all earlier entries for each.
+ * @param {number} offset
+ */
+function pageSize(offset) {
+  return Math.max(PAGE_ITEMS, Math.floor(offset / 4));
 }
 
 /**
@@ -203,17 +219,29 @@ async function entriesAt(directory, offset, signal) {
   const cached = cachedPages.get(key);
   if (cached) return cached;
 
-  const query = `format=ls&offset=${offset}&limit=${PAGE_ITEMS + 1}`;
+  const query = `format=ls&offset=${offset}&limit=${pageSize(offset) + 1}`;
   /** @type {Entry[]} */
   const entries = await collect(`/content/${contentPath(directory)}?${query}`, signal);
 
   // An entry of unknown kind has not been fetched yet, so the page may still change.
-  if (directory.cid && entries.every(({ kind }) => kind !== 'unknown')) {
-    cachedPages.set(key, entries);
-  }
-  const [oldest] = cachedPages.keys();
-  if (oldest && cachedPages.size > MAX_CACHED_PAGES) cachedPages.delete(oldest);
+  if (directory.cid && entries.every(({ kind }) => kind !== 'unknown')) cachePage(key, entries);
   return entries;
+}
+
+/**
+ * @param {string} key
+ * @param {Entry[]} entries
+ */
+function cachePage(key, entries) {
+  if (cachedPages.has(key) || !entries.length) return;
+  cachedPages.set(key, entries);
+  nCachedEntries += entries.length;
+
+  for (const [oldest, { length }] of cachedPages) {
+    if (nCachedEntries <= MAX_CACHED_ENTRIES) break;
+    cachedPages.delete(oldest);
+    nCachedEntries -= length;
+  }
 }
 
 /**
@@ -239,7 +267,7 @@ export async function* searchPages(start, text, onGap, signal) {
 
   let nPages = 0;
   for (const directory of directories) {
-    for (let offset = 0; ; offset += PAGE_ITEMS) {
+    for (let offset = 0; ; offset += pageSize(offset)) {
       nPages += 1;
       if (nPages > MAX_SEARCHED_PAGES) {
         onGap('There are too many folders to search them all. Open one, and search there.');
@@ -247,11 +275,11 @@ export async function* searchPages(start, text, onGap, signal) {
       }
 
       const entries = await entriesOrGap(directory, offset, onGap, signal);
-      const items = entries.slice(0, PAGE_ITEMS).map((entry) => entryItem(directory, entry));
+      const items = entries.slice(0, pageSize(offset)).map((entry) => entryItem(directory, entry));
       if (directories.length <= MAX_SEARCHED_PAGES) directories.push(...items.filter(isDirectory));
       const found = items.filter(({ name }) => contains(name, text));
       if (found.length) yield found;
-      if (entries.length <= PAGE_ITEMS) break;
+      if (entries.length <= pageSize(offset)) break;
     }
   }
   return [];

@@ -45,5 +45,6 @@ async fn removed_paths_are_listed_for_30_days_but_not_moved_or_replaced_ones() {
 
     side.wait(32 * DAY);
     side.settle().await;
+    side.collect();
     assert_eq!(removed(&side).await, Vec::<String>::new());
 }
