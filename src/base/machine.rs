@@ -10,6 +10,9 @@ const MACHINE_DIVISOR: u64 = 4;
 /// The budget on a system that does not tell its memory.
 const UNKNOWN_MACHINE_BYTES: u64 = 1 << 30;
 
+/// What a 32-bit process can use beside the map of its database, however much the machine has.
+const MAX_32_BIT_BYTES: u64 = 1 << 30;
+
 /// Returns the machine's memory in bytes, if the system tells it.
 pub fn total_memory_bytes() -> Option<u64> {
     let text = read_to_string("/proc/meminfo").ok()?;
@@ -20,11 +23,16 @@ pub fn total_memory_bytes() -> Option<u64> {
     n_kibibytes.checked_mul(1024)
 }
 
-/// Returns the machine's memory in bytes, or the limit of the process's cgroup if that is lower.
+/// Returns the machine's memory in bytes, or the limit of the process's cgroup or of its address
+/// space if that is lower.
 pub fn usable_memory_bytes() -> Option<u64> {
     let groups = read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limit = cgroup_limit(Path::new("/sys/fs/cgroup"), &groups);
-    total_memory_bytes().into_iter().chain(limit).min()
+    let addresses = (usize::BITS == 32).then_some(MAX_32_BIT_BYTES);
+    [total_memory_bytes(), limit, addresses]
+        .into_iter()
+        .flatten()
+        .min()
 }
 
 /// Returns the memory for the responses to the public of a peer with the given `memory_limit`, which
