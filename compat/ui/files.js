@@ -38,6 +38,9 @@ const SIZE_RETRY = 2000;
 /** For how long after its creation a pin can be expected to get a size, in milliseconds. */
 const SIZE_TIMEOUT = 120000;
 
+/** The characters that a name in a URL cannot have. A browser takes a backslash for a slash. */
+const NEEDS_ESCAPE = /[^\w.~%$&+=:@!'()*,;-]/gu;
+
 const CHANGES = /^(pinned|unpinned|reallocated|missed|started)$/;
 
 /** @param {import('./types.js').View} view */
@@ -51,7 +54,7 @@ function readAddress() {
   const segments = path.split('/').filter(Boolean);
   return {
     // The names stay percent-encoded, because they need not be UTF-8.
-    path: segments.map((segment) => segment.replace(/[^\x21-\x7e]/gu, encodeURIComponent)),
+    path: segments.map((segment) => segment.replace(NEEDS_ESCAPE, encodeURIComponent)),
     text: query.get('text') ?? '',
     owner: query.get('owner') ?? '',
     details: query.get('details'),
@@ -83,6 +86,8 @@ class FilesPage {
   openPanel = null;
   loading = new AbortController();
   isLoading = false;
+  /** Whether another list is being read, which will replace the one that is shown. */
+  isLeaving = false;
   /** Number of running requests for further pages. A reload would end them. */
   nReadings = 0;
   /** Whether a reload has had to wait. */
@@ -175,7 +180,8 @@ class FilesPage {
 
     // A file of the list opens above it, so that the viewer leads to the list's other files.
     const item = this.list.find(key);
-    if (isSameList) this.drawOverlays(null);
+    if (this.isLeaving) this.load(true);
+    else if (isSameList) this.drawOverlays(null);
     else if (item && !isDirectory(item)) this.drawOverlays(item);
     else this.load(true);
   }
@@ -191,6 +197,7 @@ class FilesPage {
     const loading = new AbortController();
     this.loading = loading;
     this.isLoading = true;
+    this.isLeaving = isNewAddress;
     const hash = location.hash;
 
     try {
@@ -204,6 +211,7 @@ class FilesPage {
     if (loading.signal.aborted) return;
 
     this.isLoading = false;
+    this.isLeaving = false;
     this.catchUp();
     if (this.list.isAtEnd()) this.readMore();
   }
@@ -227,6 +235,7 @@ class FilesPage {
 
     const isNewPlace = keyOf(directory) !== keyOf(this.shown.directory);
     this.shown = { directory, text, owner };
+    this.isLeaving = false;
     this.listing = listing;
     this.gaps = gaps;
     if (!isSame) this.enter(isNewPlace);

@@ -75,7 +75,7 @@ export function toolbar(owner, signal) {
         above,
         directory === null ? [] : [null, ...(place ? ancestorsOf(place) : [])].map(crumb),
       );
-      fill(title, directory === undefined ? 'Not found' : named(directory?.name ?? 'Files'));
+      fill(title, directory === undefined ? 'Not available' : named(directory?.name ?? 'Files'));
       details.hidden = !directory;
       set(details, 'href', `${hrefOf(directory)}?details`);
 

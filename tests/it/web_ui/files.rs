@@ -158,6 +158,9 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     browser.go("#/files");
     browser.go(&format!("#/browse/{root}/..%2F..%2Fid"));
     browser.wait_for("This is not a valid path.");
+    browser.go(&format!(r"#/files/{root}/..\..\id"));
+    browser.wait_for("There is no such file or folder.");
+    assert!(!browser.requests.iter().any(|url| url.contains("/id?")));
     browser.go("#/files");
     browser.wait_for("1 item");
     browser.choose(
