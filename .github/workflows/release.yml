@@ -43,6 +43,30 @@ jobs:
           path: target/dist/
           if-no-files-found: error
 
+  armhf:
+    needs: version
+    runs-on: ubuntu-24.04
+    container: rust:1.95.0-bookworm
+    timeout-minutes: 90
+    env:
+      CARGO_TARGET_ARMV7_UNKNOWN_LINUX_GNUEABIHF_LINKER: arm-linux-gnueabihf-gcc
+    steps:
+      - uses: actions/checkout@v6
+      - name: Install the compiler and the emulator
+        run: |
+          apt-get update -qq
+          apt-get install -qq -y --no-install-recommends gcc-arm-linux-gnueabihf libc6-dev-armhf-cross qemu-user-static
+          rustup target add armv7-unknown-linux-gnueabihf
+      - name: Build
+        shell: bash
+        run: IPFS_CLUSTER_COMMIT="${GITHUB_SHA:0:8}" cargo build --release --locked --target armv7-unknown-linux-gnueabihf
+      - run: packaging/release/archive target/armv7-unknown-linux-gnueabihf/release target/dist linux-armhf qemu-arm-static -L /usr/arm-linux-gnueabihf
+      - uses: actions/upload-artifact@v7
+        with:
+          name: part-programs-armhf
+          path: target/dist/
+          if-no-files-found: error
+
   macos:
     needs: version
     strategy:
@@ -50,10 +74,13 @@ jobs:
       matrix:
         runner: [macos-15, macos-15-intel]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/rust
+      - run: tests/run
+        env:
+          CARGO_PROFILE_DEV_DEBUG: "false"
       - run: cargo build --release --locked
       - run: packaging/release/archive target/release target/dist
       - uses: actions/upload-artifact@v7
@@ -80,9 +107,9 @@ jobs:
           if-no-files-found: error
 
   release:
-    needs: [linux, macos, image]
-    # If a macOS build fails, the release is made without its archive.
-    if: ${{ !cancelled() && needs.linux.result == 'success' && needs.image.result == 'success' }}
+    needs: [linux, armhf, macos, image]
+    # If the tests or the build fail on macOS, the release is made without its archive.
+    if: ${{ !cancelled() && needs.linux.result == 'success' && needs.armhf.result == 'success' && needs.image.result == 'success' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
