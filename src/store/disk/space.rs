@@ -348,6 +348,8 @@ fn visit_free_list(
             return check(created).map(|()| None);
         }
 
+        // LMDB raises this to the pages in use. A second map of the full size may not fit into 32 bits.
+        check(ffi::mdb_env_set_mapsize(reader.env, 1 << 20))?;
         check(ffi::mdb_env_open(reader.env, path.as_ptr(), flags, 0o600))?;
         check(ffi::mdb_txn_begin(
             reader.env,

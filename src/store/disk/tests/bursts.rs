@@ -14,7 +14,8 @@ use crate::{KvRead, KvWrite, Mem, wal};
 const TABLES: [Table; 2] = [Table::Values, Table::Heads];
 
 fn open(dir: &TempDir) -> Result<Db, Error> {
-    Db::open(dir.path(), 1 << 30)
+    // A 32-bit process must have room for the maps of several histories.
+    Db::open(dir.path(), 1 << 28)
 }
 
 fn format(db: &Db) -> String {
