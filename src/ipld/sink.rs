@@ -150,7 +150,7 @@ mod tests {
         let error = value(&Cid::new_v1(DAG_CBOR, Default::default()), &block).unwrap_err();
         assert!(error.contains("limit of 1048576 values"), "{error}");
         assert_eq!(links(DAG_CBOR, &block).unwrap(), ["bafkqaaa"]);
-        assert_eq!(size_of::<Value>(), 32);
+        assert!(size_of::<Value>() <= 32);
     }
 
     #[test]

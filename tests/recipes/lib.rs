@@ -135,8 +135,10 @@ fn cooked() -> &'static [u64] {
         const N_DRAWS: u64 = 7_800_000_000_000;
         // Maps the sequence number of a generated value to its index in the generator's state. The
         // initial state holds the values that precede the first generated one.
-        let place =
-            |draw: u64| (SHORT as u64 - 1 + N_DRAWS * N_WORDS as u64 - draw) as usize % N_WORDS;
+        let place = |draw: u64| {
+            let n_words = N_WORDS as u64;
+            ((SHORT as u64 - 1 + N_DRAWS * n_words - draw) % n_words) as usize
+        };
         let words = expand_seed(1, 20, 10);
         let mut draws: Vec<u64> = (0..N_WORDS as u64).map(|n| words[place(n)]).collect();
         for n in N_WORDS..2 * N_WORDS {

@@ -388,7 +388,7 @@ async fn stalled_destination_applies_backpressure_until_the_import_is_dropped() 
         async fn read(&mut self) -> api::Result<Option<Bytes>> {
             self.0.read().await?;
             let n = self.0.1.load(std::sync::atomic::Ordering::Relaxed);
-            Ok(Some(Bytes::from([n.to_le_bytes(); 8192].concat())))
+            Ok(Some(Bytes::from([(n as u64).to_le_bytes(); 8192].concat())))
         }
     }
     let upload = Box::new(Differing(Endless(0, n_bytes.clone())));

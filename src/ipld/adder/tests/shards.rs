@@ -169,7 +169,7 @@ async fn every_block_of_a_tree_is_in_one_shard() {
 async fn large_file_fills_its_shards() {
     let mut content = vec![0; 50 << 20];
     for (n, chunk) in content.chunks_mut(262_144).enumerate() {
-        chunk[..8].copy_from_slice(&n.to_be_bytes());
+        chunk[..8].copy_from_slice(&(n as u64).to_be_bytes());
     }
     let host = Arc::new(FakeHost::new());
     let (events, error) = add(
