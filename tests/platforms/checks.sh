@@ -3,7 +3,7 @@
 # `native`, `foreign` and `lab`. A peer has a number from 1 to 9, and a kind: `native` or `foreign`.
 
 # An emulated debug build is slow.
-TIMEOUT_SECONDS=600
+TIMEOUT_SECONDS=1800
 
 # The ports of a peer begin with these digits, followed by its number.
 PORTS=${PLATFORM_PORTS:-291}
@@ -12,7 +12,7 @@ declare -A pids=()
 
 fail() {
     echo "$1" >&2
-    tail -n 20 "$lab"/*.log >&2
+    tail -n 10 "$lab"/*.log >&2
     exit 1
 }
 
@@ -178,11 +178,12 @@ check_memory() {
     tests/platforms/pins.py 100000 >>"$lab/many.json"
     service native 8 state import --force "$lab/many.json"
     start native 8
-    retry prints '^healthy' ctl native 8 health summary
+    retry prints '^Health: healthy' ctl native 8 health summary
     stop 8
 
-    start foreign 8
-    retry prints '^healthy' ctl native 8 health summary
+    # The emulator keeps a record for each page of the map.
+    CLUSTER_LMDB_MAPSIZEBYTES=$((1 << 30)) start foreign 8
+    retry prints '^Health: healthy' ctl native 8 health summary
     ctl native 8 cat "$cid" | cmp - "$lab/film"
 
     peak_kb=$(awk '/^VmHWM/ { print $2 }' "/proc/${pids[8]}/status")

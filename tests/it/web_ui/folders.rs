@@ -171,7 +171,9 @@ fn rename_remove_and_restore_the_folder(session: &mut Session) {
     session.browser.press_labelled("Restore taxes");
     session.browser.wait_for("Restored “taxes”.");
     session.browser.go("#/files/taxes?details");
-    session.browser.wait("/Version 2\\s+current/.test(document.body.innerText)");
+    session
+        .browser
+        .wait("/Version 2\\s+current/.test(document.body.innerText)");
     assert_eq!(session.ctl(&["cat", "taxes/Büro/領収書 #1.txt"]), "paid");
 }
 
