@@ -15,7 +15,7 @@ const TABLES: [Table; 2] = [Table::Values, Table::Heads];
 
 fn open(dir: &TempDir) -> Result<Db, Error> {
     // A 32-bit process must have room for the maps of several histories.
-    Db::open(dir.path(), 1 << 28)
+    Db::open(dir.path(), 384 << 20)
 }
 
 fn format(db: &Db) -> String {
