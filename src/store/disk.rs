@@ -154,7 +154,7 @@ impl Db {
 
     fn open_for(dir: &Path, map_size_bytes: u64, mode: Mode) -> Result<Self, Error> {
         platform::check(dir)?;
-        let map_size_bytes = map_size_bytes.min(platform::MAX_MAP_SIZE_BYTES);
+        let map_size_bytes = platform::limit_map(map_size_bytes);
         prepare_directory(dir, map_size_bytes, mode)?;
         space::preallocate_lock_file(dir)?;
 

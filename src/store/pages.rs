@@ -365,7 +365,7 @@ impl Checker {
             } = *node;
             match flags {
                 _ if depth > 1 => {
-                    self.subtree(tree, node.child(), depth - 1, range.of_child(&nodes, i))?
+                    self.subtree(tree, node.child(), depth - 1, range.of_child(&nodes, i))?;
                 }
                 TABLE if tree.is_main => self.tables.push(Tree::parse(key, rest).ok_or(at)?),
                 BIG => self.overflow(number::<WORD>(rest, 0).ok_or(at)?, size)?,

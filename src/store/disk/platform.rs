@@ -12,7 +12,7 @@ use crate::pages::MAGIC;
 
 /// The largest memory map. A 32-bit process has 3 GiB of addresses at most, and a rebuild of the
 /// database needs two maps.
-pub(super) const MAX_MAP_SIZE_BYTES: u64 = if usize::BITS == 32 { 1 << 30 } else { u64::MAX };
+const MAX_MAP_SIZE_BYTES: u64 = if usize::BITS == 32 { 1 << 30 } else { u64::MAX };
 
 /// The offset of LMDB's magic number for each word size.
 const MAGIC_OFFSETS: [(u32, u64); 2] = [(32, 12), (64, 16)];
@@ -20,6 +20,15 @@ const MAGIC_OFFSETS: [(u32, u64); 2] = [(32, 12), (64, 16)];
 const HOW_TO_MOVE: &str = "It is unchanged. To move its pins, run \"ipfs-cluster-service state \
     export -f pins.json\" on a machine that can open it. Then move this directory away, and run \
     \"ipfs-cluster-service state import pins.json\"";
+
+/// Returns the size of the map that this machine uses in place of the requested one.
+pub(super) const fn limit_map(requested_bytes: u64) -> u64 {
+    if requested_bytes < MAX_MAP_SIZE_BYTES {
+        requested_bytes
+    } else {
+        MAX_MAP_SIZE_BYTES
+    }
+}
 
 /// Refuses a database that this machine cannot map, before anything writes to its directory.
 pub(super) fn check(dir: &Path) -> Result<(), Error> {

@@ -324,7 +324,7 @@ async fn any_peer_serves_ranges_archives_and_shards_without_fetching() {
         (format!("{partial}/c"), 404),
         (format!("{partial}"), 400),
         (format!("{file}?format=ls"), 400),
-        (format!("{file}?format=zip"), 400),
+        (format!("{file}?format=rar"), 400),
         (format!("{file}?format=car&blocks={absent}"), 404),
         (format!("{denied}"), 410),
         (format!("{denied}?format=car"), 410),

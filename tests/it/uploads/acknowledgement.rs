@@ -1,5 +1,7 @@
 //! With `two_machines`, a second peer has an upload at its response, or the client is told.
 
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, cid, tolerate_stalls};
 
@@ -9,6 +11,9 @@ use crate::uploads::multipart_attacks::{form, named, part};
 
 const HEADER: &str = "x-cluster-one-machine: true";
 const WARNING: &str = "only one machine has this write";
+
+/// How long a peer may take to notice a closed connection. A stopped peer's metrics last longer.
+const NOTICE_TIME: Duration = Duration::from_secs(3);
 
 /// Starts peers whose batches would keep a write from the others for an hour.
 async fn start(n_peers: usize) -> Members {
@@ -119,13 +124,20 @@ async fn upload_passes_over_a_peer_that_has_just_stopped() {
         members.peers[stopped].kill();
         let stopped_id = members.peers[stopped].id();
 
-        // The first upload may begin before the connection has ended.
         let is_passed_over = async || {
             let content = rand::random::<[u8; 16]>();
             let response = upload(&members.peers[0], "rest", "/add?replication=2", &content).await;
             !response.body.contains(&stopped_id) && !response.body.contains(WARNING)
         };
-        is_passed_over().await;
-        assert!(is_passed_over().await, "peer {stopped}");
+
+        // An upload may begin before the peer has noticed that the connection has ended.
+        let killed_at = Instant::now();
+        loop {
+            let is_last_try = killed_at.elapsed() > NOTICE_TIME;
+            if is_passed_over().await {
+                break;
+            }
+            assert!(!is_last_try, "peer {stopped}");
+        }
     }
 }
