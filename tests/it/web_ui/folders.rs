@@ -170,11 +170,12 @@ fn rename_remove_and_restore_the_folder(session: &mut Session) {
     session.browser.press("Trash");
     session.browser.press_labelled("Restore taxes");
     session.browser.wait_for("Restored “taxes”.");
-    session.browser.go("#/files/taxes?details");
-    session
-        .browser
-        .wait("/Version 2\\s+current/.test(document.body.innerText)");
-    assert_eq!(session.ctl(&["cat", "taxes/Büro/領収書 #1.txt"]), "paid");
+    session.browser.press("Files");
+    for name in ["taxes", "Büro", "領収書 #1.txt"] {
+        session.browser.press(name);
+    }
+    let shown = "document.querySelector('.stage pre').textContent";
+    session.browser.wait(&format!("{shown} === 'paid'"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -253,7 +254,7 @@ async fn large_folder_is_read_as_it_is_scrolled() {
 
     for n_rows in (200..=N_ENTRIES).step_by(100) {
         let rows = "document.querySelector('tbody').children";
-        browser.wait(&format!("scrollTo(0, 1e7) || {rows}.length >= {n_rows}"));
+        browser.wait(&format!("(scrollTo(0, 1e7), {rows}.length >= {n_rows})"));
     }
     assert_eq!(
         browser.eval(&format!("new Set({ROW_NAMES}).size")),

@@ -59,7 +59,7 @@ fn check_grid(browser: &mut Browser) {
     assert!(!browser.requests.iter().any(|url| url.ends_with(&last)));
     check_view(browser, "grid");
 
-    browser.wait("scrollTo(0, 1e6) || document.querySelector('tbody tr:last-child img')");
+    browser.wait("(scrollTo(0, 1e6), document.querySelector('tbody tr:last-child img'))");
     browser.press_labelled("Show as list");
     browser.wait("!document.querySelector('.grid, .frame img')");
 }
