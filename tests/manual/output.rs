@@ -41,6 +41,13 @@ static PATTERNS: LazyLock<Vec<&str>> =
 static ANY_PATTERN: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(&format!("({})", PATTERNS.join(")|("))).unwrap());
 
+/// The machines of a page have no internet, which the health summary notes once a page has run for
+/// long enough.
+static NO_INTERNET: LazyLock<Regex> = LazyLock::new(|| {
+    let note = r"> info: The IPFS node of \S+ is cut off from the IPFS network\..*\n *Next: .*";
+    Regex::new(note).unwrap()
+});
+
 /// The values of this run, by the text that stands for them on the page.
 #[derive(Default)]
 pub(crate) struct Values(BTreeMap<String, String>);
@@ -148,6 +155,7 @@ impl Expected {
 
     /// Returns whether `output` matches. If so, records the values that later commands may use.
     pub(crate) fn matches(&self, output: &str, values: &mut Values) -> bool {
+        let output = NO_INTERNET.replace_all(output, "");
         let actual: Vec<String> = output
             .lines()
             .map(normalize)

@@ -65,15 +65,17 @@ async fn run_after_a_partial_restore_begins_a_new_line() {
 #[tokio::test]
 async fn concurrent_first_runs_share_a_line_only_if_they_are_of_one_cluster() {
     for created_at in [[1, 1], [1, 2]] {
+        // Concurrent runs cannot see each other, so each finds an empty archive.
         let one = World::new();
-        let other = one.successor();
+        let other = World::new();
         for (n, world) in [&one, &other].into_iter().enumerate() {
             world.set_pins(&[world.file(n as u32)]);
             let mut state = world.state.borrow_mut();
             state.as_mut().unwrap().cluster_created_at = Some(Time::from_unix(created_at[n], 0));
         }
 
-        let (first, second) = tokio::try_join!(one.create(), other.create()).unwrap();
+        let first = one.create().await.unwrap();
+        let second = other.create().await.unwrap();
         assert_eq!(
             line_of(&first.id) == line_of(&second.id),
             created_at[0] == created_at[1]
