@@ -1,6 +1,6 @@
 # The image of a peer: paths, ports, user, variables and entry script are those of ipfs/ipfs-cluster, so that it can take
 # that image's place. From the top folder: docker build -f packaging/Dockerfile -t ipfs-cluster .
-ARG RUST_VERSION=1.95
+ARG RUST_VERSION=1.100
 ARG ALPINE_VERSION=3.22
 
 FROM rust:${RUST_VERSION}-alpine${ALPINE_VERSION} AS build

@@ -56,4 +56,4 @@ jobs:
       - uses: EmbarkStudios/cargo-deny-action@v2.0.17
         with:
           # The action's own Cargo is older than the workspace allows.
-          rust-version: 1.95.0
+          rust-version: 1.100.1

@@ -16,7 +16,7 @@ jobs:
   linux:
     name: ${{ matrix.platform }}
     runs-on: ubuntu-24.04
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 240
     strategy:
       fail-fast: false

@@ -27,7 +27,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     # The programs need the glibc of the build system, so they are built on Debian 12 instead of the runner's Ubuntu.
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
@@ -46,7 +46,7 @@ jobs:
   armhf:
     needs: version
     runs-on: ubuntu-24.04
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 90
     env:
       CARGO_TARGET_ARMV7_UNKNOWN_LINUX_GNUEABIHF_LINKER: arm-linux-gnueabihf-gcc

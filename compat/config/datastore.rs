@@ -166,11 +166,19 @@ macro_rules! badger {
 
 badger!(
     /// Configuration of the Go implementation's Badger 1 engine.
-    Badger, BadgerTable, BadgerOptions, "badger", "badger.jsonConfig"
+    Badger,
+    BadgerTable,
+    BadgerOptions,
+    "badger",
+    "badger.jsonConfig"
 );
 badger!(
     /// Configuration of the Go implementation's Badger 3 engine.
-    Badger3, Badger3Table, Badger3Options, "badger3", "badger3.jsonConfig"
+    Badger3,
+    Badger3Table,
+    Badger3Options,
+    "badger3",
+    "badger3.jsonConfig"
 );
 
 section! {

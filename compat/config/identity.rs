@@ -161,7 +161,7 @@ pub(super) fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
     STANDARD.decode(&compact).map_err(|reason| {
         let at = match reason {
             base64::DecodeError::InvalidByte(at, _)
-            | base64::DecodeError::InvalidLastSymbol(at, _) => at,
+            | base64::DecodeError::InvalidLastSymbol { offset: at, .. } => at,
             base64::DecodeError::InvalidLength(length) => length,
             base64::DecodeError::InvalidPadding => compact.len(),
         };

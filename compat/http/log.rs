@@ -188,7 +188,7 @@ fn with_timestamp(read: impl FnOnce(&str)) {
     TIMESTAMP.with_borrow_mut(|(known, text)| {
         if *known != second {
             *known = second;
-            *text = jiff::Zoned::now()
+            *text = jiff::ZonedDateTime::now()
                 .strftime("%d/%b/%Y:%H:%M:%S %z")
                 .to_string();
         }

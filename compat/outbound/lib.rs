@@ -119,7 +119,7 @@ fn is_this_machine(host: &str) -> bool {
 
 /// Returns whether a `NO_PROXY` list in curl's syntax covers a URL.
 fn is_listed(target: &Uri, list: &str) -> bool {
-    let matcher = Matcher::builder().all("proxy").no(list).build();
+    let matcher = Matcher::builder().all("proxy").no(list).build_lossy();
     matcher.intercept(target).is_none()
 }
 

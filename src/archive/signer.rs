@@ -25,7 +25,7 @@ use object_store::aws::{
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use sha2::{Digest as _, Sha256};
+use sha2::Sha256;
 
 use crate::aws::is_on;
 use crate::retry::Fault;

@@ -1,8 +1,9 @@
 //! Hash functions for blocks and for the entry names of HAMT directories.
 
 use aws_lc_rs::digest::SHA256;
-use blake2::digest::{Update, VariableOutput};
-use blake2::{Blake2bVar, Blake2sVar};
+use blake2::digest::Output;
+use blake2::digest::block_api::{Buffer, VariableOutputCore};
+use blake2::{Blake2bVarCore, Blake2sVarCore};
 use cluster_types::Cid;
 use md5::{Digest as _, Md5};
 use multihash::Multihash;
@@ -91,13 +92,11 @@ impl Function {
                 (DBL_SHA2_256, 32)
             }
             Self::Blake2b(len) => {
-                let len_bytes = usize::from(len);
-                finish(Blake2bVar::new(len_bytes), data, &mut buffer[..len_bytes]);
+                hash_into::<Blake2bVarCore>(data, &mut buffer[..usize::from(len)]);
                 (BLAKE2B_8 + u64::from(len) - 1, len)
             }
             Self::Blake2s(len) => {
-                let len_bytes = usize::from(len);
-                finish(Blake2sVar::new(len_bytes), data, &mut buffer[..len_bytes]);
+                hash_into::<Blake2sVarCore>(data, &mut buffer[..usize::from(len)]);
                 (BLAKE2S_8 + u64::from(len) - 1, len)
             }
             Self::Shake128 => {
@@ -157,12 +156,17 @@ pub fn verify(cid: &Cid, block: &[u8]) -> Result<(), Option<Cid>> {
     Err(Some(actual))
 }
 
-/// Hashes `data` into `out`, whose length must equal the hasher's output size.
-fn finish<H: Update + VariableOutput, E>(hasher: Result<H, E>, data: &[u8], out: &mut [u8]) {
-    if let Ok(mut hasher) = hasher {
-        hasher.update(data);
-        let _ = hasher.finalize_variable(out);
-    }
+/// Hashes `data` with a digest as long as `out`. The hasher must support that length.
+fn hash_into<H: VariableOutputCore>(data: &[u8], out: &mut [u8]) {
+    let Ok(mut hasher) = H::new(out.len()) else {
+        return;
+    };
+
+    let mut pending = Buffer::<H>::default();
+    pending.digest_blocks(data, |blocks| hasher.update_blocks(blocks));
+    let mut digest = Output::<H>::default();
+    hasher.finalize_variable_core(&mut pending, &mut digest);
+    out.copy_from_slice(&digest[..out.len()]);
 }
 
 /// Computes the first 64 bits of MurmurHash3 x64-128 with seed 0, the hash that HAMT directories

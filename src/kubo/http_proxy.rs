@@ -27,7 +27,10 @@ impl HttpProxy {
         let rules = ProxyRules::from_env(&env);
         let proxy = rules.go_proxy_for(&target)?;
 
-        let found = Matcher::builder().http(proxy).build().intercept(&target);
+        let found = Matcher::builder()
+            .http(proxy)
+            .build_lossy()
+            .intercept(&target);
         let parsed = found.as_ref().and_then(Self::from_intercept);
         if parsed.is_none() {
             warn!(

@@ -21,7 +21,7 @@ const FUTURE_LIFETIME: &str = "async_trait";
 pub fn outline_futures(_arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut implementation = parse_macro_input!(item as ItemImpl);
     let trait_name = implementation.trait_.as_ref();
-    let Some(trait_name) = trait_name.and_then(|(_, path, _)| path.segments.last()) else {
+    let Some(trait_name) = trait_name.and_then(|(path, _)| path.segments.last()) else {
         return quote!(compile_error!("outline_futures needs the implementation of a trait");)
             .into();
     };

@@ -1,5 +1,10 @@
 //! The set of libp2p protocols that the swarm runs.
 
+#![allow(
+    unreachable_code,
+    reason = "libp2p's derive forwards the events of behaviours that have none"
+)]
+
 use std::sync::Arc;
 use std::time::Duration;
 

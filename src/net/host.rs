@@ -8,6 +8,11 @@
 //! The host reuses the swarm's transport and streams, but has no gossip, DHT or peerstore. It
 //! limits total connections, pending handshakes, and the connections and streams of each peer.
 
+#![allow(
+    unreachable_code,
+    reason = "libp2p's derive forwards the events of behaviours that have none"
+)]
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,5 +1,10 @@
 //! Test peers for this crate: complete networks, and bare swarms that a test scripts.
 
+#![allow(
+    unreachable_code,
+    reason = "libp2p's derive forwards the events of behaviours that have none"
+)]
+
 use std::sync::Arc;
 
 use base::task::Tasks;

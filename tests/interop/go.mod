@@ -1,6 +1,6 @@
 module interop
 
-go 1.26
+go 1.27
 
 require (
 	github.com/ipfs/boxo v0.39.0

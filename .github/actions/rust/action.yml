@@ -6,5 +6,5 @@ runs:
   steps:
     - shell: bash
       run: |
-        rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt --no-self-update
-        rustup default 1.95.0
+        rustup toolchain install 1.100.1 --profile minimal --component clippy,rustfmt --no-self-update
+        rustup default 1.100.1

@@ -16,11 +16,14 @@ runs:
     - uses: ./.github/actions/rust
     - uses: actions/setup-go@v6
       with:
-        go-version: 1.26.8
+        go-version: 1.27.5
         cache-dependency-path: tests/interop/go.sum
+    - uses: actions/setup-python@v6
+      with:
+        python-version-file: .python-version
     - uses: actions/setup-node@v6
       with:
-        node-version: 22.24.0
+        node-version: 26.15.1
     # .ci/run uses it to install cargo-nextest, Helm, Kubo and SeaweedFS.
     - uses: mamba-org/setup-micromamba@v3.0.0
       with:

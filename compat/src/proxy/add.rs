@@ -206,10 +206,6 @@ async fn add_request(context: &Context, call: Call) -> Result<AddRequest, Failur
 
 /// Parses a request in the default mode, which also accepts what only the Go implementation
 /// accepts.
-#[expect(
-    clippy::result_large_err,
-    reason = "the error is the response, which is returned at once"
-)]
 fn parse_like_go(query: &Query) -> Result<(AddRequest, Option<Instant>), Response> {
     let bad_request = |message: String| error::with_status(StatusCode::BAD_REQUEST, &message);
     for names in [&["only-hash", "n"][..], &["trickle", "t"], &["pin"]] {

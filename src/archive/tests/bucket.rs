@@ -27,7 +27,7 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use sha2::{Digest as _, Sha256};
+use sha2::Sha256;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 

@@ -401,7 +401,7 @@ impl Merged {
             claims.push(handover);
             pin.set_claims(claims);
         }
-        pin.allocations = Some(peers).filter(|_| !pin.is_pin_everywhere());
+        pin.allocations = (!pin.is_pin_everywhere()).then_some(peers);
     }
 }
 

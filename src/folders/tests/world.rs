@@ -275,7 +275,7 @@ impl Side {
 
     fn survive_write(&self) -> Result<()> {
         let left = &self.n_writes_left;
-        let counted = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1));
+        let counted = left.try_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1));
         counted.map(drop).map_err(|_| Error::internal("crashed"))
     }
 }

@@ -99,7 +99,7 @@ pub(super) fn encode_response(
 
     let srv = SRV::new(0, 0, UNUSED_PORT, host.clone());
     message.add_additional(Record::from_rdata(full.clone(), TTL, RData::SRV(srv)));
-    let txt = TXT::from_bytes(texts.iter().map(String::as_bytes).collect());
+    let txt = TXT::try_new(texts.iter().map(String::as_bytes)).ok()?;
     message.add_additional(Record::from_rdata(full, TTL, RData::TXT(txt)));
 
     // Other implementations require an A or AAAA record, although they do not use its value.
@@ -281,7 +281,7 @@ mod tests {
             "dnsaddr=/nonsense",
             "\u{fffd}",
         ];
-        let txt = |texts: Vec<&[u8]>| RData::TXT(TXT::from_bytes(texts));
+        let txt = |texts: Vec<&[u8]>| RData::TXT(TXT::try_new(texts.into_iter()).unwrap());
         message.add_answer(Record::from_rdata(
             name("x._p2p._udp.local.").unwrap(),
             1,

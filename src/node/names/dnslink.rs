@@ -302,7 +302,7 @@ mod tests {
             ("dnslink=/ipld/bafkqaaa", None),
             ("v=spf1 -all", None),
         ] {
-            let record = RData::TXT(TXT::new(vec![text.to_owned()]));
+            let record = RData::TXT(TXT::try_from(text.to_owned()).unwrap());
             assert_eq!(linked_path(&record).as_deref(), expected, "{text}");
         }
     }

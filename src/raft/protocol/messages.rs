@@ -267,14 +267,11 @@ pub fn decode_snapshot_header(message: &[u8]) -> Result<SnapshotHeader, Error> {
         .ok_or_else(|| malformed("a snapshot of nothing".into()))?;
     let membership = decode_membership(body_fields.bytes(5).unwrap_or_default())?;
 
-    let recent = body_fields
-        .bytes(6)
-        .unwrap_or_default()
-        .chunks_exact(24)
-        .filter_map(|row| {
-            let (index, id) = row.split_first_chunk::<8>()?;
-            Some((u64::from_be_bytes(*index), id.try_into().ok()?))
-        });
+    let (rows, _) = body_fields.bytes(6).unwrap_or_default().as_chunks::<24>();
+    let recent = rows.iter().filter_map(|row| {
+        let (index, id) = row.split_first_chunk::<8>()?;
+        Some((u64::from_be_bytes(*index), id.try_into().ok()?))
+    });
 
     Ok(SnapshotHeader {
         vote: body_fields.vote()?,

@@ -272,10 +272,9 @@ impl HolePuncher<'_> {
     fn punch(&mut self, list: &[u8]) -> io::Result<()> {
         let mut run = 0..0;
 
-        for page in list.chunks_exact(PAGE_NUMBER_BYTES).skip(1).rev() {
-            let page = page
-                .first_chunk::<PAGE_NUMBER_BYTES>()
-                .map_or(0, |bytes| usize::from_ne_bytes(*bytes)) as u64;
+        let (numbers, _) = list.as_chunks::<PAGE_NUMBER_BYTES>();
+        for number in numbers.iter().skip(1).rev() {
+            let page = usize::from_ne_bytes(*number) as u64;
             if self.n_to_skip > 0 {
                 self.n_to_skip -= 1;
             } else if page == run.end {

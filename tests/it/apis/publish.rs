@@ -262,9 +262,8 @@ async fn version_joins_a_pin_that_waits_in_a_batch() {
 #[tokio::test(flavor = "multi_thread")]
 async fn version_is_allocated_to_a_peer_by_its_name() {
     let mut members = Members::init(2, |_, daemon| Peer::init_member(daemon, SECRET, |_| {})).await;
-    for at in 0..2 {
-        members.peers[at]
-            .reconfigure(|config| config["cluster"]["peername"] = json!(format!("node{at}")));
+    for (at, peer) in members.peers.iter().enumerate() {
+        peer.reconfigure(|config| config["cluster"]["peername"] = json!(format!("node{at}")));
     }
     members.exchange_addresses();
     members.start_and_wait_for_metrics(&[0, 1]).await;

@@ -92,7 +92,8 @@ impl Gateway {
             .await;
         assert_eq!(response.status(), 200);
         let is_record = response.headers()["content-type"] == RECORD;
-        Some(response.bytes().await.unwrap().to_vec()).filter(|_| is_record)
+        let body = response.bytes().await.unwrap();
+        is_record.then(|| body.to_vec())
     }
 
     async fn put(&self, name: &str, record: &[u8]) -> u16 {

@@ -59,7 +59,7 @@ async fn answer(request: Request, asked: Arc<Mutex<Vec<String>>>) -> Response {
     let name = message.queries[0].name().clone();
     asked.lock().push(name.to_string());
 
-    let text = TXT::new(vec![format!("dnslink={TARGET}")]);
+    let text = TXT::try_from(format!("dnslink={TARGET}")).unwrap();
     message.add_answer(Record::from_rdata(name, 60, RData::TXT(text)));
     Response::new(Body::whole(message.to_vec().unwrap()))
 }

@@ -120,15 +120,10 @@ async fn member_missing_after_a_full_restart_is_detected_and_replaced() {
     // After a lost member is removed through one peer, no peer may still list it as missing.
     let target = format!("/peers/{}", members.ids[3]);
     assert_eq!(members.peers[0].rest("DELETE", &target).await.status, 204);
-    for n in 0..3 {
+    for (n, peer) in members.peers.iter().enumerate().take(3) {
         assert_eq!(row_of_absent(n).await, None);
         eventually("no member is missing", async || {
-            members.peers[n]
-                .rest("GET", "/peers/missing")
-                .await
-                .text()
-                .trim()
-                == "[]"
+            peer.rest("GET", "/peers/missing").await.text().trim() == "[]"
         })
         .await
         .unwrap();

@@ -111,7 +111,9 @@ fn random_claims_survive_a_round_trip_and_any_mark_can_be_read() {
             claim.options.name = texts[chance.below(texts.len())].to_owned();
             claim.options.metadata =
                 Some([("k".to_owned(), texts[chance.below(texts.len())].to_owned())].into());
-            claims.extend(Some(claim).filter(|_| claims.is_empty() || chance.below(2) == 0));
+            if claims.is_empty() || chance.below(2) == 0 {
+                claims.push(claim);
+            }
         }
         let mut pin = pin_of(&claims);
         let read = pin.claims();

@@ -107,7 +107,7 @@ fn batches(run: &Run, is_dry_run: bool) -> Vec<&[OsString]> {
 /// Keeps the spinner updated with the number of peers that have pinned the CID.
 async fn show_wait_progress(client: &RestClient, screen: &Screen, cid: &str) -> Infallible {
     let Ok(cid) = parse_cid(cid) else {
-        return std::future::pending().await;
+        match std::future::pending::<Infallible>().await {}
     };
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -528,7 +528,7 @@ fn allocation_is_required_only_for_a_new_pin_or_a_request_about_replication() {
             allocate(true),
         ),
     ] {
-        let claiming = claiming(&users, options, &[], Some(&existing).filter(|_| !is_new));
+        let claiming = claiming(&users, options, &[], (!is_new).then_some(&existing));
         let mut wanted = Pin {
             allocations: peers,
             ..pin(query)

@@ -55,7 +55,7 @@ fn respond(query: &Message, domain: &str, path: Option<&str>) -> Message {
     match path {
         Some(path) if is_for_link && question.query_type() == RecordType::TXT => {
             // Kubo would cache the record by the real clock, so it has no time to live.
-            let text = RData::TXT(TXT::new(vec![format!("dnslink={path}")]));
+            let text = RData::TXT(TXT::try_from(format!("dnslink={path}")).unwrap());
             response.add_answer(Record::from_rdata(question.name().clone(), 0, text));
         }
         _ => response.metadata.response_code = ResponseCode::NXDomain,
