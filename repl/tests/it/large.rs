@@ -66,6 +66,7 @@ fn serve_request(stream: TcpStream, n_pins: u64) -> std::io::Result<()> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn large_list_is_streamed_in_bounded_memory() {
     run_shell_if_child();
     let n_pins = std::env::var("PINS").map_or(N_PINS, |n| n.parse().unwrap());

@@ -119,6 +119,10 @@ impl Plan {
         if kubo::runs_all_tests() {
             incidents.push(Incident::DaemonRestart);
         }
+        // The wrong clock is a library that is preloaded, which a static program ignores.
+        if cfg!(target_feature = "crt-static") {
+            incidents.retain(|incident| !matches!(incident, Incident::WrongClock));
+        }
 
         Self {
             consensus,

@@ -348,11 +348,13 @@ async fn check_last_peer_frozen_and_killed(letters: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn responses_match_while_a_go_peer_is_frozen_or_killed() {
     check_last_peer_frozen_and_killed("ogg").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn responses_match_while_a_rust_peer_is_frozen_or_killed() {
     check_last_peer_frozen_and_killed("goo").await;
 }

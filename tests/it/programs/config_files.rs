@@ -143,6 +143,7 @@ async fn import_accepts_common_encodings_and_names_invalid_values() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn directory_creation_error_does_not_mention_locks() {
     let temp = tempfile::tempdir().unwrap();
     let file = temp.path().join("file");

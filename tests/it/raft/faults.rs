@@ -309,15 +309,14 @@ async fn removing_a_dead_member_forgets_its_addresses() {
 /// Limits the size of the peer's files to `n_bytes`, which simulates a full disk. `None` removes
 /// the limit.
 fn limit_files(peer: &Peer, n_bytes: Option<u64>) {
-    let pid = rustix::process::Pid::from_raw(i32::try_from(peer.pid()).unwrap());
-    let limit = rustix::process::Rlimit {
-        current: n_bytes,
-        maximum: None,
-    };
-    rustix::process::prlimit(pid, rustix::process::Resource::Fsize, limit).unwrap();
+    let limit = n_bytes.map_or("unlimited".to_owned(), |n_bytes| n_bytes.to_string());
+    let mut prlimit = std::process::Command::new("prlimit");
+    prlimit.args([format!("--pid={}", peer.pid()), format!("--fsize={limit}:")]);
+    assert!(prlimit.status().unwrap().success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs prlimit")]
 async fn leader_with_a_full_disk_is_replaced_and_rejoins_when_space_is_freed() {
     let dir = tempfile::tempdir().unwrap();
     let program = dir.path().join("service");

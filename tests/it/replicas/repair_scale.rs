@@ -143,6 +143,7 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn repair_after_losing_a_peer_with_many_pins() {
     let Some(n_pins) = std::env::var("REPAIR_PINS")
         .ok()

@@ -196,6 +196,7 @@ async fn assert_uploads_work(peer: &Peer, daemon: &FakeKubo) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn malicious_forms_are_rejected_with_a_message() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
@@ -205,6 +206,7 @@ async fn malicious_forms_are_rejected_with_a_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn malicious_cars_are_rejected_with_a_message() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
@@ -250,6 +252,7 @@ fn long_form() -> Vec<u8> {
 
 /// The client disconnects at twenty offsets of its upload, both before and during the response.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn client_disconnect_leaks_no_pins_or_descriptors() {
     const N_OFFSETS: usize = 20;
     let daemon = FakeKubo::start_distinct().await.unwrap();

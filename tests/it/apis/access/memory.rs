@@ -229,6 +229,7 @@ async fn limited_peer(daemon: &FakeKubo) -> Peer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn every_route_stays_within_the_memory_limit() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let peer = limited_peer(&daemon).await;

@@ -27,16 +27,19 @@ use super::plan::Consensus;
 use super::run_in_lab;
 
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "preloads a library for glibc")]
 fn cluster_made_with_up_ages_well() {
     run_with(Plan::from_environment(Origin::Up, Consensus::Crdt));
 }
 
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "preloads a library for glibc")]
 fn cluster_swapped_from_go_ages_well() {
     run_with(Plan::from_environment(Origin::Go, Consensus::Crdt));
 }
 
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "preloads a library for glibc")]
 fn raft_cluster_ages_well() {
     run_with(Plan::from_environment(Origin::Up, Consensus::Raft));
 }

@@ -42,6 +42,7 @@ fn pins_in_backup(peer: &Peer, backup: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "preloads a library for glibc")]
 async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let directory = tempfile::tempdir().unwrap();
@@ -168,6 +169,7 @@ async fn data_directory_may_be_a_mount_point() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_env = "gnu"), ignore = "preloads a library for glibc")]
 async fn unrecoverable_write_failure_stops_the_process() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let directory = tempfile::tempdir().unwrap();
