@@ -3,7 +3,7 @@
 ARG RUST_VERSION=1.100
 ARG ALPINE_VERSION=3.22
 
-FROM rust:${RUST_VERSION}-alpine${ALPINE_VERSION} AS build
+FROM rust:${RUST_VERSION}-alpine AS build
 RUN apk add --no-cache build-base cmake linux-headers perl
 WORKDIR /src
 COPY . .

@@ -9,8 +9,8 @@ from typing import Any
 
 Json = Any
 
-# The version of rustdoc's JSON format that Rust 1.95 writes.
-FORMAT_VERSION = 57
+# The version of rustdoc's JSON format that Rust 1.100 writes.
+FORMAT_VERSION = 61
 RELEASED_CRATES = ["cluster_compat", "cluster_repl", "ipfs_cluster"]
 
 
@@ -144,6 +144,6 @@ def read_crate(file: Path) -> Crate:
     if document["format_version"] != FORMAT_VERSION:
         sys.exit(
             f"{file} has format {document['format_version']}, not {FORMAT_VERSION}; "
-            "use Rust 1.95 or adapt the generator"
+            "use Rust 1.100 or adapt the generator"
         )
     return Crate(file.stem, document["root"], document["index"], document["paths"])
