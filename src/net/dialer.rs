@@ -1,45 +1,31 @@
 //! The layer between the swarm and its sockets. It resolves DNS names, applies the address filter,
 //! and keeps a peer from connecting to itself.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io;
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::UdpSocket;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use cluster_types::Multiaddr;
-use hickory_resolver::config::{NameServerConfig, ResolverConfig, ResolverOpts};
-use hickory_resolver::system_conf::read_system_conf;
+use hickory_resolver::Hosts;
 use libp2p::core::Transport;
 use libp2p::core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
 use libp2p::dns;
 use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
-use tracing::debug;
 
+use super::name_source::{NameSource, read_hosts};
 use super::{AddressFilter, addrs, dialled_ip};
 
 /// How long a resolver and its cache are used. Containers get new addresses and new name servers at
 /// any time.
 const RESOLVER_LIFETIME: Duration = Duration::from_secs(2);
 
-/// Returns the system's current resolver configuration. If that names no server, the result uses
-/// the hosts file and a server on this machine, as the C library and Go do.
-pub(super) fn resolver_config() -> (ResolverConfig, ResolverOpts) {
-    read_system_conf().unwrap_or_else(|cause| {
-        debug!(target: "swarm2", "no name server is configured: {cause}");
-        let local = NameServerConfig::udp_and_tcp(Ipv4Addr::LOCALHOST.into());
-        (
-            ResolverConfig::from_parts(None, Vec::new(), vec![local]),
-            ResolverOpts::default(),
-        )
-    })
-}
-
-fn with_resolver<T>(inner: T) -> dns::tokio::Transport<T> {
-    let (config, options) = resolver_config();
+fn with_resolver<T>(inner: T, source: NameSource) -> dns::tokio::Transport<T> {
+    let (config, options) = source.resolver_config();
     dns::tokio::Transport::custom(inner, config, options)
 }
 
@@ -50,10 +36,12 @@ fn with_resolver<T>(inner: T) -> dns::tokio::Transport<T> {
 pub(super) struct Dialer<T> {
     /// The sockets, with the address filter.
     sockets: Sockets<T>,
-    /// Dials without the filter, and listens.
-    resolving: dns::tokio::Transport<Sockets<T>>,
-    /// Dials with the filter. It is created on first use.
-    filtering: Option<dns::tokio::Transport<Sockets<T>>>,
+    /// Listens. It resolves nothing.
+    listening: dns::tokio::Transport<Sockets<T>>,
+    /// The transports that dial, by their source of names and by whether they apply the filter.
+    /// Each is created on first use.
+    dialling: HashMap<(NameSource, bool), dns::tokio::Transport<Sockets<T>>>,
+    hosts: Hosts,
     created_at: Instant,
 }
 
@@ -64,11 +52,12 @@ impl<T> Dialer<T> {
             listening: HashSet::new(),
         }));
         let sockets = Sockets { state, filter };
-        let resolving = with_resolver(sockets.with(AddressFilter::default()));
+        let unfiltered = sockets.with(AddressFilter::default());
         Self {
             sockets,
-            resolving,
-            filtering: None,
+            listening: with_resolver(unfiltered, NameSource::HostsFile),
+            dialling: HashMap::new(),
+            hosts: read_hosts(),
             created_at: Instant::now(),
         }
     }
@@ -88,11 +77,11 @@ where
         id: ListenerId,
         addr: Multiaddr,
     ) -> Result<(), TransportError<Self::Error>> {
-        self.resolving.listen_on(id, addr)
+        self.listening.listen_on(id, addr)
     }
 
     fn remove_listener(&mut self, id: ListenerId) -> bool {
-        self.resolving.remove_listener(id)
+        self.listening.remove_listener(id)
     }
 
     fn dial(
@@ -104,27 +93,31 @@ where
         let addr = addrs::resolve_auto_tls(&addr).unwrap_or(addr);
 
         if addrs::is_dns(&addr) && self.created_at.elapsed() > RESOLVER_LIFETIME {
-            self.resolving = with_resolver(self.sockets.with(AddressFilter::default()));
-            self.filtering = None;
+            self.dialling.clear();
+            self.hosts = read_hosts();
             self.created_at = Instant::now();
         }
 
-        if !is_filtered {
-            return self.resolving.dial(addr, options);
-        }
-
-        let filter = &self.sockets.filter;
-        let filtering = self
-            .filtering
-            .get_or_insert_with(|| with_resolver(self.sockets.with(filter.clone())));
-        filtering.dial(addr, options)
+        let source = NameSource::of(&addr, &self.hosts);
+        let transport = self
+            .dialling
+            .entry((source, is_filtered))
+            .or_insert_with(|| {
+                let filter = if is_filtered {
+                    self.sockets.filter.clone()
+                } else {
+                    AddressFilter::default()
+                };
+                with_resolver(self.sockets.with(filter), source)
+            });
+        transport.dial(addr, options)
     }
 
     fn poll(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<TransportEvent<Self::ListenerUpgrade, Self::Error>> {
-        Pin::new(&mut self.resolving).poll(cx)
+        Pin::new(&mut self.listening).poll(cx)
     }
 }
 

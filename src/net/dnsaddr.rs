@@ -25,8 +25,8 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
-use super::dialer::resolver_config;
 use super::dialled_ip::ReachedIps;
+use super::name_source::NameSource;
 use super::peerstore::RECENT_TTL;
 use super::{Cmd, Error, Network, addrs};
 
@@ -164,7 +164,7 @@ async fn expand_with_system_resolver(name: &Multiaddr) -> Vec<Multiaddr> {
         return vec![name.clone()];
     }
 
-    let (config, options) = resolver_config();
+    let (config, options) = NameSource::NameServers.resolver_config();
     let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
     let Ok(resolver) = builder.with_options(options).build() else {
         return Vec::new();

@@ -49,6 +49,7 @@ mod identify_reader;
 mod limits;
 mod mdns;
 pub mod monitor;
+mod name_source;
 mod peerstore;
 mod ping;
 mod plan;

@@ -129,6 +129,18 @@ async fn peers_form_a_cluster_without_a_name_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn peer_joins_by_a_name_in_the_hosts_file_while_the_name_server_is_down() {
+    let Some(lab) = lab_with_lan() else { return };
+    lab.set_resolv_conf("nameserver 10.1.0.77\nsearch example.org\n");
+    lab.set_names(&[("nas", "10.1.0.1")]);
+    let mut peers = [1, 2].map(|n| Peer::init_on(&lan_host(&lab, n), "crdt"));
+
+    let first = format!("/dns/nas/tcp/9096/p2p/{}", peers[0].id());
+    start_cluster(&mut peers, &first).await;
+    wait_until_connected(&peers).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn peers_use_the_same_port_on_two_addresses_of_one_machine() {
     let Some(lab) = lab_with_lan() else { return };
     let host = lan_host(&lab, 1);
