@@ -43,27 +43,41 @@ jobs:
           path: target/dist/
           if-no-files-found: error
 
-  armhf:
+  cross:
+    name: ${{ matrix.platform }}
     needs: version
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - platform: linux-armhf
+            target: armv7-unknown-linux-gnueabihf
+            packages: gcc-arm-linux-gnueabihf libc6-dev-armhf-cross qemu-user-static
+            emulator: qemu-arm-static -L /usr/arm-linux-gnueabihf
+          - platform: linux-amd64-musl
+            target: x86_64-unknown-linux-musl
+            packages: musl-tools
+            emulator: env
     runs-on: ubuntu-24.04
     container: rust:1.100.1-bookworm
     timeout-minutes: 90
     env:
       CARGO_TARGET_ARMV7_UNKNOWN_LINUX_GNUEABIHF_LINKER: arm-linux-gnueabihf-gcc
+      CC_x86_64_unknown_linux_musl: musl-gcc
     steps:
       - uses: actions/checkout@v6
       - name: Install the compiler and the emulator
         run: |
           apt-get update -qq
-          apt-get install -qq -y --no-install-recommends gcc-arm-linux-gnueabihf libc6-dev-armhf-cross qemu-user-static
-          rustup target add armv7-unknown-linux-gnueabihf
+          apt-get install -qq -y --no-install-recommends ${{ matrix.packages }}
+          rustup target add ${{ matrix.target }}
       - name: Build
         shell: bash
-        run: IPFS_CLUSTER_COMMIT="${GITHUB_SHA:0:8}" cargo build --release --locked --target armv7-unknown-linux-gnueabihf
-      - run: packaging/release/archive target/armv7-unknown-linux-gnueabihf/release target/dist linux-armhf qemu-arm-static -L /usr/arm-linux-gnueabihf
+        run: IPFS_CLUSTER_COMMIT="${GITHUB_SHA:0:8}" cargo build --release --locked --target ${{ matrix.target }}
+      - run: packaging/release/archive target/${{ matrix.target }}/release target/dist ${{ matrix.platform }} ${{ matrix.emulator }}
       - uses: actions/upload-artifact@v7
         with:
-          name: part-programs-armhf
+          name: part-programs-${{ matrix.platform }}
           path: target/dist/
           if-no-files-found: error
 
@@ -107,9 +121,9 @@ jobs:
           if-no-files-found: error
 
   release:
-    needs: [linux, armhf, macos, image]
+    needs: [linux, cross, macos, image]
     # If the tests or the build fail on macOS, the release is made without its archive.
-    if: ${{ !cancelled() && needs.linux.result == 'success' && needs.armhf.result == 'success' && needs.image.result == 'success' }}
+    if: ${{ !cancelled() && needs.linux.result == 'success' && needs.cross.result == 'success' && needs.image.result == 'success' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
