@@ -14,12 +14,14 @@ pub const MAKE_ROOM: &str =
 const NO_SPACE_ON_PEER: &str = "a peer has no space left";
 
 /// How IPFS daemons and operating systems report a lack of space.
-const SIGNS: [&str; 5] = [
+const SIGNS: [&str; 6] = [
     NO_SPACE,
     NO_SPACE_ON_PEER,
     "maximum storage limit exceeded",
     "no space left on device",
     "disk quota exceeded",
+    // musl's wording. The suffix tells it from a guest's quota.
+    "quota exceeded (os error",
 ];
 
 /// Prefix of the allocator's error. Go: `allocate.go`.
@@ -178,6 +180,15 @@ mod tests {
             pins: Some(pins),
             used_bytes: Some(used),
             total_bytes: Some(100),
+        }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn full_disk_and_full_disk_quota_count_in_the_words_of_any_c_library() {
+        for number in [28, 122] {
+            let error = std::io::Error::from_raw_os_error(number);
+            assert!(is_no_space(&format!("writing a block: {error}")), "{error}");
         }
     }
 
