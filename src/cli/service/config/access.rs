@@ -14,9 +14,8 @@ pub(super) fn check(
     after: &Config,
     is_forced: bool,
 ) -> Result<Vec<String>, String> {
-    let judge = |config: &Config| judge(config, config.embedded.present);
-    let old = before.map(judge).unwrap_or_default();
-    let mut new = judge(after);
+    let old = before.map(judge_with_existing_lists).unwrap_or_default();
+    let mut new = judge_with_existing_lists(after);
     if before.is_none() {
         new.openings.retain(Opening::is_notable);
     }
@@ -32,12 +31,34 @@ pub(super) fn check(
         let cause = &fault.cause;
         warnings.push(format!("Warning: the peer will not start: {cause}"));
     }
+    for list in &after.network.denylists {
+        if after.embedded.present && is_missing(after, list) {
+            let path = after.folder.join(list);
+            warnings.push(format!(
+                "Warning: the peer will not start until you create the denylist {}.",
+                path.display()
+            ));
+        }
+    }
     for opening in &new.openings {
         if opening.is_notable() && !old.openings.contains(opening) {
             warnings.push(format!("Warning: {opening}."));
         }
     }
     Ok(warnings)
+}
+
+/// Leaves out the denylists that do not exist, because a script may create them in its next step.
+fn judge_with_existing_lists(config: &Config) -> Judgement {
+    let mut judged = config.clone();
+    let lists = &mut judged.network.denylists;
+    lists.retain(|list| !is_missing(config, list));
+
+    judge(&judged, config.embedded.present)
+}
+
+fn is_missing(config: &Config, path: &str) -> bool {
+    matches!(config.folder.join(path).try_exists(), Ok(false))
 }
 
 fn check_faults(old: &Judgement, new: &Judgement) -> Result<(), String> {

@@ -232,8 +232,11 @@ fn change_that_stops_the_peer_needs_force() {
             "ipfs_connector.embedded.gateway_listen_multiaddress /ip4/127.0.0.1/tcp/4001",
             "port 4001",
         ),
-        ("ipfs_connector.network.denylists absent", "absent"),
         ("ipfs_connector.network.private true", "swarm.key"),
+        (
+            "ipfs_connector.network.denylists absent ipfs_connector.network.private true",
+            "swarm.key",
+        ),
         (
             "api.ipfsproxy.ssl_cert_file a.pem api.ipfsproxy.ssl_key_file b.pem",
             "a.pem",
@@ -251,6 +254,24 @@ fn change_that_stops_the_peer_needs_force() {
         let later = peer.set("cluster.peername unrelated").unwrap();
         assert!(later.notes[0].contains("will not start"), "{later:?}");
     }
+}
+
+#[test]
+fn denylist_may_be_set_before_it_is_created() {
+    let peer = Peer::new();
+    peer.set("--force ipfs_connector.embedded.mdns false")
+        .unwrap();
+
+    let report = peer.set("ipfs_connector.network.denylists later").unwrap();
+    assert!(report.saved[0].contains("later"), "{report:?}");
+    assert!(
+        report.notes[0].contains("will not start until"),
+        "{report:?}"
+    );
+
+    fs::create_dir(peer.context.folder.join("later")).unwrap();
+    let report = peer.set("cluster.peername unrelated").unwrap();
+    assert!(!report.notes[0].contains("Warning"), "{report:?}");
 }
 
 #[test]
