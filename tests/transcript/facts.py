@@ -14,6 +14,7 @@ VOLATILE = [
     (r"(?!0001)\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z| UTC|[+-]\d\d:?\d\d)?", "<time>"),
     (r"\d{8}-\d{6}[\w.-]*", "<run>"),
     (r'(?<=\.line = ")[0-9a-f]{8}', "<line>"),
+    (r"(?<=link-sub-)[0-9a-f]{6}", "<id>"),
     (r"(?<=\t)[\w/]+\.rs:\d+", "<source>"),
     (r"\b(?=\d*[a-f])[0-9a-f]{12,}\b|\b1\d{9,18}\b|\b\d{16}\b", "<id>"),
     (r"\b(\d+ ?(s|ms|seconds?|minutes?) (ago|from now)|now)\b", "<when>"),

@@ -72,6 +72,8 @@ pub(crate) async fn rm(
     let is_brief = output.view().is_some() || request.flags.is_shortcut;
     if !is_brief || request.flags.bool("wait") {
         finish_write(request, output, &removed, target, Instant::now()).await?;
+    } else if output.view().is_none() {
+        output.show(&removed)?;
     }
     if request.flags.bool("wait") {
         unpin_confirmation::confirm(client, &removed, output).await;
