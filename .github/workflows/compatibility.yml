@@ -11,7 +11,7 @@ permissions:
   contents: read
 
 env:
-  LAST_RELEASE: 309d647ecbb1432108c781532d509b1507f5b550
+  LAST_RELEASE: 4c24e76dfb8346a82a0bb7d439e2185d66bf8145
   GO_IMAGE: ipfs/ipfs-cluster:v1.1.6
   KUBO_IMAGE: ipfs/kubo:v0.42.0
   # Incremental compilation and debug information would only take disk space.

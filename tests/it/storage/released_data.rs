@@ -377,6 +377,51 @@ async fn markers_outlast_a_lost_database() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn links_and_a_followed_name_continue() {
+    // A link now gets a claim on the version that it shares, so that pin differs.
+    let mut peer = unpack("4c24e76d-crdt").await;
+    peer.start().await;
+    let pins = get(&peer, "/allocations").await;
+    assert_eq!(names(&pins), names(&read(&peer, "pins.json")));
+    assert_tokens(&peer).await;
+
+    let links = parse(&read(&peer, "links.json"));
+    let path_of = |name: &str| {
+        links[name]["link"]
+            .as_str()
+            .unwrap()
+            .replace("http://peer", "")
+    };
+    assert_eq!(get(&peer, &path_of("pin")).await, "hello\n");
+    assert_eq!(get(&peer, &path_of("version")).await, "mirrored");
+    assert!(peer.rest("GET", &path_of("ended")).await.status >= 400);
+
+    // The peer follows its node's own key, and checks that at each start.
+    let publish = format!("name/publish?arg={GREETING}&allow-offline=true&offline=true");
+    node(&peer, &publish).await;
+    assert!(peer.stop().await.success());
+    peer.start().await;
+
+    let has_followed = async || get(&peer, "/names/mirror").await.contains(GREETING);
+    eventually("the mirror gets a second version", has_followed)
+        .await
+        .unwrap_or_else(|cause| panic!("{cause}\n{}", peer.log()));
+    assert_eq!(get(&peer, &path_of("version")).await, "mirrored");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_list_outlasts_a_lost_database() {
+    let mut peer = unpack("4c24e76d-crdt").await;
+    std::fs::remove_dir_all(peer.path("lmdb")).unwrap();
+    peer.start().await;
+
+    let is_missed = async || get(&peer, "/peers/missing").await.contains("beta");
+    eventually("the other member is offline", is_missed)
+        .await
+        .unwrap_or_else(|cause| panic!("{cause}\n{}", peer.log()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn backup_file_is_imported() {
     let mut peer = unpack("65613ce1-crdt").await;
     std::fs::remove_dir_all(peer.path("lmdb")).unwrap();
