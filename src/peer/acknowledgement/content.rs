@@ -129,11 +129,21 @@ impl ContentWatch {
         let has_replica = self.first_of(&candidates, pin, LAG_TIMEOUT);
         let mut has_replica = pin!(has_replica.map(|found| found.is_some()));
         let mut has_blocks = pin!(self.push_to_one(&candidates, holder, &content));
-        tokio::select! {
+        let is_confirmed = tokio::select! {
             biased;
             is_confirmed = &mut has_replica => is_confirmed || has_blocks.await,
             is_confirmed = &mut has_blocks => is_confirmed || has_replica.await,
-        }
+        };
+
+        // Only now has a peer that downloads the blocks failed.
+        let is_stand_in_due = !is_confirmed && self.has_downloader(&candidates);
+        is_confirmed || is_stand_in_due && self.push_to_stand_in(holder, &content).await
+    }
+
+    /// Returns whether one of `peers` gives no receipt for blocks, and must download them.
+    fn has_downloader(&self, peers: &[PeerId]) -> bool {
+        let downloads = |peer: &PeerId| *peer == self.peer || self.members.is_go_peer(peer);
+        peers.iter().any(downloads)
     }
 
     fn n_daemons(&self, peers: &[PeerId]) -> usize {
@@ -229,11 +239,10 @@ impl ContentWatch {
             }
         }
 
-        // These give no receipt, so they have not failed.
-        let may_download = |peer: &PeerId| *peer == self.peer || self.members.is_go_peer(peer);
-        if peers.iter().any(may_download) {
-            return false;
-        }
+        !self.has_downloader(peers) && self.push_to_stand_in(holder, content).await
+    }
+
+    async fn push_to_stand_in(&self, holder: PeerId, content: &Content<'_>) -> bool {
         match self.stand_in(content).await {
             Some(peer) => self.push(peer, holder, content).await,
             None => false,
@@ -251,7 +260,7 @@ impl ContentWatch {
         let view = self.placement.view();
         let mut excluded = self.placement.membership().members();
         excluded.retain(|peer| {
-            *peer == self.peer
+            content.holders.contains(peer)
                 || allocated.contains(peer)
                 || view.has_twin_among(peer, &content.holders)
                 || !self.consensus.is_trusted(peer)

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use base::task::Tasks;
 use bytes::Bytes;
 use cluster_api::{Error, Result};
 use cluster_types::PeerId;
 use futures::channel::mpsc;
-use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _};
+use futures::{FutureExt as _, SinkExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use net::rpc::{self, Call};
 use placement::Placement;
 
@@ -18,8 +19,12 @@ use crate::handles::Handles;
 use crate::internal_error;
 use crate::ipfs::daemons::peer_error;
 use crate::transfers::{Transfer, Transfers};
+use crate::uploads::received::store_blocks;
 
 pub(super) struct BlockPusher {
+    peer: PeerId,
+    ipfs: kubo::Client,
+    tasks: Tasks,
     rpc: rpc::Client,
     placement: Placement,
     transfers: Arc<Transfers>,
@@ -28,6 +33,9 @@ pub(super) struct BlockPusher {
 impl BlockPusher {
     pub(super) fn new(handles: &Handles) -> Self {
         Self {
+            peer: handles.peer,
+            ipfs: handles.ipfs.clone(),
+            tasks: handles.tasks.clone(),
             rpc: handles.rpc.clone(),
             placement: handles.placement.clone(),
             transfers: Arc::clone(&handles.transfers),
@@ -36,6 +44,10 @@ impl BlockPusher {
 
     /// Succeeds once `peer` has confirmed that it stores and protects all of the blocks.
     pub(super) async fn push(&self, peer: PeerId, blocks: NewBlocks) -> Result<()> {
+        if peer == self.peer {
+            return self.store_here(blocks).await;
+        }
+
         let checked = self.placement.privacy().check_destination(peer).await;
         checked.map_err(peer_error)?;
         let _slot = self.transfers.take(peer, Transfer::Upload).await;
@@ -49,6 +61,16 @@ impl BlockPusher {
         };
 
         tokio::try_join!(feed(blocks, &mut queue), receipt).map(drop)
+    }
+
+    async fn store_here(&self, blocks: NewBlocks) -> Result<()> {
+        let checked = self.placement.privacy().check_own_daemon().await;
+        checked.map_err(internal_error)?;
+
+        let (mut queue, encoded) = mpsc::channel(1);
+        let stored = store_blocks(&self.ipfs, &self.tasks, self.peer, encoded.map(Ok).boxed());
+        let stored = stored.map_err(internal_error).boxed();
+        tokio::try_join!(feed(blocks, &mut queue), stored).map(drop)
     }
 }
 

@@ -5,7 +5,7 @@ pub(super) mod blocks;
 mod charge;
 mod holders;
 pub(super) mod ingest;
-pub(super) mod received;
+pub(crate) mod received;
 pub(super) mod running;
 mod stall;
 mod warning;

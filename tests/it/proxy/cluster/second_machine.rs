@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, eventually, tolerate_stalls, with_file};
 
 use super::{UNAVAILABLE, command, has_block, succeed, use_embedded_node};
+use crate::apis::publish::ctl;
 
 /// Starts two members whose writes wait for each other. Unless their nodes `can_connect`, neither
 /// can download anything, as behind a blocked port or a full line.
@@ -163,6 +164,35 @@ async fn third_member_stands_in_for_a_second_that_has_just_died() {
     assert_eq!(collected.status, 200);
     let path = format!("{}/after", mfs_root(first).await);
     assert_eq!(stored(third, &path).await, "written after");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn contacted_member_stands_in_for_a_folder_that_is_stored_elsewhere() {
+    let mut members = start_with(3, false, |config| {
+        config["cluster"]["replication_factor_min"] = 2.into();
+        config["cluster"]["replication_factor_max"] = 2.into();
+    })
+    .await;
+    let put = |peer: &Peer, options: &str, name: &str| {
+        let file = peer.path(name);
+        std::fs::write(&file, name).unwrap();
+        let output = ctl(peer, &format!("put {options} {} papers/", file.display()));
+        let warnings = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{warnings}");
+        assert!(!warnings.contains("only one machine"), "{warnings}");
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    };
+    put(&members.peers[0], "-Q --allocations peer1,peer2", "before");
+
+    members.peers[2].kill();
+    let contacted = &members.peers[0];
+    let is_missed = async || health(contacted).await.to_string().contains("offline");
+    eventually("the death is noticed", is_missed).await.unwrap();
+    let root = put(contacted, "-Q", "after");
+
+    let collected = command(contacted, "node-socket", "repo/gc", None).await;
+    assert_eq!(collected.status, 200);
+    assert_eq!(stored(contacted, &format!("{root}/after")).await, "after");
 }
 
 #[tokio::test(flavor = "multi_thread")]
