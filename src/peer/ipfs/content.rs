@@ -203,6 +203,11 @@ impl Content {
                 "the daemon of a follower has content of its owner, which a token may not read",
             ));
         }
+
+        // Visitors have a pool of their own. Here they would all wait behind one slow address.
+        if caller.link.is_some() {
+            return Ok(Share::default());
+        }
         Ok(self.memory.take(READ_BYTES).await)
     }
 

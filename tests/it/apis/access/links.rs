@@ -4,6 +4,7 @@ mod lifetime;
 
 use std::fs;
 
+use futures::future::select_all;
 use reqwest::Response;
 use test_support::free_port;
 
@@ -128,6 +129,7 @@ async fn visitors_share_a_budget_by_address_and_not_the_limits_of_a_token() {
     // The budget is half of the limit. One address may take three quarters of that.
     const MEMORY_LIMIT: u64 = 128_000_000;
     const N_DOWNLOADS: usize = 5;
+    const N_WAITING: usize = 20;
 
     let daemon = FakeKubo::start().await.unwrap();
     let (peer, _) = peer_with_papers(&daemon, |config| {
@@ -149,8 +151,11 @@ async fn visitors_share_a_budget_by_address_and_not_the_limits_of_a_token() {
     }
     assert!(unread.iter().all(|response| response.status() == 200));
 
-    let mut one_more = std::pin::pin!(visit("192.0.2.1"));
+    // Visitors who wait for their turn must hold nothing that others need.
+    let mut one_more = select_all((0..N_WAITING).map(|_| Box::pin(visit("192.0.2.1"))));
     let others = async {
+        // This round trip lets the waiting visitors arrive first.
+        call(&peer, "rest", "GET /id", ADMIN).await;
         let of_other = visit("192.0.2.2").await.unwrap();
         assert_eq!(of_other.status(), 200);
         assert_eq!(
@@ -164,7 +169,7 @@ async fn visitors_share_a_budget_by_address_and_not_the_limits_of_a_token() {
     }
 
     drop(unread);
-    assert_eq!(one_more.await.unwrap().status(), 200);
+    assert_eq!(one_more.await.0.unwrap().status(), 200);
 }
 
 #[tokio::test]
