@@ -17,7 +17,7 @@ pub use super::stream::{Duplex, Given, Stream};
 
 /// Size of the listen backlog. Go uses the system's maximum.
 const BACKLOG: i32 = 4096;
-/// Idle time before TCP keepalive probes are sent to a client, as in Go.
+/// Idle time before each TCP keepalive probe to a client, as in Go.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// Maximum bytes of a response that wait in the kernel to be sent. Bytes that are in flight do not
@@ -110,8 +110,11 @@ impl Listener {
                 // Responses are written in complete pieces, so Nagle's algorithm would only delay
                 // them.
                 let _ = stream.set_nodelay(true);
-                // TCP keepalive detects dead clients, whose long polls would otherwise never end.
-                let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE);
+                // TCP keepalive detects dead clients, whose long polls would otherwise never end,
+                // and whose uploads hold a part of a quota.
+                let keepalive = socket2::TcpKeepalive::new()
+                    .with_time(KEEPALIVE)
+                    .with_interval(KEEPALIVE);
                 let _ = socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive);
                 // Otherwise the kernel takes megabytes for a client that does not read, and a slow
                 // client looks stalled.
