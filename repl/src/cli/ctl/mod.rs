@@ -85,6 +85,9 @@ use crate::escape::quote;
 /// How long a peer may take to show that the address in `CLUSTER_HOST` is its own.
 const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a local peer may take to show that it has no TLS. A busy one needs seconds.
+const TLS_CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Runs a parsed ctl command against the peer that `client` connects to.
 pub async fn run_command(
     client: RestClient,
@@ -309,7 +312,7 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
     }
 
     // A local API that has TLS is still reached with it.
-    let probe = timeout(HOST_CHECK_TIMEOUT, client.version()).await;
+    let probe = timeout(TLS_CHECK_TIMEOUT, client.version()).await;
     let is_plain = |error: client::Error| {
         TransportFailure::of(&error.message) == Some(TransportFailure::PlainPort)
     };
