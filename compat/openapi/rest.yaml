@@ -1634,6 +1634,7 @@ components:
         application/json: { schema: { $ref: "#/components/schemas/ContentEntry" } }
         application/octet-stream: { schema: { type: string, format: binary } }
         application/x-tar: { schema: { type: string, format: binary } }
+        application/zip: { schema: { type: string, format: binary } }
         application/vnd.ipld.car: { schema: { type: string, format: binary } }
     Orphans:
       description: One document a pin, or a peer that could not be asked
@@ -2183,7 +2184,10 @@ components:
         cid: { type: string }
         kind: { type: string }
         size: { type: integer }
-        source: { type: string, description: "A pinned CID and a percent-encoded path, at which `/content` has it" }
+        source: { type: string, description: "A CID and a percent-encoded path, at which `/content` has it" }
+        includes_until:
+          description: Present for a directory that was rebuilt. It may also have the files that were added until this time.
+          allOf: [{ $ref: "#/components/schemas/Time" }]
     PublishedName:
       type: object
       required: [name, keep, current, versions]

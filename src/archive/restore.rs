@@ -280,6 +280,16 @@ impl<T: Target> Restorer<'_, T> {
                 ));
             }
         }
+        if self.selection.is_explicit()
+            && let Some(name) = versions.keep_outdated(&mut pin)
+            && phase == own_phase
+        {
+            progress.warn(&format!(
+                "{name} has changed since this run, and stays as it is. What it had then is the \
+                 pin {0}; read it with \"ls {0}\", and remove it when you are done",
+                pin.cid
+            ));
+        }
         if notes.never_stored && gap.is_some() {
             // A cluster takes a pin that is older than itself for one that it may have lost.
             pin.timestamp = Time::now();

@@ -128,6 +128,11 @@ impl Selection {
         Ok(this)
     }
 
+    /// Returns whether the user has named the pins.
+    pub(crate) fn is_explicit(&self) -> bool {
+        !self.terms.is_empty()
+    }
+
     /// Returns the newest run that has the content of a pin that `term` names.
     async fn last_run_with(&self, archive: &Archive, term: &String) -> Result<Option<String>> {
         for id in manifest::list(archive).await?.into_keys().rev() {

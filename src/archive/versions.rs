@@ -5,7 +5,7 @@
 //! withdrawn version would go live.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use cluster_types::{Cid, Claim, Party, Pin, PublishedName, VersionClaim};
 
@@ -15,6 +15,8 @@ pub struct Versions {
     archived: HashMap<String, (Cid, u64)>,
     /// The highest stamp of an active claim that the cluster is known to have, by name.
     live: RefCell<HashMap<String, u64>>,
+    /// The folders that have left the archive's current version behind, and would release it again.
+    outdated: HashSet<String>,
 }
 
 impl Versions {
@@ -25,19 +27,45 @@ impl Versions {
                 .as_ref()
                 .map(|one| (name.name.clone(), (one.cid, one.stamp)))
         };
-        let live = live
-            .iter()
-            .filter_map(current)
-            .map(|(name, (_, stamp))| (name, stamp))
-            .collect();
+        let archived = PublishedName::from_pins(pins);
+        let archived: HashMap<_, _> = archived.iter().filter_map(current).collect();
 
-        Self {
-            archived: PublishedName::from_pins(pins)
-                .iter()
-                .filter_map(current)
-                .collect(),
-            live: RefCell::new(live),
+        let mut outdated = HashSet::new();
+        for name in live {
+            if let Some((cid, stamp)) = archived.get(&name.name)
+                && would_release(name, cid, *stamp)
+            {
+                outdated.insert(name.name.clone());
+            }
         }
+
+        let stamps = live.iter().filter_map(current);
+        let stamps = stamps.map(|(name, (_, stamp))| (name, stamp));
+        Self {
+            archived,
+            live: RefCell::new(stamps.collect()),
+            outdated,
+        }
+    }
+
+    /// Keeps the archive's current version of a folder for the users, if that would release it
+    /// again. Returns the folder's name.
+    pub(crate) fn keep_outdated(&self, pin: &mut Pin) -> Option<String> {
+        let mut claims = pin.claims();
+        let (version, mut options) = claims.iter().find_map(|claim| {
+            let version = VersionClaim::of(&claim.party, &pin.cid)?;
+            let (current, _) = self.archived.get(&version.name)?;
+            let is_outdated = *current == pin.cid && self.outdated.contains(&version.name);
+            is_outdated.then(|| (version, claim.options.clone()))
+        })?;
+        if claims.iter().any(|claim| claim.party == Party::users()) {
+            return None;
+        }
+
+        options.metadata = None;
+        claims.push(Claim::new(Party::users(), options));
+        pin.set_claims(claims);
+        Some(version.name)
     }
 
     fn is_old(&self, pin: &Pin, claim: &VersionClaim) -> bool {
@@ -99,4 +127,12 @@ impl Versions {
         }
         names
     }
+}
+
+/// Returns whether a name is a folder that has left a version behind. The peer itself keeps a
+/// surplus version of a site.
+fn would_release(name: &PublishedName, cid: &Cid, stamp: u64) -> bool {
+    let has_version = name.versions.iter().any(|version| version.cid == *cid);
+    let is_later = name.latest.as_ref().is_some_and(|it| it.stamp > stamp);
+    is_later && !has_version
 }

@@ -41,6 +41,9 @@ pub trait Host: Send + Sync {
     /// Returns the blocks of all reachable daemons.
     fn blocks(&self) -> Arc<dyn BlockSource>;
 
+    /// Returns the time in Unix microseconds, as well as this peer knows it.
+    fn now(&self) -> u64;
+
     /// Returns a stamp in Unix microseconds that exceeds `floor` and this peer's earlier stamps.
     fn stamp_after(&self, floor: u64) -> u64;
 
@@ -61,6 +64,9 @@ pub trait Host: Send + Sync {
     /// Sends the new blocks of a pin to its peers, and adds its claims to the pinset. Returns the
     /// peers that protect those blocks.
     async fn store(&self, pin: Pin, blocks: Vec<Block>) -> Result<Vec<PeerId>>;
+
+    /// Stores blocks on this peer without a pin, so that a client can read them.
+    async fn cache(&self, root: Cid, blocks: Vec<Block>) -> Result<()>;
 
     /// Ends claims on a pin.
     async fn release(&self, cid: Cid, parties: Vec<Party>) -> Result<()>;

@@ -2,7 +2,7 @@
 //! design.
 //!
 //! ```text
-//!   requests ─► write ─► base ─► merge        thinning ─► packs ◄─ history, purge
+//!   requests ─► write ─► base ─► merge        thinning ─► packs ◄─ history, moment, purge
 //!                 └────► changes
 //! ```
 //!
@@ -19,6 +19,7 @@ mod folder;
 pub mod history;
 mod host;
 mod merge;
+mod moment;
 mod packs;
 mod path;
 mod purge;

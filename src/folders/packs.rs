@@ -18,7 +18,7 @@ pub(crate) const DAY: u64 = 24 * 3600 * 1_000_000;
 pub(crate) const HISTORY: u64 = 30 * DAY;
 
 /// A deeper directory that has changed is packed completely.
-const MAX_DEPTH: usize = 100;
+pub(crate) const MAX_DEPTH: usize = 100;
 
 /// What a version had, and the next one had not.
 #[derive(Debug, Clone)]

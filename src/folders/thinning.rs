@@ -30,6 +30,7 @@ const BATCH_VERSIONS: usize = 16;
 const BATCH_DELAY: u64 = 600 * SECOND;
 
 /// A version that the folder does not keep.
+#[derive(Clone, Copy)]
 struct Surplus<'a> {
     version: &'a Version,
     /// The first version that descends from it.
@@ -46,6 +47,15 @@ impl Surplus<'_> {
             Need::Acknowledged
         }
     }
+}
+
+/// An entry for a pack.
+struct Packing<'a> {
+    entry: PackEntry,
+    /// The version whose release makes the entry necessary.
+    surplus: Surplus<'a>,
+    /// Whether the entry has that version's own files, so that the release must wait for it.
+    is_own: bool,
 }
 
 /// Returns the versions that a folder does not keep at the time `now`, the oldest first.
@@ -196,8 +206,16 @@ impl Job<'_> {
     }
 
     async fn release_or_pack(&self, due: Vec<Surplus<'_>>, round: &mut Round<'_>) -> Result<()> {
-        let mut by_day: BTreeMap<u64, Vec<(Surplus<'_>, PackEntry)>> = BTreeMap::new();
-        for surplus in due {
+        let mut by_day: BTreeMap<u64, Vec<Packing<'_>>> = BTreeMap::new();
+        let mut add = |entry: PackEntry, surplus, is_own| {
+            by_day.entry(entry.until / DAY).or_default().push(Packing {
+                entry,
+                surplus,
+                is_own,
+            });
+        };
+
+        for &surplus in &due {
             if !self
                 .has_replicas(surplus.heir.cid, surplus.need(), round)
                 .await
@@ -205,11 +223,11 @@ impl Job<'_> {
                 continue;
             }
 
+            if let Some(entry) = self.entry_of_predecessor(&surplus, &due, round).await {
+                add(entry, surplus, false);
+            }
             match self.entry_to_pack(&surplus, round).await {
-                Ok(Some(entry)) => {
-                    let of_day = by_day.entry(entry.until / DAY).or_default();
-                    of_day.push((surplus, entry));
-                }
+                Ok(Some(entry)) => add(entry, surplus, true),
                 Ok(None) => self.release(surplus.version).await?,
                 Err(cause) => {
                     debug!(target: "cluster", "a version of {} stays for now: {cause}", self.name);
@@ -252,22 +270,45 @@ impl Job<'_> {
         }
     }
 
-    /// Releases the versions whose entries a replicated pack of that day has, and packs the others.
-    async fn pack(
+    /// Returns what a version has dropped of the kept one before it. Without that entry, nothing
+    /// would tell until when the kept one was current.
+    async fn entry_of_predecessor(
         &self,
-        day: u64,
-        entries: Vec<(Surplus<'_>, PackEntry)>,
-        round: &mut Round<'_>,
-    ) -> Result<()> {
+        surplus: &Surplus<'_>,
+        due: &[Surplus<'_>],
+        round: &Round<'_>,
+    ) -> Option<PackEntry> {
+        let version = surplus.version;
+        let is_recent = round.now().saturating_sub(version.stamp) < HISTORY;
+        if round.folder.keep().is_some() || !is_recent || !version.was_stored() {
+            return None;
+        }
+
+        let before = round.folder.versions.iter().rfind(|it| {
+            let is_adjacent = it.number.checked_add(1) == Some(version.number);
+            is_adjacent && it.was_stored() && version.descends_from(it)
+        })?;
+        if due.iter().any(|it| std::ptr::eq(it.version, before)) {
+            return None;
+        }
+
+        // No file depends on this entry, so a version that cannot be read delays nothing.
+        self.entry_for(before, version, false).await.ok()?
+    }
+
+    /// Releases the versions whose entries a replicated pack of that day has, and packs the others.
+    async fn pack(&self, day: u64, entries: Vec<Packing<'_>>, round: &mut Round<'_>) -> Result<()> {
         let packs = self.packs_of(round.folder, day).await;
         let mut new = Entries::new();
         let mut placement = Placement::default();
-        for (surplus, entry) in entries {
+        for packing in entries {
+            let Packing { entry, surplus, .. } = &packing;
             let has_entry = |it: &PackEntry| {
                 it.from == entry.from && (it.seen.is_some() || it.name() == entry.name())
             };
             let packed = packs.iter().find(|(_, all)| all.iter().any(has_entry));
             match packed {
+                Some(_) if !packing.is_own => {}
                 Some((pack, _)) if self.has_replicas(pack.cid, surplus.need(), round).await => {
                     self.release(surplus.version).await?;
                 }

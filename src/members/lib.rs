@@ -13,6 +13,7 @@
 
 mod failure_detector;
 mod lost_databases;
+mod majority_time;
 mod member_state;
 mod membership;
 mod pinset_sync;

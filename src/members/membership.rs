@@ -30,7 +30,7 @@ use self::unmet::Unmet;
 use super::failure_detector::FailureDetector;
 use super::lost_databases::LostDatabases;
 use super::registry::{self, CONTACT_PRECISION_NANOS, MemberRegistry};
-use crate::{SavedMember, internal_error};
+use crate::{SavedMember, internal_error, majority_time};
 
 /// Before a peer repairs a pin, it waits this many ping intervals for each peer that ranks before
 /// it.
@@ -249,6 +249,25 @@ impl Membership {
             Some(ping) => Time::from_unix_nanos(ping.expire),
             None => self.silent_since(peer).unwrap_or(Time::ZERO),
         }
+    }
+
+    /// Returns the time by this peer's clock, unless those of most members are far from it.
+    pub fn majority_time(&self) -> Time {
+        let now = Time::now();
+        let mut others = Vec::new();
+        for peer in self.members() {
+            let ping = self.monitor.latest_of(PING, &peer);
+            let ping = ping.filter(|ping| !ping.value.is_empty());
+            let Some(ping) = ping.filter(|_| peer != self.peer && !self.is_missing(&peer)) else {
+                continue;
+            };
+
+            // An old ping may only mean that this machine has been suspended.
+            let reached = Time::from_unix_nanos(ping.expire);
+            let is_skewed = self.monitor.clock_skew(&peer).is_some();
+            others.push(if is_skewed { reached } else { reached.max(now) });
+        }
+        majority_time::choose(now, others)
     }
 
     /// Returns whether a peer has said that one of its disks has failed.

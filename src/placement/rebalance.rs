@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use cluster_api::{Error, Items, Result};
-use cluster_types::{Cid, PeerId, Pin, PinMove};
+use cluster_types::{Cid, FolderHold, PeerId, Pin, PinMove};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::move_requests::Move;
@@ -155,6 +155,10 @@ impl Rebalance {
             let Some(Replication { max, peers, .. }) = Replication::of(pin) else {
                 return false;
             };
+            if is_of_folder(pin) {
+                return false;
+            }
+
             let may_move = |plan: &RebalancePlan| plan.could_move(peers) && peers.len() <= max;
             self.plan.as_ref().is_none_or(may_move) && !self.spread.contains(&pin.cid)
         });
@@ -267,4 +271,11 @@ impl Rebalance {
         }
         loads
     }
+}
+
+/// Returns whether a pin is a version or the history of a folder. Those share most of their blocks,
+/// so moving one of them would free nothing.
+fn is_of_folder(pin: &Pin) -> bool {
+    let claims = pin.claims();
+    claims.iter().any(|it| FolderHold::of(&it.party).is_some())
 }

@@ -134,7 +134,7 @@ impl From<NameVersion> for ChangedFolder {
 pub struct PathVersion {
     /// The number of a version of the folder that has had this content.
     pub version: u64,
-    /// The time of that version.
+    /// The time of the first kept version with this content.
     pub time: Time,
     /// What has become of the content.
     pub state: PathState,
@@ -145,8 +145,12 @@ pub struct PathVersion {
     pub kind: FileKind,
     /// The length of a file, or the size of all blocks of a directory.
     pub size: u64,
-    /// A pinned CID and a percent-encoded path, at which the content can be read.
+    /// A CID and a percent-encoded path, at which the content can be read.
     pub source: String,
+    /// Present if a directory was rebuilt, because its version is not kept whole. It has every file
+    /// of the requested moment, and may have those that were added until this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub includes_until: Option<Time>,
 }
 
 impl PathVersion {
@@ -166,6 +170,7 @@ impl PathVersion {
             kind: entry.kind,
             size: entry.size,
             source: source.to_string(),
+            includes_until: None,
         }
     }
 }

@@ -96,10 +96,6 @@ impl Side {
         self.parted_at.fetch_max(parted_at, Ordering::Relaxed);
     }
 
-    pub(super) fn now(&self) -> u64 {
-        self.time.load(Ordering::Relaxed)
-    }
-
     pub(super) fn wait(&self, micros: u64) {
         self.time.fetch_add(micros, Ordering::Relaxed);
     }
@@ -290,6 +286,10 @@ impl Host for Side {
         Arc::clone(&self.disk) as Arc<dyn BlockSource>
     }
 
+    fn now(&self) -> u64 {
+        self.time.load(Ordering::Relaxed)
+    }
+
     fn stamp_after(&self, floor: u64) -> u64 {
         self.wait(1);
         self.now().max(floor + 1)
@@ -328,6 +328,11 @@ impl Host for Side {
             self.add(pin.cid, claim);
         }
         Ok(Vec::new())
+    }
+
+    async fn cache(&self, _: Cid, blocks: Vec<Block>) -> Result<()> {
+        self.put_blocks(blocks);
+        Ok(())
     }
 
     async fn release(&self, cid: Cid, parties: Vec<Party>) -> Result<()> {

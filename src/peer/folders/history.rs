@@ -64,9 +64,12 @@ impl Cluster {
             time,
             state,
             source,
+            includes_until,
             ..
         } = found;
-        Ok(PathVersion::new(number, time, state, &source, &entry))
+        let mut version = PathVersion::new(number, time, state, &source, &entry);
+        version.includes_until = includes_until;
+        Ok(version)
     }
 
     pub(crate) async fn purge(

@@ -20,7 +20,7 @@ use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;
 use crate::ipfs::holders::{Fetchable, Holders};
 use crate::membership::members::MemberClient;
-use crate::names::publisher::{Publisher, now_micros};
+use crate::names::publisher::Publisher;
 use crate::pins::allocate::PinAllocator;
 use crate::uploads::add::Uploads;
 use crate::writes::{Change, PinWriter, Request, Source};
@@ -132,13 +132,17 @@ impl Host for ClusterHost {
         Arc::new(Holders::new(daemons, peers, fetchable, self.tasks.clone()))
     }
 
+    fn now(&self) -> u64 {
+        self.publisher.majority_micros()
+    }
+
     fn stamp_after(&self, floor: u64) -> u64 {
         self.publisher.stamp_above(floor)
     }
 
     async fn agreed_time(&self) -> Option<u64> {
         let agreed = self.sync.require(PinsetUse::Expire).await;
-        agreed.ok().map(|()| now_micros())
+        agreed.ok().map(|()| self.now())
     }
 
     async fn contact(&self) -> Contact {
@@ -161,7 +165,10 @@ impl Host for ClusterHost {
         match silence {
             Some(silence) => {
                 let micros = silence.saturating_sub(SILENCE_MARGIN).as_micros();
-                Contact::LostAt(now_micros().saturating_sub(micros.try_into().unwrap_or(u64::MAX)))
+                Contact::LostAt(
+                    self.now()
+                        .saturating_sub(micros.try_into().unwrap_or(u64::MAX)),
+                )
             }
             None => Contact::Complete,
         }
@@ -225,6 +232,12 @@ impl Host for ClusterHost {
 
         staged.submitted();
         written.map(|()| staged.holders)
+    }
+
+    async fn cache(&self, root: Cid, blocks: Vec<Block>) -> Result<()> {
+        let here = [self.peer];
+        let staged = self.uploads.stage_blocks(root, blocks, &here).await;
+        staged.map(drop)
     }
 
     async fn release(&self, cid: Cid, parties: Vec<Party>) -> Result<()> {

@@ -142,8 +142,9 @@ impl Links {
         let root = match &link.root {
             Root::Cid(root) => *root,
             Root::Name(_) => {
-                let current = name.and_then(|name| name.current);
-                current.ok_or_else(Error::not_found)?.cid
+                // Whoever has changed a folder expects to see that at once.
+                let shown = name.and_then(|name| name.latest.or(name.current));
+                shown.ok_or_else(Error::not_found)?.cid
             }
         };
         Ok(OpenLink {

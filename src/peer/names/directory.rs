@@ -8,7 +8,7 @@ use std::time::Duration;
 use base::task::spawn_blocking;
 use cluster_api::Result;
 use cluster_types::{
-    CLAIM_PREFIX, Cid, FolderHold, NameVersion, Party, Pin, PublishedName, VersionClaim,
+    CLAIM_PREFIX, Cid, FolderHold, Lineage, NameVersion, Party, Pin, PublishedName, VersionClaim,
     VersionState,
 };
 use futures::TryStreamExt as _;
@@ -117,7 +117,9 @@ impl NameDirectory {
     /// Prepares a removed pin for its restore.
     pub(crate) async fn prepare_restore(&self, pin: &mut Pin) -> Result<()> {
         pin.deactivate_versions();
-        self.keep_surplus_version(pin).await
+        self.keep_surplus_version(pin).await?;
+        add_holds(pin);
+        Ok(())
     }
 
     /// Turns a restored version that its name would release again at once into a claim of the
@@ -329,4 +331,26 @@ fn find_indexed(pinset: &Pinset, prefixes: &[String]) -> Result<Option<Vec<Pin>>
         by_cid.extend(pins.into_iter().map(|pin| (pin.cid, pin)));
     }
     Ok(Some(by_cid.into_values().collect()))
+}
+
+/// Gives each version of a folder its hold again. The log of removed pins does not keep those.
+fn add_holds(pin: &mut Pin) {
+    let mut claims = pin.claims();
+    let mut holds = Vec::new();
+    for claim in claims.iter().filter(|claim| Lineage::of(claim).is_some()) {
+        let Some(version) = VersionClaim::of(&claim.party, &pin.cid) else {
+            continue;
+        };
+
+        let mut hold = claim.clone();
+        hold.party = FolderHold::Version(version.stamp).party(&version.name);
+        if claims.iter().all(|other| other.party != hold.party) {
+            holds.push(hold);
+        }
+    }
+
+    if !holds.is_empty() {
+        claims.extend(holds);
+        pin.set_claims(claims);
+    }
 }

@@ -9,7 +9,7 @@ use cluster_types::{
 };
 use state::consensus::operation;
 
-use super::publisher::{Publisher, now_micros};
+use super::publisher::Publisher;
 use crate::writes::{Change, Request};
 
 /// Maximum number of names. Each peer keeps all versions in memory.
@@ -142,7 +142,8 @@ impl Draft {
 
         let mut claim = self.claim.clone();
         claim.number = last_number.saturating_add(1);
-        claim.id = now_micros().max(last_id.saturating_add(1)).max(claim.stamp);
+        let now = publisher.majority_micros();
+        claim.id = now.max(last_id.saturating_add(1)).max(claim.stamp);
         if let Change::Claim(pin, _) = &mut request.change {
             pin.options.name = format!("{}@{}", claim.name, claim.number);
         }

@@ -14,6 +14,7 @@ use cluster_types::{
 use folders::Folder;
 use members::PinsetSync;
 use parking_lot::Mutex;
+use placement::Placement;
 use tokio::time::timeout;
 
 use super::directory::NameDirectory;
@@ -33,6 +34,7 @@ const MAX_REMOVALS: usize = 4;
 pub(crate) struct Publisher {
     config: Arc<config::Cluster>,
     pub(super) sync: Arc<PinsetSync>,
+    placement: Placement,
     pub(super) network: net::SharedNetwork,
     pub(super) tasks: Tasks,
     pub(crate) directory: Arc<NameDirectory>,
@@ -56,6 +58,7 @@ impl Publisher {
         let this = Arc::new(Self {
             config: Arc::clone(&handles.config),
             sync: Arc::clone(&handles.sync),
+            placement: handles.placement.clone(),
             network: Arc::clone(&handles.network),
             tasks: handles.tasks.clone(),
             directory: Arc::clone(directory),
@@ -115,9 +118,16 @@ impl Publisher {
 
     /// Returns a stamp that is higher than `floor` and than those of this peer's earlier requests.
     pub(crate) fn stamp_above(&self, floor: u64) -> u64 {
+        let now = self.majority_micros();
         let mut clock = self.clock.lock();
-        *clock = floor.max(*clock).saturating_add(1).max(now_micros());
+        *clock = floor.max(*clock).saturating_add(1).max(now);
         *clock
+    }
+
+    /// Returns the time for stamps. They date a folder's history, so one wrong clock must not
+    /// decide them.
+    pub(crate) fn majority_micros(&self) -> u64 {
+        to_micros(self.placement.membership().majority_time())
     }
 
     /// Like [`Self::write`], for a whole version. If the name is a folder, the version gets its
@@ -320,7 +330,11 @@ impl Publisher {
 }
 
 pub(crate) fn now_micros() -> u64 {
-    u64::try_from(Time::now().unix_nanos() / 1000).unwrap_or(0)
+    to_micros(Time::now())
+}
+
+fn to_micros(time: Time) -> u64 {
+    u64::try_from(time.unix_nanos() / 1000).unwrap_or(0)
 }
 
 pub(super) fn unknown_name(name: &str) -> Error {

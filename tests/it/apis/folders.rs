@@ -183,6 +183,86 @@ async fn history_survives_thinning_collection_and_an_archive() {
 }
 
 #[tokio::test]
+async fn directory_is_read_as_it_was_before_a_script_overwrote_it() {
+    let peer = start_peer().await;
+    for n in 0..30 {
+        write(&peer, &format!("work/{n}"), "good");
+    }
+    run(&peer, "put -r work papers/");
+    write(&peer, "bad", "bad");
+    for n in 0..30 {
+        run(&peer, &format!("put bad papers/work/{n}"));
+    }
+    let is_thinned = async || !run(&peer, "names ls papers").contains("Version 1 |");
+    eventually("version 1 goes", is_thinned).await.unwrap();
+    run(&peer, "gc");
+
+    run(&peer, "get --at 1 papers/work earlier");
+    run(&peer, "cp -r --at 1 papers/work papers/earlier");
+    run(&peer, "gc");
+
+    for n in 0..30 {
+        let saved = fs::read_to_string(peer.path(&format!("earlier/{n}"))).unwrap();
+        assert_eq!(saved, "good");
+    }
+    assert_eq!(run(&peer, "cat papers/earlier/7"), "good");
+}
+
+#[tokio::test]
+async fn version_from_an_old_run_stays_although_the_folder_has_moved_on() {
+    let peer = start_peer().await;
+    write(&peer, "will.txt", "my will");
+    let archived = run(&peer, "put -Q --keep 1 will.txt papers/");
+    run(&peer, "archive create offsite");
+    run(&peer, "rm papers/will.txt");
+    let is_thinned = async || !run(&peer, "names ls papers").contains("Version 1 |");
+    eventually("version 1 goes", is_thinned).await.unwrap();
+
+    let restored = ctl(&peer, "archive restore offsite papers");
+    assert!(String::from_utf8_lossy(&restored.stderr).contains(&archived));
+    eventually("it goes again", is_thinned).await.unwrap();
+    run(&peer, "gc");
+
+    assert_eq!(run(&peer, &format!("cat {archived}/will.txt")), "my will");
+    assert!(names(&peer, "ls papers").is_empty());
+}
+
+#[tokio::test]
+async fn removed_folder_is_restored_by_its_name() {
+    let peer = start_peer().await;
+    for name in ["a.txt", "b.txt", "c.txt"] {
+        put(&peer, name, "papers/");
+    }
+    run(&peer, "names rm papers");
+
+    run(&peer, "pin restore papers");
+
+    assert_eq!(names(&peer, "ls"), ["papers"]);
+    assert_eq!(run(&peer, "cat --at 1 papers/a.txt"), "a.txt");
+    put(&peer, "d.txt", "papers/");
+    assert_eq!(names(&peer, "ls papers").len(), 4);
+    assert_refused(&peer, "pin restore papers", "nor the name of a removed pin");
+}
+
+#[tokio::test]
+async fn search_lists_a_repeated_directory_without_hits_once() {
+    let peer = start_peer().await;
+    put(&peer, "wanted.txt", "papers/");
+    put(&peer, "leaf", "maze/0/");
+    for level in 1..=40 {
+        run(&peer, &format!("mkdir maze/{level}"));
+        for copy in ["a", "b"] {
+            run(
+                &peer,
+                &format!("cp -r maze/{} maze/{level}/{copy}", level - 1),
+            );
+        }
+    }
+
+    assert_eq!(names(&peer, "find --inside wanted"), ["papers/wanted.txt"]);
+}
+
+#[tokio::test]
 async fn removal_from_all_versions_frees_the_content() {
     let peer = start_peer().await;
     put(&peer, "kept.txt", "papers/");
@@ -295,6 +375,19 @@ async fn changes_of_members_that_were_apart_are_merged() {
         let has_blocks = async || call_node(&members, at, &walk).await.0 == 200;
         eventually("each disk has it", has_blocks).await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rebalance_does_not_separate_the_versions_of_a_folder() {
+    let members = start_with(|_, _| ()).await;
+    let peer = &members.peers[0];
+    let here = format!("--replication 1 --allocations {}", peer.id());
+    for n in 0..9 {
+        write(peer, "file", &n.to_string().repeat(10_000));
+        run(peer, &format!("put {here} file papers/"));
+    }
+
+    assert!(!run(peer, "rebalance --dry-run").contains("Qm"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

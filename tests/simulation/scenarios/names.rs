@@ -6,7 +6,7 @@ use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{Cid, NameVersion, Party, Pin, PinEdit, PinOptions, VersionState};
 use tokio::time::sleep;
 
-use crate::harness::{Content, Sim, mins, on, secs, simulate};
+use crate::harness::{Content, Sim, clocks, mins, on, secs, simulate};
 
 /// Gives content to the daemon of a peer, and publishes it there. A new name keeps two versions.
 async fn publish(
@@ -399,4 +399,24 @@ fn peer_that_does_not_know_the_pinset_neither_reads_nor_publishes_names() {
         .await;
         assert_eq!(current(&sim, 1, "docs").await, Some(cid(0)));
     });
+}
+
+#[test]
+fn wrong_clock_of_the_writer_does_not_date_a_version() {
+    const MONTH_SECONDS: i64 = 30 * 86_400;
+
+    for skew in [-2 * MONTH_SECONDS, 12 * MONTH_SECONDS] {
+        simulate(0, async {
+            let sim = Sim::started(3).await;
+            clocks::set_skew(0, skew);
+            sleep(mins(2)).await;
+
+            let everywhere = PinOptions::default();
+            let version = publish(&sim, 0, "docs", 1, everywhere).await.unwrap();
+
+            let stamp_seconds = i64::try_from(version.stamp / 1_000_000).unwrap();
+            let error_seconds = stamp_seconds - clocks::true_time().unix();
+            assert!(error_seconds.abs() < 120, "{skew}: {error_seconds}");
+        });
+    }
 }

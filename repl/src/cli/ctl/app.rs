@@ -26,7 +26,8 @@ const ABOUT: &str = "
 ipfs-cluster-ctl sends requests to the REST API of a cluster peer and prints the
 responses as text or, with --json, as JSON.
 
-  add -r photos         store a folder, or a newer version of it
+  put notes.txt docs/   store a file in the folder docs, which keeps its versions
+  add -r photos         store a directory as it is now
   ls                    list what is stored, with the date and CID of each version
   get CID old-photos    download one version into old-photos
   pin rm CID            remove it; \"pin restore CID\" undoes that

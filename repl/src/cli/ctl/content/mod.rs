@@ -183,7 +183,7 @@ pub(super) async fn locate(
     output: &mut Output<'_>,
 ) -> Result<(ContentPath, Vec<u8>), Failure> {
     if request.flags.is_set("at") {
-        history::locate(request, argument).await
+        history::locate(request, argument, output).await
     } else {
         names::content_path_for(&request.client, argument, command, output).await
     }

@@ -55,6 +55,7 @@ pub(crate) async fn versions(
 pub(crate) async fn locate(
     request: &Request<'_>,
     argument: &OsStr,
+    output: &mut Output<'_>,
 ) -> Result<(ContentPath, Vec<u8>), Failure> {
     let moment = FolderMoment::parse(request.flags.string("at"), Time::now())
         .map_err(|cause| Failure::new("reading --at", cause))?;
@@ -66,6 +67,12 @@ pub(crate) async fn locate(
         let cause = format!("{argument:?} did not exist at {moment}");
         return Err(Failure::new("", cause));
     };
+
+    if let Some(until) = version.includes_until {
+        output.inform(&format!(
+            "This has every file of that moment, and may have those that were added until {until}."
+        ));
+    }
 
     let mut parts = version.source.split('/');
     let source = ContentPath {

@@ -7,7 +7,7 @@ use cluster_types::{ContentEntry, ContentPath, FileKind, Pin, PinQuery, PinTypes
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future, stream};
 use glob::Pattern;
 
-use crate::cli::ctl::content::tree::{self, Node};
+use crate::cli::ctl::content::tree;
 use crate::cli::ctl::lookup::find::{Wanted, comparable};
 use crate::cli::ctl::lookup::{labels, names};
 use crate::cli::ctl::output::{Failure, Output};
@@ -154,9 +154,9 @@ fn hits<'a>(
     wanted: &'a Matcher<'a>,
 ) -> impl Stream<Item = client::Result<ContentEntry>> + use<'a> {
     let Root { label, path } = root;
-    let is_hit = move |node: &Node| future::ready(wanted.matches(&node.entry.name));
+    let is_hit = move |entry: &ContentEntry| wanted.matches(&entry.name);
 
-    let found = tree::walk(client.clone(), path).try_filter(is_hit);
+    let found = tree::search(client.clone(), path, is_hit);
     found.map_ok(move |mut node| {
         let top = label.split('/').map(|name| name.as_bytes().to_vec());
         node.names.splice(..0, top);

@@ -18,6 +18,9 @@ use crate::cli::declare::command;
 use crate::cli::exit;
 use crate::cli::table::{Command, Flag};
 
+/// The longest time between the removals of two versions that one `names rm` has caused.
+const MAX_GAP_IN_REMOVAL: Duration = Duration::from_secs(10);
+
 /// Exit code if the peer returned an error for some of the pins that it should forget.
 const NOT_FORGOTTEN: u8 = 2;
 
@@ -251,7 +254,8 @@ fn since(request: &Request<'_>) -> Result<Option<Duration>, Failure> {
     }
 }
 
-/// Resolves the arguments, which are CIDs, or the names or abbreviated CIDs of removed pins.
+/// Resolves the arguments, which are CIDs, or the names or abbreviated CIDs of removed pins. A
+/// removed folder or site stands for its versions.
 async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>, Failure> {
     let texts: Vec<String> = (0..request.args.len()).map(|n| request.arg(n)).collect();
     let mut sought: Vec<(&str, Vec<FilePin>)> = texts
@@ -279,11 +283,54 @@ async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>
         }
     }
 
-    let resolve = |text: &String| match sought.iter().find(|(name, _)| name == text) {
-        Some((_, found)) => only_match(text, found, output),
-        None => cid(text),
-    };
-    texts.iter().map(resolve).collect()
+    let mut cids = Vec::new();
+    for text in &texts {
+        let Some((_, found)) = sought.iter().find(|(name, _)| name == text) else {
+            cids.push(cid(text)?);
+            continue;
+        };
+
+        let mut versions = Vec::new();
+        if found.is_empty() {
+            versions = versions_of_removed_name(&request.client, text).await?;
+        }
+        if versions.is_empty() {
+            cids.push(only_match(text, found, output)?);
+        }
+        cids.extend(versions);
+    }
+    Ok(cids)
+}
+
+/// Returns the versions that went with the last removal of a folder or a site, the current one
+/// first. Returns none if the name exists.
+async fn versions_of_removed_name(
+    client: &client::RestClient,
+    text: &str,
+) -> Result<Vec<Cid>, Failure> {
+    let name = text.trim_end_matches('/');
+    let mut versions = Vec::new();
+    let mut last_removal: Option<Time> = None;
+
+    let mut listed = client.removed_files(None);
+    while let Some(record) = listed.try_next().await? {
+        if last_removal.is_some_and(|at| record.removed_at.add(MAX_GAP_IN_REMOVAL) < at) {
+            break;
+        }
+        if record.pin.version_claims().any(|claim| claim.name == name) {
+            last_removal = Some(record.removed_at);
+            versions.push(record.pin.cid);
+        }
+    }
+    drop(listed);
+
+    if !versions.is_empty() {
+        let names = client.published_names().await?;
+        if names.iter().any(|published| published.name == name) {
+            versions.clear();
+        }
+    }
+    Ok(versions)
 }
 
 /// Returns the CID of the one removed pin that was `found` for `text`, or explains why there is

@@ -50,3 +50,17 @@ pub(super) fn explain_failure(error: client::Error) -> Failure {
     }
     Failure::Call(error)
 }
+
+/// Gives a lack of space the remedy for a folder, whose history keeps what `rm` removes.
+pub(super) fn explain_failure_in_folder(error: client::Error) -> Failure {
+    let remedies = [SpaceRemedy::Grow, SpaceRemedy::Rebalance];
+    if remedies
+        .iter()
+        .any(|it| error.message.contains(it.advice()))
+    {
+        let cause = "no space left for the whole upload. Remove files with \"rm --all-versions\" \
+                     and run \"gc\", or raise the limit with \"up --storage\".";
+        return Failure::Line(exit::Failure::new("storing", cause).with_code(2));
+    }
+    Failure::Call(error)
+}

@@ -8,6 +8,7 @@ use cluster_types::text::counted;
 use cluster_types::{FolderChange, FolderRequest, MAX_KEEP};
 
 use super::add::{parameters, progress_bar, sources};
+use super::closing::explain_failure_in_folder;
 use super::files::Files;
 use crate::cli::ctl::folders::{self, path::Place};
 use crate::cli::ctl::output::{Failure, Output};
@@ -112,7 +113,7 @@ pub(crate) async fn put(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     if let Some(bar) = bar {
         bar.finish_and_clear();
     }
-    let changed = changed?;
+    let changed = changed.map_err(explain_failure_in_folder)?;
 
     let tally = std::mem::take(&mut *tally.lock());
     for note in tally.notes() {
