@@ -155,11 +155,9 @@ impl Rebalance {
             let Some(Replication { max, peers, .. }) = Replication::of(pin) else {
                 return false;
             };
-            if is_of_folder(pin) {
-                return false;
-            }
-
-            let may_move = |plan: &RebalancePlan| plan.could_move(peers) && peers.len() <= max;
+            let may_move = |plan: &RebalancePlan| {
+                plan.could_move(peers) && peers.len() <= max && !is_of_folder(pin)
+            };
             self.plan.as_ref().is_none_or(may_move) && !self.spread.contains(&pin.cid)
         });
 
