@@ -12,7 +12,7 @@ use cluster_types::{Cid, LinkRequest, PeerId};
 use members::{PinsetSync, PinsetUse};
 use placement::{Placement, n_closer};
 use tokio::time::sleep;
-use tracing::debug;
+use tracing::{debug, info};
 use wire::tokens::{LinkEnding, LinkSource, LinkState};
 
 use super::super::holds::Hold;
@@ -37,6 +37,8 @@ pub(super) struct Review {
     overdue: HashSet<String>,
     /// The IDs of those whose steps the present round has left.
     left: HashSet<String>,
+    /// The IDs of the links whose pin or name this peer has had since its start.
+    seen: HashSet<String>,
 }
 
 impl Review {
@@ -48,6 +50,7 @@ impl Review {
             links: Arc::clone(links),
             overdue: HashSet::new(),
             left: HashSet::new(),
+            seen: HashSet::new(),
         }
     }
 
@@ -170,18 +173,33 @@ impl Review {
     }
 
     /// Ends the links whose pin or name is gone.
-    async fn end_orphans(&self, tokens: &Tokens) -> Result<()> {
+    async fn end_orphans(&mut self, tokens: &Tokens) -> Result<()> {
+        let mut links = tokens.active_links();
+        links.retain(|link| link.ending().is_none());
+        let ids: HashSet<&String> = links.iter().map(|link| &link.token.id).collect();
+        self.seen.retain(|id| ids.contains(id));
+
         let mut orphans = Vec::new();
-        for link in tokens.active_links() {
-            if link.ending().is_none() && self.find_loss(&link).await?.is_some() {
+        for link in links {
+            if self.find_loss(&link).await?.is_some() {
                 orphans.push(link);
+            } else {
+                self.seen.insert(link.token.id);
+            }
+        }
+
+        // A link can arrive before its pin, which any member may have.
+        let is_unseen = |link: &Link| !self.seen.contains(&link.token.id);
+        if orphans.iter().any(is_unseen) && !self.has_changes_of_all().await {
+            for link in orphans.extract_if(.., |link| is_unseen(link)) {
+                debug!(target: "cluster", "the link {} waits for its pin", link.token.name);
+                self.left.insert(link.token.id);
             }
         }
         if orphans.is_empty() {
             return Ok(());
         }
 
-        // A link can arrive before its pin.
         self.sync.require(PinsetUse::Judge).await?;
         self.links.reader.read_barrier().await?;
         let holds = self.links.holds.list().await?;
@@ -191,10 +209,22 @@ impl Review {
             let awaits_adoption =
                 link.state.is_none() && holds.iter().any(|hold| hold.token_id == link.token.id);
             if let Some(ending) = self.confirm_loss(&link).await?.filter(|_| !awaits_adoption) {
+                let name = &link.token.name;
+                info!(target: "cluster", "the link {name} ends, because its content was removed");
                 ended.push(link.with_ending(Some(ending)));
             }
         }
         tokens.set_link_states(ended).await
+    }
+
+    /// Returns whether every member that can write has confirmed that this peer has its changes.
+    async fn has_changes_of_all(&self) -> bool {
+        let membership = self.placement.membership();
+        let writers = membership.possible_writers();
+        if writers.iter().any(|peer| membership.is_missing(peer)) {
+            return false;
+        }
+        self.sync.require_changes_of(&writers).await.is_ok()
     }
 
     /// Returns the removal that a link has lost its content to, by the names that were announced.

@@ -1,5 +1,7 @@
 //! Tests when links end, and when they come back.
 
+use store::{Db, kv};
+
 use super::*;
 
 fn admin(peer: &Peer, args: &str) -> String {
@@ -61,6 +63,50 @@ async fn only_undoing_its_own_removal_brings_a_link_back() {
     admin(&peer, &format!("pin restore {root}"));
     assert_eq!(status(&peer, &first).await, 404);
     assert_eq!(status(&peer, &second).await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn link_that_arrives_before_its_pin_does_not_end() {
+    let mut members = crate::node::cluster::start_with(|_, _| ()).await;
+    for peer in &members.peers {
+        let knows_all = async || {
+            let saved = fs::read_to_string(peer.path("members.json")).unwrap_or_default();
+            saved.matches("\"online\"").count() == 3
+        };
+        eventually("all are members", knows_all).await.unwrap();
+    }
+    members.peers[1].stop().await;
+    members.peers[2].stop().await;
+
+    let first = &members.peers[0];
+    fs::write(first.path("note"), "shared").unwrap();
+    run(first, "add --replication 1 --local note");
+    let link = run(first, &format!("share --address {ADDRESS} note"));
+    let link = link.strip_prefix(ADDRESS).unwrap();
+    members.peers[0].stop().await;
+
+    // The second member gets only the link, as in the first moment after an outage.
+    let open_database = |at: usize| Db::open(&members.peers[at].path("lmdb"), 1 << 30).unwrap();
+    let records = kv::read(&open_database(0), store::tokens::all).unwrap();
+    let id = link.split('_').nth(1).unwrap();
+    kv::write(&open_database(1), |t| {
+        store::tokens::put(t, id, &records[0])
+    })
+    .unwrap();
+    members.peers[1].set_loglevel("info,cluster:debug");
+    members.peers[1].start().await;
+    members.peers[2].start().await;
+
+    let is_reviewed = async || {
+        let log = members.peers[1].log();
+        log.contains("waits for its pin") || log.contains("ends, because its content")
+    };
+    eventually("it is reviewed", is_reviewed).await.unwrap();
+    let log = members.peers[1].log();
+    assert!(!log.contains("ends, because"), "{log}");
+
+    members.peers[0].start().await;
+    wait_for_status(&members.peers[1], link, 200).await;
 }
 
 #[tokio::test]
