@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use test_support::SECRET;
 use tokio::time::{Duration, sleep};
 
+use super::growth::database::compaction_settings;
 use super::jobs;
 use super::plan::Origin;
 use super::world::World;
@@ -136,6 +137,7 @@ fn tested_software(world: &World) -> Software {
 async fn install(world: &World, software: Software) -> Result<Machine, String> {
     let mut machine = world.buy_machine(software).await;
     set_addresses(&mut machine);
+    machine.environment.extend(compaction_settings());
 
     let first = world.machines().first().cloned();
     if first.is_none() {

@@ -1,6 +1,7 @@
 //! Measures each month what must not grow while the live content stays the same.
 
 mod chart;
+pub(super) mod database;
 mod newcomer;
 
 use std::collections::BTreeMap;
@@ -30,6 +31,13 @@ const MIN_MEASUREMENTS: usize = 5;
 /// A quantity may rise by this share, plus its noise, without counting as growth.
 const TOLERANCE: f64 = 0.2;
 
+/// What the manual says that each past change costs, on disk and in the download of a new member.
+const DISK_BYTES_PER_CHANGE: u64 = 400;
+const DOWNLOAD_BYTES_PER_CHANGE: u64 = 40;
+
+/// The event log's limit, with the unused space in its pages.
+const MAX_EVENT_LOG_KIB: u64 = 2 * (32 << 10);
+
 /// The sizes on disk are those of the first machine, as are the memory and the files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Quantity {
@@ -37,7 +45,11 @@ pub(super) enum Quantity {
     LiveWrites,
     /// The pins of the cluster, which include versions and the roots of MFS.
     Pins,
+    /// The past changes whose hash or id the database keeps. This is meant to grow.
+    ChangeIds,
     DatabaseKib,
+    /// The part of the database that holds events. It is meant to grow until its limit.
+    EventLogKib,
     /// The directory of the embedded node, or Kubo's repository.
     BlockStoreKib,
     /// The other files of the peer.
@@ -54,6 +66,7 @@ pub(super) enum Quantity {
 impl Quantity {
     fn noise(self) -> f64 {
         match self {
+            Self::ChangeIds | Self::EventLogKib => f64::INFINITY,
             Self::LiveWrites | Self::Pins | Self::OpenFiles | Self::Threads => 15.0,
             Self::OtherFilesKib | Self::NewMemberKib => 64.0,
             Self::DatabaseKib | Self::ArchiveKib => 512.0,
@@ -120,11 +133,18 @@ impl Growth {
                 continue;
             };
 
-            let rate = format!("{:+.1}", 30.0 * trend.per_day);
-            eprintln!("| {quantity:?} |{values} {rate} |");
-            if trend.is_growth(*quantity) {
-                let detail = format!("{rate} in 30 days");
+            eprintln!("| {quantity:?} |{values} {:+.1} |", 30.0 * trend.per_day);
+
+            let unexplained = Trend::of(&self.without_past_changes(*quantity), starts);
+            if let Some(trend) = unexplained.filter(|trend| trend.is_growth(*quantity)) {
+                let detail = format!("{:+.1} in 30 days", 30.0 * trend.per_day);
                 violations.push(Finding::Growth(*quantity).because(detail));
+            }
+        }
+        for (day, kib) in &self.series[&Quantity::EventLogKib] {
+            if *kib > MAX_EVENT_LOG_KIB {
+                let detail = format!("{kib} KiB on day {day}");
+                violations.push(Finding::Growth(Quantity::EventLogKib).because(detail));
             }
         }
         for violation in violations {
@@ -134,6 +154,23 @@ impl Growth {
         if let Some(path) = std::env::var_os("YEAR_CHART") {
             fs::write(path, chart::draw(&self.series)).unwrap();
         }
+    }
+
+    /// Returns a quantity without the event log, and without the stated cost of past changes.
+    fn without_past_changes(&self, quantity: Quantity) -> Series {
+        let mut series = self.series[&quantity].clone();
+        for (i, (_, value)) in series.iter_mut().enumerate() {
+            let (_, n_changes) = self.series[&Quantity::ChangeIds][i];
+            let (_, event_log_kib) = self.series[&Quantity::EventLogKib][i];
+
+            let explained_kib = match quantity {
+                Quantity::DatabaseKib => event_log_kib + n_changes * DISK_BYTES_PER_CHANGE / 1024,
+                Quantity::NewMemberKib => n_changes * DOWNLOAD_BYTES_PER_CHANGE / 1024,
+                _ => 0,
+            };
+            *value = value.saturating_sub(explained_kib);
+        }
+        series
     }
 }
 
@@ -193,11 +230,14 @@ async fn measure_first_machine(world: &World) -> Result<Vec<(Quantity, u64)>, St
     let in_status = |label| number_after(label, &status).unwrap() as u64;
     let n_files = fs::read_dir(process.join("fd")).unwrap().count();
     let n_pins = read_pinset(&first).await?.len();
+    let records = database::records_of(&first);
 
     Ok(vec![
         (Quantity::LiveWrites, world.ledger.kept().len() as u64),
         (Quantity::Pins, n_pins as u64),
+        (Quantity::ChangeIds, records.n_change_ids),
         (Quantity::DatabaseKib, database),
+        (Quantity::EventLogKib, records.event_log_kib),
         (Quantity::BlockStoreKib, embedded_node + kib("kubo")),
         (
             Quantity::OtherFilesKib,

@@ -3,15 +3,5 @@
 //! The fix of a fault removes its row. A release needs an empty list.
 
 use super::findings::Finding;
-use super::growth::Quantity;
 
-pub(super) const KNOWN_VIOLATIONS: &[(Finding, &str)] = &[
-    (
-        Finding::Growth(Quantity::DatabaseKib),
-        "The database keeps the history of all changes until that is very large.",
-    ),
-    (
-        Finding::Growth(Quantity::NewMemberKib),
-        "A new member fetches the history of all changes, and not only the pins.",
-    ),
-];
+pub(super) const KNOWN_VIOLATIONS: &[(Finding, &str)] = &[];
