@@ -251,14 +251,14 @@ impl Membership {
         }
     }
 
-    /// Returns the time by this peer's clock, unless those of most members are far from it.
+    /// Returns the time by this peer's clock, unless those of most writers are far from it.
     pub fn majority_time(&self) -> Time {
         let now = Time::now();
         let mut others = Vec::new();
-        for peer in self.members() {
+        for peer in self.other_writers() {
             let ping = self.monitor.latest_of(PING, &peer);
             let ping = ping.filter(|ping| !ping.value.is_empty());
-            let Some(ping) = ping.filter(|_| peer != self.peer && !self.is_missing(&peer)) else {
+            let Some(ping) = ping.filter(|_| !self.is_missing(&peer)) else {
                 continue;
             };
 
