@@ -220,11 +220,12 @@ async fn version_from_an_old_run_stays_although_the_folder_has_moved_on() {
 
     let restored = ctl(&peer, "archive restore offsite papers");
     assert!(String::from_utf8_lossy(&restored.stderr).contains(&archived));
-    eventually("it goes again", is_thinned).await.unwrap();
-    run(&peer, "gc");
-
-    assert_eq!(run(&peer, &format!("cat {archived}/will.txt")), "my will");
     assert!(names(&peer, "ls papers").is_empty());
+
+    // The folder releases the version again within minutes. Removing it does that at once.
+    run(&peer, "names rm papers");
+    run(&peer, "gc");
+    assert_eq!(run(&peer, &format!("cat {archived}/will.txt")), "my will");
 }
 
 #[tokio::test]

@@ -116,9 +116,14 @@ async fn final_status(peer: &Peer, token: &str, cid: Cid) -> Value {
         let request = peer.client("pinsvc").get(format!("http://peer/pins/{cid}"));
         serde_json::from_str::<Value>(&send(request, token).await.1).unwrap()
     };
-    let is_final = async || matches!(read().await["status"].as_str(), Some("pinned" | "failed"));
+
+    let last = std::cell::RefCell::new(Value::Null);
+    let is_final = async || {
+        last.replace(read().await);
+        matches!(last.borrow()["status"].as_str(), Some("pinned" | "failed"))
+    };
     eventually("the pin has ended", is_final).await.unwrap();
-    read().await
+    last.take()
 }
 
 async fn request_pin(peer: &Peer, token: &str, target: &str, cid: Cid) -> (u16, String) {
