@@ -1,7 +1,7 @@
 //! The last line of `add` on a terminal.
 
 use cluster_client::{self as client, RestClient};
-use cluster_types::api::space::{MAKE_ROOM, SpaceRemedy};
+use cluster_types::api::space::{MAKE_ROOM, SpaceRemedy, is_no_space};
 use cluster_types::go::size;
 use cluster_types::text::counted;
 use cluster_types::{Cid, TrackerStatus};
@@ -53,11 +53,7 @@ pub(super) fn explain_failure(error: client::Error) -> Failure {
 
 /// Gives a lack of space the remedy for a folder, whose history keeps what `rm` removes.
 pub(super) fn explain_failure_in_folder(error: client::Error) -> Failure {
-    let remedies = [SpaceRemedy::Grow, SpaceRemedy::Rebalance];
-    if remedies
-        .iter()
-        .any(|it| error.message.contains(it.advice()))
-    {
+    if is_no_space(&error.message) {
         let cause = "no space left for the whole upload. Remove files with \"rm --all-versions\" \
                      and run \"gc\", or raise the limit with \"up --storage\".";
         return Failure::Line(exit::Failure::new("storing", cause).with_code(2));
