@@ -1,8 +1,8 @@
 // A library for LD_PRELOAD that shows a program the clocks of clock.rs.
 //
 // TEST_CLOCK_SKIPPED names a file with the time that all clocks have skipped, and TEST_CLOCK_ERROR
-// one with the error of this machine's wall clock. The timeouts of epoll and futexes count skipped
-// time too. SIGURG tells the program that time has been skipped.
+// one with the error of this machine's wall clock. The timeouts of epoll, futexes and condition
+// variables count skipped time too. SIGURG tells the program that time has been skipped.
 //
 // libfaketime cannot do this. It passes the deadline of a futex to the kernel unchanged, so that a
 // wait of a second lasts as long as all the time that was skipped before it.
@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/futex.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -29,6 +30,9 @@
 
 // A thread that misses the signal, because it is just falling asleep, is late by at most this long.
 #define MAX_SLEEP (500 * MILLISECOND)
+
+// The monotonic clock stays below this many seconds, and the wall clock is above it.
+#define MIN_WALL_SECONDS 1000000000
 
 #define MAX_SLEEPERS 1024
 
@@ -181,6 +185,25 @@ long syscall(long number, ...) {
         }
     }
     return REAL(syscall)(number, arg[0], arg[1], arg[2], arg[3], arg[4], arg[5]);
+}
+
+// The allocator's background thread waits in this function. If it overslept, freed memory would
+// never return to the system. A condition variable does not tell which clock its deadline is for.
+int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex,
+                           const struct timespec *deadline) {
+    struct timespec now;
+    clock_gettime(deadline->tv_sec > MIN_WALL_SECONDS ? CLOCK_REALTIME : CLOCK_MONOTONIC, &now);
+    int64_t left = to_nanoseconds(deadline) - to_nanoseconds(&now);
+    if (left <= 0) {
+        return ETIMEDOUT;
+    }
+
+    REAL(clock_gettime)(CLOCK_MONOTONIC, &now);
+    struct timespec end = to_timespec(to_nanoseconds(&now) + (left < MAX_SLEEP ? left : MAX_SLEEP));
+    int result = pthread_cond_clockwait(condition, mutex, CLOCK_MONOTONIC, &end);
+
+    // An early end is a spurious wakeup, which every caller must expect.
+    return result == ETIMEDOUT && left > MAX_SLEEP ? 0 : result;
 }
 
 // Passes the test's signal on to the threads whose deadline has come, which interrupts their waits.
