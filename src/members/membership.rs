@@ -205,6 +205,11 @@ impl Membership {
         self.registry.is_removed(peer)
     }
 
+    /// Returns the peers that the operator has removed.
+    pub fn removed(&self) -> Vec<PeerId> {
+        self.registry.removed()
+    }
+
     /// Returns whether a peer is known and has stopped sending pings.
     pub fn is_missing(&self, peer: &PeerId) -> bool {
         self.detector().is_missing(peer)

@@ -229,6 +229,12 @@ impl MemberRegistry {
         present.map(|record| record.peer).collect()
     }
 
+    pub(super) fn removed(&self) -> Vec<PeerId> {
+        let records = self.records.lock();
+        let removed = records.values().filter(|record| record.is_removed);
+        removed.map(|record| record.peer).collect()
+    }
+
     pub(super) fn all(&self) -> Vec<MemberRecord> {
         self.records.lock().values().cloned().collect()
     }

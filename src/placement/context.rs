@@ -148,6 +148,7 @@ impl Context {
                 .iter()
                 .map(|name| (name.clone(), self.monitor.latest_valid(name)))
                 .collect(),
+            removed: self.membership.removed().into_iter().collect(),
             is_isolated: self.membership.is_isolated(),
             are_others_moving: self.reports.n_moves() > 0,
             ..ClusterView::default()

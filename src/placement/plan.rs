@@ -427,10 +427,12 @@ impl Situation<'_> {
         let selected = self.best(staying, max);
 
         // An offline or failed peer for which there is no replacement stays allocated, because it
-        // may recover.
+        // may recover. A removed member stays only to show where a missing replica was.
+        let has_minimum = filtered(&selected, |peer| self.is(peer, Health::Pinned)).len() >= min;
+        let is_given_up = |peer: &PeerId| has_minimum && self.view.removed.contains(peer);
         let placeholders = outgoing
             .iter()
-            .filter(|peer| !self.is_drained(peer))
+            .filter(|peer| !self.is_drained(peer) && !is_given_up(peer))
             .take(max - selected.len());
         let kept: Vec<PeerId> = selected.iter().chain(placeholders).copied().collect();
         let dropped = without(peers, &kept);

@@ -507,9 +507,15 @@ impl Scanner {
     }
 }
 
-/// Returns whether a pin has a surplus replica, or some peer could take a new one.
+/// Returns whether a pin has a surplus replica, can do without a removed member, or could get a new
+/// replica.
 fn may_change(replication: &Replication<'_>, view: &ClusterView) -> bool {
-    let Replication { max, peers, .. } = *replication;
+    let Replication { min, max, peers } = *replication;
+    let has_removed = peers.iter().any(|peer| view.removed.contains(peer));
+    if has_removed && replication.n_online(view) >= min {
+        return true;
+    }
+
     let mut others = view.peers.iter().filter(|(peer, _)| !peers.contains(peer));
     peers.len() > max || others.any(|(_, other)| other.is_target())
 }

@@ -58,6 +58,8 @@ pub struct ClusterView {
     pub(super) peers: BTreeMap<PeerId, PeerView>,
     /// The state assumed for a peer that appears in allocations but is otherwise unknown.
     pub(super) unknown_peer: PeerView,
+    /// The former members that the operator has removed.
+    pub(super) removed: BTreeSet<PeerId>,
     /// The valid metrics for each name in `allocate_by`.
     pub(super) metrics: Vec<(String, Vec<Metric>)>,
     /// The time from which pins with fewer allocations than their maximum replication factor get

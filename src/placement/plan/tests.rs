@@ -269,6 +269,24 @@ fn drain_without_candidates_reduces_replicas_only_to_the_minimum() {
 }
 
 #[test]
+fn removed_member_without_a_replacement_is_dropped_if_the_minimum_is_stored() {
+    let mut w = World::new("aaa");
+    w.view.now = Duration::from_secs(200);
+    w.stop(2);
+    let replicas = [(0, Pinned), (1, Pinned), (2, Unknown)];
+    let stays = Step::Blocked(Obstacle::NoCandidate);
+    assert_eq!(w.plan((2, 3), &replicas), stays);
+
+    w.view.removed.insert(w.peers[2]);
+    assert_eq!(w.plan((2, 3), &replicas), Step::Release(w.ids(&[0, 1])));
+    assert_eq!(w.plan((3, 3), &replicas), stays);
+    assert_eq!(
+        w.plan((2, 3), &[(0, Pinned), (1, Fetching), (2, Unknown)]),
+        stays
+    );
+}
+
+#[test]
 fn surplus_replicas_are_released_unless_other_members_are_moving_pins() {
     let mut w = World::new("aaa");
     w.repairs = false;

@@ -38,6 +38,24 @@ fn crdt_cluster_is_healthy_and_refills_pins_after_a_removal() {
 }
 
 #[test]
+fn cluster_that_shrinks_below_the_maximum_is_healthy_after_the_removal() {
+    simulate(0, async {
+        let mut sim = Sim::started(3).await;
+        let contents = sim.store(0, 0..3, replicas(2, 3)).await;
+        sim.crash(2).await;
+        sleep(mins(30)).await;
+        assert_eq!(sim.allocations(0, &contents[0]), [0, 1, 2]);
+
+        sim.remove_peer(1, 2).await;
+
+        sim.until_health(0, HealthState::Healthy, mins(3)).await;
+        sim.until_on(&contents, &[0, 1], mins(1)).await;
+        sim.start(2);
+        sim.until_on(&contents, &[0, 1, 2], mins(10)).await;
+    });
+}
+
+#[test]
 fn any_allocations_are_corrected_although_no_member_comes_or_goes() {
     let factors = [(1, 1), (1, 2), (2, 2), (1, 3), (2, 3), (3, 3)];
     let check = async |sim: &Sim, content: Content, n_peers: usize, (min, max): (i64, i64)| {
