@@ -1,7 +1,8 @@
 //! The logs of removed pins, from which they can be restored. The transaction that changes a pin
 //! also writes them. These rules are for the cluster's log, and `guests` has those for the others.
 //!
-//! - A claim is recorded if it belongs to the users, a token, a secret or a published name.
+//! - A claim is recorded if it belongs to the users, a token, a secret or a published name, or if
+//!   it holds a pack of a folder that has not expired.
 //! - A claim that its token has given up is not recorded, and is taken out of an earlier record.
 //!   Nor is that of a token or a secret which has expired while another client keeps the pin.
 //! - The pin of an upper cluster is recorded if it is removed and has no record yet.
@@ -11,7 +12,7 @@ mod guests;
 mod log;
 
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Claim, PartyKind, RemovedPin, VersionClaim};
+use cluster_types::{Cid, Claim, FolderHold, PartyKind, RemovedPin, VersionClaim};
 use store::{Error, KvRead, KvWrite};
 use wire::{key, pin_pb};
 
@@ -47,16 +48,17 @@ pub(super) fn on_change(
 
     let (given_up, lost): (Vec<Claim>, Vec<Claim>) = had
         .iter()
-        .filter(|claim| !claim.party.is_internal() && !has_party_of(&left, claim))
+        .filter(|claim| !claim.party.is_internal() || holds_pack(claim))
+        .filter(|claim| !has_party_of(&left, claim))
         .cloned()
         .partition(|claim| was_given_up(claim, &had, &left));
     if !given_up.is_empty() {
         forget_claims(t, key, &given_up)?;
     }
 
-    let is_restorable = lost
-        .iter()
-        .any(|claim| claim.party.is_client() || is_lost_version(key, claim, &left));
+    let is_restorable = lost.iter().any(|claim| {
+        claim.party.is_client() || holds_pack(claim) || is_lost_version(key, claim, &left)
+    });
     let is_removed = !lost.is_empty() && left.iter().all(|claim| claim.is_guest);
     let needs_record = is_restorable || is_removed && !Log::Cluster.has(t.as_read(), key)?;
     if !needs_record {
@@ -72,6 +74,20 @@ pub(super) fn on_change(
     };
     let pin = merged.as_deref().unwrap_or(before);
     Log::Cluster.put(t, key, pin, Time::now())
+}
+
+/// Returns whether a claim keeps a pack, which has the removed and replaced files of a folder.
+pub fn holds_pack(claim: &Claim) -> bool {
+    matches!(
+        FolderHold::of(&claim.party),
+        Some((_, FolderHold::History(_)))
+    )
+}
+
+/// Returns whether a restore may write a claim again. Of its own claims, the cluster makes all anew
+/// except those on packs.
+pub fn can_be_restored(claim: &Claim) -> bool {
+    !claim.party.is_internal() || holds_pack(claim) && !claim.is_expired_at(Time::now())
 }
 
 /// Returns whether an encoded pin has a claim that its party has given up.
@@ -120,7 +136,7 @@ fn has_party_of(claims: &[Claim], claim: &Claim) -> bool {
 /// Returns whether the party of a lost claim has ended it, or has let it expire. The pin `had` some
 /// claims, of which some are `left`.
 fn was_given_up(claim: &Claim, had: &[Claim], left: &[Claim]) -> bool {
-    if claim.is_given_up() {
+    if claim.is_given_up() || !can_be_restored(claim) {
         return true;
     }
 
@@ -202,7 +218,7 @@ fn with_earlier_claims(
     };
 
     let mut claims = pin.claims();
-    claims.retain(|claim| !claim.party.is_internal() && !has_party_of(lost, claim));
+    claims.retain(|claim| can_be_restored(claim) && !has_party_of(lost, claim));
     // A name keeps only its latest removal, or each release would make the record longer.
     let name_of = |claim: &Claim| Some(VersionClaim::of(&claim.party, &pin.cid)?.name);
     let names: Vec<String> = lost.iter().filter_map(name_of).collect();

@@ -23,7 +23,7 @@ use cluster_types::{
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use placement::Placement;
 use state::consensus::{Consensus, operation};
-use state::removed::{Log, Position};
+use state::removed::{Log, Position, can_be_restored, holds_pack};
 use store::{Kv, KvRead, KvWrite, kv};
 
 pub use self::for_node::{TrashedDag, trash_of};
@@ -229,7 +229,7 @@ impl Undo {
             let has_ended =
                 claim.is_given_up() || is_replaced && claim.is_expired_at(record.removed_at);
             let is_lacking = present.iter().all(|other| other.party != claim.party);
-            is_lacking && !has_ended && !claim.party.is_internal()
+            is_lacking && !has_ended && can_be_restored(claim)
         });
 
         let is_restorable = !claims.is_empty();
@@ -261,7 +261,7 @@ impl Undo {
                     return Ok(None);
                 };
                 let record = this.record(&log, cid).await?;
-                Ok(record.filter(|record| !record.pin.is_internal()))
+                Ok(record.filter(|record| !is_hidden(&record.pin)))
             }
         });
 
@@ -321,7 +321,8 @@ impl Undo {
         let has_client = |record: &RemovedPin| {
             let claims = record.pin.claims();
             let has_client = claims.iter().any(|claim| claim.party.is_client());
-            future::ready(has_client || record.pin.has_versions())
+            let has_pack = claims.iter().any(holds_pack);
+            future::ready(has_client || has_pack || record.pin.has_versions())
         };
 
         let this = Arc::clone(self);
@@ -382,7 +383,7 @@ impl Undo {
         });
 
         let mut record = self.record(log, cid).await?;
-        record.take_if(|record| record.pin.is_internal());
+        record.take_if(|record| is_hidden(&record.pin));
         let must_look = |record: &mut RemovedPin| {
             restorer.needs_content || self.ends_with_content(record.removed_at)
         };
@@ -481,6 +482,11 @@ impl Undo {
         let pin = operation(self.writer.apply(request)).await?;
         Ok((pin, was_expired))
     }
+}
+
+/// Returns whether a removed pin returns only together with another, as a shard does.
+fn is_hidden(pin: &Pin) -> bool {
+    pin.is_internal() && !pin.claims().iter().any(holds_pack)
 }
 
 /// Returns the time that lies `age` in the past, but none before 1970.

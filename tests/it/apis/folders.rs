@@ -246,6 +246,35 @@ async fn removed_folder_is_restored_by_its_name() {
 }
 
 #[tokio::test]
+async fn restored_folder_has_the_files_of_its_thinned_versions() {
+    let peer = start_peer().await;
+    for name in ["log.txt", "contract.txt", "secret.txt"] {
+        put(&peer, name, "papers/");
+    }
+    run(&peer, "rm papers/contract.txt papers/secret.txt");
+    for n in 0..30 {
+        write(&peer, "log.txt", &format!("entry {n}"));
+        run(&peer, "put log.txt papers/");
+    }
+    let is_thinned = async || !run(&peer, "names ls papers").contains("Version 3 |");
+    eventually("version 3 goes", is_thinned).await.unwrap();
+
+    run(&peer, "names rm papers");
+    run(&peer, "pin restore papers");
+    run(&peer, "gc");
+    assert_eq!(run(&peer, "cat --at 3 papers/secret.txt"), "secret.txt");
+
+    run(&peer, "rm --all-versions papers/secret.txt");
+    assert!(!run(&peer, "pin removed").contains("papers@history"));
+    run(&peer, "names rm papers");
+    run(&peer, "pin restore --since 1h");
+    run(&peer, "gc");
+
+    assert_eq!(run(&peer, "cat --at 3 papers/contract.txt"), "contract.txt");
+    assert!(!ctl(&peer, "cat --at 3 papers/secret.txt").status.success());
+}
+
+#[tokio::test]
 async fn search_lists_a_repeated_directory_without_hits_once() {
     let peer = start_peer().await;
     put(&peer, "wanted.txt", "papers/");

@@ -4,7 +4,9 @@
 use cluster_client as client;
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::text::counted;
-use cluster_types::{Cid, ContentState, FilePin, Pin, RemovedPin, RestoredPin, cid_begins};
+use cluster_types::{
+    Cid, Claim, ContentState, FilePin, FolderHold, Pin, RemovedPin, RestoredPin, cid_begins,
+};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::file_info::all_names;
@@ -303,13 +305,16 @@ async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>
 }
 
 /// Returns the versions that went with the last removal of a folder or a site, the current one
-/// first. Returns none if the name exists.
+/// first, and then its packs. Returns none if the name exists.
 async fn versions_of_removed_name(
     client: &client::RestClient,
     text: &str,
 ) -> Result<Vec<Cid>, Failure> {
     let name = text.trim_end_matches('/');
+    let is_own_hold =
+        |claim: &Claim| FolderHold::of(&claim.party).is_some_and(|(folder, _)| folder == name);
     let mut versions = Vec::new();
+    let mut packs = Vec::new();
     let mut last_removal: Option<Time> = None;
 
     let mut listed = client.removed_files(None);
@@ -320,16 +325,22 @@ async fn versions_of_removed_name(
         if record.pin.version_claims().any(|claim| claim.name == name) {
             last_removal = Some(record.removed_at);
             versions.push(record.pin.cid);
+        } else if record.pin.claims().iter().any(is_own_hold) {
+            last_removal = Some(record.removed_at);
+            packs.push(record.pin.cid);
         }
     }
     drop(listed);
 
-    if !versions.is_empty() {
-        let names = client.published_names().await?;
-        if names.iter().any(|published| published.name == name) {
-            versions.clear();
-        }
+    if versions.is_empty() {
+        return Ok(versions);
     }
+    let names = client.published_names().await?;
+    if names.iter().any(|published| published.name == name) {
+        return Ok(Vec::new());
+    }
+
+    versions.extend(packs);
     Ok(versions)
 }
 
