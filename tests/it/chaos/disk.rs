@@ -89,6 +89,10 @@ impl Disk {
         self.run(SHUT_DOWN).await.unwrap();
     }
 
+    pub(super) async fn sync(&self) {
+        self.run("sync --file-system mount").await.unwrap();
+    }
+
     /// Takes all space that is free at the moment.
     pub(super) async fn fill(&self) {
         self.run(FILL).await.unwrap();

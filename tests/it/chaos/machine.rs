@@ -239,6 +239,20 @@ impl Machine {
         self.supervise();
     }
 
+    /// Starts the stopped Kubo, if the machine has one, and waits until it responds.
+    pub(super) async fn start_kubo_alone(&self) -> Result<(), String> {
+        if !self.has_kubo() {
+            return Ok(());
+        }
+
+        self.kubo.is_enabled.set(true);
+        let responds = async || {
+            self.supervise();
+            fetch(self.daemon("id")).await.is_ok()
+        };
+        test_support::eventually("Kubo responds", responds).await
+    }
+
     pub(super) async fn collect_garbage(&self, timeout: Duration) -> Result<(), String> {
         let _lock = self.gc_lock.lock().await;
         fetch(self.daemon("repo/gc").timeout(timeout)).await?;

@@ -47,6 +47,9 @@ pub(in crate::chaos) async fn initialize_kubo(machine: &Machine, kubo: &Path) {
     edit(&machine.disk.outside_path("kubo/config"), |config| {
         configure_kubo(machine, config);
     });
+
+    // Kubo does not sync its new repository, and cannot start if an early fault loses that.
+    machine.disk.sync().await;
 }
 
 /// Returns the id of a peer that has been initialised.

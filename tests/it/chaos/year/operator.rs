@@ -31,6 +31,8 @@ pub(super) async fn keep_house(world: &World, growth: &mut Growth) -> Result<(),
         machine.kubo.stop(Signal::TERM)
     );
 
+    // Kubo runs in real time, so the clocks would skip many times the duration of its start.
+    machine.start_kubo_alone().await?;
     let started_at = world.now();
     machine.resume();
     wait_until_ready(world, &machine).await?;
