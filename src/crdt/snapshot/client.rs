@@ -94,6 +94,15 @@ enum Attempt {
     Failed(PeerId, Failure),
 }
 
+/// Returns the pause before an attempt, shortened by up to a half.
+///
+/// A peer serves no snapshot while it takes one. Two peers that need each other's snapshot can
+/// therefore refuse each other, and with equal pauses they would do so for ever.
+fn random_pause(policy: Policy, n_attempts: u32) -> Duration {
+    let share = rand::random_range(0.5..=1.0);
+    policy.delay(n_attempts).mul_f64(share).max(policy.first())
+}
+
 impl SnapshotClient {
     /// Attempts snapshot transfers whenever fetching missing DAG nodes takes too long. `walking`
     /// has the time since which some have been missing. Returns when the CRDT's worker thread has
@@ -117,7 +126,7 @@ impl SnapshotClient {
             let walk_ended = async { walking.wait_for(|now| *now != walk).await.is_ok() };
             tokio::select! {
                 _ = walk_ended => return,
-                () = sleep(policy.delay(n_attempts)) => {}
+                () = sleep(random_pause(policy, n_attempts)) => {}
             }
 
             match self.attempt(started_at.elapsed() >= OVERDUE_AFTER).await {

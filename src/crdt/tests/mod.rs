@@ -2,6 +2,7 @@
 
 mod growth;
 mod replication;
+mod slow_link;
 mod snapshot;
 
 use std::path::Path;

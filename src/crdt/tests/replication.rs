@@ -36,10 +36,10 @@ pub(super) fn trusting(trusted: &[PeerId]) -> config::Crdt {
     }
 }
 
-async fn network(keypair: Keypair, known: &[&Member]) -> (Network, Tasks) {
+async fn network(keypair: Keypair, peer_addresses: Vec<Multiaddr>) -> (Network, Tasks) {
     let mut config = config::Cluster {
         listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
-        peer_addresses: known.iter().map(|member| member.addr()).collect(),
+        peer_addresses,
         ..config::Cluster::default()
     };
     config.pubsub.heartbeat_interval = GoDuration::from_secs(1);
@@ -62,7 +62,17 @@ impl Member {
 
     /// Starts a peer on an existing data directory.
     pub(super) async fn start_in(dir: TempDir, config: config::Crdt, known: &[&Self]) -> Self {
-        let (network, network_tasks) = network(Keypair::generate_ed25519(), known).await;
+        let addrs = known.iter().map(|member| member.addr()).collect();
+        Self::start_dialling(dir, config, addrs).await
+    }
+
+    /// Starts a peer that dials these addresses.
+    pub(super) async fn start_dialling(
+        dir: TempDir,
+        config: config::Crdt,
+        addrs: Vec<Multiaddr>,
+    ) -> Self {
+        let (network, network_tasks) = network(Keypair::generate_ed25519(), addrs).await;
         let peer = Peer::start_in(dir.path(), config, Some(network.clone()));
         Self {
             network,

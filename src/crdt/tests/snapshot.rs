@@ -7,6 +7,7 @@ use store::{Table, kv};
 
 use super::Peer;
 use super::replication::{Member, TIMEOUT, trusting, wait_for_convergence};
+use super::slow_link::SlowLink;
 use crate::commands::HistoryCmd;
 use crate::core::{Event, State};
 use crate::snapshot::{diff, response};
@@ -100,6 +101,29 @@ async fn peer_offline_during_compaction_keeps_its_own_writes() {
         [false, false, true, true, true]
     );
     assert_eq!(first.peer.pins().await, 10);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peers_that_ask_each_other_for_a_snapshot_at_the_same_moment_converge() {
+    let first = Member::start(config::Crdt::default(), &[]).await;
+    let link = SlowLink::to(&first).await;
+    let dir = tempfile::TempDir::new().unwrap();
+    let addrs = vec![link.addr.clone()];
+    let second = Member::start_dialling(dir, config::Crdt::default(), addrs).await;
+    first.pin(0).await;
+    wait_for_convergence(&[&first, &second]).await;
+
+    link.pause();
+    for (member, pins) in [(&first, 1..4), (&second, 4..7)] {
+        for n in pins {
+            member.pin(n).await;
+        }
+        member.compact_history().await;
+    }
+    link.resume();
+
+    wait_for_convergence(&[&first, &second]).await;
+    assert_eq!(first.peer.pins().await, 7);
 }
 
 #[tokio::test(flavor = "multi_thread")]
