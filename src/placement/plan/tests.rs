@@ -339,6 +339,7 @@ fn no_history_loses_content_and_every_history_converges() {
         let mut chance = Chance::new(seed);
         let mut w = World::new("aabbc");
         let factors = [(1, 1), (1, 2), (2, 2), (2, 3)][chance.below(4)];
+        let min = usize::try_from(factors.0).unwrap();
         let mut allocations = vec![0];
         let mut holders = BTreeSet::from([0]);
         let mut broken = [false; 5];
@@ -379,6 +380,7 @@ fn no_history_loses_content_and_every_history_converges() {
                     })
                     .collect();
                 broken = [false; 5];
+                remove_members(&mut w, &mut holders, min, &mut chance);
             }
             let health = |n: usize| match n {
                 _ if !w.view.peer(&w.peers[n]).is_online() => Unknown,
@@ -394,19 +396,36 @@ fn no_history_loses_content_and_every_history_converges() {
                 allocations = peers.iter().map(|peer| w.number(peer)).collect();
                 holders.retain(|holder| allocations.contains(holder));
             }
-            let min = usize::try_from(factors.0).unwrap();
             assert!(
                 holders.len() >= n_before.min(min),
                 "seed {seed}, round {round}: {replicas:?} became {allocations:?}"
             );
         }
         let max = usize::try_from(factors.1).unwrap();
+        let n_replicas = max.min(w.peers.len() - w.view.removed.len());
         assert_eq!(
             (allocations.len(), holders.len()),
-            (max, max),
+            (n_replicas, n_replicas),
             "seed {seed}"
         );
     });
+}
+
+/// Removes some members for good, and lets their grace periods pass. It leaves `min` members, and
+/// one that holds the content.
+fn remove_members(w: &mut World, holders: &mut BTreeSet<usize>, min: usize, chance: &mut Chance) {
+    w.view.now = Duration::from_secs(200);
+
+    for _ in 0..chance.below(10) {
+        let n = chance.below(w.peers.len());
+        let n_members = w.peers.len() - w.view.removed.len();
+        let has_other_holder = holders.iter().any(|holder| *holder != n);
+        if n_members > min && has_other_holder {
+            w.stop(n);
+            w.view.removed.insert(w.peers[n]);
+            holders.remove(&n);
+        }
+    }
 }
 
 #[test]
