@@ -41,6 +41,7 @@ impl SlowLink {
         let target = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
 
         let (is_open, opened) = watch::channel(true);
+        #[expect(clippy::disallowed_methods, reason = "the link owns the task")]
         let forwarding = tokio::spawn(forward(listener, target, opened));
         Self {
             addr,
