@@ -179,10 +179,10 @@ async fn every_kind_of_upload_is_counted_until_the_quota_is_lifted() {
     eventually("nothing is left", has_no_pins).await.unwrap();
     assert_eq!(n_used_bytes(peer, &token).await, 0);
 
+    // The other destinations may keep blocks for ten minutes, in case their pin is on its way.
     let is_emptied = async || {
         peer.rest("POST", "/ipfs/gc").await;
-        let sizes = join_all((0..3).map(|at| repository_bytes(&members, at))).await;
-        sizes.iter().all(|n_bytes| *n_bytes < MB / 10)
+        repository_bytes(&members, 0).await < MB / 10
     };
     eventually("only garbage is left", is_emptied)
         .await
