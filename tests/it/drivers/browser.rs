@@ -159,7 +159,7 @@ impl Browser {
         loop {
             let message = self
                 .message(deadline)
-                .unwrap_or_else(|| panic!("{method} got no response"));
+                .unwrap_or_else(|| panic!("no response to {command}"));
             if message["id"] == id {
                 assert!(message["error"].is_null(), "{method}: {}", message["error"]);
                 return message["result"].clone();
@@ -189,6 +189,11 @@ impl Browser {
             }
             Some("Log.entryAdded") if params["entry"]["source"] != "network" => {
                 self.errors.push(params["entry"]["text"].to_string());
+            }
+            // The page responds to no command after either of these.
+            Some("Inspector.targetCrashed") => panic!("the page has crashed"),
+            Some("Page.javascriptDialogOpening") => {
+                panic!("the page has opened a dialog: {params}")
             }
             _ => {}
         }
