@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use self::growth::Overdraft;
+use self::growth::{Growing, Overdraft};
 use super::Principal;
 use super::client::Client;
 
@@ -102,8 +102,8 @@ struct Claim {
     amount: u64,
     /// When the request arrived, or when it was admitted.
     since: Instant,
-    /// The time since which an admitted request has been waiting to grow, if it is.
-    growing_since: Option<Instant>,
+    /// Set while an admitted request waits to grow.
+    growing: Option<Growing>,
 }
 
 /// An admitted request whose client makes no progress.
@@ -149,7 +149,8 @@ impl Pool {
         let state = self.0.lock();
         let queues = state.accounts.values().map(|account| &account.queue);
         let queued = queues.filter_map(|queue| Some(queue.values().next()?.0.since));
-        let growing = state.holders.values().filter_map(|own| own.growing_since);
+        let holders = state.holders.values();
+        let growing = holders.filter_map(|own| Some(own.growing?.since));
 
         let since = queued.chain(growing).min()?;
         let (largest_user, _) = state.accounts.iter().max_by_key(|(_, own)| own.used)?;
@@ -250,7 +251,7 @@ impl Claim {
             client,
             amount,
             since: began_at.unwrap_or_else(Instant::now),
-            growing_since: None,
+            growing: None,
         }
     }
 }
@@ -488,15 +489,19 @@ impl State {
         }
 
         for (principal, n_closed) in &closed {
-            let name = principal.name();
-            let resource = self.resource;
-            warn!(
-                target: "cluster",
-                "closing {n_closed} stalled connections of {name}, because other requests wait \
-                 for {resource}"
-            );
+            self.log_eviction(principal, *n_closed);
         }
         closed.values().sum()
+    }
+
+    fn log_eviction(&self, principal: &Principal, n_closed: usize) {
+        let name = principal.name();
+        let resource = self.resource;
+        warn!(
+            target: "cluster",
+            "closing {n_closed} stalled connections of {name}, because other requests wait for \
+             {resource}"
+        );
     }
 
     /// Returns the stalled holders, longest stall first, and the amount that connections which are

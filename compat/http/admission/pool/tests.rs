@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use futures::FutureExt as _;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -197,4 +198,62 @@ async fn unused_overdraft_passes_to_a_waiting_share() {
 
     blocked.grow(60).await;
     timeout(MAX_STALL * 2, waiting.grow(60)).await.unwrap();
+}
+
+/// Starts a list whose share must grow, and whose client then reads nothing.
+fn start_unread_list(requests: &mut Requests) {
+    let client = Client(Arc::default());
+    client.begin_request(Principal(Some("shared".into())), None, None);
+
+    let pool = requests.pool.clone();
+    let reader = client.clone();
+    requests.tasks.spawn(client.serve(Box::pin(async move {
+        let share = pool.take(25).await;
+        share.grow(60).await;
+        sleep(NEW_FOR + Duration::from_millis(10)).await;
+        reader.0.admission.set_paused(true);
+        std::future::pending::<()>().await;
+    })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_passes_a_queue_of_lists_that_stall_in_their_overdraft() {
+    let mut requests = Requests::new(100);
+    let earlier = take_as(&requests.pool, "shared", 75).await;
+    for _ in 0..40 {
+        start_unread_list(&mut requests);
+    }
+    sleep(Duration::from_millis(1)).await;
+    drop(earlier);
+
+    let upload = requests.start("shared", 1, false).await;
+    sleep(MAX_STALL * 2).await;
+    assert_eq!((n_admitted(&upload), n_closed(&upload)), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn overdraft_passes_to_the_share_that_has_waited_longest() {
+    let pool = Pool::new("memory", 100);
+    let first = take_as(&pool, "a", 25).await.unwrap();
+    let early = take_as(&pool, "a", 25).await.unwrap();
+    let late = take_as(&pool, "a", 25).await.unwrap();
+    first.grow(60).await;
+    timeout(MIN_STALL, early.grow(60)).await.unwrap_err();
+
+    drop(first);
+    assert!(late.grow(60).now_or_never().is_none());
+    assert!(early.grow(60).now_or_never().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn share_that_has_stopped_asking_keeps_nobody_from_the_overdraft() {
+    let pool = Pool::new("memory", 100);
+    let first = take_as(&pool, "a", 25).await.unwrap();
+    let abandoned = take_as(&pool, "a", 25).await.unwrap();
+    let late = take_as(&pool, "a", 25).await.unwrap();
+    first.grow(60).await;
+    timeout(MIN_STALL, abandoned.grow(60)).await.unwrap_err();
+
+    drop(first);
+    timeout(MIN_STALL * 2, late.grow(60)).await.unwrap();
 }

@@ -96,7 +96,13 @@ async fn stalled_list_readers_do_not_exhaust_the_memory_budget() {
             .unwrap();
         unread.push(client);
     }
-    unread[0].readable().await.unwrap();
+
+    // Only the newest request passes the stalled ones, so the upload must not overtake the lists.
+    let are_lists_queued = async || peer.log().contains("stalled connections");
+    eventually("the lists are queued", are_lists_queued)
+        .await
+        .unwrap();
+
     let added = upload(&peer, "rest", "/add", ADMIN, b"content");
     assert_eq!(
         cluster_compat::testing::wait::within("the upload", added)
