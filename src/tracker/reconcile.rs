@@ -75,8 +75,16 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 pub(super) async fn compare_with_listing(shared: &Arc<Shared>) -> Result<(), Error> {
     tokio::time::sleep(LISTING_DELAY).await;
     let n_lost = requeue_all_lost(shared).await?;
-    info!(target: "pintracker", "compared the pinset with the daemon: {n_lost} pins were lost");
+    log_comparison(n_lost);
     Ok(())
+}
+
+/// The number includes the pins of an imported pinset, which the daemon has never had.
+fn log_comparison(n_lost: u64) {
+    info!(
+        target: "pintracker",
+        "compared the pinset with the daemon: {n_lost} pins were lost or never pinned"
+    );
 }
 
 /// Queues the pins that a listing of the daemon lacks, and returns their number. Those that do not
@@ -141,10 +149,7 @@ pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
         after = next;
         if after.is_none() {
             save(shared, None).await;
-            info!(
-                target: "pintracker",
-                "compared the pinset with the daemon: {n_lost} pins were lost"
-            );
+            log_comparison(n_lost as u64);
             return Ok(());
         }
 
