@@ -16,8 +16,8 @@ use tempfile::TempDir;
 /// Timeout for a DevTools command and for a condition on the page.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Number of polls, 50 ms apart, after which a drag-and-drop counts as lost and is repeated.
-const MAX_DROP_POLLS: u32 = 200;
+/// Time after which a drag-and-drop counts as lost and is repeated.
+const DROP_TIMEOUT_MS: u32 = 10_000;
 
 /// Names of the Chromium executable in common distributions.
 const NAMES: [&str; 5] = [
@@ -351,12 +351,15 @@ impl Browser {
         };
         let happens = |browser: &mut Self, condition: &str| {
             browser.eval(&format!(
-                "(async () => {{ for (let n = 0; n < {MAX_DROP_POLLS} && !({condition}); n += 1) \
+                "(async () => {{ const end = performance.now() + {DROP_TIMEOUT_MS}; \
+                 while (performance.now() < end && !({condition})) \
                  await new Promise((seen) => setTimeout(seen, 50)); return Boolean({condition}); }})()"
             )) == true
         };
         let deadline = Instant::now() + TIMEOUT;
         loop {
+            // Chromium opens a lost drop in a new tab, and then slows the timers of this page down.
+            self.call("Page.bringToFront", json!({}));
             drag(self, "dragEnter");
             drag(self, "dragOver");
             if happens(self, &format!("{place}.classList.contains('over')")) {
