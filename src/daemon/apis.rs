@@ -23,12 +23,20 @@ use super::{Error, RunArgs};
 
 /// The listeners and libp2p tunnels of the APIs. An API that is not configured has none.
 pub(super) struct ApiSockets {
-    pub(super) rest: Vec<Listener>,
+    rest: Vec<Listener>,
     rest_tunnels: Vec<Tunnel>,
     remote: Vec<Listener>,
     pinsvc: Vec<Listener>,
     pinsvc_tunnel: Option<Tunnel>,
     proxy: Vec<Listener>,
+}
+
+/// The addresses on which a peer listens. Unlike those in its configuration, none has port 0.
+pub(super) struct BoundAddresses {
+    pub(super) swarm: Vec<Multiaddr>,
+    pub(super) rest: Vec<Multiaddr>,
+    pub(super) proxy: Vec<Multiaddr>,
+    pub(super) pinsvc: Vec<Multiaddr>,
 }
 
 impl ApiSockets {
@@ -75,6 +83,16 @@ impl ApiSockets {
             pinsvc_tunnel,
             proxy,
         })
+    }
+
+    pub(super) fn addresses(&self, network: &Network) -> BoundAddresses {
+        let of = |listeners: &[Listener]| listeners.iter().map(Listener::local_addr).collect();
+        BoundAddresses {
+            swarm: network.listen_addrs(),
+            rest: of(&self.rest),
+            proxy: of(&self.proxy),
+            pinsvc: of(&self.pinsvc),
+        }
     }
 
     /// Starts a server for each configured API, as tasks of `apis`.

@@ -8,8 +8,8 @@ use base::task::Tasks;
 use cluster_compat::config::{Config, go_error, peerstore};
 use cluster_compat::http::admission::Admission;
 use cluster_compat::http::conn::Layer;
-use cluster_compat::http::listen::Listener;
 use cluster_compat::proxy;
+use cluster_compat::types::Multiaddr;
 use members::{Contacts, TrustMonitor};
 use net::{Network, NetworkArgs, rpc};
 use node::Node;
@@ -26,7 +26,7 @@ use tracing::{info, warn};
 use tracker::{Tracker, TrackerArgs};
 
 use super::addresses::{Addresses, WEB_UI};
-use super::apis::{ApiSockets, bind};
+use super::apis::{ApiSockets, BoundAddresses, bind};
 use super::consensus::{self, ConsensusDeps, StartedConsensus};
 use super::judgement::judge;
 use super::peerstore::PeerstoreWriter;
@@ -70,6 +70,7 @@ pub(super) struct RunningPeer {
     pub(super) network_tasks: Tasks,
     pub(super) trace_tasks: Tasks,
     pub(super) node: Option<Node>,
+    pub(super) bound: BoundAddresses,
     pub(super) addresses: Addresses,
 }
 
@@ -279,7 +280,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     super::names::start(config, &cluster, node.as_ref());
     let is_private = node.as_ref().is_some_and(Node::has_swarm_key);
     super::names::follow(config, &cluster, is_private, &jobs);
-    let addresses = browser_addresses(&args, &sockets.rest, node.as_ref());
+    let bound = sockets.addresses(&network);
+    let addresses = browser_addresses(&args, &bound.rest, node.as_ref());
 
     let apis = Tasks::new();
     sockets.serve(&args, &cluster, layer, &daemon_rules, &apis)?;
@@ -312,6 +314,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         network_tasks,
         trace_tasks,
         node,
+        bound,
         addresses,
     })
 }
@@ -358,19 +361,14 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), E
 }
 
 /// Returns the URLs of the REST API, the web UI and the embedded node's gateways.
-fn browser_addresses(
-    args: &RunArgs,
-    rest_listeners: &[Listener],
-    node: Option<&Node>,
-) -> Addresses {
+fn browser_addresses(args: &RunArgs, rest_addrs: &[Multiaddr], node: Option<&Node>) -> Addresses {
     let RunArgs { config, folder, .. } = args;
     let mut addresses = Addresses::default();
-    for listener in rest_listeners {
-        let addr = listener.local_addr();
+    for addr in rest_addrs {
         let has_tls = config.restapi.tls_paths(folder).is_some();
-        addresses.add("REST API", &addr, has_tls, "/id");
+        addresses.add("REST API", addr, has_tls, "/id");
         if config.restapi.ui {
-            addresses.add(WEB_UI, &addr, has_tls, "/ui/");
+            addresses.add(WEB_UI, addr, has_tls, "/ui/");
         }
     }
 

@@ -3,7 +3,7 @@
 //! All listeners use free loopback ports. All data is stored in one directory, which is deleted
 //! when the demo stops.
 
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use cluster_compat::api::ClusterApi as _;
@@ -109,12 +109,9 @@ impl Demo {
     ) -> Result<Multiaddr, Error> {
         let name = format!("peer{n}");
         let folder = self.folder.join(&name);
-        let ports = free_ports().map_err(Error::step("choosing ports"))?;
         let identity = Identity::generate().map_err(Error::step("making an identity"))?;
-        let config = config(consensus, &folder, &name, secret, &ports);
+        let config = config(consensus, &folder, &name, secret);
 
-        let [cluster, rest, proxy, pinsvc, _, gateway] = ports;
-        let peer_addr = cluster.with(Protocol::P2p(identity.id));
         let id = identity.id;
         let running = build(RunArgs {
             config,
@@ -129,6 +126,28 @@ impl Demo {
         })
         .await?;
 
+        let gateways = running.node.as_ref().map_or(&[][..], node::Node::gateways);
+        let listeners: [&[Multiaddr]; 5] = [
+            &running.bound.swarm,
+            &running.bound.rest,
+            &running.bound.proxy,
+            &running.bound.pinsvc,
+            gateways,
+        ];
+        let addrs = listeners.map(|addrs| addrs.first().cloned());
+        let [
+            Some(swarm),
+            Some(rest),
+            Some(proxy),
+            Some(pinsvc),
+            Some(gateway),
+        ] = addrs
+        else {
+            running.stop().await;
+            let cause = format!("{name} has not opened all of its ports");
+            return Err(Error::step("starting the demo")(cause));
+        };
+
         self.peers.push(DemoPeer {
             name,
             id,
@@ -138,7 +157,7 @@ impl Demo {
             gateway,
             running,
         });
-        Ok(peer_addr)
+        Ok(swarm.with(Protocol::P2p(id)))
     }
 
     /// Returns the peers in the order in which they were started.
@@ -235,55 +254,27 @@ impl DemoPeer {
     }
 }
 
-fn config(
-    consensus: Consensus,
-    folder: &Path,
-    name: &str,
-    secret: Option<[u8; 32]>,
-    ports: &[Multiaddr; 6],
-) -> Config {
-    let [cluster, rest, proxy, pinsvc, swarm, gateway] = ports;
+fn config(consensus: Consensus, folder: &Path, name: &str, secret: Option<[u8; 32]>) -> Config {
+    // The system chooses each port as the peer binds it, so no other program can take it first.
+    let any_port = Multiaddr::from(Ipv4Addr::LOCALHOST).with(Protocol::Tcp(0));
     let mut config = Config::defaults(consensus, Engine::Pebble, folder);
 
     config.cluster.peername = name.to_owned();
     config.cluster.secret = secret;
-    config.cluster.listen_multiaddress = vec![cluster.clone()];
+    config.cluster.listen_multiaddress = vec![any_port.clone()];
     config.cluster.mdns_interval = Duration::ZERO;
     config.cluster.monitor_ping_interval = PING_INTERVAL;
     config.cluster.pubsub.heartbeat_interval = SHORT_INTERVAL;
 
-    config.restapi.http_listen_multiaddress = vec![rest.clone()];
-    config.ipfsproxy.listen_multiaddress = vec![proxy.clone()];
-    config.pinsvcapi.http_listen_multiaddress = vec![pinsvc.clone()];
+    config.restapi.http_listen_multiaddress = vec![any_port.clone()];
+    config.ipfsproxy.listen_multiaddress = vec![any_port.clone()];
+    config.pinsvcapi.http_listen_multiaddress = vec![any_port.clone()];
     config.ipfshttp.connect_swarms_delay = SHORT_INTERVAL;
 
     config.embedded.present = true;
-    config.embedded.swarm_listen_multiaddress = vec![swarm.clone()];
+    config.embedded.swarm_listen_multiaddress = vec![any_port.clone()];
     config.embedded.bootstrap = Vec::new();
-    config.embedded.gateway_listen_multiaddress = vec![gateway.clone()];
+    config.embedded.gateway_listen_multiaddress = vec![any_port];
     config.embedded.mdns = false;
     config
-}
-
-/// Returns six distinct loopback addresses whose ports are reserved.
-fn free_ports() -> std::io::Result<[Multiaddr; 6]> {
-    let mut addrs: [Multiaddr; 6] = std::array::from_fn(|_| Multiaddr::empty());
-    for addr in &mut addrs {
-        *addr = Multiaddr::from(Ipv4Addr::LOCALHOST).with(Protocol::Tcp(reserve_port()?));
-    }
-    Ok(addrs)
-}
-
-/// Returns a free port that the system does not assign to another socket while the peer starts.
-///
-/// The side of a connection that closes first stays in `TIME_WAIT` for about a minute. Only a
-/// listener that asks for that very port can have it meanwhile.
-fn reserve_port() -> std::io::Result<u16> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let addr = listener.local_addr()?;
-
-    let _client = TcpStream::connect(addr)?;
-    let (server, _) = listener.accept()?;
-    server.shutdown(std::net::Shutdown::Both)?;
-    Ok(addr.port())
 }
