@@ -11,7 +11,7 @@ permissions:
   contents: read
 
 env:
-  LAST_RELEASE: 4c24e76dfb8346a82a0bb7d439e2185d66bf8145
+  LAST_RELEASE: 6d8d380ef64f5b215d1ae432f2e3ead18125f80f
   GO_IMAGE: ipfs/ipfs-cluster:v1.1.6
   KUBO_IMAGE: ipfs/kubo:v0.42.0
   # Incremental compilation and debug information would only take disk space.

@@ -16,7 +16,7 @@ use super::requests::output;
 
 /// The clocks of one machine.
 #[derive(Clone)]
-pub(super) struct Clock {
+pub(crate) struct Clock {
     library: PathBuf,
     skipped: Rc<Offset>,
     wall_error: Rc<Offset>,
@@ -24,7 +24,7 @@ pub(super) struct Clock {
 
 impl Clock {
     /// Compiles the library into `dir`, and returns a clock that is right.
-    pub(super) async fn new(dir: &Path) -> Self {
+    pub(crate) async fn new(dir: &Path) -> Self {
         let source = dir.join("clock.c");
         let library = dir.join("clock.so");
         fs::write(&source, include_str!("clock.c")).unwrap();
@@ -50,7 +50,7 @@ impl Clock {
     }
 
     /// Sets the wall clock ahead or behind. The monotonic clock does not change.
-    pub(super) fn set_error(&self, seconds: i64) {
+    pub(crate) fn set_error(&self, seconds: i64) {
         self.wall_error.set(seconds * 1_000_000_000);
     }
 
@@ -75,7 +75,7 @@ impl Clock {
         Duration::from_nanos(self.skipped.nanoseconds.get().cast_unsigned())
     }
 
-    pub(super) fn attach(&self, command: &mut Command) {
+    pub(crate) fn attach(&self, command: &mut Command) {
         command.env("LD_PRELOAD", &self.library);
         command.env("TEST_CLOCK_SKIPPED", self.skipped.file.path());
         command.env("TEST_CLOCK_ERROR", self.wall_error.file.path());

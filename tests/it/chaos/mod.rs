@@ -11,7 +11,7 @@
 //! The module `year` uses the same machines for a test that lets months pass.
 
 mod clients;
-mod clock;
+pub(crate) mod clock;
 mod cluster;
 mod disk;
 mod incidents;

@@ -10,8 +10,9 @@ use std::process::Command;
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use cluster_compat::testing::wait::within;
 use serde_json::{Value, json};
-use test_support::{Peer, eventually};
+use test_support::{Peer, eventually, with_file};
 
+use crate::apis::publish::run as ctl;
 use crate::proxy::cluster::{add, command, pin_of};
 use crate::storage::archive::Target;
 use crate::storage::backup::{exported, names, run, succeeded};
@@ -86,12 +87,9 @@ async fn assert_same_pins(peer: &Peer) {
     }
 }
 
-/// Starts the peer, and checks its pins, their content and a search in the index.
-async fn open(peer: &mut Peer) {
-    let mut start = peer.command(&["daemon"]);
-    // The pins were listed in UTC.
-    start.env("TZ", "UTC");
-    peer.spawn_command(start);
+/// Starts the peer with a command, and waits until it is ready.
+async fn start_by(peer: &mut Peer, command: Command) {
+    peer.spawn_command(command);
     let is_ready = async || {
         let response = peer
             .client("rest")
@@ -103,6 +101,15 @@ async fn open(peer: &mut Peer) {
     eventually("the peer is ready", is_ready)
         .await
         .unwrap_or_else(|cause| panic!("{cause}\n{}", peer.log()));
+}
+
+/// Starts the peer, and checks its pins, their content and a search in the index.
+async fn open(peer: &mut Peer) {
+    let mut start = peer.command(&["daemon"]);
+    // The pins were listed in UTC.
+    start.env("TZ", "UTC");
+    start_by(peer, start).await;
+
     assert_same_pins(peer).await;
     assert_eq!(
         node(peer, &format!("cat?arg={GREETING}&offline=true")).await,
@@ -409,6 +416,76 @@ async fn links_and_a_followed_name_continue() {
     assert_eq!(get(&peer, &path_of("version")).await, "mirrored");
 }
 
+/// Starts the peer with its clock a minute after the recording, because a folder's history ends
+/// after 30 days. The clock must outlive the peer.
+#[cfg(target_os = "linux")]
+async fn start_after_the_recording(peer: &mut Peer) -> crate::chaos::clock::Clock {
+    use cluster_compat::go::time::Time;
+
+    let pin = parse(read(peer, "pins.json").lines().next().unwrap());
+    let recorded_at: Time = serde_json::from_value(pin["timestamp"].clone()).unwrap();
+    let clock = crate::chaos::clock::Clock::new(&peer.path("")).await;
+    clock.set_error(recorded_at.unix() + 60 - Time::now().unix());
+
+    let mut start = peer.command(&["daemon"]).into();
+    clock.attach(&mut start);
+    start_by(peer, start.into_std()).await;
+    clock
+}
+
+fn assert_current_papers(peer: &Peer) {
+    assert_eq!(ctl(peer, "cat papers/2025/tax.txt"), "my tax return");
+    assert_eq!(ctl(peer, "cat papers/log.txt"), "entry 29");
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn folders_with_their_packs_links_and_quotas_are_read() {
+    for release in ["6d8d380e-crdt", "6d8d380e-raft"] {
+        let mut peer = unpack(release).await;
+        let _clock = start_after_the_recording(&mut peer).await;
+        assert_eq!(ctl(&peer, "cat greeting"), "hello");
+
+        ctl(&peer, "pin restore drafts");
+        assert_eq!(ctl(&peer, "cat drafts/plan.txt"), "in a removed folder");
+        node(&peer, "repo/gc").await;
+        assert_current_papers(&peer);
+
+        // Only a pack has this file.
+        assert_eq!(ctl(&peer, "versions papers/log.txt").lines().count(), 30);
+        ctl(&peer, "cp --at 2 papers/gone.txt papers/");
+        assert_eq!(ctl(&peer, "cat papers/gone.txt"), "removed long ago");
+
+        let links = parse(&read(&peer, "links.json"));
+        let path_of = |name: &str| links[name].as_str().unwrap().replace("http://peer", "");
+        assert_eq!(get(&peer, &path_of("file")).await, "my tax return");
+        let new_file = format!("{}/gone.txt", path_of("latest").trim_end_matches('/'));
+        assert_eq!(get(&peer, &new_file).await, "removed long ago");
+
+        // The guest has used 600 kB of her 1 MB.
+        let tokens = parse(&read(&peer, "tokens.json"));
+        let token = tokens["guest"]["token"].as_str().unwrap();
+        let upload = peer
+            .client("rest")
+            .post("http://peer/add?stream-channels=false");
+        let upload = with_file(upload.bearer_auth(token), &[1; 600_000]);
+        let refusal = upload.send().await.unwrap().text().await.unwrap();
+        assert!(refusal.contains("quota"), "{release}: {refusal}");
+        assert!(peer.stop().await.success());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn archive_with_a_folder_is_restored() {
+    let mut peer = unpack("6d8d380e-crdt").await;
+    let target = Target::at(&peer.path("offsite"));
+    remove_data(&peer);
+    peer.start().await;
+
+    assert_eq!(target.summary(&peer, "restore")["failed_pins"], 0);
+    assert_current_papers(&peer);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn member_list_outlasts_a_lost_database() {
     let mut peer = unpack("4c24e76d-crdt").await;
@@ -448,7 +525,9 @@ async fn archive_is_restored_continued_and_pruned() {
         }
         peer.start().await;
         if is_lost {
-            assert_eq!(target.summary(&peer, "restore")["restored_pins"], 3);
+            // This release did not record whether its cluster was private.
+            let restored = target.summary(&peer, "restore --allow-public");
+            assert_eq!(restored["restored_pins"], 3);
         }
         assert_eq!(get(&peer, &format!("/content/{GREETING}")).await, "hello\n");
         assert_eq!(
