@@ -154,7 +154,7 @@ async fn run(
     let own = state.map(|state| state.settings);
     if !options.allows_public {
         let [old, new] = [&header.settings, &own].map(|settings| settings.as_ref()?.private);
-        settings::check_privacy(old, new, progress)?;
+        settings::check_privacy(old, new)?;
     }
 
     let catalog = load(context, Purpose::Read).await?;

@@ -6,32 +6,23 @@ use cluster_types::ClusterSettings;
 
 use crate::{Error, Progress, Result};
 
-/// Fails if the content was private, and the cluster is not known to be. `old` and `new` are `None`
-/// if they are unknown.
-pub(crate) fn check_privacy(
-    old: Option<bool>,
-    new: Option<bool>,
-    progress: &dyn Progress,
-) -> Result<()> {
-    let state = match (old, new) {
-        (Some(true), Some(false)) => "is public, so anyone who knows a CID could fetch it",
-        (Some(true), None) => {
-            "may be public, because Kubo and older peers do not tell whether they have a swarm key"
-        }
-        (None, Some(false) | None) => {
-            let verb = if new.is_some() { "is" } else { "may be" };
-            progress.warn(&format!(
-                "this cluster {verb} public, and the run does not say whether its content was \
-                 private"
-            ));
-            return Ok(());
-        }
-        _ => return Ok(()),
+/// Fails unless the content is known to be public, or the cluster is known to be private. `old` and
+/// `new` say whether each cluster is private, and are `None` if that is unknown.
+pub(crate) fn check_privacy(old: Option<bool>, new: Option<bool>) -> Result<()> {
+    let content = match old {
+        Some(false) => return Ok(()),
+        Some(true) => "comes from a private cluster",
+        None => "may come from a private cluster",
+    };
+    let cluster = match new {
+        Some(true) => return Ok(()),
+        Some(false) => "is public, so anyone who knows a CID could fetch it",
+        None => "may be public, because Kubo does not tell whether it has a swarm key",
     };
 
     Err(Error::Invalid(format!(
-        "the content comes from a private cluster, but this one {state}; form the cluster with \
-         \"up --private\", or use --allow-public"
+        "the content {content}, but this one {cluster}; restore it into a private cluster, or use \
+         --allow-public"
     )))
 }
 

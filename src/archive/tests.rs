@@ -185,12 +185,21 @@ impl World {
     }
 
     async fn restore(&self, run: &str, pins: &[Cid]) -> Result<Restored> {
+        self.restore_with(run, pins, true).await
+    }
+
+    /// Restores the latest run, unless that could publish private content.
+    async fn restore_privately(&self) -> Result<Restored> {
+        self.restore_with("latest", &[], false).await
+    }
+
+    async fn restore_with(&self, run: &str, pins: &[Cid], allows_public: bool) -> Result<Restored> {
         let pins = pins.iter().map(Cid::to_string).collect();
         let options = RestoreOptions {
             run: run.into(),
             pins,
             parallel: 4,
-            allows_public: false,
+            allows_public,
         };
         restore_to(&self.context(&self.archive()), self, &options).await
     }

@@ -262,7 +262,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let mut parts = Parts {
         tokens: Some(tokens.map_err(Error::step("setting up API tokens"))?),
         admission: Some(admission),
-        settings: Some(super::settings::of(config, privacy)),
+        settings: Some(super::settings::of(config)),
         link_addresses: Some(super::links::addresses(config, node.as_ref())),
         denylist_fault: super::embedded::denylist_fault(config, node.as_ref()),
         ..Parts::default()

@@ -3,16 +3,13 @@
 
 use cluster_compat::api::PublicHosts;
 use cluster_compat::config::Config;
-use cluster_compat::types::{ClusterSettings, Privacy};
+use cluster_compat::types::ClusterSettings;
 
 /// Returns the settings of a peer, without any secret.
-pub(super) fn of(config: &Config, privacy: Privacy) -> ClusterSettings {
+pub(super) fn of(config: &Config) -> ClusterSettings {
     let node = &config.embedded;
     let proxy = &config.ipfsproxy;
     let mut settings = ClusterSettings::default();
-    if !privacy.is_unknown() {
-        settings.private = Some(privacy == Privacy::Private);
-    }
 
     let gateways = node
         .public_gateways

@@ -36,8 +36,8 @@ pub struct ArchiveState {
 #[serde(default)]
 #[non_exhaustive]
 pub struct ClusterSettings {
-    /// Whether the responding peer's IPFS node has a swarm key. `None` if the daemon does not tell,
-    /// as Kubo does not.
+    /// Whether the cluster is private. `None` if neither its settings nor the listeners of the
+    /// responding peer's daemon show that.
     pub private: Option<bool>,
     /// The names of the active API tokens.
     pub tokens: BTreeSet<String>,

@@ -281,16 +281,15 @@ async fn pin_that_a_run_has_saved_is_never_excused() {
 }
 
 #[tokio::test]
-async fn content_of_unknown_privacy_causes_a_warning_unless_the_cluster_is_private() {
+async fn content_of_unknown_privacy_is_restored_only_into_a_private_cluster() {
     let (world, _) = archived().await;
     for private in [None, Some(false), Some(true)] {
         let new = world.successor();
         new.state.borrow_mut().as_mut().unwrap().settings.private = private;
-        new.restore("latest", &[]).await.unwrap();
-        assert_eq!(
-            new.reports.take().contains("content was private"),
-            private != Some(true)
-        );
+        let restored = new.restore_privately().await;
+
+        assert_eq!(restored.is_ok(), private == Some(true));
+        assert_eq!(new.cids().is_empty(), restored.is_err());
     }
 }
 
@@ -376,7 +375,7 @@ async fn private_content_needs_a_private_cluster_and_what_is_lacking_is_listed()
     let new = world.successor();
     for private in [Some(false), None] {
         set(&new, private, &[]);
-        let refusal = new.restore("latest", &[]).await.unwrap_err().to_string();
+        let refusal = new.restore_privately().await.unwrap_err().to_string();
         assert!(
             refusal.contains("--allow-public") && new.cids().is_empty(),
             "{refusal}"
@@ -384,7 +383,7 @@ async fn private_content_needs_a_private_cluster_and_what_is_lacking_is_listed()
     }
     set(&new, Some(true), &["web"]);
     assert_eq!(
-        new.restore("latest", &[]).await.unwrap().lacking,
+        new.restore_privately().await.unwrap().lacking,
         [("tokens", vec!["ci".to_owned()])].into()
     );
 }

@@ -40,10 +40,11 @@ impl ArchiveApi for Cluster {
 
             archives.exchange(Some(settings)).await?
         } else {
-            settings.private = archives.configured.get().and_then(|own| own.private);
             settings.partial = true;
             archives.exchange(None).await?
         };
+
+        state.settings.private = archives.is_private().await;
 
         let record = archives.merge(Record::default()).await?;
         state.runs = record.runs;

@@ -129,7 +129,11 @@ pub(super) async fn rebuild_from_archive(cluster: &Cluster) -> Result<(), String
     }
 
     cluster.form(&vec![Software::tested(None); 2]).await?;
-    let report = insist(cluster, &format!("archive restore {ARCHIVE}")).await?;
+    let report = insist(
+        cluster,
+        &format!("archive restore --allow-public {ARCHIVE}"),
+    )
+    .await?;
     cluster.journal.note(report);
     Ok(())
 }

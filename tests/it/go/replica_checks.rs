@@ -204,7 +204,7 @@ async fn read_reveals_a_corrupt_go_replica_and_a_restore_succeeds_only_by_repair
         .await
         .unwrap();
 
-    let restore = ctl(peer, &["archive", "restore", &archive]);
+    let restore = ctl(peer, &["archive", "restore", "--allow-public", &archive]);
     let tasks = Tasks::new();
     let reader = DirectReader::connect(there.peer, &there.addrs, &tasks).await;
     let damage = find_damage(&mut reader.unwrap(), &root).await;

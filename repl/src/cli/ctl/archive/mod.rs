@@ -119,7 +119,7 @@ the run is unconfirmed), 10 (there is no archive), 11 (the archive is locked),
                 ),
                 Flag::bool(
                     "allow-public",
-                    "restore private content even if this cluster may be public",
+                    "restore content that may be private even if this cluster may be public",
                 ),
                 parallel(),
                 retry_lock(),
