@@ -1,8 +1,8 @@
 # Three peers to try things out: docker compose -f packaging/compose.yaml up
 # The first has an IPFS node of its own and is enough alone (… up cluster0); the others have a Kubo daemon each.
 # On the host are the API of the first, ipfs-cluster-ctl peers ls, and its files: http://127.0.0.1:9098/ipfs/CID
-# Configurations and data go into packaging/compose/. CLUSTER_SECRET is taken from the shell; empty, the cluster has none.
-# To add this machine to an existing cluster instead: IPFS_CLUSTER_JOIN=INVITATION docker compose -f packaging/compose.yaml up member
+# Configurations and data go into packaging/compose/. First put a secret into the shell, and keep it for later starts:
+#   export CLUSTER_SECRET=$(openssl rand -hex 32)
 
 x-kubo: &kubo
   image: ipfs/kubo:release
@@ -14,7 +14,7 @@ x-cluster: &cluster
     dockerfile: packaging/Dockerfile
 
 x-environment: &environment
-  CLUSTER_SECRET: ${CLUSTER_SECRET:-}
+  CLUSTER_SECRET: ${CLUSTER_SECRET:?set it to the output of openssl rand -hex 32}
   # everyone who has the secret may write
   CLUSTER_CRDT_TRUSTEDPEERS: "*"
   # found sooner
@@ -61,14 +61,3 @@ services:
       CLUSTER_PEERNAME: cluster2
       CLUSTER_IPFSHTTP_NODEMULTIADDRESS: /dns4/ipfs2/tcp/5001
     volumes: ["./compose/cluster2:/data/ipfs-cluster"]
-
-  # Starts only if it is named. The token supplies the secret and the other settings of the cluster.
-  member:
-    <<: *cluster
-    container_name: member
-    profiles: [member]
-    # Without a token the peer fails, instead of starting a cluster of its own.
-    environment:
-      IPFS_CLUSTER_JOIN: ${IPFS_CLUSTER_JOIN:-missing}
-    ports: ["9096:9096", "4001:4001", "4001:4001/udp"]
-    volumes: ["./compose/member:/data/ipfs-cluster"]
