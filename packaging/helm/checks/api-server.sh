@@ -50,7 +50,7 @@ upgrade() { helm upgrade test "$chart" "$image" "$@"; }
 jobs_for() { upgrade --reuse-values --set "$1" --dry-run=server | grep -c '^kind: Job' || true; }
 helm install test "$chart" "$image" --set ipfs.private=true >/dev/null
 before=$(secrets)
-refused 'need ipfs.private=true.' upgrade
+refused 'need ipfs.private=true.' upgrade --set ipfs.private=false
 upgrade --reuse-values --set replicas=4 >/dev/null
 [ "$(secrets)" = "$before" ] || fail "An upgrade must keep the secrets."
 [ "$(jobs_for image.tag=next)" = 0 ] || fail "A rolling restart must not drain."

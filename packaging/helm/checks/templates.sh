@@ -56,7 +56,7 @@ invalid_values_are_refused() {
 }
 
 permanent_choices_cannot_change() {
-    local choices=consensus=raft,ipfs.node=kubo,ipfs.private=true
+    local choices=consensus=raft,ipfs.node=kubo
     install $choices
     render $choices,image.tag=next
     refused "need $choices." render image.tag=next
@@ -73,7 +73,22 @@ permanent_choices_cannot_change() {
 
     install existingSecret=own
     refused 'need existingSecret=own.' render image.tag=next
-    refused 'need ipfs.private=false.' render existingSecret=own,ipfs.private=true
+}
+
+unset_privacy_stays_as_it_was_installed() {
+    install replicas=3
+    has StatefulSet-ipfs-cluster '"IPFS_PRIVATE", value: ""'
+    refused 'need ipfs.private=true.' render ipfs.private=false
+    render ipfs.private=true
+    render ipfs.switchTo=public
+    has StatefulSet-ipfs-cluster '"IPFS_PRIVATE", value: "false"'
+
+    for private in true false; do
+        install ipfs.private=$private
+        render replicas=4
+        has StatefulSet-ipfs-cluster "\"IPFS_PRIVATE\", value: \"$private\""
+    done
+    refused 'need ipfs.private=false.' render ipfs.private=true
 }
 
 volume_size_changes_only_without_the_stateful_set() {
@@ -179,7 +194,7 @@ values_of_the_first_chart_give_the_same_objects() {
     diff -r "$copy/live" "$dir/out"
 }
 
-run variants_are_accepted invalid_values_are_refused permanent_choices_cannot_change \
+run variants_are_accepted invalid_values_are_refused permanent_choices_cannot_change unset_privacy_stays_as_it_was_installed \
     volume_size_changes_only_without_the_stateful_set pods_restart_only_if_the_others_are_ready \
     pending_pods_do_not_count_towards_the_quorum identities_survive_a_rollback services_lead_to_the_right_pods \
     numbers_and_booleans_become_text pods_have_a_stop_delay_and_a_fixed_kubo archive_is_off_until_it_has_one_location \

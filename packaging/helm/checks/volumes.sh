@@ -13,6 +13,7 @@ END
 cat >"$dir/bin/ipfs" <<'END'
 #!/bin/sh
 echo "$*" >>"$IPFS_PATH/calls"
+[ "$1" != init ] || touch "$IPFS_PATH/config"
 END
 chmod +x "$dir"/bin/*
 volume=$dir/volume
@@ -43,6 +44,21 @@ private_volume_becomes_public_only_on_request() {
     done
 }
 
+unset_privacy_is_that_of_the_volume_and_private_for_a_new_one() {
+    for script in peer.sh kubo.sh; do
+        rm -rf "$volume"
+        for _ in new restarted; do
+            start $script IPFS_PRIVATE=
+            [ -e "$volume/swarm.key" ] || fail "$script has started a public node."
+        done
+
+        rm -rf "$volume"
+        start $script IPFS_PRIVATE=false
+        start $script IPFS_PRIVATE=
+        [ ! -e "$volume/swarm.key" ] || fail "$script has made a public volume private."
+    done
+}
+
 volume_keeps_its_consensus_and_node() {
     rm -rf "$volume"
     start peer.sh IPFS_NODE=kubo
@@ -62,5 +78,5 @@ node_announces_the_addresses_of_its_pod() {
     called 'config --json Addresses.AppendAnnounce []'
 }
 
-run private_volume_becomes_public_only_on_request volume_keeps_its_consensus_and_node \
-    node_announces_the_addresses_of_its_pod
+run private_volume_becomes_public_only_on_request unset_privacy_is_that_of_the_volume_and_private_for_a_new_one \
+    volume_keeps_its_consensus_and_node node_announces_the_addresses_of_its_pod

@@ -19,8 +19,9 @@ replication:
 ipfs:
   # embedded or kubo. It cannot be changed after the installation.
   node: embedded
-  # If true, the IPFS nodes connect only to each other. Otherwise they join the public IPFS network.
-  private: false
+  # If true, the IPFS nodes connect only to each other. If false, they join the public IPFS network.
+  # If it is unset, a new installation is private, and an existing one stays as it is.
+  private: null
   # public or private. To change the value above after the installation, confirm the new network here.
   switchTo: ""
   # The most bytes of blocks on each node. Keep it below the size of the volume.

@@ -35,7 +35,7 @@ fn render(values: &str) -> Vec<Value> {
         .args(["--namespace", "test", "--set", values])
         .args([
             "--set",
-            "image.repository=unused,ipfs.private=true,env.CLUSTER_MONITORPINGINTERVAL=5s",
+            "image.repository=unused,env.CLUSTER_MONITORPINGINTERVAL=5s",
         ])
         .args(["--set", "preStop.delaySeconds=0"])
         .output()

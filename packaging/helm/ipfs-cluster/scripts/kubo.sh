@@ -1,5 +1,15 @@
 # Starts Kubo. This replaces the entry point of its image, which would open the RPC to other pods without credentials.
 umask 077
+
+# If nobody has chosen, an empty volume becomes private, and a used one stays as it is.
+if [ -z "$IPFS_PRIVATE" ]; then
+    mkdir -p "$IPFS_PATH"
+    [ -e "$IPFS_PATH/config" ] || touch "$IPFS_PATH/swarm.key.required"
+    if [ -e "$IPFS_PATH/swarm.key" ] || [ -e "$IPFS_PATH/swarm.key.required" ]; then
+        IPFS_PRIVATE=true
+    fi
+fi
+
 [ -e "$IPFS_PATH/config" ] || ipfs init --empty-repo
 ipfs config Addresses.API /ip4/127.0.0.1/tcp/5001
 ipfs config Addresses.Gateway /ip4/127.0.0.1/tcp/9098

@@ -14,6 +14,11 @@ if [ -e service.json ]; then
     if grep -q '"embedded": {' service.json; then node=embedded; else node=kubo; fi
     [ "$node" = "$IPFS_NODE" ] || fail "The content of this volume needs ipfs.node=$node, not $IPFS_NODE. Restore that value."
 fi
+
+# If nobody has chosen, an empty volume becomes private, and a used one stays as it is.
+if [ -z "$IPFS_PRIVATE" ] && { [ ! -e service.json ] || [ -e swarm.key ] || [ -e swarm.key.required ]; }; then
+    IPFS_PRIVATE=true
+fi
 if [ "$IPFS_PRIVATE" = true ]; then
     touch swarm.key.required
     # The key is derived from the cluster secret, and does not reveal it.

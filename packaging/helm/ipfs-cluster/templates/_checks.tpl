@@ -23,15 +23,14 @@
 {{- end -}}
 
 {{/*
-Fails if a permanent choice differs from the one that the volumes were made with. Takes the root context and the running
-StatefulSet, whose pods show the choices in every version of the chart. The ConfigMap keeps them after it is deleted.
+The permanent choices that the volumes were made with, as JSON. The pods of the running StatefulSet show them in every
+version of the chart. The ConfigMap keeps them after it is deleted.
 */}}
-{{- define "cluster.checkChoices" -}}
-{{- $root := first . -}}
-{{- $values := $root.Values -}}
+{{- define "cluster.oldChoices" -}}
+{{- $root := . -}}
 {{- $name := include "cluster.name" $root -}}
 {{- $old := dict -}}
-{{- with last . -}}
+{{- with include "cluster.live" (list $root "apps/v1" "StatefulSet" $name) | fromJson -}}
   {{- $keys := dict "CONSENSUS" "consensus" "IPFS_NODE" "ipfs.node" "IPFS_PRIVATE" "ipfs.private" -}}
   {{- range .spec.template.spec.containers -}}
     {{- range eq .name "peer" | ternary .env list -}}
@@ -47,12 +46,37 @@ StatefulSet, whose pods show the choices in every version of the chart. The Conf
     {{- end -}}
   {{- end -}}
 {{- end -}}
+{{- toJson $old -}}
+{{- end -}}
 
-{{- $network := $values.ipfs.private | ternary "private" "public" -}}
-{{- $new := dict "consensus" $values.consensus "ipfs.node" $values.ipfs.node "ipfs.private" (toString $values.ipfs.private) -}}
+{{/*
+"true" if the IPFS nodes are private, and "false" if they are public. It is empty if nobody has chosen: `helm template`
+cannot tell a new installation from an old one, so each volume then keeps what it has, and an empty one becomes private.
+*/}}
+{{- define "cluster.private" -}}
+{{- if kindIs "bool" .Values.ipfs.private -}}
+  {{- .Values.ipfs.private -}}
+{{- else if .Values.ipfs.switchTo -}}
+  {{- eq .Values.ipfs.switchTo "private" -}}
+{{- else -}}
+  {{- get (include "cluster.oldChoices" . | fromJson) "ipfs.private" | default "" -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Fails if a permanent choice differs from the one that the volumes were made with. */}}
+{{- define "cluster.checkChoices" -}}
+{{- $root := . -}}
+{{- $values := $root.Values -}}
+{{- $name := include "cluster.name" $root -}}
+{{- $old := include "cluster.oldChoices" $root | fromJson -}}
+{{- if $old }}{{ $_ := set $old "ipfs.private" (get $old "ipfs.private" | default "true") }}{{ end -}}
+
+{{- $private := include "cluster.private" $root | default "true" -}}
+{{- $network := eq $private "true" | ternary "private" "public" -}}
+{{- $new := dict "consensus" $values.consensus "ipfs.node" $values.ipfs.node "ipfs.private" $private -}}
 {{- with $values.ipfs.switchTo -}}
   {{- if ne . $network -}}
-    {{- fail (printf "ipfs.switchTo is %s, but ipfs.private is %t. Change one of them." . $values.ipfs.private) -}}
+    {{- fail (printf "ipfs.switchTo is %s, but ipfs.private is %s. Change one of them." . $private) -}}
   {{- end -}}
   {{- $_ := unset $new "ipfs.private" -}}
 {{- end -}}

@@ -8,6 +8,7 @@
 {{- end }}
 {{- $hosts = concat $hosts .Values.api.allowedHosts | join "," }}
 {{- $storageMax := int64 .Values.ipfs.storageMaxBytes | toString }}
+{{- $private := include "cluster.private" . }}
 {{- $switchTo := .Values.ipfs.switchTo | default "" }}
 {{- $announce := dig "swarm" "announce" list .Values.AsMap | join "\n" }}
 {{- $stopDelay := dig "preStop" "delaySeconds" 10 .Values.AsMap | int }}
@@ -16,7 +17,7 @@
   "IPFS_CLUSTER_PATH" "/data/ipfs-cluster"
   "CONSENSUS" .Values.consensus
   "IPFS_NODE" .Values.ipfs.node
-  "IPFS_PRIVATE" (toString .Values.ipfs.private)
+  "IPFS_PRIVATE" $private
   "IPFS_SWITCH_TO" $switchTo
   "SWARM_ANNOUNCE" $announce
   "STOP_DELAY_SECONDS" $stopDelay
@@ -71,7 +72,7 @@ spec:
         - | {{- .Files.Get "scripts/kubo.sh" | trim | nindent 10 }}
       env:
         - {name: IPFS_PATH, value: /data/ipfs}
-        - {name: IPFS_PRIVATE, value: {{ .Values.ipfs.private | quote }}}
+        - {name: IPFS_PRIVATE, value: {{ quote $private }}}
         - {name: IPFS_SWITCH_TO, value: {{ quote $switchTo }}}
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: SWARM_ANNOUNCE, value: {{ quote $announce }}}

@@ -10,6 +10,6 @@ metadata:
 data:
   consensus: {{ .Values.consensus }}
   ipfs.node: {{ .Values.ipfs.node }}
-  ipfs.private: {{ .Values.ipfs.private | quote }}
+  ipfs.private: {{ include "cluster.private" . | quote }}
   secret: {{ include "cluster.secretName" . | quote }}
   replicas: {{ .Values.replicas | quote }}

@@ -4,7 +4,7 @@
 {{- end }}
 {{- $pod := include "cluster.pod" . }}
 {{- $live := include "cluster.live" (list . "apps/v1" "StatefulSet" $name) | fromJson }}
-{{- include "cluster.checkChoices" (list . $live) }}
+{{- include "cluster.checkChoices" . }}
 {{- include "cluster.checkStorage" (list . $live) }}
 {{- if ne (sha256sum $pod) (dig "metadata" "annotations" "checksum/pod" "" $live) }}
 {{- include "cluster.checkRestart" . }}
