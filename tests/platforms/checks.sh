@@ -97,7 +97,8 @@ invitation() {
 check_cluster() {
     local number hello data
     start native 1 --private
-    for number in 2 3; do start foreign "$number" --join "$(invitation 1)"; done
+    # With --join the program starts itself again, which the emulator cannot do.
+    for number in 2 3; do IPFS_CLUSTER_JOIN=$(invitation 1) start foreign "$number"; done
     retry sees_peers 2 3
 
     echo "Hello, cluster" >"$lab/hello.txt"

@@ -56,12 +56,12 @@ name or a public IP address. It saves the settings, even if the peer exists
 already, and prints a Caddyfile that exposes the gateway and the secure
 WebSocket, but no API.
 
-The embedded node joins the public IPFS network unless the first peer of the
-cluster was created with --private.
+A new cluster is private: only its own machines can fetch its content. With
+--public or --domain, it joins the public IPFS network instead. A peer that
+joins takes the privacy of its cluster.
 
 Without an invitation, the peer starts a new cluster. The invitation can also be
 given in IPFS_CLUSTER_JOIN, or in the file that IPFS_CLUSTER_JOIN_FILE names.
-That keeps it out of the process list.
 
 If a peer has run in the directory and its files are gone, its disk may not be
 mounted. A new cluster then needs --new-cluster.

@@ -26,7 +26,7 @@ pub(super) const CHOOSE_DAEMON: &str = "\
 The inviting peer's IPFS daemon may be private, so choose the daemon of the new peer:
   - For Kubo, append --kubo /ip4/127.0.0.1/tcp/5001.
   - For a private embedded node, first copy the cluster's swarm.key into the peer's directory.
-  - For an embedded node from which anyone can fetch the cluster's content, append --private=false.";
+  - For an embedded node from which anyone can fetch the cluster's content, append --public.";
 
 /// What a new peer needs to know in order to join a cluster.
 #[derive(Clone, PartialEq, Eq)]

@@ -20,6 +20,7 @@ mod next_steps;
 mod node;
 mod owner;
 mod peer_directories;
+mod process_list;
 mod prompt;
 mod run;
 mod shell;
@@ -163,6 +164,8 @@ fn is_forced(run: &Run) -> bool {
 }
 
 fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure> {
+    process_list::hide_invitation(run)?;
+
     let levels = match run.globals.string("loglevel") {
         // The demo logs only errors, because log lines would disturb its status table.
         "" if run.path == ["demo"] => "error",
@@ -287,8 +290,13 @@ pub(super) fn app(folder: &Path) -> App {
                         "start a new cluster even if the directory has had a peer that is now gone",
                     ),
                     Flag::bool(
+                        "public",
+                        "join the public IPFS network, where anyone can fetch the content",
+                    ),
+                    Flag::bool(
                         "private",
-                        "keep the embedded IPFS node out of the public IPFS network",
+                        "keep the embedded IPFS node out of the public IPFS network, as a new \
+                         cluster does by default",
                     ),
                     Flag::string(
                         "storage",

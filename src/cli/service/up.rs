@@ -43,6 +43,8 @@ struct Request {
     /// The flag or the variable that gave `kubo`.
     kubo_source: &'static str,
     is_private: Option<bool>,
+    /// Whether a new peer is private without being asked to.
+    is_private_by_default: bool,
     replication: Option<(i64, i64)>,
     storage: Option<StorageLimit>,
     domain: Option<Domain>,
@@ -235,7 +237,7 @@ fn refuse_to_abandon_cluster(
     Err(Failure::new(OPERATION, cause))
 }
 
-/// Creates a peer as `up` does without flags.
+/// Creates a peer with the settings of `up`, for an IPFS node that exists and keeps its privacy.
 pub(super) fn create_default(context: &Context) -> Result<(), Failure> {
     let config = prepare(context, &Request::default())?;
     init::save(context, &config, &[], print_error)
@@ -332,16 +334,20 @@ impl Request {
             return Err("both --new-cluster and an invitation are given; use one of them".into());
         }
 
+        let domain = given("domain");
+        let is_private_by_default = token.is_none() && kubo.is_none() && domain.is_none();
+
         Ok(Self {
             invitation: token.as_deref().map(Invitation::parse).transpose()?,
             wants_new_cluster,
             consensus: consensus.transpose()?,
             kubo: kubo.transpose()?,
             kubo_source,
-            is_private: flags.is_set("private").then(|| flags.bool("private")),
+            is_private: privacy_flags(flags)?,
+            is_private_by_default,
             replication,
             storage,
-            domain: given("domain").map(Domain::parse).transpose()?,
+            domain: domain.map(Domain::parse).transpose()?,
         })
     }
 
@@ -384,12 +390,16 @@ impl Request {
                 return Err(Failure::new(OPERATION, cause));
             }
         }
-        if self.is_private != Some(true) {
+
+        // A peer that has only lost its configuration keeps its privacy.
+        let by_default = self.is_private_by_default && !offline::has_database(config);
+        if !self.is_private.unwrap_or(by_default) {
             return Ok(None);
         }
 
         let Some(secret) = &config.cluster.secret else {
-            let cause = "--private needs a cluster secret, but it is empty";
+            let cause = "a private cluster needs a secret, but CLUSTER_SECRET is empty; unset it, \
+                         or use --public";
             return Err(Failure::new(OPERATION, cause));
         };
         Ok(Some(swarm_key::derive(secret)))
@@ -456,7 +466,10 @@ impl Request {
             Some(true) if !has_key => {
                 Some("--private is given, but the IPFS node is public: it has no swarm.key")
             }
-            Some(false) if has_key => Some("--private is false, but the IPFS node has a swarm.key"),
+            Some(false) if has_key => Some(
+                "--public or --private=false is given, but the IPFS node is private: it has a \
+                 swarm.key",
+            ),
             _ => None,
         };
         conflicts.extend(privacy.map(str::to_owned));
@@ -484,6 +497,18 @@ impl Request {
             ));
         }
         conflicts
+    }
+}
+
+/// Returns whether `--private` or `--public` asks for a private node, if either is given.
+fn privacy_flags(flags: &Values) -> Result<Option<bool>, String> {
+    let given = |name: &str| flags.is_set(name).then(|| flags.bool(name));
+    match (given("private"), given("public")) {
+        (Some(is_private), Some(is_public)) if is_private == is_public => {
+            Err("--private and --public contradict each other; use one of them".to_owned())
+        }
+        (_, Some(is_public)) => Ok(Some(!is_public)),
+        (is_private, None) => Ok(is_private),
     }
 }
 

@@ -336,23 +336,23 @@ fn systemd_unit_creates_a_private_peer_unless_told_otherwise() {
     ] {
         assert_eq!(start_unit(&image, &[(name, "x")]), "[up]");
     }
-    let flags = ("IPFS_CLUSTER_UP_FLAGS", "--private=false --storage 1GB");
-    assert_eq!(
-        start_unit(&image, &[flags]),
-        "[up] [--private] [--private=false] [--storage] [1GB]"
-    );
+    let flags = ("IPFS_CLUSTER_UP_FLAGS", "--public --storage 1GB");
     assert_eq!(
         start_unit(&image, &[(flags.0, "--kubo x")]),
         "[up] [--kubo] [x]"
     );
     match std::net::TcpStream::connect("127.0.0.1:5001") {
         Ok(_) => skip("a daemon runs on this machine"),
-        Err(_) => assert_eq!(start_unit(&image, &[]), "[up] [--private]"),
+        Err(_) => assert_eq!(start_unit(&image, &[]), "[up]"),
     }
     image.stub("ipfs", "");
     assert_eq!(
         start_unit(&image, &[]),
         "[up] [--kubo] [/ip4/127.0.0.1/tcp/5001]"
+    );
+    assert_eq!(
+        start_unit(&image, &[flags]),
+        "[up] [--public] [--storage] [1GB]"
     );
 }
 
@@ -414,6 +414,21 @@ fn first_compose_service_needs_no_kubo() {
         ignored.lines().any(|line| line == "/packaging/compose/"),
         "the directory holds the peers' secrets"
     );
+}
+
+#[test]
+fn compose_file_refuses_to_start_without_a_secret() {
+    let file = std::fs::read_to_string(repo_root().join("packaging/compose.yaml")).unwrap();
+    let compose: serde_json::Value = serde_norway::from_str(&file).unwrap();
+    let secret = compose["x-environment"]["CLUSTER_SECRET"].as_str().unwrap();
+
+    // Compose substitutes variables as a shell does.
+    for (value, starts) in [("", false), ("5a", true)] {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!(": \"{secret}\"")]);
+        let output = shell.env("CLUSTER_SECRET", value).output().unwrap();
+        assert_eq!(output.status.success(), starts, "{output:?}");
+    }
 }
 
 #[test]

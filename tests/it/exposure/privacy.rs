@@ -235,7 +235,7 @@ async fn invitation_of_a_peer_with_kubo_needs_a_choice_of_daemon() {
 
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        !refused.status.success() && said.contains("--private=false"),
+        !refused.status.success() && said.contains("--public"),
         "{said}"
     );
     assert!(!joiner.path("service.json").exists());

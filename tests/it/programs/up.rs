@@ -1,4 +1,4 @@
-//! Tests `up` and `invite`. Every IPFS node is private, so nothing dials the public network.
+//! Tests `up` and `invite`. No IPFS node knows a server of the public network.
 
 mod doctor;
 mod machine;
@@ -15,12 +15,16 @@ use self::machine::{Machine, client, on_loopback, printed};
 /// Forms a cluster of three with one token, and restarts a member after the inviting peer is gone.
 async fn form_and_restart(consensus: &str) {
     let [mut first, mut second, mut third] = [(); 3].map(|()| Machine::new());
-    first
-        .up(&["--private", "--consensus", consensus], &[])
-        .await;
+    first.up(&["--consensus", consensus], &[]).await;
     let early = first.add("added to a single peer").await;
     let token = first.invite();
     second.up(&["--join", &token], &[]).await;
+    let pid = second.child.as_ref().unwrap().id();
+    if cfg!(target_os = "linux") {
+        let shown = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
+        assert!(shown.contains("up") && !shown.contains("join"), "{shown}");
+    }
+
     let file = third.dir.path().join("token");
     std::fs::write(&file, format!("ipfs-cluster-service up --join {token}\n")).unwrap();
     third
@@ -156,7 +160,7 @@ async fn contradictions_are_refused_without_writing_or_quoting_the_token() {
     let mut private = Machine::new();
     let public = Machine::new();
     let new = Machine::new();
-    private.up(&["--private"], &[]).await;
+    private.up(&[], &[]).await;
     private.kill();
     public.run(&["init", "--embedded"], 0);
     let token = private.invite();
@@ -197,6 +201,9 @@ async fn contradictions_are_refused_without_writing_or_quoting_the_token() {
         "remove or replace the old invitation",
     );
     refused(&public, &["--private"], "the IPFS node is public");
+    refused(&private, &["--public"], "the IPFS node is private");
+    refused(&new, &["--public", "--private"], "contradict each other");
+    refused(&new, &["--join", &token, "--public"], "is private");
     refused(
         &new,
         &["--private", "--kubo", &kubo],
@@ -233,6 +240,32 @@ async fn contradictions_are_refused_without_writing_or_quoting_the_token() {
     assert!(printed(&output, 1).contains("another cluster secret"));
     assert_eq!(private.read("service.json"), before);
     assert_eq!(std::fs::read_dir(new.dir.path()).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn new_cluster_is_public_only_on_request_and_then_stays_so() {
+    let offline = [("CLUSTER_EMBEDDED_BOOTSTRAP", "")];
+    for flag in ["--public", "--private=false"] {
+        let mut machine = Machine::new();
+        let service_json = machine.dir.path().join("service.json");
+        machine.up(&[flag], &offline).await;
+        machine.up(&[], &offline).await;
+        assert_eq!(machine.read("swarm.key"), "", "{flag}");
+
+        machine.kill();
+        std::fs::remove_file(service_json).unwrap();
+        machine.up(&[], &offline).await;
+        assert!(
+            machine
+                .read("log")
+                .contains("joins the public IPFS network")
+        );
+    }
+
+    let machine = Machine::new();
+    let mut without_secret = machine.command(&["up"]);
+    let refusal = without_secret.env("CLUSTER_SECRET", "").output().unwrap();
+    assert!(printed(&refusal, 1).contains("or use --public"));
 }
 
 #[tokio::test]
@@ -350,7 +383,7 @@ async fn index_is_rebuilt_only_for_a_stopped_node() {
             .run(&REBUILD, 1)
             .contains("there is no embedded IPFS node in")
     );
-    machine.up(&["--private"], &[]).await;
+    machine.up(&[], &[]).await;
     let cid = machine.add("survives the rebuild").await;
     machine.wait_for_file(&cid, "survives the rebuild").await;
     assert!(
@@ -386,7 +419,7 @@ async fn lost_configuration_does_not_turn_a_raft_peer_into_a_new_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn log_has_a_short_start_and_one_line_for_each_end_of_an_outage() {
     let [mut first, mut second] = [(); 2].map(|()| Machine::new());
-    first.up(&["--private"], &[]).await;
+    first.up(&[], &[]).await;
     let start = first.read("log");
     let add = format!("--host http://127.0.0.1:{} add FILE", first.rest_port);
     assert!(
@@ -438,12 +471,12 @@ async fn log_has_a_short_start_and_one_line_for_each_end_of_an_outage() {
 #[tokio::test(flavor = "multi_thread")]
 async fn remote_port_needs_a_token_and_the_local_one_does_not() {
     let mut machine = Machine::new();
-    machine.up(&["--private"], &[]).await;
+    machine.up(&[], &[]).await;
     let port = free_port();
     let key = "api.remote.listen_multiaddress";
     let report = machine.run(&["config", "set", key, &on_loopback(port)], 0);
     assert!(report.contains("Restart the peer"), "{report}");
-    machine.up(&["--private"], &[]).await;
+    machine.up(&[], &[]).await;
 
     let url = format!(
         "http://127.0.0.1:{}/tokens?name=a&scope=read",

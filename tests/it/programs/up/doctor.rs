@@ -11,7 +11,7 @@ use super::machine::{Machine, client, on_loopback, printed};
 #[tokio::test(flavor = "multi_thread")]
 async fn new_peer_is_closed_to_web_pages_and_doctor_tells_how_to_close_an_old_one() {
     let mut machine = Machine::new();
-    machine.up(&["--private"], &[]).await;
+    machine.up(&[], &[]).await;
     let content = format!("/ipfs/{}", machine.add("confidential").await);
     let rest = machine.rest_port;
     let gateway = machine.gateway_port;
@@ -129,7 +129,7 @@ async fn new_peer_is_closed_to_web_pages_and_doctor_tells_how_to_close_an_old_on
 async fn member_with_another_swarm_key_is_reported_and_so_is_a_lost_key() {
     let mut first = Machine::new();
     let mut second = Machine::new();
-    first.up(&["--private"], &[]).await;
+    first.up(&[], &[]).await;
     second.up(&["--join", &first.invite()], &[]).await;
     first
         .wait_for_doctor(0, "the IPFS node is connected to that of")
@@ -158,9 +158,7 @@ async fn member_with_another_swarm_key_is_reported_and_so_is_a_lost_key() {
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_tells_a_wrong_secret_from_a_closed_port_and_a_wrong_id() {
     let mut running = Machine::new();
-    running
-        .up(&["--private"], &[("CLUSTER_SECRET", SECRET)])
-        .await;
+    running.up(&[], &[("CLUSTER_SECRET", SECRET)]).await;
     let report = running.wait_for_doctor(0, "it is ready for requests").await;
     for expected in [
         " is running",
