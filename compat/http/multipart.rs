@@ -22,6 +22,7 @@ use memchr::memmem::Finder;
 use tokio::sync::oneshot;
 
 use self::quoted_printable::Decoder;
+use super::admission::reserve_for;
 use super::media_type;
 use super::mux::clean_bytes;
 
@@ -31,6 +32,9 @@ const MAX_LINE: usize = 4096;
 const MAX_PART_HEAD: usize = 256 << 10;
 /// Maximum length of a symlink target. Operating systems allow at most 4096 bytes.
 const MAX_TARGET: usize = 64 << 10;
+/// A body that is charged as it is read counts with at most this many bytes, because its consumer
+/// stores it piece by piece.
+const MAX_CHARGED: usize = 1 << 20;
 
 /// The error message for a request whose content type is not multipart. (Go: net/http
 /// `ErrNotMultipart`)
@@ -75,6 +79,8 @@ pub struct Multipart<B> {
     started: Option<oneshot::Sender<()>>,
     /// The form name of the current part, which may carry its mode and modification time.
     form_name: Vec<u8>,
+    /// How much has been read, if the body is charged as it is read.
+    n_charged: Option<usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -115,12 +121,28 @@ where
             decoder: None,
             started: Some(started),
             form_name: Vec::new(),
+            n_charged: None,
         };
         Ok((multipart, when_started))
     }
 
+    /// Charges the body to the request's memory as it is read. This is for a consumer that has
+    /// buffers, and does not charge them itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn charged(self) -> Self {
+        Self {
+            n_charged: Some(0),
+            ..self
+        }
+    }
+
     /// Appends the next piece of the body to the buffer. Returns false at the end of the body.
     async fn fill(&mut self) -> Result<bool> {
+        if let Some(n_charged) = self.n_charged {
+            reserve_for(n_charged).await;
+        }
+
         while !self.is_ended {
             let Some(frame) = self.body.frame().await else {
                 self.is_ended = true;
@@ -136,6 +158,9 @@ where
                 continue;
             }
 
+            if let Some(n_charged) = &mut self.n_charged {
+                *n_charged = MAX_CHARGED.min(*n_charged + data.len());
+            }
             self.buffer = if self.buffer.is_empty() {
                 data
             } else {
@@ -169,6 +194,7 @@ where
                 return Err(Error::internal("multipart: NextPart: bufio: buffer full"));
             }
 
+            reserve_for(searched).await;
             if !self.fill().await? {
                 return Ok(std::mem::take(&mut self.buffer));
             }
@@ -261,6 +287,7 @@ where
         let mut field = Vec::new();
 
         loop {
+            reserve_for(length).await;
             let line = self.line(MAX_PART_HEAD).await?;
             length += line.len();
             if length > MAX_PART_HEAD {
@@ -564,6 +591,7 @@ where
                         "the target of link {path} is too long"
                     )));
                 }
+                reserve_for(target.len()).await;
             }
         }
 

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_http::admission;
 use cluster_http::conn::{RawTarget, Request, RequestBody};
 use cluster_http::respond::Response;
 use cluster_types::go::query::Query;
@@ -15,7 +16,6 @@ use cluster_types::{ContentPath, excerpt, parse_content_path};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Method};
 use http_body::Body as _;
-use http_body_util::{BodyExt as _, Limited};
 use percent_encoding::percent_decode_str;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -79,11 +79,11 @@ async fn read_fields(body: RequestBody) -> Result<Query, Failure> {
         _ => LARGE_FORMS.acquire().await.ok(),
     };
 
-    let body = Limited::new(body, MAX_FORM_BYTES).collect().await;
+    let body = admission::read_whole(body, MAX_FORM_BYTES).await;
     let body = body.map_err(|cause| {
         Failure::bad_request(format!("a form may have {MAX_FORM_BYTES} bytes: {cause}"))
     })?;
-    Ok(Query::parse(&String::from_utf8_lossy(&body.to_bytes())))
+    Ok(Query::parse(&String::from_utf8_lossy(&body)))
 }
 
 fn selection_in(fields: &Query) -> Result<Selection, Failure> {

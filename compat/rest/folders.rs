@@ -4,7 +4,7 @@ use cluster_api::rpc::add::rest_options;
 use cluster_api::{FolderUpload, resolve_allocations};
 use cluster_http::conn::Request;
 use cluster_http::multipart::Multipart;
-use cluster_http::respond;
+use cluster_http::{admission, respond};
 use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
 use cluster_types::go::time::Time;
@@ -12,7 +12,6 @@ use cluster_types::{
     AddParams, FolderChange, FolderMoment, FolderRequest, MAX_KEEP, NOT_UTF8, PinOptions, excerpt,
 };
 use http::StatusCode;
-use http_body_util::{BodyExt as _, Limited};
 
 use super::error::Failure;
 use super::tokens::{refuse_unknown, switch};
@@ -105,16 +104,14 @@ fn changes_in(query: &Query) -> Result<Vec<FolderChange>, Failure> {
 }
 
 async fn read_changes(request: Request) -> Result<Vec<FolderChange>, Failure> {
-    let body = Limited::new(request.into_body(), MAX_BODY_BYTES)
-        .collect()
-        .await;
+    let body = admission::read_whole(request.into_body(), MAX_BODY_BYTES).await;
     let body = body.map_err(|cause| {
         Failure::bad_request(format!(
             "a list of changes may have {MAX_BODY_BYTES} bytes, and files need the parameter to: \
              {cause}"
         ))
     })?;
-    parse_changes(&body.to_bytes())
+    parse_changes(&body)
 }
 
 fn parse_changes(text: &[u8]) -> Result<Vec<FolderChange>, Failure> {

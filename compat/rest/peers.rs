@@ -2,11 +2,10 @@
 
 use std::fmt;
 
-use cluster_http::respond;
+use cluster_http::{admission, respond};
 use cluster_types::parse_peer_id;
 use http::header::CONNECTION;
 use http::{HeaderValue, StatusCode};
-use http_body_util::{BodyExt, Limited};
 use serde::Deserialize;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 
@@ -40,10 +39,7 @@ pub(super) async fn missing(call: Call) -> Answer {
 /// Handles `POST /peers`: adds a peer to the cluster.
 pub(super) async fn add(call: Call) -> Answer {
     let bad_body = || Failure::bad_request("error decoding request body");
-    let Ok(body) = Limited::new(call.request.into_body(), MAX_BODY_BYTES)
-        .collect()
-        .await
-    else {
+    let Ok(body) = admission::read_whole(call.request.into_body(), MAX_BODY_BYTES).await else {
         // Close the connection, so that the rest of the body is not parsed as a new request.
         let mut response = bad_body().into_response();
         response
@@ -53,7 +49,7 @@ pub(super) async fn add(call: Call) -> Answer {
     };
 
     // As in Go, anything after the first JSON value is ignored.
-    let first = serde_json::Deserializer::from_slice(&body.to_bytes())
+    let first = serde_json::Deserializer::from_slice(&body)
         .into_iter::<AddPeer>()
         .next();
     let request = first.and_then(Result::ok).ok_or_else(bad_body)?;

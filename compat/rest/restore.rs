@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_api::{Entry, Result, Upload};
 use cluster_http::multipart::Multipart;
-use cluster_http::respond;
+use cluster_http::{admission, respond};
 use cluster_types::Pin;
 use http::StatusCode;
 
@@ -21,17 +21,13 @@ pub(super) async fn restore(call: Call) -> Answer {
     let (head, body) = call.request.into_parts();
     let (mut upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;
 
-    let mut json = Vec::new();
-    if upload.next_entry().await?.is_some() {
-        while let Some(chunk) = upload.read().await? {
-            json.extend_from_slice(&chunk);
-            if json.len() > MAX_PIN_BYTES {
-                return Err(Failure::bad_request(format!(
-                    "the pin has more than {MAX_PIN_BYTES} bytes"
-                )));
-            }
-        }
-    }
+    let json = match upload.next_entry().await? {
+        Some(_) => admission::read_part(&mut upload, MAX_PIN_BYTES).await?,
+        None => Some(Bytes::new()),
+    };
+    let json = json.ok_or_else(|| {
+        Failure::bad_request(format!("the pin has more than {MAX_PIN_BYTES} bytes"))
+    })?;
     let pin: Pin = serde_json::from_slice(&json).map_err(|cause| {
         Failure::bad_request(format!("the first part must be a pin in JSON: {cause}"))
     })?;

@@ -138,8 +138,8 @@ pub struct NodeOptions {
     pub published_hosts: BTreeMap<String, String>,
     /// `ipfs_connector.names.listen_multiaddress`: the listeners that serve only these hosts.
     pub site_listeners: Vec<Multiaddr>,
-    /// `cluster.memory_limit`, from which the gateway's budget follows. 0 selects the default
-    /// budget.
+    /// `cluster.memory_limit`, from which the budgets of the gateway and the RPC follow. 0 selects
+    /// the default budget of the gateway.
     pub memory_limit: u64,
     /// Whether garbage is collected only with the consent of [`Node::set_collection_gate`].
     pub has_collection_check: bool,
@@ -192,6 +192,8 @@ struct Core {
     shared_links: OnceLock<conn::Handler>,
     denylist: Option<Arc<Denylist>>,
     gateway_budget: gateway::Budget,
+    /// Charges the bodies of RPC requests, if there is a `memory_limit`.
+    rpc_admission: Option<Arc<cluster_http::admission::Admission>>,
     repo: Repo,
     collection_gate: CollectionGate,
     /// Lets requested collections wait for each other without a thread.
@@ -431,6 +433,7 @@ impl Node {
             shared_links: OnceLock::new(),
             denylist,
             gateway_budget: gateway::Budget::new(memory_limit),
+            rpc_admission: rpc::memory::admission(memory_limit),
             repo,
             collection_gate,
             collection_turn: Arc::new(Semaphore::new(1)),

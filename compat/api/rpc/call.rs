@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use cluster_http::admission;
 use cluster_http::conn::{Request, RequestBody};
 use cluster_http::long_query;
 use cluster_http::multipart::{Multipart, is_multipart};
@@ -148,7 +149,7 @@ impl Call {
     /// Opens the multipart body of the request.
     pub fn files(self) -> Result<Files, Failure> {
         let (files, _) = Multipart::new(&self.headers, self.body).map_err(Failure::request)?;
-        Ok(files)
+        Ok(files.charged())
     }
 
     /// Reads the first file of the body, or no bytes if it has none. `what` names the file in the
@@ -236,14 +237,8 @@ pub async fn content(
     limit: usize,
     error_message: impl FnOnce() -> String,
 ) -> Result<Bytes, Failure> {
-    let mut data = BytesMut::new();
-    while let Some(piece) = files.read().await.map_err(failed)? {
-        if data.len() + piece.len() > limit {
-            return Err(Failure::new(error_message()));
-        }
-        data.extend_from_slice(&piece);
-    }
-    Ok(data.freeze())
+    let data = admission::read_part(files, limit).await.map_err(failed)?;
+    data.ok_or_else(|| Failure::new(error_message()))
 }
 
 /// Converts an error from reading a multipart body to an RPC failure.

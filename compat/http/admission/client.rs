@@ -39,6 +39,7 @@ struct RequestState {
     principal: Principal,
     began_at: Option<Instant>,
     memory: Option<Pool>,
+    body_memory: Option<Pool>,
     spill_area: Option<SpillArea>,
     /// The shares that last until the response is complete, at most one of each pool.
     reservations: Vec<Share>,
@@ -90,6 +91,7 @@ impl Client {
             principal,
             began_at: Some(Instant::now()),
             memory,
+            body_memory: None,
             spill_area: None,
             reservations: Vec::new(),
             _running: running,
@@ -116,6 +118,15 @@ impl Client {
     /// Returns the pool of `memory_limit`, if there is a limit.
     pub(super) fn memory(&self) -> Option<Pool> {
         self.0.admission.request.lock().memory.clone()
+    }
+
+    pub(super) fn set_body_memory(&self, pool: Option<Pool>) {
+        self.0.admission.request.lock().body_memory = pool;
+    }
+
+    /// Returns the pool to which the body of the request is charged, if there is a limit.
+    pub(super) fn body_memory(&self) -> Option<Pool> {
+        self.0.admission.request.lock().body_memory.clone()
     }
 
     pub(super) fn set_spill_area(&self, area: Option<SpillArea>) {

@@ -1,4 +1,4 @@
-//! Charges long responses and request bodies to `memory_limit`, whichever handler produces them.
+//! Charges long responses to `memory_limit`, whichever handler produces them.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -8,13 +8,10 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body::{Body as _, Frame};
-use http_body_util::{BodyExt as _, Limited};
 
 use super::client::Client;
 use super::pool::Share;
 use crate::respond::{Body, BodyError, Response};
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Memory of one long response: the buffers towards the client, and those towards the daemon or
 /// peer that produces it.
@@ -24,8 +21,8 @@ pub const TRANSFER_BYTES: u64 = 1 << 20;
 /// wait.
 const FREE_BYTES: usize = 16 << 10;
 
-/// A body that is decoded takes up to this multiple of its length, if it has many short strings.
-const DECODED_SIZE_FACTOR: u64 = 16;
+/// A request that holds no more than this needs no share.
+const MAX_UNCHARGED_BYTES: u64 = 256 << 10;
 
 /// How long a download keeps its memory while its response has not begun. A daemon may search for
 /// content for hours.
@@ -56,35 +53,8 @@ pub fn download(mut respond: BoxFuture<'static, Response>) -> BoxFuture<'static,
 /// bytes need no share.
 pub async fn hold(n_bytes: u64) {
     let memory = Client::current().and_then(|client| client.memory());
-    if let Some(memory) = memory.filter(|_| n_bytes > FREE_BYTES as u64 * DECODED_SIZE_FACTOR) {
+    if let Some(memory) = memory.filter(|_| n_bytes > MAX_UNCHARGED_BYTES) {
         let _kept_by_the_request = memory.reserve(n_bytes).await;
-    }
-}
-
-/// Reads a request body of up to `limit` bytes, which the caller then decodes. A long one is read
-/// only once there is memory for it, and the request keeps that until its response is complete.
-pub async fn read_whole<B>(body: B, limit: usize) -> Result<Bytes, BoxError>
-where
-    B: http_body::Body<Data = Bytes>,
-    B::Error: Into<BoxError>,
-{
-    let memory = Client::current().and_then(|client| client.memory());
-    let n_announced = body.size_hint().exact().unwrap_or(0).min(limit as u64);
-    let mut body = std::pin::pin!(Limited::new(body, limit));
-    let mut whole = Vec::new();
-
-    loop {
-        let n_bytes = n_announced.max(whole.len() as u64);
-        if let Some(memory) = memory.as_ref().filter(|_| n_bytes > FREE_BYTES as u64) {
-            let _share = memory.reserve(n_bytes * DECODED_SIZE_FACTOR).await;
-        }
-
-        let Some(frame) = body.frame().await else {
-            return Ok(whole.into());
-        };
-        if let Some(data) = frame?.data_ref() {
-            whole.extend_from_slice(data);
-        }
     }
 }
 

@@ -15,6 +15,7 @@
 //!   holds. Output that is held back is in a [`Spool`], which spills to disk.
 //! - Capacity is released when the connection closes, at the latest.
 
+mod bodies;
 mod client;
 mod gate;
 mod heads;
@@ -30,10 +31,12 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
+pub(super) use self::bodies::reserve_for;
+pub use self::bodies::{read_part, read_whole};
 pub(super) use self::client::{Client, ClientState};
 pub(super) use self::gate::Gate;
 pub use self::gate::TRANSFER_BYTES;
-pub use self::gate::{download, hold, read_whole};
+pub use self::gate::{download, hold};
 pub(super) use self::heads::{HeadBudget, HeadCharge};
 use self::limits::{Running, TokenLimiter};
 pub use self::pool::{LongestWait, Pool, Share};
@@ -44,6 +47,8 @@ use super::respond::Response;
 /// The admission state that all APIs of a peer share.
 pub struct Admission {
     memory: Option<Pool>,
+    /// The pool of request bodies. It is that of `memory`, if there is one.
+    body_memory: Option<Pool>,
     visitors: Option<Pool>,
     spill_area: Option<SpillArea>,
     tokens: TokenLimiter,
@@ -54,10 +59,21 @@ impl Admission {
     /// of tokens.
     pub fn new(memory: Option<Pool>, limits: config::Limits) -> Self {
         Self {
+            body_memory: memory.clone(),
             memory,
             visitors: None,
             spill_area: None,
             tokens: TokenLimiter::new(limits),
+        }
+    }
+
+    /// Creates the state of a server that charges only the bodies of requests. Its responses never
+    /// wait, so it can stand behind a server that charges them.
+    #[doc(hidden)]
+    pub fn of_bodies(n_bytes: u64) -> Self {
+        Self {
+            body_memory: Some(Pool::new("the memory of request bodies", n_bytes)),
+            ..Self::new(None, config::Limits::default())
         }
     }
 
@@ -110,6 +126,7 @@ impl Admission {
 
         let principal = Principal(Some(principal.into()));
         client.begin_request(principal, self.memory.clone(), running);
+        client.set_body_memory(self.body_memory.clone());
         client.set_spill_area(self.spill_area.clone());
         Ok(Admitted(None))
     }

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_http::admission;
 use cluster_http::client::{Client, no_body};
 use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT,
 };
 use http::{Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
 use serde_json::Value;
 use tracing::error;
 
@@ -75,8 +75,8 @@ impl Prober {
         let exchange = async {
             let response = self.daemon.send(request).await.map_err(|e| e.to_string())?;
             let (head, body) = response.into_parts();
-            let body = Limited::new(body, MAX_BODY_BYTES).collect().await;
-            let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+            let body = admission::read_whole(body, MAX_BODY_BYTES).await;
+            let body = body.unwrap_or_default();
             Ok(Response::from_parts(head, body))
         };
         let timed_out = || Err(format!("no answer in {:?}", self.timeout));

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use cluster_api::ClusterApi;
+use cluster_http::admission;
 use cluster_http::client::no_body;
 use cluster_http::conn::Request;
 use cluster_http::respond::{Lines, Response, X_STREAM_ERROR, header_safe};
@@ -15,7 +16,6 @@ use cluster_types::{Cid, RepoGc, RepoGcKey};
 use futures::stream;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT};
 use http_body::Frame;
-use http_body_util::{BodyExt, Limited};
 use tracing::error;
 
 use super::lines::streamed;
@@ -93,11 +93,10 @@ async fn details_of_daemon(
             .send(request)
             .await
             .map_err(|e| e.to_string())?;
-        let body = Limited::new(response.into_body(), MAX_STAT_BYTES)
-            .collect()
+        let body = admission::read_whole(response.into_body(), MAX_STAT_BYTES)
             .await
             .map_err(|e| e.to_string())?;
-        serde_json::from_slice(&body.to_bytes()).map_err(|e| e.to_string())
+        serde_json::from_slice(&body).map_err(|e| e.to_string())
     };
 
     let timed_out = || Err(format!("no answer in {LOCAL_STAT_TIMEOUT:?}"));

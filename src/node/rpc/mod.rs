@@ -18,6 +18,7 @@ mod diff;
 mod files;
 mod host;
 mod log;
+pub(super) mod memory;
 mod mfs;
 mod missing;
 mod name;
@@ -122,6 +123,7 @@ pub(super) fn handler(core: Arc<Core>, access: Access) -> Handler {
         .then(|| super::gateway::handler(Arc::clone(&core), super::gateway::Audience::Everything));
 
     let access = Arc::new(access);
+    let served = Arc::clone(&core);
     let handler: Handler = Arc::new(move |request: Request, peer: PeerAddr| {
         if let Some(gateway) = &gateway
             && webui::is_requested(&request)
@@ -129,13 +131,13 @@ pub(super) fn handler(core: Arc<Core>, access: Access) -> Handler {
             return webui::serve(gateway, request, peer);
         }
 
-        let core = Arc::clone(&core);
+        let core = Arc::clone(&served);
         let access = Arc::clone(&access);
         async move { handle(core, &access, request).await }.boxed()
     });
 
     guard.layer(
-        handler,
+        memory::layer(&core, handler),
         rpc_permission,
         Arc::new(|rejection| rpc_refusal(&rejection)),
     )

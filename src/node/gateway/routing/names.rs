@@ -1,15 +1,15 @@
 //! `GET` and `PUT` of `/routing/v1/ipns/NAME`.
 
-use std::pin::Pin;
 use std::time::{Duration, SystemTime};
 
+use cluster_http::admission;
 use cluster_http::conn::RequestBody;
 use cluster_http::respond::{self, Body, Response};
 use cluster_types::PeerId;
 use http::StatusCode;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, HeaderValue};
 use http::request::Parts;
-use hyper::body::Body as _;
+use http_body_util::LengthLimitError;
 use ipld::read::Filter as _;
 use ipld::read::path::{self, Path};
 use sha2::{Digest as _, Sha256};
@@ -220,20 +220,14 @@ fn found(result: Result<SignedRecord, Error>) -> Result<Option<SignedRecord>, Ga
     }
 }
 
-async fn read_record(mut body: RequestBody) -> Result<Vec<u8>, GatewayError> {
-    let mut bytes = Vec::new();
-    while let Some(frame) =
-        std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await
-    {
-        let frame =
-            frame.map_err(|cause| GatewayError::new(StatusCode::BAD_REQUEST, cause.to_string()))?;
-        let data = frame.into_data().unwrap_or_default();
-
-        if bytes.len() + data.len() > ipns::MAX_BYTES {
-            let message = format!("an IPNS record has at most {} bytes", ipns::MAX_BYTES);
-            return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
-        }
-        bytes.extend_from_slice(&data);
-    }
-    Ok(bytes)
+async fn read_record(body: RequestBody) -> Result<Vec<u8>, GatewayError> {
+    let read = admission::read_whole(body, ipns::MAX_BYTES).await;
+    read.map(Vec::from).map_err(|cause| {
+        let message = if cause.is::<LengthLimitError>() {
+            format!("an IPNS record has at most {} bytes", ipns::MAX_BYTES)
+        } else {
+            cause.to_string()
+        };
+        GatewayError::new(StatusCode::BAD_REQUEST, message)
+    })
 }

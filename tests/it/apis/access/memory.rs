@@ -1,7 +1,8 @@
 //! Tests that no route takes a peer far beyond its `memory_limit`, or keeps other clients out.
 //!
-//! By default, only [`SHORT_FORM`] runs. With `MEMORY_SECONDS`, all routes do, and a burst ends once
-//! the heap has not grown for that long. That needs a release build in `IPFS_CLUSTER_SERVICE`.
+//! By default, only [`SHORT_FORM`] and [`COLLECTING`] run. With `MEMORY_SECONDS`, all routes do, and
+//! a burst ends once the heap has not grown for that long. That needs a release build in
+//! `IPFS_CLUSTER_SERVICE`.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,6 +33,21 @@ const SHORT_FORM: [(&str, &str, &str); 4] = [
     ("rest", "GET", "/allocations/{hash}"),
     ("pinsvc", "GET", "/pins"),
 ];
+
+/// One route for each place that collects a body. The node gets what the proxy passes on.
+const COLLECTING: [(&str, &str); 7] = [
+    ("rest", "POST /names/nothing/changes"),
+    ("rest", "POST /restore"),
+    ("pinsvc", "POST /pins"),
+    ("proxy", "POST /api/v0/pin/add"),
+    ("proxy", "POST /api/v0/refs"),
+    ("proxy", "POST /api/v0/dag/import"),
+    ("node-socket", "POST /api/v0/block/put"),
+];
+
+/// So many bodies of [`UNFINISHED_BYTES`] exceed [`MAX_HEAP_BYTES`] if nothing holds them back.
+const N_UNFINISHED: usize = 250;
+const UNFINISHED_BYTES: usize = 1_040_000;
 
 const MULTIPART: &str = "Content-Type: multipart/form-data; boundary=B\r\n";
 
@@ -83,8 +99,8 @@ fn large_pin(n: usize) -> String {
     json!({ "cid": cid(n).to_string(), "meta": { "k": "<".repeat(1_000_000) } }).to_string()
 }
 
-/// Returns the most costly forms of a route. Its path names a large pin, or else a stored file.
-fn costly_forms(socket: &str, method: &str, pattern: &str, file: &str) -> Vec<Form> {
+/// Returns the request line of a route. Its path names a large pin, or else a stored file.
+fn request_line(method: &str, pattern: &str, file: &str) -> String {
     let large = cid(0).to_string();
     let fill = |segment| match segment {
         "{keyType:ipfs|ipns|ipld}" => "ipfs",
@@ -94,8 +110,14 @@ fn costly_forms(socket: &str, method: &str, pattern: &str, file: &str) -> Vec<Fo
         _ => segment,
     };
     let path: Vec<&str> = pattern.split('/').map(fill).collect();
+    format!("{method} {}", path.join("/"))
+}
+
+/// Returns the most costly forms of a route.
+fn costly_forms(socket: &str, method: &str, pattern: &str, file: &str) -> Vec<Form> {
+    let large = cid(0).to_string();
     let plain = Form {
-        line: format!("{method} {}", path.join("/")),
+        line: request_line(method, pattern, file),
         ..Form::default()
     };
 
@@ -152,6 +174,22 @@ fn uploads(plain: &Form) -> Vec<Form> {
     ]
 }
 
+/// Returns a request whose body lacks its end. The body is a form, whose one file begins like a CAR
+/// file with a long header.
+fn unfinished(line: &str, authorization: &str) -> Vec<u8> {
+    let mut content = vec![b' '; UNFINISHED_BYTES];
+    content[..3].copy_from_slice(&[0xff, 0xff, 0x3f]);
+    let form = Form {
+        line: line.to_owned(),
+        ..Form::default()
+    };
+
+    let form = form.with_files([("file".to_owned(), content)].into_iter());
+    let mut bytes = form.to_bytes(authorization);
+    bytes.truncate(bytes.len() - 100);
+    bytes
+}
+
 fn heap_bytes(peer: &Peer) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).unwrap();
     let kib = status
@@ -180,12 +218,12 @@ async fn begin(socket: PathBuf, request: Arc<[u8]>) -> UnixStream {
 }
 
 /// Sends parallel requests, and then those of a second client. Returns the largest heap meanwhile.
-async fn burst(peer: &Peer, socket: &str, request: Vec<u8>) -> u64 {
+async fn burst(peer: &Peer, socket: &str, request: Vec<u8>, n_parallel: usize) -> u64 {
     let calm_for =
         setting("MEMORY_SECONDS").map_or(Duration::from_millis(400), Duration::from_secs);
     let request: Arc<[u8]> = request.into();
     let mut waiting = JoinSet::new();
-    for _ in 0..N_PARALLEL {
+    for _ in 0..n_parallel {
         waiting.spawn(begin(peer.path(socket), Arc::clone(&request)));
     }
 
@@ -256,7 +294,7 @@ async fn every_route_stays_within_the_memory_limit() {
             let line = cluster_compat::types::excerpt(&form.line);
             wait_for_freed_pages(&peer).await;
             let began = Instant::now();
-            let heap = burst(&peer, socket, form.to_bytes(&greedy)).await;
+            let heap = burst(&peer, socket, form.to_bytes(&greedy), N_PARALLEL).await;
             println!(
                 "{:>4} MB {:>7.1?} {socket} {line}",
                 heap / 1_000_000,
@@ -268,6 +306,34 @@ async fn every_route_stays_within_the_memory_limit() {
                 pin_large(&peer, 0).await;
             }
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+async fn unfinished_bodies_on_every_route_stay_within_the_memory_limit() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = protected_peer(&daemon, |config| {
+        config["cluster"]["memory_limit"] = LIMIT_BYTES.to_string().into();
+        embed(config);
+    });
+    start(&mut peer).await;
+    let greedy = bearer(&peer, "name=greedy&scope=admin").await;
+
+    let mut routes = Vec::from_iter(COLLECTING.map(|(socket, line)| (socket, line.to_owned())));
+    if setting("MEMORY_SECONDS").is_some() {
+        for (socket, method, pattern, _) in route_patterns() {
+            if !pattern.ends_with("/shutdown") {
+                routes.push((socket, request_line(method, &pattern, "nothing")));
+            }
+        }
+    }
+
+    for (socket, line) in routes {
+        wait_for_freed_pages(&peer).await;
+        let heap = burst(&peer, socket, unfinished(&line, &greedy), N_UNFINISHED).await;
+        println!("{:>4} MB {socket} {line}", heap / 1_000_000);
+        assert!(heap <= MAX_HEAP_BYTES, "{socket} {line} takes {heap} bytes");
     }
 }
 
