@@ -24,6 +24,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use cluster_types::{Block, Cid};
@@ -64,6 +65,8 @@ pub struct Blocks {
     /// The LMDB file of an earlier release, until it is converted.
     legacy: RwLock<Option<Arc<Reader>>>,
     ballast: Ballast,
+    /// How far new blocks may exceed the limits, because that much trash can go in their place.
+    overdraft_bytes: AtomicU64,
     pub(crate) leases: Leases,
     pub health: Health,
 }
@@ -113,6 +116,7 @@ impl Blocks {
             reclaiming: Mutex::new(()),
             legacy: RwLock::new(legacy.map(Arc::new)),
             ballast,
+            overdraft_bytes: AtomicU64::new(0),
             health: Health::new(leases.clone(), doubt),
             leases,
         };
@@ -140,6 +144,39 @@ impl Blocks {
     /// Returns how many more bytes of blocks the limits and the file systems allow.
     pub fn space(&self) -> u64 {
         (0..self.disks.len()).fold(0, |sum, disk| self.space_on(disk).saturating_add(sum))
+    }
+
+    /// Returns how many more bytes the file systems allow, whatever the limits are.
+    pub(crate) fn disk_space(&self) -> u64 {
+        let disks = self.disks.iter().filter(|disk| disk.max_bytes > 0);
+        let spaces = disks.map(|disk| disk.free_bytes().saturating_sub(DISK_RESERVE_BYTES));
+        spaces.fold(0, u64::saturating_add)
+    }
+
+    /// Returns by how much the directories that take new blocks exceed their limits.
+    pub(crate) fn overdrawn_bytes(&self) -> u64 {
+        let disks = self.disks.iter().enumerate();
+        let in_use = disks.filter(|(_, disk)| disk.max_bytes > 0);
+        let excesses = in_use.map(|(i, disk)| self.used_on(i).saturating_sub(disk.max_bytes));
+        excesses.sum()
+    }
+
+    /// Lets new blocks exceed the limits by this much in all.
+    pub(crate) fn set_overdraft(&self, n_bytes: u64) {
+        self.overdraft_bytes.store(n_bytes, Ordering::Relaxed);
+    }
+
+    /// Returns how many more bytes a disk may get with the overdraft, or zero if there is none.
+    fn space_with_overdraft_on(&self, disk: usize) -> u64 {
+        let overdraft_bytes = self.overdraft_bytes.load(Ordering::Relaxed);
+        if overdraft_bytes == 0 || self.disks[disk].max_bytes == 0 {
+            return 0;
+        }
+
+        let n_left = overdraft_bytes.saturating_sub(self.overdrawn_bytes());
+        let on_disk = self.disks[disk].free_bytes();
+        let allowed = self.space_on(disk).saturating_add(n_left);
+        allowed.min(on_disk.saturating_sub(DISK_RESERVE_BYTES))
     }
 
     fn used_on(&self, disk: usize) -> u64 {

@@ -42,9 +42,14 @@ const BATCH: usize = 1024;
 const WASTE_DIVISOR: u64 = 4;
 /// The [rank] of a pinned block.
 const FOREVER: u64 = u64::MAX;
+/// The [rank] of a block that only a running upload keeps.
+const PROVISIONAL: u64 = FOREVER - 1;
 
 /// Maximum number of pins that a message names.
 const MAX_NAMED_PINS: usize = 20;
+
+/// Says whether a DAG is pinned only until its upload ends. It may perform blocking I/O.
+pub type IsProvisional = Box<dyn Fn(&Cid) -> bool + Send + Sync>;
 
 /// The settings and counters of garbage collection.
 pub struct Collector {
@@ -53,6 +58,7 @@ pub struct Collector {
     running: Mutex<Option<auto::Attempt>>,
     gate: gate::Gate,
     trash: OnceLock<TrashList>,
+    is_provisional: OnceLock<IsProvisional>,
     survey: survey::Survey,
     has_kept_garbage: AtomicBool,
     /// How often missing blocks have turned out to be leaves, which restrict no collection.
@@ -68,6 +74,7 @@ impl Collector {
             running: Mutex::default(),
             gate: gate::Gate::default(),
             trash: OnceLock::new(),
+            is_provisional: OnceLock::new(),
             survey: survey::Survey::default(),
             has_kept_garbage: AtomicBool::new(false),
             n_leaf_records: AtomicU64::new(0),
@@ -85,6 +92,11 @@ impl Collector {
     /// call has an effect.
     pub fn set_trash(&self, list: TrashList) {
         let _ = self.trash.set(list);
+    }
+
+    /// Names the pins for which no trash is given up. Only the first call has an effect.
+    pub fn set_provisional(&self, is_provisional: IsProvisional) {
+        let _ = self.is_provisional.set(is_provisional);
     }
 
     /// Returns whether the last collection has met a missing DAG node.
@@ -110,6 +122,7 @@ pub fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), Error> {
     collection.sweep(FOREVER, &mut removed)?;
     let gap = collection.end();
     repo.collector().survey.set_reclaimable(0);
+    repo.blocks().set_overdraft(0);
 
     compact_packs(repo, WASTE_DIVISOR);
     repo.pins().forget_unpins(repo.leases().stamp())?;

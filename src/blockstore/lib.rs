@@ -278,7 +278,8 @@ impl Repo {
     }
 
     /// Stores blocks durably. The caller must have verified them against their CIDs. If they do not
-    /// fit and automatic collection is on, garbage is collected first.
+    /// fit and automatic collection is on, garbage is collected first, and they may then exceed the
+    /// limit by the size of the trash.
     pub fn put(&self, blocks: &[Block]) -> Result<(), Error> {
         self.put_within(blocks, false)
     }

@@ -355,6 +355,8 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), E
     node.set_holders(Box::new(cluster.holders()));
     node.set_cluster(super::embedded::cluster_view(cluster));
     node.store().set_trash(super::embedded::trash(cluster));
+    let is_provisional = peer::provisional_pins_of(cluster);
+    node.store().set_provisional(Box::new(is_provisional));
     node.set_collection_gate(Box::new(cluster.collection_gate()));
     super::links::serve_on_gateway(cluster, node);
     Ok(())

@@ -124,7 +124,7 @@ pub(super) fn trash(cluster: &peer::Cluster) -> blockstore::gc::TrashList {
     let to_removal = |dag: peer::TrashedDag| blockstore::gc::Removal {
         root: dag.root,
         stamp: u64::try_from(dag.removed_at.unix_nanos() / 1000).unwrap_or(0),
-        is_of_guest: dag.is_of_guest,
+        is_of_guest: dag.guest.is_some(),
     };
     Box::new(move |is_stored| Ok(list(is_stored)?.into_iter().map(to_removal).collect()))
 }

@@ -94,6 +94,23 @@ impl Client {
         result.inspect_err(|_| metrics::BLOCKS_PUT_ERRORS.inc())
     }
 
+    /// Like [`Self::block_stream`], for blocks that nothing else protects. The embedded node gets
+    /// them in one request, because it collects no block of a request that is still running.
+    pub async fn unpinned_block_stream(
+        &self,
+        mut blocks: mpsc::Receiver<Vec<Block>>,
+    ) -> Result<(), Error> {
+        if !self.is_embedded() {
+            return self.block_stream(blocks).await;
+        }
+
+        let _event = self.event_at_end();
+        let first = blocks.recv().await.ok_or(Error::NoBlocks)?;
+        metrics::BLOCKS_PUT.inc();
+        let result = Box::pin(self.import_rest(first, blocks)).await;
+        result.inspect_err(|_| metrics::BLOCKS_PUT_ERRORS.inc())
+    }
+
     /// Stores blocks that use the same hash function, with one `block/put` request.
     pub async fn put_blocks(&self, blocks: Vec<Block>) -> Result<(), Error> {
         let _event = self.event_at_end();

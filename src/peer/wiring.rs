@@ -28,6 +28,7 @@ use super::ipfs::temp_pins::TempPinReleaser;
 use super::jobs::conflicts::Conflicts;
 use super::jobs::events::EventDispatcher;
 use super::jobs::expiry::Expiry;
+use super::jobs::guest_garbage::GuestGarbage;
 use super::jobs::shard_keeper::ShardKeeper;
 use super::jobs::successors::Successors;
 use super::jobs::undo::Undo;
@@ -176,7 +177,14 @@ impl Components {
         });
 
         let tokens = Arc::default();
-        let quotas = Quotas::new(peer, &args.config, &args.consensus, &tokens, &args.tasks);
+        let quotas = Quotas::new(
+            peer,
+            &args.config,
+            &args.consensus,
+            &args.ipfs,
+            &tokens,
+            &args.tasks,
+        );
         let handles = Handles {
             peer,
             config: Arc::new(args.config),
@@ -318,6 +326,7 @@ impl Components {
         );
         let alerts = Alerts::new(&handles, &members);
         let repos = Repos::new(&handles, &members, &daemons, &health, &undo);
+        GuestGarbage::start(&handles, args.db.clone(), &daemons, &repos);
 
         let dispatcher = EventDispatcher::new(
             &handles,

@@ -90,6 +90,10 @@ pub const ARCHIVE_CLEANED_AT: &[u8] = b"archive/cleaned";
 /// pointed to, and the highest `sequences` of its IPNS keys.
 pub const FOLLOWED_SOURCE_PREFIX: &[u8] = b"followed source/";
 
+/// Quotas: JSON that gives for each guest's party how many bytes she has left `here` and
+/// `elsewhere` since the last garbage collection.
+pub const QUOTA_GARBAGE: &[u8] = b"quota garbage";
+
 // The following keys belong to the pin tracker and the Kubo client.
 
 /// Tracker: the pinset key after which the background comparison with the IPFS daemon resumes.

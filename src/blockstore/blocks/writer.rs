@@ -438,10 +438,13 @@ fn space_for(store: &Blocks, disk: usize, job: &Job, space: u64) -> u64 {
         store.disks[disk]
             .free_bytes()
             .saturating_sub(COMPACTION_RESERVE_BYTES)
-    } else if job.uses_reserve {
-        store.space_with_reserve_on(disk)
-    } else {
+    } else if job.home.is_some() {
         space
+    } else if job.uses_reserve {
+        let with_reserve = store.space_with_reserve_on(disk);
+        with_reserve.max(store.space_with_overdraft_on(disk))
+    } else {
+        space.max(store.space_with_overdraft_on(disk))
     }
 }
 

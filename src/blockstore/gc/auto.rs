@@ -4,6 +4,9 @@
 //! A collection removes all old garbage, and then further blocks in the order of their
 //! [rank](super::rank) until it has reached its goal. Above the watermark, the goal is to get below
 //! it. Blocks within the grace period go only if a write does not fit, or the repository is full.
+//!
+//! No trash goes for a running upload, which may still fail. The upload gets an *overdraft* instead:
+//! it may exceed the limit by the size of the trash. The trash goes once the upload is pinned.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -13,7 +16,8 @@ use cluster_types::go::size;
 use tracing::{info, warn};
 
 use super::marking::Tally;
-use super::{Collection, WASTE_DIVISOR, compact_packs, rank};
+use super::rank::Kind;
+use super::{Collection, WASTE_DIVISOR, compact_packs};
 use crate::lease::stamp_before;
 use crate::{Error, Repo};
 
@@ -45,15 +49,17 @@ impl Policy {
 /// An automatic collection that has ended.
 pub(super) struct Attempt {
     was_enough: bool,
+    has_overdraft: bool,
     ended_at: Instant,
     took: Duration,
     was_urgent: bool,
     causes: Causes,
 }
 
-/// The values of which one changes if blocks become garbage.
+/// The values of which one changes if blocks become garbage, or an upload is pinned.
 #[derive(PartialEq, Eq)]
 struct Causes {
+    n_pins: u64,
     n_unpins: u64,
     used_bytes: u64,
     n_leaf_records: u64,
@@ -63,6 +69,7 @@ struct Causes {
 impl Causes {
     fn of(repo: &Repo) -> Self {
         Self {
+            n_pins: repo.pins().n_pins(),
             n_unpins: repo.pins().n_unpins(),
             used_bytes: repo.stat().n_bytes,
             n_leaf_records: repo.collector().n_leaf_records.load(Ordering::Relaxed),
@@ -72,10 +79,14 @@ impl Causes {
 }
 
 impl Attempt {
-    fn is_worth_repeating(&self, repo: &Repo, is_urgent: bool) -> bool {
+    fn is_worth_repeating(&self, repo: &Repo, is_urgent: bool, is_refused: bool) -> bool {
         let causes = Causes::of(repo);
         let elapsed = self.ended_at.elapsed();
         let has_rested = elapsed >= self.took * BACKOFF_FACTOR;
+        // An overdrawn repository looks full for as long as its upload runs.
+        if self.has_overdraft && !is_refused {
+            return has_rested && (causes != self.causes || elapsed >= MIN_BACKOFF);
+        }
         if self.was_enough {
             return is_urgent || has_rested;
         }
@@ -92,18 +103,47 @@ impl Attempt {
 struct Usage {
     used: u64,
     free: u64,
+    /// How far it exceeds its limit. Either this or `free` is zero.
+    overdrawn: u64,
+    /// What its disks allow, whatever the limit is.
+    free_on_disk: u64,
 }
 
 impl Usage {
     fn of(repo: &Repo) -> Self {
+        let space = repo.blocks().space();
+        let excess = repo.blocks().overdrawn_bytes();
         Self {
             used: repo.stat().n_bytes,
-            free: repo.blocks().space(),
+            free: space.saturating_sub(excess),
+            overdrawn: excess.saturating_sub(space),
+            free_on_disk: repo.blocks().disk_space(),
+        }
+    }
+
+    /// Returns the usage as it would be if the running uploads failed. They have written what a
+    /// tally does not count, including the blocks that are newer than it.
+    fn without_uploads(self, tally: &Tally) -> Self {
+        let used = self
+            .used
+            .min(tally.n_kept_bytes + tally.n_removable_bytes());
+        Self {
+            used,
+            free: self.capacity().saturating_sub(used),
+            overdrawn: used.saturating_sub(self.capacity()),
+            ..self
         }
     }
 
     fn capacity(self) -> u64 {
-        self.used.saturating_add(self.free)
+        let n_bytes = self.used.saturating_add(self.free);
+        n_bytes.saturating_sub(self.overdrawn)
+    }
+
+    /// Returns how many bytes must go until `n_bytes` are free.
+    fn lack_of(self, n_bytes: u64) -> u64 {
+        let n_wanted_bytes = n_bytes.saturating_add(self.overdrawn);
+        n_wanted_bytes.saturating_sub(self.free)
     }
 
     /// Returns the free space below which the repository counts as full. It is left for pins that
@@ -126,14 +166,14 @@ impl Usage {
 #[derive(Clone, Copy)]
 struct Goal {
     watermark_percent: u64,
-    /// The free space for which it gives up even recent blocks.
+    /// The free space for which it gives up even recent garbage. It is zero unless it is urgent.
     min_free_bytes: u64,
 }
 
 impl Goal {
-    fn is_reached(self, usage: Usage) -> bool {
+    fn is_reached(self, usage: Usage, overdraft_bytes: u64) -> bool {
         if self.min_free_bytes > 0 {
-            usage.free >= self.min_free_bytes
+            usage.lack_of(self.min_free_bytes) <= overdraft_bytes
         } else {
             usage.excess_over(self.watermark_percent) == 0
         }
@@ -146,16 +186,23 @@ impl Goal {
             0 => 0,
             n_bytes => n_bytes.saturating_add(slack_bytes),
         };
-        let n_urgent_bytes = with_slack(self.min_free_bytes.saturating_sub(usage.free));
-        let n_excess_bytes = with_slack(usage.excess_over(self.watermark_percent));
+        let settled = usage.without_uploads(tally);
+        let n_urgent_bytes = with_slack(usage.lack_of(self.min_free_bytes));
+        let n_excess_bytes = with_slack(settled.excess_over(self.watermark_percent));
+
+        // A disk has no overdraft, so there the trash must make way at once.
+        let n_lacking_on_disk = self.min_free_bytes.saturating_sub(usage.free_on_disk);
+        let n_lacking_in_limit = settled.lack_of(self.min_free_bytes.min(usage.headroom()));
+        let n_trash_bytes = with_slack(n_lacking_on_disk.max(n_lacking_in_limit));
 
         let mut n_freed_bytes = 0;
         let mut last = None;
         while let Some(next) = tally.by_rank.first_entry() {
-            let n_wanted_bytes = match *next.key() {
-                rank::GARBAGE => u64::MAX,
-                rank if rank::is_recent(rank) => n_urgent_bytes,
-                _ => n_urgent_bytes.max(n_excess_bytes),
+            let n_wanted_bytes = match Kind::of(*next.key()) {
+                Kind::OldGarbage => u64::MAX,
+                Kind::RecentGarbage => n_urgent_bytes,
+                Kind::OldTrash => n_trash_bytes.max(n_excess_bytes),
+                Kind::RecentTrash => n_trash_bytes,
             };
             if n_freed_bytes >= n_wanted_bytes {
                 break;
@@ -189,7 +236,7 @@ pub fn reclaimable_bytes(repo: &Repo) -> u64 {
     let n_bytes = repo.collector().survey.n_reclaimable_bytes();
     let n_bytes = n_bytes.min(usage.used);
 
-    let is_enough = usage.free.saturating_add(n_bytes) >= usage.headroom();
+    let is_enough = n_bytes >= usage.lack_of(usage.headroom());
     let can_collect = !repo.has_lost_pins() && repo.blocks().outage().is_none();
     if is_enough && can_collect && repo.write_fault().is_none() {
         n_bytes
@@ -213,12 +260,16 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
     }
 
     let is_urgent = usage.free < usage.headroom().max(needed_bytes);
+    if !is_urgent {
+        repo.blocks().set_overdraft(0);
+    }
+
     let is_due = is_urgent || usage.excess_over(policy.watermark_percent) > 0;
     if !is_due {
         return;
     }
     if let Some(last) = &*last
-        && !last.is_worth_repeating(repo, is_urgent)
+        && !last.is_worth_repeating(repo, is_urgent, needed_bytes > 0)
     {
         return;
     }
@@ -239,7 +290,10 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
             0
         },
     };
-    match collect(repo, goal, started_at) {
+    let mut overdraft_bytes = 0;
+    let collected = collect(repo, goal, started_at, &mut overdraft_bytes);
+    repo.blocks().set_overdraft(overdraft_bytes);
+    match collected {
         Ok(()) | Err(Error::Stopped) => {}
         Err(cause) => warn!(target: "node", "automatic garbage collection: {cause}"),
     }
@@ -251,7 +305,8 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
     }
 
     *last = Some(Attempt {
-        was_enough: goal.is_reached(after),
+        was_enough: goal.is_reached(after, overdraft_bytes),
+        has_overdraft: overdraft_bytes > 0,
         ended_at: Instant::now(),
         took: started_at.elapsed(),
         was_urgent: is_urgent,
@@ -273,8 +328,14 @@ pub(crate) fn forget_old_unpins(repo: &Repo) -> Result<(), Error> {
     repo.pins().forget_unpins(stamp_before(grace(repo)))
 }
 
-/// Removes the old garbage, and as many further blocks as the goal needs.
-fn collect(repo: &Repo, goal: Goal, started_at: Instant) -> Result<(), Error> {
+/// Removes the old garbage, and as many further blocks as the goal needs. Sets `overdraft_bytes` if
+/// running uploads need the place of the trash, also if it then reports a missing DAG node.
+fn collect(
+    repo: &Repo,
+    goal: Goal,
+    started_at: Instant,
+    overdraft_bytes: &mut u64,
+) -> Result<(), Error> {
     if repo.has_lost_pins() {
         return Err(Error::message(
             "it is suspended because pins may be lost; see `ipfs-cluster-ctl health summary`",
@@ -308,6 +369,10 @@ fn collect(repo: &Repo, goal: Goal, started_at: Instant) -> Result<(), Error> {
         if max_rank.is_none() || has_room || repo.blocks().outage().is_some() {
             break;
         }
+    }
+
+    if Usage::of(repo).free < goal.min_free_bytes {
+        *overdraft_bytes = tally.n_removable_bytes();
     }
 
     let survey = &repo.collector().survey;

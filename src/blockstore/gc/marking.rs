@@ -10,7 +10,7 @@ use std::time::Duration;
 use cluster_types::Cid;
 
 use super::rank::{Ranking, Uses};
-use super::{FOREVER, MAX_NAMED_PINS, describe_obstacles, empty_directory};
+use super::{FOREVER, MAX_NAMED_PINS, PROVISIONAL, describe_obstacles, empty_directory};
 use crate::blocks::Entry;
 use crate::lease::{Leased, key, stamp_before};
 use crate::local_walk::{Found, LocalWalk, scratch_failed};
@@ -28,6 +28,8 @@ enum Root {
     Mfs(Cid, u64),
     /// An operation is using the DAG, which may be incomplete.
     Leased,
+    /// A pin, with its stamp, or a lease that lasts only until an upload ends.
+    Provisional(Cid, Option<u64>),
     /// The DAG is no longer pinned. The number is its rank in the trash, or the stamp of its unpin.
     Unpinned(u64),
 }
@@ -37,6 +39,7 @@ impl Root {
     fn mark(&self) -> u64 {
         match self {
             Self::Unpinned(mark) => *mark,
+            Self::Provisional(..) => PROVISIONAL,
             Self::Pin(..) | Self::Mfs(..) | Self::Leased => FOREVER,
         }
     }
@@ -55,7 +58,7 @@ impl Gaps {
     /// Records a missing block that may have links, unless its DAG is allowed to be incomplete.
     fn record(&mut self, cid: &Cid, root: &Root, was_stored: bool) {
         let (stamp, what) = match *root {
-            Root::Pin(pin, stamp) => {
+            Root::Pin(pin, stamp) | Root::Provisional(pin, Some(stamp)) => {
                 if self.pins.len() <= MAX_NAMED_PINS {
                     self.pins.insert(pin);
                 }
@@ -64,7 +67,7 @@ impl Gaps {
             Root::Mfs(mfs, stamp) if was_stored || mfs == *cid => {
                 (stamp, format!("{mfs}, which is the MFS root"))
             }
-            Root::Mfs(..) | Root::Leased | Root::Unpinned(_) => return,
+            Root::Mfs(..) | Root::Leased | Root::Provisional(_, None) | Root::Unpinned(_) => return,
         };
 
         if self.newest.as_ref().is_none_or(|(other, _)| *other < stamp) {
@@ -94,13 +97,18 @@ pub(super) struct Tally {
     pub(super) by_rank: BTreeMap<u64, u64>,
     /// The part of them that probably awaits its pin.
     pub(super) n_fresh_bytes: u64,
+    /// The size of the blocks that stay, without those of running uploads.
+    pub(super) n_kept_bytes: u64,
 }
 
 impl Tally {
+    pub(super) fn n_removable_bytes(&self) -> u64 {
+        self.by_rank.values().sum()
+    }
+
     /// Returns the size of the blocks that count as free space.
     pub(super) fn n_reclaimable_bytes(&self) -> u64 {
-        let n_bytes: u64 = self.by_rank.values().sum();
-        n_bytes.saturating_sub(self.n_fresh_bytes)
+        self.n_removable_bytes().saturating_sub(self.n_fresh_bytes)
     }
 }
 
@@ -138,10 +146,17 @@ impl<'a> Marking<'a> {
             }
         });
 
+        let check = repo.collector().is_provisional.get();
+        let is_provisional = |root: &Cid| check.is_some_and(|check| check(root));
+        let mut provisional = Vec::new();
+
         for pin in repo.pins().stamped() {
             let pin = pin?;
             match pin.pin.kind {
                 PinKind::Direct => set_mark(&marks, &pin.cid, FOREVER),
+                PinKind::Recursive if is_provisional(&pin.cid) => {
+                    provisional.push((pin.cid, Some(pin.complete_at)));
+                }
                 PinKind::Recursive => {
                     walk.add(pin.cid, Rc::new(Root::Pin(pin.cid, pin.complete_at)))?;
                 }
@@ -159,7 +174,16 @@ impl<'a> Marking<'a> {
         }
 
         for root in &leased.roots {
-            walk.add(*root, Rc::new(Root::Leased))?;
+            if is_provisional(root) {
+                provisional.push((*root, None));
+            } else {
+                walk.add(*root, Rc::new(Root::Leased))?;
+            }
+        }
+        walk.finish()?;
+
+        for (root, stamp) in provisional {
+            walk.add(root, Rc::new(Root::Provisional(root, stamp)))?;
         }
         walk.finish()?;
 
@@ -192,23 +216,50 @@ impl<'a> Marking<'a> {
         let fresh_since = stamp_before(PIN_DELAY);
         let mut tally = Tally::default();
 
-        self.for_each_removable(|block| {
-            if self.repo.blocks().is_present(&block.entry) {
-                let n_bytes = block.entry.n_bytes();
+        self.for_each_block(|block| {
+            if !self.repo.blocks().is_present(&block.entry) {
+                return Ok(());
+            }
+
+            let n_bytes = block.entry.n_bytes();
+            if self.is_removable(&block) {
                 *tally.by_rank.entry(block.rank).or_default() += n_bytes;
                 if block.is_unused && block.entry.touched >= fresh_since {
                     tally.n_fresh_bytes += n_bytes;
                 }
+            } else if !self.is_being_uploaded(&block) {
+                tally.n_kept_bytes += n_bytes;
             }
             Ok(())
         })?;
         Ok(tally)
     }
 
+    fn is_removable(&self, block: &Ranked) -> bool {
+        block.rank < PROVISIONAL && self.may_remove(&block.entry)
+    }
+
+    fn is_being_uploaded(&self, block: &Ranked) -> bool {
+        let is_leased = block.entry.touched >= self.horizon;
+        block.rank == PROVISIONAL || block.rank != FOREVER && is_leased
+    }
+
     /// Visits the blocks that may be removed, in the order of the index.
     pub(super) fn for_each_removable(
         &self,
-        mut visit: impl FnMut(Removable) -> Result<(), Error>,
+        mut visit: impl FnMut(Ranked) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.for_each_block(|block| {
+            if self.is_removable(&block) {
+                visit(block)?;
+            }
+            Ok(())
+        })
+    }
+
+    fn for_each_block(
+        &self,
+        mut visit: impl FnMut(Ranked) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut marks = paged(Vec::new(), |after| self.marks.page(after)).peekable();
         let mut previous = Vec::new();
@@ -231,21 +282,19 @@ impl<'a> Marking<'a> {
             }
 
             let rank = self.ranking.of_block(entry.touched, &uses);
-            if rank != FOREVER && self.may_remove(&entry) {
-                visit(Removable {
-                    key,
-                    entry,
-                    rank,
-                    is_unused: uses.is_unused(),
-                })?;
-            }
+            visit(Ranked {
+                key,
+                entry,
+                rank,
+                is_unused: uses.is_unused(),
+            })?;
         }
         Ok(())
     }
 }
 
-/// A block that nothing keeps.
-pub(super) struct Removable {
+/// A stored block and its rank.
+pub(super) struct Ranked {
     pub(super) key: Vec<u8>,
     pub(super) rank: u64,
     entry: Entry,

@@ -5,10 +5,11 @@
 //! | class | blocks |
 //! | --- | --- |
 //! | 0 | garbage that is older than the grace period |
-//! | 1, 2 | older removals in the trash: first those of guests, and then the others |
-//! | 3 | guests' removals within the grace period |
-//! | 4 | everything else within the grace period |
+//! | 1 | garbage that was written or unpinned within the grace period |
+//! | 2, 3 | older removals in the trash: first those of guests, and then the others |
+//! | 4, 5 | removals within the grace period, in the same order |
 //!
+//! *Garbage* is what no removal in the trash has, so it cannot be restored.
 //! A block that several removals share has the highest of their ranks.
 
 use std::time::Duration;
@@ -25,10 +26,11 @@ const STAMP_MASK: u64 = (1 << STAMP_BITS) - 1;
 /// ranks.
 const AGE_BITS: u32 = 5;
 
-const OLD_GUEST_CLASS: u64 = 1;
-const OLD_CLASS: u64 = 2;
-const RECENT_GUEST_CLASS: u64 = 3;
-const RECENT_CLASS: u64 = 4;
+const RECENT_GARBAGE_CLASS: u64 = 1;
+const OLD_GUEST_CLASS: u64 = 2;
+const OLD_CLASS: u64 = 3;
+const RECENT_GUEST_CLASS: u64 = 4;
+const RECENT_CLASS: u64 = 5;
 
 /// The rank of old garbage.
 pub(super) const GARBAGE: u64 = 0;
@@ -102,17 +104,16 @@ impl Ranking {
     /// Returns the rank of a block that was last written at the stamp `written_at`.
     pub(super) fn of_block(self, written_at: u64, uses: &Uses) -> u64 {
         let used_at = written_at.max(uses.unpinned_at);
-        let by_age = if used_at < self.grace_start {
-            GARBAGE
-        } else {
-            rank(RECENT_CLASS, self.round_up(used_at))
-        };
+        if used_at < self.grace_start {
+            return uses.rank.unwrap_or(GARBAGE);
+        }
 
         match uses.rank {
             // The writes before a removal were those of the removed pin.
-            Some(rank) if used_at <= rank & STAMP_MASK => rank,
-            Some(rank) => rank.max(by_age),
-            None => by_age,
+            Some(own) if used_at <= own & STAMP_MASK => own,
+            // A later write gives a block of the trash a new grace period.
+            Some(own) => own.max(rank(RECENT_GUEST_CLASS, self.round_up(used_at))),
+            None => rank(RECENT_GARBAGE_CLASS, self.round_up(used_at)),
         }
     }
 
@@ -123,9 +124,24 @@ impl Ranking {
     }
 }
 
-/// Returns whether the blocks of a rank are within the grace period.
-pub(super) const fn is_recent(rank: u64) -> bool {
-    rank >> STAMP_BITS >= RECENT_GUEST_CLASS
+/// What the blocks of a rank are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    OldGarbage,
+    RecentGarbage,
+    OldTrash,
+    RecentTrash,
+}
+
+impl Kind {
+    pub(super) const fn of(rank: u64) -> Self {
+        match rank >> STAMP_BITS {
+            GARBAGE => Self::OldGarbage,
+            RECENT_GARBAGE_CLASS => Self::RecentGarbage,
+            OLD_GUEST_CLASS | OLD_CLASS => Self::OldTrash,
+            _ => Self::RecentTrash,
+        }
+    }
 }
 
 fn rank(class: u64, stamp: u64) -> u64 {

@@ -443,9 +443,72 @@ fn recent_removals_go_last_and_a_guest_goes_first_among_them() {
     assert_eq!(repo.stat().n_objects, 32, "the watermark spares both");
 
     let _lease = repo.leases().acquire(None);
-    file(&repo, 3, 25);
+    pin(&repo, &file(&repo, 3, 25));
+    collect_now(&repo);
     assert_eq!(n_stored(&repo, &guests), 0);
     assert_eq!(n_stored(&repo, &operators), 16);
+    assert!(repo.stat().n_bytes < 1_000_000);
+}
+
+/// Runs the background check of the space, without the pause after the last collection.
+fn collect_now(repo: &Repo) {
+    *repo.collector().running.lock() = None;
+    make_space(repo, 0);
+}
+
+#[test]
+fn ended_uploads_without_a_pin_go_before_old_and_recent_trash() {
+    let (_dir, repo) = automatic(3600);
+    let [old, recent] = [1, 2].map(|seed| file(&repo, seed, 5));
+    fill_trash(&repo, &[(&old, 7200, false), (&recent, 0, false)]);
+
+    for seed in 3..12 {
+        let lease = repo.leases().acquire(None);
+        let upload = file(&repo, seed, 15);
+        // Half of them have had a temporary pin.
+        if seed % 2 == 0 {
+            pin(&repo, &upload);
+            repo.pins().remove(upload[15].cid, true).unwrap();
+        }
+        drop(lease);
+
+        collect_now(&repo);
+        assert_eq!([&old, &recent].map(|it| n_stored(&repo, it)), [6, 6]);
+    }
+}
+
+#[test]
+fn upload_that_cannot_fit_leaves_the_trash() {
+    for (grace_seconds, has_temp_pins) in [(0, false), (0, true), (3600, false), (3600, true)] {
+        let (_dir, repo) = automatic(grace_seconds);
+        let trashed = file(&repo, 1, 15);
+        fill_trash(&repo, &[(&trashed, 0, false)]);
+        repo.collector().set_provisional(Box::new(|_| true));
+
+        let lease = (!has_temp_pins).then(|| repo.leases().acquire(None));
+        let mut temp_pins = Vec::new();
+        for seed in 2000.. {
+            let _lease = repo.leases().acquire(None);
+            let segment = [noise(seed, 90_000)];
+            if repo.put(&segment).is_err() {
+                break;
+            }
+            if has_temp_pins {
+                pin(&repo, &segment);
+                temp_pins.push(segment[0].cid);
+            }
+            collect_now(&repo);
+        }
+        assert_eq!(repo.stat().n_objects, 16 + 11, "it got the whole limit");
+
+        drop(lease);
+        for root in temp_pins {
+            repo.pins().remove(root, true).unwrap();
+        }
+        collect_now(&repo);
+        assert_eq!(n_stored(&repo, &trashed), 16);
+        assert!(repo.stat().n_bytes < 1_000_000);
+    }
 }
 
 #[test]

@@ -143,6 +143,13 @@ impl StoreMonitor {
         }
     }
 
+    /// Names the pins of running uploads, for which the node gives up no trash.
+    pub fn set_provisional(&self, is_provisional: gc::IsProvisional) {
+        if let Some(repo) = self.repo.upgrade() {
+            repo.collector().set_provisional(is_provisional);
+        }
+    }
+
     /// Subscribes to the roots of the node's pins that lack blocks. The node fetches the missing
     /// blocks itself, and then publishes a shorter list.
     pub fn damaged_pins(&self) -> watch::Receiver<Arc<[Cid]>> {

@@ -52,7 +52,7 @@ pub(crate) struct CollectionGate {
     placement: Placement,
     tracker: Tracker,
     ipfs: kubo::Client,
-    keeper: BlockKeeper,
+    pub(super) keeper: BlockKeeper,
     /// Makes requested collections wait for each other.
     turn: Semaphore,
     /// The protection of the requested collection that is running. The lock is never held across
@@ -231,6 +231,15 @@ impl CollectionGate {
             return None;
         }
         Some(report.unconfirmed?.iter().map(|pin| pin.cid).collect())
+    }
+}
+
+impl CollectionPermit<'_> {
+    /// Makes the embedded node spare further DAGs.
+    pub(super) fn spare(&self, roots: &[Cid]) {
+        if let Some(protection) = &mut *self.gate.running.lock() {
+            protection.roots.extend(roots);
+        }
     }
 }
 

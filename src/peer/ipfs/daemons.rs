@@ -29,6 +29,7 @@ use crate::internal_error;
 use crate::membership::PING;
 use crate::membership::members::MemberClient;
 use crate::memory::{Memory, Share};
+use crate::quotas::Quotas;
 use crate::transfers::{Transfer, Transfers, holding};
 
 /// The commands that a trusted peer may run on this peer's daemon with any options. None of them
@@ -67,6 +68,9 @@ const IMPORT_SETTINGS: &str = "config?arg=Import";
 /// Asks whether uploads wait for the daemon's garbage collection. The response is a JSON boolean.
 const COLLECTING_QUERY: &str = "repo/collecting";
 
+/// Says that guests have left blocks in the daemon, which the peer then collects.
+pub(crate) const GUEST_GARBAGE_QUERY: &str = "repo/guest-garbage";
+
 /// The response headers that describe a command's output.
 const HEADERS: [&str; 4] = [
     "content-type",
@@ -97,6 +101,7 @@ pub(crate) struct Daemons {
     members: Arc<MemberClient>,
     memory: Memory,
     transfers: Arc<Transfers>,
+    quotas: Arc<Quotas>,
     /// Whether a task is about to store the empty block.
     is_preparing: AtomicBool,
     /// The blocks of this peer's daemon, if that is the embedded node.
@@ -118,6 +123,7 @@ impl Daemons {
             members: Arc::clone(members),
             memory: handles.memory.clone(),
             transfers: Arc::clone(&handles.transfers),
+            quotas: Arc::clone(&handles.quotas),
             is_preparing: AtomicBool::new(false),
             embedded_blocks: OnceLock::new(),
         })
@@ -277,6 +283,11 @@ impl Daemons {
 
         if command == COLLECTING_QUERY {
             return Ok(json_output(self.ipfs.is_collecting().to_string()));
+        }
+
+        if command == GUEST_GARBAGE_QUERY {
+            self.quotas.request_collection();
+            return Ok(json_output("null".to_owned()));
         }
 
         if command == PRIVACY_QUERY {

@@ -1,4 +1,4 @@
-//! Keeps the blocks of incomplete pins during one garbage collection.
+//! Keeps the blocks of incomplete pins, or those of the trash, during one garbage collection.
 //!
 //! Kubo gets temporary pins that link to the blocks that it has, as for an upload. The embedded
 //! node is told which DAGs to spare, so it needs no free space for that.
@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use cluster_api::Error;
-use cluster_types::{Cid, KeptBlocks, PeerId};
+use cluster_types::{Cid, KeptBlocks, PeerId, Pin};
 use custody::Intent;
 use futures::{StreamExt as _, future, stream};
 use ipld::adder::TempPinBuilder;
@@ -114,6 +114,29 @@ impl BlockKeeper {
         }
         warn!(target: "cluster", "unfinished downloads cannot be kept: {}", cause.message);
         Ok(Protection::default())
+    }
+
+    /// Protects what the daemon has of removed pins.
+    pub(super) async fn keep_removed(&self, roots: Vec<Cid>) -> Result<Protection, Error> {
+        let nobody = BlockSurvey::new(&self.daemons, Vec::new());
+        let mut protection = Protection::default();
+
+        for root in roots {
+            let mut walk = PartialWalk::new(self.peer, &nobody, &Pin::new(root));
+            while let Some(blocks) = walk.next_blocks().await? {
+                self.add(&mut protection, blocks).await?;
+            }
+        }
+
+        if !protection.links.is_empty() {
+            self.pin_links(&mut protection).await?;
+        }
+        Ok(protection)
+    }
+
+    /// Returns whether the daemon has a block.
+    pub(super) async fn has(&self, cid: &Cid) -> Result<bool, Error> {
+        Ok(self.daemons.size_of_block(self.peer, cid).await?.is_some())
     }
 
     async fn is_worth_keeping(&self, dag: &UnpinnedDag, others: &BlockSurvey) -> bool {

@@ -17,4 +17,5 @@ pub(super) mod orphans;
 pub(super) mod partial_dag;
 mod reader;
 pub(super) mod repos;
+mod spared_trash;
 pub(super) mod temp_pins;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cluster_api::Result;
 use cluster_config as config;
-use cluster_types::{GcReport, IpfsRepoStat, KeptBlocks, PeerId, RepoGc, TrackerStatus};
+use cluster_types::{GcReport, IpfsRepoStat, KeptBlocks, Party, PeerId, RepoGc, TrackerStatus};
 use futures::{StreamExt as _, future, stream};
 use members::Membership;
 use net::rpc::{self, Call, NOTHING};
@@ -17,11 +17,13 @@ use tracing::{debug, error, info};
 
 use super::collection_gate::CollectionGate;
 use super::daemons::Daemons;
+use super::spared_trash::SparedTrash;
 use crate::handles::Handles;
 use crate::health::Health;
 use crate::internal_error;
 use crate::jobs::undo::Undo;
 use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
+use crate::quotas::Quotas;
 
 /// How long a garbage collection waits to become safe before it is refused.
 const GATE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -192,6 +194,31 @@ impl Repos {
             error: String::new(),
         };
         Ok((removed, permit.kept))
+    }
+
+    /// Like [`Self::gc_local`], but keeps the trash, and that of a guest within her quota. Returns
+    /// how much each guest keeps.
+    pub(crate) async fn gc_sparing_trash(&self, quotas: &Quotas) -> Result<HashMap<Party, u64>> {
+        // Reading the trash takes long, and a permit gets outdated. So only the removals since then
+        // are read with the permit.
+        let mut trash = SparedTrash::default();
+        trash.update(&self.undo, &self.gate.keeper, quotas).await?;
+        let permit = self.gate.pass(GATE_TIMEOUT).await?;
+        trash.update(&self.undo, &self.gate.keeper, quotas).await?;
+        for protection in &trash.protections {
+            permit.spare(&protection.roots);
+        }
+
+        let (keys, failure) = self.ipfs.repo_gc().await;
+        self.health.reports.on_change();
+        self.undo.on_collected();
+        if let Some(cause) = failure {
+            return Err(internal_error(cause));
+        }
+        if let Some(failed) = keys.into_iter().find(|key| !key.error.is_empty()) {
+            return Err(internal_error(failed.error));
+        }
+        Ok(trash.n_bytes_by_guest)
     }
 
     async fn gc_remote(&self, peer: PeerId) -> Result<Collected, rpc::Error> {

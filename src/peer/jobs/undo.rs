@@ -6,6 +6,7 @@
 mod content;
 mod for_node;
 mod forget;
+mod trash;
 mod trim;
 
 use std::collections::HashMap;
@@ -26,7 +27,9 @@ use state::consensus::{Consensus, operation};
 use state::removed::{Log, Position, can_be_restored, holds_pack};
 use store::{Kv, KvRead, KvWrite, kv};
 
-pub use self::for_node::{TrashedDag, trash_of};
+pub use self::for_node::{provisional_pins_of, trash_of};
+pub use self::trash::TrashedDag;
+pub(crate) use self::trash::trim_to_quotas;
 use self::trim::Class;
 use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;

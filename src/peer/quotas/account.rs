@@ -6,8 +6,10 @@ use std::collections::HashMap;
 use cluster_types::Cid;
 use ipld::read::walk::Fingerprint;
 
+use super::garbage::Garbage;
+
 /// What a claim of unknown size counts until it is measured. It is the usual size of a block.
-pub(super) const PLACEHOLDER_BYTES: u64 = 256 << 10;
+pub(crate) const PLACEHOLDER_BYTES: u64 = 256 << 10;
 
 /// What the pinset says about a guest's use of one CID.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -73,6 +75,9 @@ pub(super) struct Account {
     /// The successor of each pin that she has replaced, and that still counts.
     successors: HashMap<Fingerprint, Fingerprint>,
     scan: u32,
+    pub(super) garbage: Garbage,
+    /// How much of each pending claim counts as garbage, because its measurement was interrupted.
+    pub(super) wasted: HashMap<Fingerprint, u64>,
 }
 
 impl Account {
@@ -152,6 +157,19 @@ impl Account {
         self.n_reserved_bytes -= u128::from(n_bytes);
     }
 
+    /// Records that a request has stored bytes which no claim keeps. If it has `measured` a pending
+    /// claim, those of its earlier attempts are the same blocks.
+    pub(super) fn waste(&mut self, mut n_bytes: u64, measured: Option<&Cid>) {
+        if let Some(cid) = measured.filter(|cid| self.has(cid)) {
+            let n_counted_bytes = self.wasted.entry(Fingerprint::of(cid)).or_default();
+            n_bytes = n_bytes.saturating_sub(*n_counted_bytes);
+            *n_counted_bytes += n_bytes;
+        }
+
+        self.garbage.add_here(n_bytes);
+        self.garbage.add_elsewhere(n_bytes);
+    }
+
     /// Counts a CID with at least this size until [`Self::end_hold`], whatever the pinset says.
     pub(super) fn hold(&mut self, cid: &Cid, n_bytes: u64) {
         self.update(Fingerprint::of(cid), |entry| {
@@ -161,25 +179,35 @@ impl Account {
     }
 
     pub(super) fn end_hold(&mut self, cid: &Cid) {
-        self.update(Fingerprint::of(cid), |entry| {
+        let n_abandoned_bytes = self.update(Fingerprint::of(cid), |entry| {
             entry.n_holds = entry.n_holds.saturating_sub(1);
             if entry.n_holds == 0 {
                 entry.n_held_bytes = 0;
             }
         });
+
+        // The other peers have not seen a claim, so they have counted nothing.
+        self.garbage.add_elsewhere(n_abandoned_bytes);
     }
 
-    fn update(&mut self, key: Fingerprint, change: impl FnOnce(&mut Entry)) {
+    /// Changes the entry of a CID. Returns the bytes that have become garbage, if that ends it.
+    fn update(&mut self, key: Fingerprint, change: impl FnOnce(&mut Entry)) -> u64 {
         let entry = self.entries.entry(key).or_default();
-        self.n_known_bytes -= u128::from(entry.n_known_bytes());
+        let n_earlier_bytes = entry.n_known_bytes();
+        self.n_known_bytes -= u128::from(n_earlier_bytes);
         self.n_guessed_bytes -= u128::from(entry.n_guessed_bytes());
 
         change(entry);
         self.n_known_bytes += u128::from(entry.n_known_bytes());
         self.n_guessed_bytes += u128::from(entry.n_guessed_bytes());
-        if entry.is_empty() {
-            self.entries.remove(&key);
+        if !entry.is_empty() {
+            return 0;
         }
+
+        self.entries.remove(&key);
+        self.wasted.remove(&key);
+        self.garbage.add_here(n_earlier_bytes);
+        n_earlier_bytes
     }
 }
 
@@ -245,6 +273,21 @@ mod tests {
         account.set(&cid(2), Charge::Known(200), None);
         account.end_scan();
         assert_eq!(account.n_pinned_bytes(), 200);
+    }
+
+    #[test]
+    fn ended_claims_and_failed_writes_are_garbage_and_a_repeated_fetch_counts_once() {
+        let mut account = Account::default();
+        account.set(&cid(1), Charge::Known(1), None);
+        account.set(&cid(1), Charge::Nothing, None);
+        account.hold(&cid(2), 20);
+        account.end_hold(&cid(2));
+        account.set(&cid(3), Charge::Unknown, None);
+        account.waste(200, Some(&cid(3)));
+        account.waste(300, Some(&cid(3)));
+
+        assert_eq!(account.garbage.n_bytes_here, 321);
+        assert_eq!(account.garbage.n_bytes_elsewhere, 320);
     }
 
     #[test]

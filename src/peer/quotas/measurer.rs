@@ -173,6 +173,7 @@ impl Measurer {
             return self.set_size(cid, claim, ClaimSize::Unknown).await;
         }
 
+        self.quotas.wait_for_collection(guest).await?;
         let mut reservation = Reservation::for_pending(&self.quotas, guest.clone(), &cid);
         let fetched = self.fetch(pin, guest, &mut reservation).await?;
         match fetched.and_then(|()| reservation.hold(cid, reservation.n_bytes())) {
@@ -194,7 +195,7 @@ impl Measurer {
         reservation: &mut Reservation,
     ) -> Result<Result<(), Excess>> {
         let cid = pin.cid;
-        let reading = Reading::Fetched(self.choose_daemon(pin).await);
+        let reading = Reading::Fetched(self.choose_daemon(pin, guest).await);
         let mut walk = DagWalk::new(&self.daemons, reading, cid);
 
         // Whatever is in flight arrives, so all her measurements together stay within the room.
@@ -226,10 +227,11 @@ impl Measurer {
 
     /// Returns the peer whose daemon fetches a pin. An allocated one needs the blocks anyway, and
     /// has been connected to the origins.
-    async fn choose_daemon(&self, pin: &Pin) -> PeerId {
+    async fn choose_daemon(&self, pin: &Pin, guest: &Party) -> PeerId {
         let mut peers = self.daemons.peers().into_iter();
-        if let Some(holder) =
-            peers.find(|peer| !pin.is_remote(peer) && !self.daemons.is_go_peer(peer))
+        if !self.quotas.has_excess_elsewhere(guest)
+            && let Some(holder) =
+                peers.find(|peer| !pin.is_remote(peer) && !self.daemons.is_go_peer(peer))
         {
             return holder;
         }

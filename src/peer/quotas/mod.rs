@@ -8,9 +8,11 @@
 //! Invariants:
 //! - A byte is counted before it is stored: by a [`Reservation`] while it arrives, by a [`Hold`]
 //!   while its claim is written, and then by that claim.
+//! - A byte that stops counting is counted as [garbage], until a collection.
 //! - The accounts are derived from the pinset, and are kept only for guests with a quota.
 
 mod account;
+mod garbage;
 mod measurer;
 mod reservation;
 mod schedule;
@@ -33,7 +35,10 @@ use state::consensus::Consensus;
 use tokio::sync::{Notify, OnceCell};
 use tracing::warn;
 
-use self::account::{Account, Charge, PLACEHOLDER_BYTES};
+pub(crate) use self::account::PLACEHOLDER_BYTES;
+use self::account::{Account, Charge};
+use self::garbage::Collections;
+pub(crate) use self::garbage::GarbageCounts;
 pub(crate) use self::measurer::Measurer;
 pub(crate) use self::reservation::{Hold, Reservation};
 use self::schedule::Schedule;
@@ -56,6 +61,7 @@ pub(crate) struct Quotas {
     default_factors: (i64, i64),
     consensus: Arc<dyn Consensus>,
     pinset: Pinset,
+    ipfs: kubo::Client,
     tokens: Arc<OnceLock<Tokens>>,
     tasks: Tasks,
     /// The lock is never held across an await. It is held while a pin is read, so that an older
@@ -63,6 +69,7 @@ pub(crate) struct Quotas {
     guests: Mutex<HashMap<Party, Guest>>,
     /// Notified when a claim waits to be measured by this peer.
     has_pending: Notify,
+    pub(crate) collections: Collections,
 }
 
 impl Quotas {
@@ -70,6 +77,7 @@ impl Quotas {
         peer: PeerId,
         config: &config::Cluster,
         consensus: &Arc<dyn Consensus>,
+        ipfs: &kubo::Client,
         tokens: &Arc<OnceLock<Tokens>>,
         tasks: &Tasks,
     ) -> Arc<Self> {
@@ -78,10 +86,12 @@ impl Quotas {
             default_factors: (config.replication_factor_min, config.replication_factor_max),
             consensus: Arc::clone(consensus),
             pinset: consensus.pinset(),
+            ipfs: ipfs.clone(),
             tokens: Arc::clone(tokens),
             tasks: tasks.clone(),
             guests: Mutex::default(),
             has_pending: Notify::new(),
+            collections: Collections::default(),
         })
     }
 

@@ -9,13 +9,16 @@ use cluster_types::{Cid, ClaimSize, Excess, Party};
 use super::Quotas;
 use super::account::{Account, PLACEHOLDER_BYTES, Unknowns};
 
-/// The bytes that one upload or measurement has brought so far. Dropping it releases them.
+/// The bytes that one upload or measurement has brought so far. Dropping it releases them, and
+/// those that no [`Hold`] has taken count as garbage.
 pub(crate) struct Reservation {
     quotas: Arc<Quotas>,
     guest: Party,
     unknowns: Unknowns,
     /// The bytes that will stop counting if the request succeeds.
     n_credit_bytes: u64,
+    /// The pending claim that it measures.
+    measured: Option<Cid>,
     /// Changed only under the lock of the accounts.
     n_bytes: AtomicU64,
 }
@@ -36,6 +39,7 @@ impl Reservation {
             guest,
             unknowns: Unknowns::Counted,
             n_credit_bytes: 0,
+            measured: None,
             n_bytes: AtomicU64::new(0),
         }
     }
@@ -44,6 +48,7 @@ impl Reservation {
     pub(super) fn for_pending(quotas: &Arc<Quotas>, guest: Party, cid: &Cid) -> Self {
         let mut reservation = Self::new(quotas, guest);
         reservation.unknowns = Unknowns::Ignored;
+        reservation.measured = Some(*cid);
         reservation.update_credit(cid);
         reservation
     }
@@ -141,7 +146,10 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.with_account(|account| account.release(self.n_bytes()));
+        self.with_account(|account| {
+            account.release(self.n_bytes());
+            account.waste(self.n_bytes(), self.measured.as_ref());
+        });
     }
 }
 

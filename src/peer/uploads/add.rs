@@ -153,7 +153,7 @@ impl Uploads {
 
     fn import(
         &self,
-        params: AddParams,
+        mut params: AddParams,
         options: ImportOptions,
         mut host: UploadHost,
         upload: Box<dyn Upload>,
@@ -165,6 +165,10 @@ impl Uploads {
             if host.client.is_own_only {
                 let reservation = Box::pin(quotas.open(party, &params.options)).await?;
                 host.quota = reservation.map(UploadQuota::new);
+            }
+            if host.quota.is_some() && !options.only_hash {
+                Box::pin(quotas.wait_for_collection(party)).await?;
+                params.local |= quotas.has_excess_elsewhere(party);
             }
 
             host.charge = UploadCharge::admit(&memory, &params, party).await;

@@ -438,7 +438,9 @@ impl BlockSender {
     ) -> Result<Ending, DestinationError> {
         let stored = match hold {
             Some(hold) => hold.store(blocks).await.map_err(DestinationError::Hold),
-            None => self.ipfs.block_stream(blocks).await.map_err(Into::into),
+            None => Box::pin(self.ipfs.unpinned_block_stream(blocks))
+                .await
+                .map_err(Into::into),
         };
         stored.inspect_err(|cause| log_failure(&self.peer, cause))?;
         Ok(Ending::Receipt)

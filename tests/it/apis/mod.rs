@@ -8,6 +8,7 @@ mod events;
 mod file_info;
 mod folders;
 mod following;
+mod garbage;
 mod long_lists;
 mod operators;
 mod own_tokens;

@@ -1,27 +1,13 @@
-//! Tells the embedded node which of its unpinned DAGs can be restored.
+//! Tells the embedded node which of its unpinned DAGs can be restored, and which of its pins may
+//! still turn out to be garbage.
 
 use std::sync::Arc;
 
-use cluster_types::go::time::Time;
-use cluster_types::{Cid, Claim};
-use state::removed::{Log, Position};
-use store::{KvRead, kv};
+use cluster_types::{Cid, PartyKind, PinType};
 
-use super::{PAGE_RECORDS, Undo};
+use super::trash::IsStored;
+use super::{TrashedDag, Undo, trim_to_quotas};
 use crate::Cluster;
-
-/// A removed pin that can be restored.
-pub struct TrashedDag {
-    /// The CID of the pin.
-    pub root: Cid,
-    /// When this peer has applied the removal.
-    pub removed_at: Time,
-    /// Whether a guest has removed it, or has let it expire.
-    pub is_of_guest: bool,
-}
-
-/// Says whether the node may have the root of a DAG.
-type IsStored<'a> = &'a dyn Fn(&Cid) -> bool;
 
 /// Returns a function that lists the removed pins of which the node has the root. It performs
 /// blocking I/O, and does not keep the peer alive.
@@ -32,55 +18,34 @@ pub fn trash_of(
     move |is_stored| {
         let undo = undo.upgrade().ok_or("the cluster peer has stopped")?;
         let listed = undo.stored_removals(is_stored);
-        listed.map_err(|cause| format!("reading the removed pins: {cause}"))
+        let mut dags = listed.map_err(|cause| format!("reading the removed pins: {cause}"))?;
+
+        trim_to_quotas(&mut dags, |guest| undo.quotas.limit_of(guest));
+        Ok(dags)
     }
 }
 
+/// Returns a function that says whether a pin of the node belongs to an upload that may still fail.
+/// It performs blocking I/O, and does not keep the peer alive.
+pub fn provisional_pins_of(cluster: &Cluster) -> impl Fn(&Cid) -> bool + Send + Sync + use<> {
+    let undo = Arc::downgrade(&cluster.inner.undo);
+    move |root| undo.upgrade().is_some_and(|undo| undo.is_provisional(root))
+}
+
 impl Undo {
-    fn stored_removals(&self, is_stored: IsStored<'_>) -> Result<Vec<TrashedDag>, store::Error> {
-        let mut logs = kv::read(&*self.db, Log::all)?;
-        logs.retain(|log| !matches!(log, Log::Refused(_)));
-
-        let mut dags = Vec::new();
-        for log in &logs {
-            let horizon = self.horizon(log, None);
-            let mut before = None;
-            loop {
-                let read_page = |view: &dyn KvRead| log.page(view, before.as_ref(), PAGE_RECORDS);
-                let mut page = kv::read(&*self.db, read_page)?;
-                page.retain(|position| position.time() > horizon);
-                let Some(last) = page.last().cloned() else {
-                    break;
-                };
-
-                for position in &page {
-                    dags.extend(self.stored_removal(log, position, is_stored)?);
-                }
-                before = Some(last);
-            }
+    fn is_provisional(&self, root: &Cid) -> bool {
+        // Temporary pins and shards have this codec, so most pins need no lookup.
+        if root.codec() != ipld::DAG_CBOR {
+            return false;
         }
-        Ok(dags)
-    }
+        if self.ipfs.is_temp_pin(root) {
+            return true;
+        }
 
-    fn stored_removal(
-        &self,
-        log: &Log,
-        position: &Position,
-        is_stored: IsStored<'_>,
-    ) -> Result<Option<TrashedDag>, store::Error> {
-        let Some(root) = position.cid().filter(|root| is_stored(root)) else {
-            return Ok(None);
+        let Ok(Some(pin)) = self.writer.reader.get_local(root) else {
+            return false;
         };
-        let Some(record) = kv::read(&*self.db, |view| log.get(view, &root))? else {
-            return Ok(None);
-        };
-
-        let removed_at = record.removed_at;
-        let has_let_expire = |claim: &Claim| claim.is_guest && claim.is_expired_at(removed_at);
-        Ok(Some(TrashedDag {
-            root,
-            removed_at,
-            is_of_guest: log.guest().is_some() || record.pin.claims().iter().all(has_let_expire),
-        }))
+        let mut parties = pin.claims().into_iter().map(|claim| claim.party);
+        pin.pin_type == PinType::Shard && parties.any(|party| party.kind() == PartyKind::Upload)
     }
 }
