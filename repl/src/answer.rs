@@ -203,6 +203,8 @@ pub trait Sink: Send {
     fn wants_progress(&self) -> bool;
     /// Keeps a progress bar below the printed output.
     fn show_progress(&mut self, bar: &ProgressBar);
+    /// Learns that the output lacks the response of a member.
+    fn note_silent_member(&mut self) {}
     /// Prints a remark for the user that is not part of the command's output.
     fn note(&mut self, text: &str) {
         exit::print_error(&format!("{}\n", clean(text)));

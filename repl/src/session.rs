@@ -374,7 +374,7 @@ impl Session {
             clock: self.clock,
         })?;
         pipe.is_write = run.is_some_and(catalog::is_write);
-        let feeds_removal = each_at.is_some_and(|at| self.removes(&stages[at][1..]));
+        let feeds_removal = statement.stages.iter().any(|stage| self.is_removal(stage));
         pipe.feeds_removal = feeds_removal;
 
         // After a failure or Ctrl-C, the user would take an older `$_` for this command's CID.
@@ -396,12 +396,16 @@ impl Session {
             }
             Action::Run(run) => self.dispatch(run, words, &mut pipe).await,
         };
+        let has_silent_member = pipe.has_silent_member;
         let (last_cid, collected) = self.finish_pipe(pipe, done)?;
         if let Some(cid) = last_cid.or(earlier_cid) {
             self.variables.insert("_".to_owned(), cid);
         }
 
         if feeds_removal && let Some(run) = run {
+            if has_silent_member {
+                removal::check_independent_of_statuses(run, &stages)?;
+            }
             let client = &self.host().client;
             Box::pin(removal::check_selection(client, run, &stages, &collected)).await?;
         }
@@ -418,10 +422,17 @@ impl Session {
         Ok(())
     }
 
-    /// Returns whether the command in `words` removes something.
-    fn removes(&self, words: &[Word]) -> bool {
-        !words.is_empty()
-            && matches!(catalog::resolve(&self.app, words), Ok(Action::Run(run)) if catalog::removes(&run))
+    /// Returns whether a stage is an `each` whose command removes something.
+    fn is_removal(&self, stage: &[Word]) -> bool {
+        let [name, command @ ..] = stage else {
+            return false;
+        };
+        if name.to_string() != "each" || command.is_empty() {
+            return false;
+        }
+
+        let action = catalog::resolve(&self.app, command);
+        matches!(action, Ok(Action::Run(run)) if catalog::removes(&run))
     }
 
     /// Ends the output of a command whose result is `done`. Returns the last CID that was printed,

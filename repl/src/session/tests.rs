@@ -240,3 +240,52 @@ async fn errors_and_peers_follow_the_health_summary() {
     }
     assert!(!text.contains("nothing has failed"), "{text}");
 }
+
+/// Adds a pin on all peers, with the given statuses on two of them.
+fn insert_pin(cluster: &FakeCluster, cid: &str, statuses: [&str; 2]) {
+    let info = serde_json::json!({
+        "cid": cid,
+        "peer_map": { "one": { "status": statuses[0] }, "other": { "status": statuses[1] } },
+    });
+    cluster.insert_info(serde_json::from_value(info).unwrap());
+
+    let cid = cluster_types::parse_cid(cid).unwrap();
+    cluster.insert_pin(cluster_types::Pin::with_options(cid, Default::default()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removal_keeps_the_pins_of_a_silent_member() {
+    let cluster = FakeCluster::new();
+    insert_pin(&cluster, "bafkqaalb", ["pinned", "cluster_error"]);
+    insert_pin(&cluster, "bafkqaalc", ["pin_error", "cluster_error"]);
+    insert_pin(&cluster, "bafkqaald", ["sharded", "sharded"]);
+    let (mut session, memory) = fake_session(&cluster);
+    session.confirm_policy = ConfirmPolicy::Automatic(true);
+
+    for (selection, code) in [
+        ("pins where status!=pinned", 0),
+        ("pins where not status=pinned | each status", 0),
+        ("pins where copies<1", 0),
+        ("pins where status=cluster_error", 0),
+        ("pins where status=pinned | tail 1", 1),
+        ("pins where status=pinned | grep error", 1),
+        ("status --filter error", 1),
+        ("status | grep -v pinned", 1),
+    ] {
+        let outcome = session
+            .run(&format!("{selection} | each pin rm --ns"))
+            .await;
+        assert_eq!(
+            (outcome, cluster.pins().len()),
+            (Some(code), 3),
+            "{selection}: {}",
+            contents(&memory)
+        );
+    }
+    assert!(contents(&memory).contains("Kept 2 pins"));
+
+    insert_pin(&cluster, "bafkqaale", ["pin_error", "pinning"]);
+    let line = "pins where status!=pinned | each pin rm --ns";
+    assert_eq!(session.run(line).await, Some(0));
+    assert_eq!(cluster.pins().len(), 3);
+}

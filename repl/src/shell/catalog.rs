@@ -41,7 +41,7 @@ To change the format of one command only, append | json to it, for example.
 const WHERE: &str = "
 Without arguments it lists the pinset. A condition compares a field with = != ~ !~ <
 > <= or >=, where ~ matches a regular expression. Combine conditions with and, or,
-not and parentheses.
+not and parentheses. a!=b is not a=b, so status!=pinned means pinned on no peer.
 
   pins where status=error
   pins where name~backup and age > 30d sort created limit 20

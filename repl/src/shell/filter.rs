@@ -3,20 +3,27 @@
 //!
 //! This module performs no I/O. A filter also reports which data it needs (statuses, pins or both),
 //! so that the caller can avoid unnecessary requests.
+//!
+//! Conditions have three values, as in SQL, and only a true one selects a pin. The parser turns
+//! `a!=b` into `not a=b`, so the two cannot differ.
 
 mod ambiguity;
+mod certainty;
 mod pushdown;
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+use cluster_types::api::failure::FAILED;
 use cluster_types::go::time::Time;
 use cluster_types::values::{find_peer, parse_size};
 use cluster_types::{
-    Cid, FileInfo, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_span,
+    Cid, FileInfo, GlobalPinInfo, PeerId, Pin, PinInfoShort, PinMode, TrackerStatus, parse_span,
 };
 use regex::Regex;
 
+pub(crate) use self::certainty::Responses;
+use self::certainty::Truth;
 use crate::cli::ctl::lookup::labels::every_name;
 use crate::render::view::{Names, excerpt};
 use crate::shell::parse::Word;
@@ -24,6 +31,9 @@ use crate::shell::pipe::expression;
 
 /// Maximum nesting depth of parentheses and `not`.
 const MAX_DEPTH: usize = 64;
+
+/// The statuses that count as a copy.
+const HELD: TrackerStatus = TrackerStatus::PINNED.union(TrackerStatus::SHARDED);
 
 /// The name and description of each field that a condition can use.
 pub(crate) const FIELDS: [(&str, &str); 15] = [
@@ -108,6 +118,7 @@ enum Value {
 
 struct Comparison {
     field: Field,
+    /// It is never a negated operator.
     op: Op,
     value: Value,
 }
@@ -240,8 +251,8 @@ impl Filter {
         error
     }
 
-    /// Returns the set of statuses that a pin can have if it matches the expression. `UNDEFINED`
-    /// means any status.
+    /// Returns the statuses to request from the peer. `UNDEFINED` means all. The peer leaves out
+    /// the rows with other statuses, so the set covers every row that a comparison reads.
     pub(crate) fn statuses(&self) -> TrackerStatus {
         fn walk(node: &Node) -> Option<TrackerStatus> {
             match node {
@@ -264,7 +275,20 @@ impl Filter {
             }
         }
 
-        walk(&self.node).unwrap_or(TrackerStatus::UNDEFINED)
+        let Some(mut wanted) = walk(&self.node) else {
+            return TrackerStatus::UNDEFINED;
+        };
+
+        self.any(&mut |comparison| {
+            wanted = match (&comparison.field, &comparison.value) {
+                (Field::Status, Value::Status(status)) => wanted.union(*status),
+                (Field::Error, _) => wanted.union(FAILED),
+                (Field::Copies, _) => wanted.union(HELD),
+                _ => wanted,
+            };
+            false
+        });
+        wanted
     }
 
     /// Returns whether a pin matches the filter.
@@ -287,17 +311,14 @@ impl Filter {
     }
 }
 
+/// Returns whether an expression is true of the statuses as they were reported.
 fn evaluate(node: &Node, subject: &Subject<'_>, name_of: NameOf<'_>) -> bool {
-    match node {
-        Node::All(nodes) => nodes.iter().all(|node| evaluate(node, subject, name_of)),
-        Node::Any(nodes) => nodes.iter().any(|node| evaluate(node, subject, name_of)),
-        Node::Not(node) => !evaluate(node, subject, name_of),
-        Node::Comparison(comparison) => comparison.evaluate(subject, name_of),
-    }
+    node.truth(&|comparison| comparison.evaluate(subject, name_of)) == Truth::True
 }
 
 impl Comparison {
-    fn evaluate(&self, subject: &Subject<'_>, name_of: NameOf<'_>) -> bool {
+    /// Compares one field. A size or a date that the pin lacks is unknown.
+    fn evaluate(&self, subject: &Subject<'_>, name_of: NameOf<'_>) -> Truth {
         let Subject {
             pin,
             file,
@@ -311,22 +332,24 @@ impl Comparison {
             .or(info.map(|info| info.created))
             .unwrap_or(Time::ZERO);
 
-        match &self.field {
+        let is_true = match &self.field {
             Field::Name => self.any_name(subject, name_of),
-            Field::Size => {
-                let size = file.and_then(|file| file.size);
-                size.is_some_and(|size| self.number(i64::try_from(size).unwrap_or(i64::MAX)))
-            }
+            Field::Size => match file.and_then(|file| file.size) {
+                Some(size) => self.number(i64::try_from(size).unwrap_or(i64::MAX)),
+                None => return Truth::Unknown,
+            },
             Field::Cid => self.text(&subject.cid.to_string()),
-            Field::Status => info.is_some_and(|info| self.any_status(info)),
-            Field::Error => info.is_some_and(|info| self.errors(info)),
-            Field::Peer => self.any_allocation(subject),
-            Field::Created => !created.is_zero() && self.number(created.unix_nanos()),
-            Field::Age => {
-                !created.is_zero() && self.number(now.unix_nanos() - created.unix_nanos())
+            Field::Status | Field::Error => {
+                info.is_some_and(|info| info.peer_map.values().any(|row| self.row(row)))
             }
+            Field::Peer => self.any_allocation(subject),
+            Field::Created | Field::Age if created.is_zero() => return Truth::Unknown,
+            Field::Created => self.number(created.unix_nanos()),
+            Field::Age => self.number(now.unix_nanos() - created.unix_nanos()),
             Field::Expires => self.expiry(options.map_or(Time::ZERO, |options| options.expire_at)),
-            Field::Copies => info.is_some_and(|info| self.number(n_replicas(info))),
+            Field::Copies => {
+                info.is_some_and(|info| self.number(n_replicas(info.peer_map.values())))
+            }
             Field::Min => {
                 options.is_some_and(|options| self.number(options.replication_factor_min))
             }
@@ -345,16 +368,11 @@ impl Comparison {
                 let value = metadata.and_then(|metadata| metadata.get(key));
                 self.text(value.map_or("", String::as_str))
             }
-        }
+        };
+        is_true.into()
     }
 
-    /// Returns whether the operator is `=` or `~`, and not a negation of them.
-    fn is_positive(&self) -> bool {
-        matches!(self.op, Op::Is | Op::Matches)
-    }
-
-    /// Compares the name of a pin. If it has none, one of the names that stand for it must match
-    /// or, with a negated operator, none.
+    /// Compares the name of a pin. If it has none, one of the names that stand for it must match.
     fn any_name(&self, subject: &Subject<'_>, name_of: NameOf<'_>) -> bool {
         if let NameOf::Only(name) = name_of {
             return self.text(name);
@@ -377,79 +395,54 @@ impl Comparison {
         }
 
         let matches = |name: &String| {
-            self.matches_text(name)
-                || name_of == NameOf::Wildcards && self.value.matches_as_glob(name)
+            self.text(name) || name_of == NameOf::Wildcards && self.value.matches_as_glob(name)
         };
-        names.iter().any(matches) == self.is_positive()
+        names.iter().any(matches)
     }
 
-    /// Returns whether the status on some peer satisfies the comparison.
-    fn any_status(&self, info: &GlobalPinInfo) -> bool {
-        let Value::Status(wanted) = self.value else {
-            return false;
-        };
-
-        let mut statuses = info.peer_map.values().map(|short| short.status);
-        match self.op {
-            Op::Is => statuses.any(|status| status.0 & wanted.0 != 0),
-            // `status!=X` ignores `remote` peers, because the pin is not allocated to them.
-            _ => statuses.any(|status| status != TrackerStatus::REMOTE && status.0 & wanted.0 == 0),
+    /// Compares the status or the error of one peer.
+    fn row(&self, row: &PinInfoShort) -> bool {
+        match self.value {
+            Value::Status(wanted) => row.status.0 & wanted.0 != 0,
+            _ => !row.error.is_empty() && self.text(&row.error),
         }
     }
 
-    /// Compares the errors of the peers. One must match or, with a negated operator, none.
-    fn errors(&self, info: &GlobalPinInfo) -> bool {
-        let mut errors = info
-            .peer_map
-            .values()
-            .map(|short| short.error.as_str())
-            .filter(|error| !error.is_empty());
-        errors.any(|error| self.matches_text(error)) == self.is_positive()
-    }
-
-    /// Compares the names and IDs of the allocated peers. One must match or, with a negated
-    /// operator, none.
+    /// Compares the names and IDs of the allocated peers. One must match.
     fn any_allocation(&self, subject: &Subject<'_>) -> bool {
         let Subject {
             pin, info, names, ..
         } = subject;
         let is_wanted = |peer: &PeerId| {
-            names.get(peer).is_some_and(|name| self.matches_text(name))
-                || self.matches_text(&peer.to_string())
+            names.get(peer).is_some_and(|name| self.text(name)) || self.text(&peer.to_string())
         };
 
         let allocations = pin
             .map(|pin| &pin.allocations)
             .or(info.map(|info| &info.allocations));
-        let is_allocated = match allocations.and_then(Option::as_deref) {
+        match allocations.and_then(Option::as_deref) {
             // A pin without allocations is pinned on every peer.
             None | Some([]) => names.keys().any(is_wanted),
             Some(peers) => peers.iter().any(is_wanted),
-        };
-        is_allocated == self.is_positive()
+        }
     }
 
     /// Compares an expiry time, which is zero if the pin never expires.
     fn expiry(&self, at: Time) -> bool {
         match self.value {
             // The only text value that `expires` accepts is "never".
-            Value::Text(_) => at.is_zero() == (self.op == Op::Is),
+            Value::Text(_) => at.is_zero(),
             _ => !at.is_zero() && self.number(at.unix_nanos()),
         }
     }
 
-    /// Returns whether `text` equals the comparison's value or matches its regular expression. The
-    /// caller applies any negation in the operator.
-    fn matches_text(&self, text: &str) -> bool {
+    /// Returns whether `text` equals the comparison's value or matches its regular expression.
+    fn text(&self, text: &str) -> bool {
         match &self.value {
             Value::Text(value) => text == value,
             Value::Pattern(value) => value.is_match(text),
             _ => false,
         }
-    }
-
-    fn text(&self, text: &str) -> bool {
-        self.matches_text(text) == self.is_positive()
     }
 
     fn number(&self, number: i64) -> bool {
@@ -459,23 +452,18 @@ impl Comparison {
 
         match self.op {
             Op::Is => number == value,
-            Op::IsNot => number != value,
             Op::Less => number < value,
             Op::Greater => number > value,
             Op::AtMost => number <= value,
             Op::AtLeast => number >= value,
-            Op::Matches | Op::MatchesNot => false,
+            Op::IsNot | Op::Matches | Op::MatchesNot => false,
         }
     }
 }
 
 /// Counts the peers that have pinned the content.
-fn n_replicas(info: &GlobalPinInfo) -> i64 {
-    let held = TrackerStatus::PINNED.0 | TrackerStatus::SHARDED.0;
-    info.peer_map
-        .values()
-        .map(|short| i64::from(short.status.0 & held != 0))
-        .sum()
+fn n_replicas<'a>(rows: impl Iterator<Item = &'a PinInfoShort>) -> i64 {
+    rows.map(|row| i64::from(row.status.0 & HELD.0 != 0)).sum()
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -648,14 +636,14 @@ impl Parser {
             }
             node
         } else {
-            Node::Comparison(self.comparison()?)
+            self.comparison()?
         };
 
         self.depth -= 1;
         Ok(node)
     }
 
-    fn comparison(&mut self) -> Result<Comparison, String> {
+    fn comparison(&mut self) -> Result<Node, String> {
         let name = match self.tokens.pop() {
             Some(Token::Text(name, _)) => name,
             Some(token) => {
@@ -679,7 +667,12 @@ impl Parser {
         };
 
         let value = value(&field, &name, op, text)?;
-        Ok(Comparison { field, op, value })
+        let compare = |op| Node::Comparison(Comparison { field, op, value });
+        Ok(match op {
+            Op::IsNot => Node::Not(Box::new(compare(Op::Is))),
+            Op::MatchesNot => Node::Not(Box::new(compare(Op::Matches))),
+            op => compare(op),
+        })
     }
 }
 
@@ -788,5 +781,7 @@ fn parse_date(text: &str) -> Option<Time> {
     Time::parse_rfc3339(&timestamp).ok()
 }
 
+#[cfg(test)]
+mod property;
 #[cfg(test)]
 mod tests;

@@ -206,6 +206,8 @@ pub(crate) struct Pipe {
     pub(crate) is_write: bool,
     /// Whether `each` runs a command that removes the printed pins.
     pub(crate) feeds_removal: bool,
+    /// Whether the output lacks the response of a member.
+    pub(crate) has_silent_member: bool,
 }
 
 /// Arguments for [`Pipe::new`].
@@ -266,6 +268,7 @@ impl Pipe {
             n_printed: 0,
             is_write: false,
             feeds_removal: false,
+            has_silent_member: false,
         })
     }
 
@@ -672,6 +675,10 @@ impl Sink for Pipe {
         if matches!(self.destination, Destination::Screen(_)) {
             self.screen.show_progress(bar);
         }
+    }
+
+    fn note_silent_member(&mut self) {
+        self.has_silent_member = true;
     }
 
     fn note(&mut self, text: &str) {

@@ -1,7 +1,8 @@
 //! Refuses a line such as `… | each pin rm` if it selects pins that its author may not have meant.
 //!
 //! The checks never change a selection, so a line removes what it would list, or nothing. `--yes`
-//! does not skip them. The conditions of `pins where` are checked in `filter::ambiguity`.
+//! does not skip them. The conditions of `pins where` are checked in `filter::ambiguity`, and
+//! `filter::certainty` leaves out the pins for which they are unknown.
 //!
 //! After a selection by name, `each pin rm` spares the pins of `own` tokens, as `pin rm NAME` does.
 
@@ -190,6 +191,30 @@ pub(crate) async fn check_selection(
         }
     }
     Ok(())
+}
+
+/// Fails if the silence of a member may have changed what a command and its stages have selected.
+pub(crate) fn check_independent_of_statuses(run: &Run, stages: &[Vec<Word>]) -> CommandResult {
+    let has_stage = |names: &[&str]| {
+        stages
+            .iter()
+            .any(|stage| names.contains(&stage[0].to_string().as_str()))
+    };
+    let may_depend = match run.path[..] {
+        // Another pin would take the place of one for which the condition is unknown.
+        ["pins"] => has_stage(&["grep", "head", "tail"]),
+        ["status"] => run.flags.is_set("filter") || has_stage(&["grep", "sort"]),
+        _ => true,
+    };
+    if !may_depend {
+        return Ok(());
+    }
+
+    Err(CommandError::Message(
+        "the selection may depend on a member that did not respond, so nothing was removed. Try \
+         again later, or select with \"pins where CONDITION\" alone, which keeps the pins in doubt"
+            .to_owned(),
+    ))
 }
 
 /// Fails for a flag that looks like a restriction, but that the list ignores.

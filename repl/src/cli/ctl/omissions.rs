@@ -3,8 +3,9 @@
 //! A command of the Go implementation keeps its output and its exit code, so it only warns. A list
 //! of pins of our own fails if the peer does not know the pinset.
 
+use cluster_types::api::failure::PinFailure;
 use cluster_types::text::one_line;
-use cluster_types::{Omissions, PinsetState};
+use cluster_types::{Omissions, PinInfoShort, PinsetState, TrackerStatus};
 
 use super::output::{Failure, Output};
 use crate::cli::exit;
@@ -64,9 +65,21 @@ fn explain(pinset: PinsetState) -> Option<String> {
 
 pub(super) fn warn_of_offline_members(omissions: &Omissions, output: &mut Output<'_>) {
     if omissions.n_offline > 0 {
+        output.note_silent_member();
         output.note(&format!(
             "Warning: the result leaves out the members that are offline or not connected yet: {}",
             one_line(&omissions.offline_names())
         ));
     }
+}
+
+/// Returns whether a status says only that a member or its IPFS daemon did not respond.
+pub(crate) fn is_silent(row: &PinInfoShort) -> bool {
+    let failure = PinFailure::of(row.status, &row.error);
+    row.status == TrackerStatus::CLUSTER_ERROR
+        || row.status == TrackerStatus::UNDEFINED
+        || matches!(
+            failure,
+            Some(PinFailure::DaemonUnreachable | PinFailure::DaemonSlow)
+        )
 }

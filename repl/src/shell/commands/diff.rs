@@ -7,6 +7,7 @@ use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
 use crate::cli::ctl::lookup::peer_names::PeerResolver;
+use crate::cli::ctl::output::format::Text as _;
 use crate::render::view::Names;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::host::Host;
@@ -51,6 +52,9 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
             continue;
         };
         n_differing += 1;
+        if info.has_silent_member() {
+            pipe.note_silent_member();
+        }
 
         let text = rows.rows.iter().map(|row| {
             let cells: Vec<String> = row.iter().map(Cell::plain).collect();

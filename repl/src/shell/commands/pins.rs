@@ -18,7 +18,7 @@ use crate::escape::clean;
 use crate::render::view::{Names, excerpt};
 use crate::shell::catalog::DRY_RUN;
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
-use crate::shell::filter::{Filter, Subject};
+use crate::shell::filter::{Filter, Responses, Subject};
 use crate::shell::host::Host;
 use crate::shell::parse::Word;
 use crate::shell::pipe::{Format, Pipe};
@@ -196,7 +196,13 @@ async fn print_by_status(
     now: Time,
     pipe: &mut Pipe,
 ) -> CommandResult {
-    let wanted = status_filter(filter.statuses());
+    // In a filtered list, a member without a row could be silent or have another status.
+    let feeds_removal = pipe.feeds_removal;
+    let wanted = if feeds_removal {
+        String::new()
+    } else {
+        status_filter(filter.statuses())
+    };
     let needs_pin = filter.needs_pin() || filter.needs_file();
     let shows_pins = !filter.tests_peer_status() && matches!(pipe.format(), Format::Table);
     let items = match filter.query(now) {
@@ -220,10 +226,11 @@ async fn print_by_status(
                 names,
                 now,
             };
-            if !filter.matches(&subject) {
+            let is_match = filter.matches(&subject);
+            if !is_match && !feeds_removal {
                 return Ok(None);
             }
-            if !shows_pins && !info.name.is_empty() {
+            if !is_match || !shows_pins && !info.name.is_empty() {
                 return Ok(Some((info, None)));
             }
         }
@@ -239,6 +246,7 @@ async fn print_by_status(
 
     let mut items = Box::pin(with_pins.buffered(MAX_CONCURRENT_READS));
     let mut n_found: u64 = 0;
+    let mut n_kept: u64 = 0;
     while let Some(item) = next(&mut items, pipe).await? {
         let Some((mut info, found)) = host.track(item)? else {
             continue;
@@ -253,7 +261,18 @@ async fn print_by_status(
             names,
             now,
         };
-        if !filter.matches(&subject) {
+        let is_match = filter.matches(&subject);
+        if feeds_removal {
+            let responses = Responses::of(&info, client.omissions().n_offline);
+            if responses.has_silent_member() {
+                pipe.note_silent_member();
+            }
+            if is_match && !filter.is_certain(&subject, &responses) {
+                n_kept += 1;
+                continue;
+            }
+        }
+        if !is_match {
             continue;
         }
 
@@ -269,6 +288,13 @@ async fn print_by_status(
     }
 
     footer(pipe, n_found, None);
+    if n_kept > 0 {
+        pipe.warn(&format!(
+            "Kept {} for which the condition is unknown, because a member did not respond or \
+             the file is sharded.",
+            counted(n_kept, "pin", "pins")
+        ));
+    }
     if filter.tests_peer_status()
         && let Some(message) = unavailable_pins_message(client, n_found > 0).await
     {

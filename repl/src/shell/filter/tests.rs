@@ -5,7 +5,7 @@ use cluster_types::{PinOptions, parse_cid};
 use super::*;
 use crate::shell::parse::statements;
 
-fn parse(text: &str) -> Result<Filter, String> {
+pub(super) fn parse(text: &str) -> Result<Filter, String> {
     let line = statements(&format!("pins where {text}"), &|_| None).unwrap();
     assert_eq!(line.len(), 1);
     Filter::parse(&line[0].words[2..])
@@ -133,6 +133,10 @@ fn filter_reports_the_data_it_needs() {
         (true, false, TrackerStatus::ERROR)
     );
     assert_eq!(needs("status=pinned or status=queued").2.0, 16 + 1536);
+    assert_eq!(
+        needs("status=pin_error and status!=pinned").2,
+        TrackerStatus::PIN_ERROR.union(TrackerStatus::PINNED)
+    );
     assert_eq!(needs("status=pinned or name=x"), (true, false, all));
     assert_eq!(needs("not status=pinned and min>1"), (true, true, all));
 }

@@ -16,6 +16,7 @@ use cluster_types::{
 
 use super::rows;
 use crate::answer::{Cell, Rows};
+use crate::cli::ctl::omissions::is_silent;
 use crate::render::view;
 
 /// An API response that can be printed as text.
@@ -32,6 +33,11 @@ pub trait Text {
     /// Like [`Self::rows`], for a terminal. No script reads these columns.
     fn table(&self, is_alone: bool) -> Option<Rows> {
         self.rows(is_alone)
+    }
+
+    /// Returns whether the response is about a member that did not respond itself.
+    fn has_silent_member(&self) -> bool {
+        false
     }
 }
 
@@ -149,6 +155,10 @@ impl Text for Id {
 }
 
 impl Text for GlobalPinInfo {
+    fn has_silent_member(&self) -> bool {
+        self.peer_map.values().any(is_silent)
+    }
+
     fn text(&self, _: Time, out: &mut Lines) {
         if let Some(cid) = self.cid {
             out.push(cid);

@@ -307,6 +307,13 @@ impl<'a> Output<'a> {
         }
     }
 
+    /// Tells the shell that the output lacks the response of a member.
+    pub(super) fn note_silent_member(&mut self) {
+        if let Destination::Sink(sink) = &mut self.to {
+            sink.note_silent_member();
+        }
+    }
+
     /// Registers a progress bar, so that later output is printed above it.
     pub(super) fn show_progress(&mut self, bar: &ProgressBar) {
         match &mut self.to {
@@ -321,6 +328,10 @@ impl<'a> Output<'a> {
         answer: &T,
         is_alone: bool,
     ) -> Result<(), Failure> {
+        if answer.has_silent_member() {
+            sink.note_silent_member();
+        }
+
         let wants = sink.wants();
         let table = wants.cards.then(|| answer.table(is_alone)).flatten();
         let mut item = Answer {

@@ -142,6 +142,12 @@ fn peers(row: &AuditRow) -> String {
 }
 
 impl Text for AuditRow {
+    fn has_silent_member(&self) -> bool {
+        self.peers
+            .iter()
+            .any(|peer| peer.missing_since.is_some() || peer.status == TrackerStatus::CLUSTER_ERROR)
+    }
+
     fn text(&self, _: Time, out: &mut Lines) {
         let Self {
             cid,
