@@ -11,12 +11,13 @@ use cluster_types::go::time::Time;
 use futures::FutureExt as _;
 use tokio::runtime::{Handle, Runtime};
 
-use crate::cli::ctl::{blame_host_variable, connect};
+use crate::cli::ctl::{blame_host_variable, connect, host_list};
 use crate::cli::exit::{self, Failure};
 use crate::cli::table::{Done, Values};
 use crate::cli::{complete, man, offers};
 use crate::interactive;
 use crate::session::{Session, SessionArgs};
+use crate::shell::commands::connect::is_same_host;
 use crate::shell::error::CommandError;
 use crate::shell::host::{Address, Connector};
 use crate::shell::pipe::Format;
@@ -229,23 +230,73 @@ async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String
         })
 }
 
-/// Returns a function that creates API clients for other peers' addresses, using the program's
-/// global flags.
+/// Returns a function that creates API clients for the addresses of `connect`.
 fn connector(globals: &Values, dialer: DialerOf) -> Connector {
     let globals = Arc::new(globals.clone());
     Arc::new(move |address: Address| {
-        let mut globals = Values::clone(&globals);
-        async move {
-            globals.put("host", address.multiaddress);
-            if let Some(https) = address.https {
-                globals.put_bool("https", https);
-                globals.put_bool("force-http", !https);
-            }
-            if let Some(credentials) = address.credentials {
-                globals.put("basic-auth", credentials);
-            }
-            client(&globals, dialer).await
-        }
-        .boxed()
+        let globals = flags_for(&globals, address);
+        async move { client(&globals, dialer).await }.boxed()
     })
+}
+
+/// Adapts the program's global flags to an address. Their credentials belong to the hosts for which
+/// they were given, so any other address gets only its own.
+fn flags_for(globals: &Values, address: Address) -> Values {
+    let mut flags = globals.clone();
+    let has_own_credentials = address.credentials.is_some() || address.token_file.is_some();
+
+    let mut hosts = host_list(globals).split(',');
+    if !has_own_credentials && let Some(host) = hosts.find(|host| is_same_host(host, &address)) {
+        // The host is reached as before, so that the credentials do not lose their TLS.
+        flags.put("host", host.to_owned());
+        return flags;
+    }
+
+    flags.put("host", address.multiaddress);
+    if let Some(https) = address.https {
+        flags.put_bool("https", https);
+        flags.put_bool("force-http", !https);
+    }
+
+    flags.unset("token");
+    flags.unset("token-file");
+    flags.put("basic-auth", address.credentials.unwrap_or_default());
+    if let Some(path) = address.token_file {
+        flags.put("token-file", path);
+    }
+    flags
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shell::commands::connect::address;
+
+    #[test]
+    fn credentials_stay_with_their_hosts() {
+        for (hosts, target, reused) in [
+            ("", "127.0.0.1", Some("/ip4/127.0.0.1/tcp/9094")),
+            ("", "127.0.0.1:9093", None),
+            ("a:9093,b:9093", "http://b:9093", Some("b:9093")),
+            ("a:9093", "b:9093", None),
+            ("https://a", "/dns/a/tcp/443", Some("https://a")),
+            ("https://a", "http://a", None),
+            ("http://a", "http://a", None),
+            ("http://a:1", "https://a:1", None),
+            ("https://a/one", "https://a/other", None),
+        ] {
+            let env = |name: &str| match name {
+                "CLUSTER_HOST" => Some(hosts.to_owned()),
+                _ => Some("secret".to_owned()),
+            };
+            let (globals, _) = catalog::app().globals(Vec::new(), &env).unwrap();
+
+            let flags = flags_for(&globals, address(target).unwrap());
+            for name in ["token", "token-file", "basic-auth"] {
+                let is_kept = flags.string(name) == "secret";
+                assert_eq!(is_kept, reused.is_some(), "{hosts} to {target}: {name}");
+            }
+            assert!(reused.is_none_or(|host| host == flags.string("host")));
+        }
+    }
 }

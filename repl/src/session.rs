@@ -546,6 +546,12 @@ impl Session {
                 Ok(())
             }
             ["top"] => top::run(host.client.clone(), &self.screen).await,
+            ["connect"] => {
+                let hosts = &mut self.hosts;
+                self.current =
+                    connect::run(hosts, &self.connector, &run.flags, &args, pipe).await?;
+                Ok(())
+            }
             [name] if catalog::is_session_command(run) => {
                 self.session_command(name, &args, pipe).await
             }
@@ -569,9 +575,6 @@ impl Session {
         match (name, args) {
             ("exit", _) => return Err(CommandError::Exit),
             ("clear", _) => self.screen.clear(),
-            ("connect", _) => {
-                self.current = connect::run(&mut self.hosts, &self.connector, args, pipe).await?;
-            }
             ("use", [name]) => self.current = self.host_index(name)?,
             ("hosts", _) => settings::hosts(&self.hosts, self.current, pipe),
             ("format", []) => _ = pipe.print_line(self.format.name()),

@@ -3778,7 +3778,7 @@ fn cluster_repl() {
 
 fn cluster_repl__Address() {
     use cluster_repl::Address as This;
-    all_fields!(This, This { multiaddress: String, https: Option<bool>, credentials: Option<String> });
+    all_fields!(This, This { multiaddress: String, https: Option<bool>, credentials: Option<String>, token_file: Option<String> });
     implements!(This: Clone + Debug + Default + Eq + PartialEq + Send + Sync + Unpin);
 }
 

@@ -159,6 +159,12 @@ impl Values {
         );
     }
 
+    /// Forgets the value of a flag, and that it was given.
+    pub(crate) fn unset(&mut self, name: &str) {
+        self.values.remove(name);
+        self.arguments.retain(|given| *given != name);
+    }
+
     /// Overrides the value of a boolean flag.
     pub fn put_bool(&mut self, name: &'static str, value: bool) {
         self.values.insert(

@@ -24,6 +24,8 @@ pub struct Address {
     pub https: Option<bool>,
     /// The `user:password` credentials from the URL, if any.
     pub credentials: Option<String>,
+    /// The file with the token for this address, if any.
+    pub token_file: Option<String>,
 }
 
 /// A connection to a peer's REST API.

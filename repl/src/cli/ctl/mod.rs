@@ -417,13 +417,18 @@ pub async fn blame_host_variable(globals: &Values, dialer: DialerOf<'_>) {
     }
 }
 
-/// Parses `--host`. `https` says whether the flags ask for TLS.
-fn hosts(globals: &Values, https: bool) -> Result<Vec<Host>, Failure> {
-    let list = match globals.string("host") {
+/// Returns the comma-separated hosts of `--host`.
+pub(crate) fn host_list(globals: &Values) -> &str {
+    match globals.string("host") {
         // An empty environment variable counts as unset.
         "" if !globals.is_argument("host") => app::DEFAULT_HOST,
         list => list,
-    };
+    }
+}
+
+/// Parses `--host`. `https` says whether the flags ask for TLS.
+fn hosts(globals: &Values, https: bool) -> Result<Vec<Host>, Failure> {
+    let list = host_list(globals);
 
     // A comma in a password splits the URL, and an error about one of the pieces would quote the
     // password.

@@ -6,6 +6,7 @@ use cluster_client::without_credentials;
 use cluster_types::parse_multiaddr;
 use percent_encoding::percent_decode_str;
 
+use crate::cli::table::Values;
 use crate::render::view::excerpt;
 use crate::shell::error::CommandError;
 use crate::shell::host::{Address, Connector, Host};
@@ -17,10 +18,16 @@ const MAX_HOSTS: usize = 100;
 /// REST API port to use if an address has none.
 const DEFAULT_PORT: u16 = 9094;
 
+const HTTP_PORT: u16 = 80;
+
+const UNAUTHORIZED: &str = "the peer requires valid credentials; give connect --token-file FILE, \
+    or an address such as https://USER:PASSWORD@HOST:PORT";
+
 /// Runs the `connect` command and returns the index of the new connection in `hosts`.
 pub(crate) async fn run(
     hosts: &mut Vec<Host>,
     connector: &Connector,
+    flags: &Values,
     args: &[&str],
     pipe: &mut Pipe,
 ) -> Result<usize, CommandError> {
@@ -43,7 +50,10 @@ pub(crate) async fn run(
         )));
     }
 
-    let address = address(text).map_err(CommandError::Usage)?;
+    let mut address = address(text).map_err(CommandError::Usage)?;
+    if flags.is_set("token-file") {
+        address.token_file = Some(flags.string("token-file").to_owned());
+    }
     if hosts.len() >= MAX_HOSTS {
         return Err(CommandError::Message(format!(
             "{MAX_HOSTS} peers are connected, which is the limit; reuse a name with as NAME"
@@ -53,7 +63,10 @@ pub(crate) async fn run(
     let client = connector(address.clone())
         .await
         .map_err(CommandError::Message)?;
-    let id = client.id().await?;
+    let id = match client.id().await {
+        Err(error) if error.code == 401 => return Err(CommandError::Message(UNAUTHORIZED.into())),
+        id => id?,
+    };
 
     rename_first_host(hosts).await;
     let is_free = |name: &str| hosts.iter().all(|host| host.name != name);
@@ -121,8 +134,24 @@ fn to_host_name(peername: &str) -> String {
         .collect()
 }
 
+/// Returns whether one of the hosts of `--host` is the address that `connect` has got.
+pub(crate) fn is_same_host(host: &str, address: &Address) -> bool {
+    // In `--host`, a URL without a port has the port of its scheme.
+    let Ok(host) = parse_address(host, HTTP_PORT) else {
+        return false;
+    };
+
+    let asks_for_tls = address.https == Some(true) && host.https != Some(true);
+    host.multiaddress == address.multiaddress && !asks_for_tls
+}
+
 /// Parses a multiaddress or a URL.
 pub(crate) fn address(text: &str) -> Result<Address, String> {
+    parse_address(text, DEFAULT_PORT)
+}
+
+/// Like [`address`]. An address without TLS and without a port gets `plain_port`.
+fn parse_address(text: &str, plain_port: u16) -> Result<Address, String> {
     let shown = || excerpt(&without_credentials(text), 200);
     if text.starts_with('/') {
         let multiaddress = parse_multiaddr(text)
@@ -159,9 +188,9 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
     let default_port = if https {
         443
     } else if is_port_80 {
-        80
+        HTTP_PORT
     } else {
-        DEFAULT_PORT
+        plain_port
     };
     let port = url.port().unwrap_or(default_port);
 
@@ -184,6 +213,7 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
         multiaddress,
         https: Some(https),
         credentials: credentials(&url),
+        token_file: None,
     })
 }
 

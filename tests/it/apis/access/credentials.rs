@@ -183,3 +183,29 @@ async fn api_auth_does_not_reach_the_daemon() {
         "{received}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connect_sends_a_token_only_to_the_address_for_which_it_was_given() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = protected_peer(&daemon, |_| ());
+    start(&mut peer).await;
+    let secret = bearer(&peer, "name=ops&scope=admin")
+        .await
+        .replace("Bearer ", "");
+    std::fs::write(peer.path("ops"), &secret).unwrap();
+
+    // The second address leads to the same peer, which would accept the token.
+    std::os::unix::fs::symlink(peer.path("rest"), peer.path("other")).unwrap();
+    for (flags, socket, is_admitted) in [
+        ("", "rest", true),
+        ("", "other", false),
+        ("--token-file ops", "other", true),
+    ] {
+        let line = format!("connect {flags} /unix{}", peer.path(socket).display());
+        let env = [("CLUSTER_TOKEN", secret.as_str())];
+
+        let (is_success, text) = ctl(&peer, &env, &["shell", "-c", &line]);
+        assert_eq!(is_success, is_admitted, "{line}: {text}");
+        assert_eq!(text.contains("--token-file"), !is_admitted, "{text}");
+    }
+}

@@ -97,4 +97,4 @@ pub(crate) fn kind(path: &[&str], n: usize) -> Option<Argument> {
 }
 
 /// The flags whose value is a path on this machine, in any command.
-pub(crate) const LOCAL_FLAGS: [&str; 2] = ["file", "output"];
+pub(crate) const LOCAL_FLAGS: [&str; 3] = ["file", "output", "token-file"];
