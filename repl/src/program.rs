@@ -14,7 +14,7 @@ use tokio::runtime::{Handle, Runtime};
 use crate::cli::ctl::{blame_host_variable, connect, host_list};
 use crate::cli::exit::{self, Failure};
 use crate::cli::table::{Done, Values};
-use crate::cli::{complete, man, offers};
+use crate::cli::{complete, empty, man, offers};
 use crate::interactive;
 use crate::session::{Session, SessionArgs};
 use crate::shell::commands::connect::is_same_host;
@@ -195,6 +195,10 @@ pub fn run(
 fn mode(flags: &Values, args: &[OsString]) -> Result<Way, String> {
     if flags.is_set("c") && flags.is_set("file") {
         return Err("-c and -f cannot both be given".into());
+    }
+
+    if flags.is_set("c") || flags.is_set("file") {
+        empty::check("the script", args)?;
     }
 
     let text = if flags.is_set("c") {

@@ -122,3 +122,36 @@ fn help_on_a_group_lists_its_commands() {
     );
     assert!(page.contains("\n   drain "), "{page}");
 }
+
+#[test]
+fn service_and_follower_refuse_empty_arguments_unless_they_are_harmless() {
+    let words = |line: &str| -> Vec<OsString> {
+        let words = line.split(' ').map(|word| word.trim_matches('\''));
+        words.map(OsString::from).collect()
+    };
+
+    for (line, is_refused) in [
+        ("-c '' state cleanup -f", true),
+        ("state import -f ''", true),
+        ("state export -f ''", true),
+        ("up --kubo ''", true),
+        ("adopt ''", true),
+        ("-l '' daemon --bootstrap ''", false),
+        ("init --peers '' ''", false),
+        ("config set cluster.peername ''", false),
+    ] {
+        match service::app(Path::new("/x")).parse(words(line), &|_| None) {
+            Parsed::Done(done) => assert!(is_refused && done.stderr.contains("is empty"), "{line}"),
+            Parsed::Run(_) => assert!(!is_refused, "{line}"),
+        }
+    }
+
+    for (line, is_refused) in [
+        ("'' init url", true),
+        ("-c '' one run", true),
+        ("one run --init ''", false),
+    ] {
+        let request = follow::app::parse(Path::new("/x"), words(line), &|_| None);
+        assert_eq!(request.is_err(), is_refused, "{line}");
+    }
+}

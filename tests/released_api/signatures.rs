@@ -4045,7 +4045,7 @@ fn cluster_repl__cli__table__App() {
 fn cluster_repl__cli__table__Command() {
     use cluster_repl::cli::table::Command as This;
     same!(This, ipfs_cluster::cli::table::Command);
-    all_fields!(This, This { name: &'static str, usage: &'static str, args_usage: &'static str, description: &'static str, flags: Vec<Flag>, commands: Vec<This>, hidden: bool });
+    all_fields!(This, This { name: &'static str, usage: &'static str, args_usage: &'static str, description: &'static str, flags: Vec<Flag>, commands: Vec<This>, hidden: bool, accepts_empty: bool });
     implements!(This: Clone + Debug + Default + Send + Sync + Unpin);
 }
 
@@ -4059,7 +4059,7 @@ fn cluster_repl__cli__table__Done() {
 fn cluster_repl__cli__table__Flag() {
     use cluster_repl::cli::table::Flag as This;
     same!(This, ipfs_cluster::cli::table::Flag);
-    all_fields!(This, This { names: Vec<&'static str>, usage: &'static str, kind: cluster_repl::cli::table::Kind, env: Option<&'static str>, hidden: bool });
+    all_fields!(This, This { names: Vec<&'static str>, usage: &'static str, kind: cluster_repl::cli::table::Kind, env: Option<&'static str>, hidden: bool, accepts_empty: bool });
     let _: fn(&'static str, &'static str) -> This = This::bool;
     { fn string(names: &'static str, usage: &'static str, default: impl Into<String>) -> This { This::string(names, usage, default) } }
     let _: fn(&'static str, &'static str, i64) -> This = This::int;
@@ -4101,7 +4101,7 @@ fn cluster_repl__cli__table__Run() {
 fn cluster_repl__cli__table__Stop() {
     use cluster_repl::cli::table::Stop as This;
     same!(This, ipfs_cluster::cli::table::Stop);
-    variants!(This: This::Help | This::Usage { .. } | This::TwoForms { .. } | This::Value { .. });
+    variants!(This: This::Help | This::Usage { .. } | This::TwoForms { .. } | This::Empty { .. } | This::Value { .. });
     let _: fn(String) -> This = This::Usage;
     let _: fn(String) -> This = This::TwoForms;
     all_fields!(This, This::Value { reason: String, advice: String });

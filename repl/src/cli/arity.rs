@@ -93,7 +93,7 @@ pub fn check(app: &App, run: &Run, is_from_go: bool) -> Result<(), Failure> {
 }
 
 /// Returns the most arguments that a command takes, or `None` if there is no limit.
-fn max_arguments(command: &Command) -> Option<usize> {
+pub(super) fn max_arguments(command: &Command) -> Option<usize> {
     if command.args_usage.contains("...") {
         return None;
     }

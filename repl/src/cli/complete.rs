@@ -6,6 +6,7 @@
 //! the program can complete flag values, pins and peers, the script gets them from
 //! `PROGRAM completion values LINE`; see [`offers`](super::offers).
 
+use super::declare::accepting_empty;
 use super::exit::Failure;
 use super::table::{App, Command, Flag, Kind, Run};
 use super::{help, man};
@@ -29,7 +30,8 @@ pub fn commands() -> [Command; 2] {
         ..Command::default()
     };
     [
-        command(
+        // The line of `completion values` may be empty.
+        accepting_empty(command(
             "completion",
             "bash|zsh|fish",
             "Print a completion script for a shell",
@@ -41,7 +43,7 @@ $ source <(PROGRAM completion bash)
 $ source <(PROGRAM completion zsh)
 $ PROGRAM completion fish | source
 ",
-        ),
+        )),
         command(
             "man",
             " ",

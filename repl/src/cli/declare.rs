@@ -55,6 +55,8 @@ pub struct Command {
     pub commands: Vec<Command>,
     /// Whether the command is omitted from help pages.
     pub hidden: bool,
+    /// Whether the parser lets an empty positional argument pass.
+    pub accepts_empty: bool,
 }
 
 /// The declaration of a command-line flag.
@@ -70,6 +72,8 @@ pub struct Flag {
     pub env: Option<&'static str>,
     /// Whether the flag is omitted from help pages.
     pub hidden: bool,
+    /// Whether the parser lets an empty value pass.
+    pub accepts_empty: bool,
 }
 
 /// The value type of a flag, with its default value.
@@ -165,6 +169,16 @@ impl Flag {
         }
     }
 
+    /// Lets an empty value pass. That suits a flag that it clears, and a flag of the Go
+    /// implementation for which it is harmless or has an error of its own.
+    #[must_use]
+    pub fn accepting_empty(self) -> Self {
+        Self {
+            accepts_empty: true,
+            ..self
+        }
+    }
+
     fn new(names: &'static str, usage: &'static str, kind: Kind) -> Self {
         Self {
             names: names.split(", ").collect(),
@@ -172,6 +186,7 @@ impl Flag {
             kind,
             env: None,
             hidden: false,
+            accepts_empty: false,
         }
     }
 
@@ -213,6 +228,14 @@ pub(super) fn group(name: &'static str, usage: &'static str, commands: Vec<Comma
 pub(super) fn hidden(command: Command) -> Command {
     Command {
         hidden: true,
+        ..command
+    }
+}
+
+/// Lets an empty positional argument pass, for the reasons of [`Flag::accepting_empty`].
+pub(crate) fn accepting_empty(command: Command) -> Command {
+    Command {
+        accepts_empty: true,
         ..command
     }
 }

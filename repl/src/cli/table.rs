@@ -12,8 +12,8 @@ use std::ffi::OsString;
 
 pub use super::declare::{App, Command, Flag, Kind};
 use super::habits::{hints, spelling};
-use super::help;
 pub use super::values::Values;
+use super::{arity, empty, help};
 
 /// The result of parsing a command line.
 #[derive(Debug)]
@@ -57,6 +57,8 @@ pub enum Stop {
     Usage(String),
     /// The same flag was given under two of its names.
     TwoForms(String),
+    /// A flag has an empty value that it does not accept.
+    Empty(String),
     /// A flag has an invalid value. No help page is printed.
     Value {
         /// Go's message, which names the flag and the value.
@@ -130,6 +132,12 @@ pub fn parse_flags(
                 None => return Err(Stop::Usage(format!("flag needs an argument: -{name}"))),
             },
         };
+
+        let is_text = matches!(flag.kind, Kind::String(_) | Kind::List);
+        if is_text && value.is_empty() && !flag.accepts_empty {
+            let dashes = if name.len() == 1 { "-" } else { "--" };
+            return Err(Stop::Empty(empty::refusal(&format!("{dashes}{name}"))));
+        }
 
         values
             .set(flag, name, &value)
@@ -273,7 +281,8 @@ impl App {
             if command.commands.is_empty() {
                 let mut flags = Values::defaults(&command.flags);
                 let args = self.flags_of(&Page::Leaf(&path), &command.flags, &mut flags, &rest)?;
-                let path = path.iter().map(|command| command.name).collect();
+                let path: Vec<_> = path.iter().map(|command| command.name).collect();
+                check_empty(command, &path, &args).map_err(|reason| refused(&reason))?;
                 return Ok(Run {
                     path,
                     globals,
@@ -369,6 +378,7 @@ impl App {
 
         let stdout = match stop {
             Stop::Help => return printed(help),
+            Stop::Empty(reason) => return refused(&reason),
             Stop::Value { reason, advice } => {
                 format!("{prefix} {reason}\n{advice}.\n")
             }
@@ -401,6 +411,25 @@ pub fn printed(stdout: String) -> Done {
         stdout,
         ..Done::default()
     }
+}
+
+/// Returns the error for an argument that is refused, with exit code 1.
+pub fn refused(reason: &str) -> Done {
+    Done {
+        stderr: format!("error reading the arguments: {reason}\n"),
+        code: 1,
+        ..Done::default()
+    }
+}
+
+/// Fails if an argument that a command uses is empty. Further arguments are left to [`arity`].
+fn check_empty(command: &Command, path: &[&str], args: &[OsString]) -> Result<(), String> {
+    if command.accepts_empty {
+        return Ok(());
+    }
+
+    let n_used = arity::max_arguments(command).unwrap_or(usize::MAX);
+    empty::check(&path.join(" "), &args[..n_used.min(args.len())])
 }
 
 /// Returns the error for an unknown help topic, with exit code 3.

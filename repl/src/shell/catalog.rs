@@ -4,11 +4,11 @@
 use std::ffi::OsString;
 
 use crate::cli::arity::Surplus;
-use crate::cli::ctl;
 use crate::cli::ctl::folders::{remove, search};
 use crate::cli::declare::command;
 use crate::cli::habits::hints;
 use crate::cli::table::{App, Command, Flag, Run, Stop, Values, nearest, parse_flags};
+use crate::cli::{ctl, empty};
 use crate::render::view::excerpt;
 use crate::shell::parse::Word;
 
@@ -421,6 +421,7 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
             flags,
             args,
         })),
+        Err(Stop::Empty(reason)) => Err(reason),
         Err(Stop::Help) if is_rm => Ok(help_on(&["rm"])),
         Err(Stop::Help) => Ok(help_on(&path)),
         Err(Stop::Value { reason, advice }) => Err(format!(
@@ -473,6 +474,11 @@ fn parse_arguments(
         ["watch"] => parse_watch_flags(&flags, &mut values, args)?,
         _ => parse_flags(&flags, &mut values, args, true)?,
     };
+
+    // A condition may compare with empty text, and `watch` resolves its command later.
+    if !matches!(path, ["pins" | "set" | "watch"]) {
+        empty::check(&path.join(" "), &args).map_err(Stop::Empty)?;
+    }
     Ok((values, args))
 }
 

@@ -219,13 +219,11 @@ pub(crate) fn check_independent_of_statuses(run: &Run, stages: &[Vec<Word>]) -> 
 
 /// Fails for a flag that looks like a restriction, but that the list ignores.
 fn check_filters(run: &Run) -> Result<(), String> {
-    for name in ["filter", "peer", "after", "before", "kind"] {
-        if run.flags.is_set(name) && run.flags.string(name).trim().is_empty() {
-            return Err(format!("--{name}: {EMPTY_SEARCH}"));
-        }
+    let filter = run.flags.string("filter");
+    if run.flags.is_set("filter") && filter.trim().is_empty() {
+        return Err(format!("--filter: {EMPTY_SEARCH}"));
     }
 
-    let filter = run.flags.string("filter");
     let is_ignored = PinTypes::parse(filter).is_none() || filter.split(',').any(str::is_empty);
     if run.path == ["pin", "ls"] && run.flags.is_set("filter") && is_ignored {
         return Err(format!(

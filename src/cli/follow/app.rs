@@ -7,10 +7,12 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use cluster_repl::cli::empty;
+
 use super::pages::{self, Page};
 use crate::cli::service::VERSION;
 use crate::cli::table::{
-    App, Command, Done, Flag, Stop, Values, apply_env, no_topic, parse_flags, printed,
+    App, Command, Done, Flag, Stop, Values, apply_env, no_topic, parse_flags, printed, refused,
 };
 use crate::cli::{complete, man};
 
@@ -85,6 +87,9 @@ pub(in crate::cli) fn parse(
     }
 
     let name = rest.remove(0).to_string_lossy().into_owned();
+    if name.is_empty() {
+        return Err(refused(&empty::refusal("the name of the cluster")));
+    }
     if is_help(&name) {
         return Err(match rest.first() {
             Some(topic) => no_topic(&topic.to_string_lossy()),
@@ -189,6 +194,7 @@ fn is_help(word: &str) -> bool {
 fn stopped(stop: Stop, page: &Page<'_>) -> Done {
     match stop {
         Stop::Help => printed(pages::page(page)),
+        Stop::Empty(reason) => refused(&reason),
         Stop::Value { reason, advice } => Done {
             stdout: format!("Incorrect Usage: {reason}\n{advice}.\n"),
             code: 1,
@@ -237,7 +243,11 @@ pub(in crate::cli) fn program(home: &Path) -> App {
 
 /// Returns the command table of one cluster.
 pub(in crate::cli) fn cluster(name: &str) -> App {
-    let gateway = || Flag::string("gateway", "gateway URL", DEFAULT_GATEWAY).env("IPFS_GATEWAY");
+    let gateway = || {
+        Flag::string("gateway", "gateway URL", DEFAULT_GATEWAY)
+            .accepting_empty()
+            .env("IPFS_GATEWAY")
+    };
     App {
         name: format!("{NAME} {name}"),
         usage: format!("Follower peer management for \"{name}\""),
@@ -266,7 +276,8 @@ pub(in crate::cli) fn cluster(name: &str) -> App {
                         "init",
                         "initialize cluster peer with the given URL before running",
                         "",
-                    ),
+                    )
+                    .accepting_empty(),
                     Flag::bool(
                         "embedded",
                         "run an embedded IPFS node instead of using Kubo",

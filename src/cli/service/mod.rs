@@ -270,6 +270,7 @@ pub(super) fn app(folder: &Path) -> App {
                 "set overall and component-wise log levels",
                 "",
             )
+            .accepting_empty()
             .env("IPFS_CLUSTER_LOG_LEVEL"),
         ],
         commands: vec![
@@ -361,13 +362,16 @@ pub(super) fn app(folder: &Path) -> App {
                 usage: "Creates a configuration and generates an identity",
                 args_usage: "[http-source-url]",
                 description: help::INIT,
+                accepts_empty: true,
                 flags: vec![
-                    Flag::string("consensus", "select consensus: 'crdt' or 'raft'", "crdt"),
+                    Flag::string("consensus", "select consensus: 'crdt' or 'raft'", "crdt")
+                        .accepting_empty(),
                     Flag::string(
                         "datastore",
                         "select datastore: 'badger', 'badger3', 'leveldb', 'lmdb' or 'pebble'",
                         "pebble",
-                    ),
+                    )
+                    .accepting_empty(),
                     Flag::bool(
                         "custom-secret, s",
                         "prompt for the cluster secret (when no source specified)",
@@ -376,7 +380,8 @@ pub(super) fn app(folder: &Path) -> App {
                         "peers",
                         "comma-separated list of multiaddresses to init with (see help)",
                         "",
-                    ),
+                    )
+                    .accepting_empty(),
                     Flag::bool("force, f", "overwrite configuration without prompting"),
                     Flag::bool(
                         "randomports",
@@ -404,7 +409,8 @@ pub(super) fn app(folder: &Path) -> App {
                         "join a cluster providing a comma-separated list of existing peers \
                          multiaddress(es)",
                         "",
-                    ),
+                    )
+                    .accepting_empty(),
                     Flag::bool(
                         "leave, x",
                         "remove peer from cluster on exit. Overrides \"leave_on_shutdown\"",
@@ -516,7 +522,8 @@ fn state_commands() -> Command {
                         "Overwrite allocations for all pins on import. Comma-separated list of \
                          peer IDs",
                         "",
-                    ),
+                    )
+                    .accepting_empty(),
                 ],
                 ..Command::default()
             },
@@ -550,7 +557,8 @@ fn crdt_commands() -> Command {
                 usage: "Write the CRDT-DAG as DOT file",
                 args_usage: " ",
                 flags: vec![
-                    Flag::string("file, f", "writes to file instead of stdout", ""),
+                    Flag::string("file, f", "writes to file instead of stdout", "")
+                        .accepting_empty(),
                     Flag::bool("force", "not needed: the file is always replaced"),
                 ],
                 ..Command::default()

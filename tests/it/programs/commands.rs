@@ -214,8 +214,6 @@ async fn script_removes_nothing_that_its_selection_may_not_mean() {
         ("pins where name!=*.pdf", "no wildcard"),
         ("ls photos", "not pins"),
         ("ls | grep ''", "empty search"),
-        ("pin ls --text ''", "empty search"),
-        ("pin ls --before ''", "empty search"),
         ("status --filter ''", "empty search"),
         ("pin ls --filter pin_error", "selects every pin"),
         ("pin ls --filter meta-pin,", "selects every pin"),
@@ -281,12 +279,36 @@ async fn guest_is_told_what_a_copy_does_to_her_original() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn empty_argument_publishes_and_removes_nothing() {
+async fn empty_argument_is_refused_unless_it_is_harmless() {
     let desk = Desk::new().await;
-    assert_refused(&desk.ctl(&["publish", "docs", ""]), "is empty");
-    assert_refused(&desk.script("publish docs photos ''"), "is empty");
-    assert_refused(&desk.script("names rm docs ''"), "is empty");
-    assert_eq!(stdout(desk.ctl(&["pin", "ls"])), "");
+    for line in [
+        "add -r ''",
+        "put -r photos '' papers/",
+        "publish docs photos ''",
+        "add -r --exclude '' photos",
+        "names rm docs ''",
+        "token create ci --scope add --expire-in ''",
+        "token create ci --scope add --expire-in=",
+        "pin ls --before ''",
+        "get bafkqaaa ''",
+    ] {
+        let words: Vec<&str> = line
+            .split(' ')
+            .map(|word| word.trim_matches('\''))
+            .collect();
+        assert_refused(&desk.ctl(&words), "is empty");
+        assert_refused(&desk.script(line), "is empty");
+    }
+    assert_refused(&desk.ctl(&["--token", "", "id"]), "is empty");
+    assert_refused(&desk.ctl(&["shell", "-c", "version", ""]), "is empty");
+    assert_eq!(stdout(desk.ctl(&["pin", "ls", ""])), "");
+    assert_eq!(stdout(desk.ctl(&["token", "ls"])), "");
+
+    let harmless = ["--name", "", "--expire-in", "", "--allocations", ""];
+    let cid = desk.add("a.txt", "a", &harmless);
+    stdout(desk.ctl(&["--basic-auth", "", "pin", "add", "--ns", &cid, ""]));
+    stdout(desk.ctl(&["pin", "edit", "--file-name", "", &cid]));
+    stdout(desk.script(&format!("pin edit --name '' {cid}")));
 }
 
 #[tokio::test(flavor = "multi_thread")]

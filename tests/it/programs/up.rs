@@ -229,7 +229,7 @@ async fn contradictions_are_refused_without_writing_or_quoting_the_token() {
         &["--join", &token[..token.len() - 9]],
         "incomplete or damaged",
     );
-    refused(&new, &["--join", ""], "the invitation is empty");
+    refused(&new, &["--join", ""], "--join is empty");
     refused(&new, &["--join-file", &token], "in place of a file name");
     refused(&new, &[&token], "put --join before an invitation");
     let output = new

@@ -13,7 +13,7 @@ use super::placement::{maintenance, moves, orphans};
 use super::shortcuts;
 use super::upload::publish;
 use crate::cli::complete;
-use crate::cli::declare::{command, group, hidden};
+use crate::cli::declare::{accepting_empty, command, group, hidden};
 use crate::cli::table::{App, Command, Flag};
 
 /// The ipfs-cluster version that ctl reports.
@@ -86,7 +86,7 @@ pub fn app() -> App {
                 .concat(),
             ),
             status(),
-            command(
+            accepting_empty(command(
                 "recover",
                 "[CID]",
                 "Recover tracked items in error state",
@@ -97,7 +97,7 @@ that is in error. It then shows their status.
 With --local, only the contacted peer retries.
 ",
                 vec![local()],
-            ),
+            )),
             command(
                 "version",
                 " ",
@@ -204,13 +204,13 @@ Each event has an ID. Use --after to resume where an earlier run ended.
                     Flag::string("after", "resume after the event with this ID", ""),
                 ],
             ),
-            command(
+            accepting_empty(command(
                 "shell",
                 "[COMMAND]...",
                 "Open an interactive shell with these commands and more",
                 "\nRuns the shell of ipfs-cluster-repl, connected to the same peer.\n",
                 script_flags(),
-            ),
+            )),
             // These commands from old ipfs-cluster releases are still accepted, and run the
             // commands that replaced them.
             command(
@@ -264,12 +264,14 @@ fn globals() -> Vec<Flag> {
             "API endpoints: multiaddresses, host:port or URLs (comma-separated)",
             DEFAULT_HOST,
         )
+        .accepting_empty()
         .env("CLUSTER_HOST"),
         Flag::string(
             "secret",
             "cluster secret (32 byte pnet-key) as needed. Only when using the LibP2P endpoint",
             "",
-        ),
+        )
+        .accepting_empty(),
         Flag::bool("https, s", "use https to connect to the API"),
         Flag::bool(
             "no-check-certificate",
@@ -293,6 +295,7 @@ fn globals() -> Vec<Flag> {
 requires authorization. implies --https, which you can disable with --force-http",
             "",
         )
+        .accepting_empty()
         .env("CLUSTER_CREDENTIALS"),
         Flag::bool(
             "force-http, f",
@@ -371,7 +374,7 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
                 "Buffer output locally. Produces a valid JSON array with --enc=json.",
             ),
             Flag::bool("local", "Add to local peer but pin normally"),
-            Flag::string("name, n", "Sets a name for this pin", ""),
+            Flag::string("name, n", "Sets a name for this pin", "").accepting_empty(),
             Flag::int(
                 "replication-min, rmin",
                 "Sets the minimum replication factor for pinning this file",
@@ -386,9 +389,10 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
                 "expire-in",
                 "Duration after which the pin should be unpinned automatically",
                 "",
-            ),
+            )
+            .accepting_empty(),
             Flag::list("metadata", METADATA),
-            Flag::string("allocations, allocs", ALLOCATIONS, ""),
+            Flag::string("allocations, allocs", ALLOCATIONS, "").accepting_empty(),
             Flag::bool("no-pin", "Do not pin after adding"),
             Flag::bool("wait", WAIT),
             Flag::duration("wait-timeout, wt", WAIT_TIMEOUT, Duration::ZERO),
@@ -397,12 +401,14 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
                 "format",
                 "'unixfs' (add as unixfs DAG), 'car' (import CAR file)",
                 "unixfs",
-            ),
+            )
+            .accepting_empty(),
             Flag::string(
                 "layout",
                 "Dag layout to use for dag generation: balanced or trickle",
                 "",
-            ),
+            )
+            .accepting_empty(),
             Flag::bool(
                 "hidden, H",
                 "Include files that are hidden.  Only takes effect on recursive add",
@@ -411,7 +417,8 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
                 "chunker, s",
                 "'size-<size>' or 'rabin-<min>-<avg>-<max>'",
                 "size-262144",
-            ),
+            )
+            .accepting_empty(),
             Flag::bool("raw-leaves", "Use raw blocks for leaves (experimental)"),
             Flag::int(
                 "cid-version",
@@ -422,7 +429,8 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
                 "hash",
                 "Hash function to use. Implies cid-version=1",
                 "sha2-256",
-            ),
+            )
+            .accepting_empty(),
             Flag::bool(
                 "nocopy",
                 "Add the URL using filestore. Implies raw-leaves. (experimental)",
@@ -486,18 +494,20 @@ fn pin() -> Vec<Command> {
             "Sets the maximum replication factor for this pin",
             0,
         ),
-        Flag::string("allocations, allocs", ALLOCATIONS, ""),
-        Flag::string("name, n", "Sets a name for this pin", ""),
+        Flag::string("allocations, allocs", ALLOCATIONS, "").accepting_empty(),
+        Flag::string("name, n", "Sets a name for this pin", "").accepting_empty(),
         Flag::string(
             "mode",
             "Select a way to pin: recursive or direct",
             "recursive",
-        ),
+        )
+        .accepting_empty(),
         Flag::string(
             "expire-in",
             "Duration after which pin should be unpinned automatically",
             "",
-        ),
+        )
+        .accepting_empty(),
         Flag::list("metadata", METADATA),
     ];
     add.extend(wait_flags(
@@ -506,12 +516,13 @@ fn pin() -> Vec<Command> {
     ));
 
     let mut update = vec![
-        Flag::string("name, n", "Sets a name for this updated pin", ""),
+        Flag::string("name, n", "Sets a name for this updated pin", "").accepting_empty(),
         Flag::string(
             "expire-in",
             "Duration after which the pin should be unpinned automatically after updating",
             "",
-        ),
+        )
+        .accepting_empty(),
     ];
     update.extend(wait_flags(
         WAIT,
@@ -519,7 +530,7 @@ fn pin() -> Vec<Command> {
     ));
 
     vec![
-        command(
+        accepting_empty(command(
             "add",
             "<CID|Path>...",
             "Pin an item in the cluster",
@@ -531,7 +542,7 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
 Peers named with --allocations are preferred, within those factors.
 ",
             add,
-        ),
+        )),
         command(
             "rm",
             "<CID|Path>",
@@ -559,7 +570,7 @@ The existing pin is kept. Remove it with \"pin rm\".
 ",
             update,
         ),
-        command(
+        accepting_empty(command(
             "ls",
             "[CID]",
             "List items in the cluster pinset",
@@ -575,16 +586,19 @@ Types for --filter, without effect on a single CID:
   - shard-pin (their shards)
 ",
             [
-                vec![Flag::string(
-                    "filter",
-                    "Comma separated list of pin types. See help above.",
-                    "all",
-                )],
+                vec![
+                    Flag::string(
+                        "filter",
+                        "Comma separated list of pin types. See help above.",
+                        "all",
+                    )
+                    .accepting_empty(),
+                ],
                 query::flags(),
                 file_info::flags(),
             ]
             .concat(),
-        ),
+        )),
         command(
             "edit",
             "<CID>",
@@ -594,12 +608,13 @@ Changes only the given options. Additional replicas are allocated as for a new
 pin. If the replication factor is lowered, some peers release their replicas.
 ",
             vec![
-                Flag::string("name, n", "New name; \"\" removes the name", ""),
+                Flag::string("name, n", "New name; \"\" removes the name", "").accepting_empty(),
                 Flag::string(
                     "file-name",
                     "New file name; \"\" removes the file names",
                     "",
-                ),
+                )
+                .accepting_empty(),
                 Flag::int(
                     "replication, r",
                     "New replication factor (overrides -rmax and -rmin)",
@@ -651,7 +666,7 @@ With --filter, items are shown that have one of these statuses on some peer:
         [
             vec![
                 local(),
-                Flag::string("filter", "comma-separated list of filters", ""),
+                Flag::string("filter", "comma-separated list of filters", "").accepting_empty(),
             ],
             query::flags(),
         ]
@@ -671,7 +686,8 @@ fn health() -> Vec<Command> {
                     "file, f",
                     "sets an output dot-file for the connectivity graph",
                     "",
-                ),
+                )
+                .accepting_empty(),
                 Flag::bool(
                     "all-ipfs-peers",
                     "causes the graph to mark nodes for ipfs peers not directly in the cluster",
@@ -679,7 +695,7 @@ fn health() -> Vec<Command> {
                 Flag::bool("force", "not needed: the file is always replaced"),
             ],
         ),
-        command(
+        accepting_empty(command(
             "metrics",
             "<metric name>",
             "List latest metrics logged by this peer",
@@ -689,7 +705,7 @@ member; without a name, which metrics there are: usually freespace, pinqueue, pi
 and tag:group.
 ",
             vec![],
-        ),
+        )),
         command(
             "alerts",
             "",

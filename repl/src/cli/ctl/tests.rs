@@ -290,7 +290,7 @@ async fn invalid_arguments_are_rejected_before_any_request() {
         &["pin", "add", "--expire-in", "soon", CID],
         &["pin", "add", "--metadata", "x", CID],
         &["status", "--filter", "nosuch"],
-        &["peers", "rm", ""],
+        &["peers", "rm"],
         &["add", "nothere"],
     ] {
         assert_eq!(ctl(&host, line).await, (1, String::new()), "{line:?}");

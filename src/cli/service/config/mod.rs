@@ -81,6 +81,7 @@ pub(super) fn commands() -> Command {
                 usage: "change settings, such as remote access, a site, metrics or the copies",
                 args_usage: "<key> <value> [<key> <value>]...",
                 description: SET,
+                accepts_empty: true,
                 flags: vec![
                     Flag::bool("json", "read the values as JSON"),
                     Flag::bool(

@@ -132,9 +132,6 @@ pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
 
     let wanted = TokenRequest::parse(&name, scope, flag("expire-in"));
     let wanted = wanted.map_err(|cause| Failure::new("", cause))?;
-    if request.flags.is_set("expire-in") && flag("expire-in").is_empty() {
-        output.note("Warning: --expire-in is empty, so the token is valid until you revoke it.");
-    }
 
     let has_quota = request.flags.is_set("quota");
     if has_quota && !is_own {

@@ -95,7 +95,7 @@ pub(super) async fn list(
     }
 
     if flags.is_set("owner") {
-        let owner = given(flags.string("owner"))?;
+        let owner = parse(flags.string("owner"));
         let is_owned = move |found: &FilePin| future::ready(of(&found.pin).contains(&owner));
         files = files.try_filter(is_owned).boxed();
     }
@@ -116,14 +116,6 @@ async fn check_visible(client: &RestClient) -> Result<(), Failure> {
         return Err(Failure::new("reading the owners", cause));
     }
     Ok(())
-}
-
-fn given(text: &str) -> Result<Party, Failure> {
-    if text.is_empty() {
-        let cause = "the owner is empty; \"ls --owners\" shows the owners";
-        return Err(Failure::new("reading the arguments", cause));
-    }
-    Ok(parse(text))
 }
 
 /// A row of `ls --owners`.
@@ -189,7 +181,7 @@ impl Text for Released {
 
 /// Runs the `pin release` command.
 pub(crate) async fn release(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let owner = given(&request.arg(0))?;
+    let owner = parse(&request.arg(0));
     let failed = |cause: String| Failure::new("releasing pins", cause);
     if !owner.can_leave() {
         let cause = format!("{owner} is neither a token, a proxy secret nor an upper cluster");

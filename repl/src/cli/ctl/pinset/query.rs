@@ -64,7 +64,8 @@ pub(crate) fn flags() -> Vec<Flag> {
             "cursor",
             "show the next page; a list with --limit prints the value",
             "",
-        ),
+        )
+        .accepting_empty(),
     ]
 }
 

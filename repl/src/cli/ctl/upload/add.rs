@@ -106,10 +106,6 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         return Err(Failure::new("", cause));
     }
 
-    if params.recursive && request.args.iter().any(|arg| arg.is_empty()) {
-        output.note("Warning: the path \"\" is empty, so the working directory is added.");
-    }
-
     let joins_cars = is_car && request.args.len() > 1;
     let mut files = sources(request, &params).await?;
     if let Some(flag) = preserve_flag(flags)

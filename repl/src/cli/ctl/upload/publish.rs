@@ -162,7 +162,6 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     }
 
     let name = name(request)?;
-    refuse_empty(request, "path")?;
 
     let upload = Request {
         client: request.client.clone(),
@@ -203,19 +202,6 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
         Err(cause) => output.note(&format!("The address of {name} is unknown: {cause}")),
     }
     Ok(())
-}
-
-/// Refuses an empty argument after the name. It comes from an unset variable, and must not stand
-/// for a default such as the working directory.
-fn refuse_empty(request: &Request<'_>, what: &str) -> Result<(), Failure> {
-    if request.args.iter().skip(1).all(|arg| !arg.is_empty()) {
-        return Ok(());
-    }
-
-    Err(Failure::new(
-        "reading the arguments",
-        format!("the {what} \"\" is empty, so nothing was done; check that its variable is set"),
-    ))
 }
 
 /// Returns what follows `/ipfs/` or `ipfs://`, unless the text names a local file, as on a mounted
@@ -452,10 +438,7 @@ fn name_and_version(
     verb: &str,
 ) -> Result<(String, Option<String>), Failure> {
     match request.args.len() {
-        n @ 1..=2 => {
-            refuse_empty(request, "version")?;
-            Ok((name(request)?, (n == 2).then(|| request.arg(1))))
-        }
+        n @ 1..=2 => Ok((name(request)?, (n == 2).then(|| request.arg(1)))),
         _ => Err(Failure::new(
             "",
             format!("usage: names {verb} NAME [VERSION]"),

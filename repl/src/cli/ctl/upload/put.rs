@@ -139,14 +139,11 @@ fn means_entries(path: &OsString) -> bool {
 }
 
 fn check_paths(paths: &[OsString]) -> Result<(), Failure> {
-    let cause = if paths.iter().any(|path| path.is_empty()) {
-        "the path \"\" is empty, so nothing was done; check that its variable is set"
-    } else if paths.len() > 1 && paths.iter().any(means_entries) {
-        "DIRECTORY/. must be the only source; run put once for each"
-    } else {
-        return Ok(());
-    };
-    Err(Failure::new("reading the arguments", cause))
+    if paths.len() > 1 && paths.iter().any(means_entries) {
+        let cause = "DIRECTORY/. must be the only source; run put once for each";
+        return Err(Failure::new("reading the arguments", cause));
+    }
+    Ok(())
 }
 
 /// Returns the path in the upload that is copied. As with `cp`, a single directory becomes a target
