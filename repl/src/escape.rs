@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use cluster_types::text::{escaped, is_control};
+use cluster_types::{Cid, parse_cid};
 
 /// Escapes control and invisible characters, for example as `\u{1b}`, `\n` or `\t`.
 pub(crate) fn clean(text: &str) -> Cow<'_, str> {
@@ -35,4 +36,33 @@ pub(crate) fn quote(text: &str) -> String {
         word.push(c);
     }
     word
+}
+
+/// Returns the word for a pin in a suggested command. That is its CID if the command could take the
+/// name for something else, such as an option, a path or another CID.
+pub(crate) fn pin_argument(name: &str, cid: Cid) -> String {
+    let is_misread = name.is_empty()
+        || name.starts_with(['-', '/'])
+        || name.contains("://")
+        || name.contains(|c| needs_escape(c) || c == '…')
+        || parse_cid(name).is_ok();
+    if is_misread {
+        cid.to_string()
+    } else {
+        quote(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn suggested_command_has_a_name_only_if_that_is_read_as_one() {
+        let cid = parse_cid("bafkqaaa").unwrap();
+        assert_eq!(pin_argument("my file", cid), "my\\ file");
+        for name in ["", "--since=1000h", "a\nb", "bafkqaalb", "/ipfs/bafkqaalb"] {
+            assert_eq!(pin_argument(name, cid), "bafkqaaa", "{name:?}");
+        }
+    }
 }

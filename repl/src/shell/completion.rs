@@ -299,7 +299,11 @@ fn arguments(
             completions.listed = Some(kind);
         }
         Argument::Peer => peer_ids(completions, last, context),
-        Argument::PeerName => offer(completions, last, peers()),
+        Argument::PeerName => {
+            // A peer can choose a name that a command would take for an option.
+            let names = peers().filter(|name| !name.starts_with('-'));
+            offer(completions, last, names);
+        }
         Argument::Word(known) => offer(completions, last, known.iter().copied()),
         Argument::Connection => offer(completions, last, context.hosts.iter().map(String::as_str)),
         Argument::Condition => condition(completions, last, words, peers()),

@@ -52,6 +52,8 @@ pub(crate) async fn candidates(
     for name in &mut found {
         name.replace_range(..parent.len(), typed_parent);
     }
+    // A command would take such a name for an option.
+    found.retain(|name| !name.starts_with('-'));
     found.sort_unstable();
     found.dedup();
     found.truncate(MAX_SHOWN);

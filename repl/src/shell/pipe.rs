@@ -16,7 +16,7 @@ use crate::answer::{Answer, CARD, Cell, Rows, Sink, Wants};
 use crate::escape::clean;
 use crate::render::colour::Tone;
 use crate::render::columns::{Selection, position, select};
-use crate::render::csv::field;
+use crate::render::csv::{field, record};
 use crate::render::table::Table;
 use crate::render::view::{View, excerpt};
 use crate::shell::destination::{Delivery, Destination};
@@ -594,8 +594,8 @@ impl Pipe {
         }
 
         for row in &rows.rows {
-            let cells: Vec<String> = row.iter().map(|cell| field(&cell.plain())).collect();
-            self.push_line(&cells.join(","), "\r\n");
+            let cells: Vec<String> = row.iter().map(Cell::plain).collect();
+            self.push_line(&record(&cells), "\r\n");
         }
     }
 

@@ -16,6 +16,7 @@ use crate::answer::{Cell, Rows};
 use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::pinset::owners;
 use crate::cli::table::Run;
+use crate::escape::quote;
 use crate::render::view::View;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::parse::Word;
@@ -126,6 +127,7 @@ impl<'a> OwnerSelection<'a> {
         };
 
         let remedy = if owner.can_leave() {
+            let owner = quote(&owner.to_string());
             format!("\"pin release {owner}\" ends the pins of that owner alone")
         } else {
             "Remove pins by their names to spare those of guests".to_owned()

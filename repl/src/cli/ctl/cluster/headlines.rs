@@ -6,7 +6,7 @@ use cluster_client::RestClient;
 use cluster_types::{Cid, Headline, HealthReport};
 
 use crate::cli::ctl::lookup::labels;
-use crate::escape::{clean, quote};
+use crate::escape::{clean, pin_argument};
 
 /// Maximum number of files that are named for one problem.
 const MAX_NAMED: usize = 3;
@@ -50,8 +50,8 @@ fn describe(headline: &Headline, names: &HashMap<Cid, &str>) -> Vec<String> {
     }
 
     let explained = headline.examples.first().filter(|_| headline.step == "why");
-    if let Some(name) = explained.and_then(|cid| names.get(cid)) {
-        lines.push(format!("  Next: why {}", quote(name)));
+    if let Some((cid, name)) = explained.and_then(|cid| names.get_key_value(cid)) {
+        lines.push(format!("  Next: why {}", pin_argument(name, *cid)));
     } else if !headline.advice_has_command {
         let command = headline.command.trim_start_matches("ipfs-cluster-ctl ");
         lines.push(format!("  Next: {command}"));

@@ -137,6 +137,11 @@ fn command_line(path: &str, given: &Path, name: &[u8], is_forced: bool) -> Strin
         target.as_mut_os_string().push(".restored");
     }
 
+    // The name of a file must not act as an option, or stand for standard output.
+    if given != Path::new("-") && target.as_os_str().as_bytes().starts_with(b"-") {
+        target = Path::new(".").join(target);
+    }
+
     let verb = if is_forced { "get --force" } else { "get" };
     format!("{verb} {path} {}", quote(&target.to_string_lossy()))
 }
@@ -427,5 +432,11 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn suggested_target_is_no_option() {
+        let line = command_line("CID", Path::new(""), b"--force", false);
+        assert_eq!(line, "get CID ./--force");
     }
 }

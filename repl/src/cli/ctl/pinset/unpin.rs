@@ -12,7 +12,7 @@ use super::unpin_confirmation;
 use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
-use crate::escape::quote;
+use crate::escape::pin_argument;
 
 /// How many of the latest removals are searched for the one that has just been made.
 const MAX_SEARCHED: usize = 100;
@@ -92,10 +92,7 @@ async fn closing_line(client: &RestClient, removed: &Pin) -> String {
     let record = own.try_next().await.ok().flatten().map(labels::of_removed);
 
     let label = record.as_ref().map(FilePin::label);
-    let name = match label.unwrap_or(&removed.options.name) {
-        "" => removed.cid.to_string(),
-        name => quote(name),
-    };
+    let name = pin_argument(label.unwrap_or(&removed.options.name), removed.cid);
     match record {
         Some(_) => format!("Removed {name}. To undo that, run \"pin restore {name}\"."),
         None => format!("Removed {name}."),
