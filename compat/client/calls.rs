@@ -147,6 +147,14 @@ impl RestClient {
         Ok(about["privacy"] == "private")
     }
 
+    /// Returns whether the peer has a host for a published name, which need not exist yet
+    /// (`GET /about`).
+    pub async fn serves_as_site(&self, name: &str) -> Result<bool> {
+        let about: serde_json::Value = self.document(Method::GET, "/about").await?;
+        let sites = about["sites"].as_object();
+        Ok(sites.is_some_and(|sites| sites.values().any(|served| served == name)))
+    }
+
     /// Lists the pinset (`GET /allocations`). `filter` is a comma-separated list of pin types.
     pub fn allocations(&self, filter: &str) -> Items<Pin> {
         self.stream(

@@ -1,11 +1,12 @@
 // @ts-check
 // Dragging in the file browser. Files from the user's disk and rows of the list go where they are dropped.
 
-import { may } from './about.js';
+import { may, siteHosts } from './about.js';
 import { errorText, note } from './dom.js';
 import { confirmChange, folderName, folderOf } from './folders.js';
 import { folderPath, isDirectory, keyOf, mayChange } from './items.js';
 import { mayMove, move } from './move.js';
+import { isPrivate } from './privacy.js';
 import { publishedNames } from './sources.js';
 import { upload, uploadToFolder } from './upload.js';
 import { acceptDrops } from './upload-controls.js';
@@ -30,6 +31,15 @@ const ROWS = 'application/x-cluster-rows';
  */
 export function mayUpload(place) {
   return place === null ? may('add') : Boolean(place && isDirectory(place) && mayChange(place));
+}
+
+/**
+ * Returns whether an upload into a directory includes hidden files. As with `put`, it does if no stranger can read them.
+ * @param {Item | null | undefined} place
+ */
+export function takesHidden(place) {
+  if (!place || !isPrivate()) return false;
+  return siteHosts().every(({ name }) => name !== place.top.id);
 }
 
 /**
@@ -91,7 +101,12 @@ export function acceptDrags(places, signal) {
     const node = keyedElement(target);
     return node && mayUpload(places.at(node)) ? node : places.page;
   };
-  acceptDrops(zoneAt, (selection, zone) => uploadInto(selection, places.at(zone)), signal);
+  acceptDrops(
+    zoneAt,
+    (selection, zone) => uploadInto(selection, places.at(zone)),
+    signal,
+    (zone) => takesHidden(places.at(zone)),
+  );
   acceptRows(places, signal);
 }
 

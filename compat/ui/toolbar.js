@@ -3,7 +3,7 @@
 
 import { may } from './about.js';
 import { action, el, fill, named, set } from './dom.js';
-import { mayUpload, uploadInto } from './drag.js';
+import { mayUpload, takesHidden, uploadInto } from './drag.js';
 import { actionIcon } from './icons.js';
 import { iconControl } from './item-buttons.js';
 import { ancestorsOf, hrefOf, keyOf } from './items.js';
@@ -44,7 +44,7 @@ export function toolbar(owner, signal) {
   const more = el('a', { class: 'button', href: '#/add' }, 'More');
   const choices = [
     picker('Upload', false, begin, 'primary'),
-    picker('Upload a folder', true, begin),
+    picker('Upload a folder', true, begin, undefined, () => takesHidden(place)),
   ];
 
   // A narrow screen folds these buttons into a menu.

@@ -12,11 +12,12 @@ import { NO_SPACE, chosen, clearUploads, dropped, stopUploads, uploads, watchUpl
 /**
  * Renders a button that opens the browser's file chooser, and the hidden input behind it.
  * @param {string} text @param {boolean} isFolder @param {(selection: Selection) => void} begin @param {string} [kind] The button's class.
+ * @param {() => boolean} [takesHidden] Returns whether the target takes hidden files without being asked to.
  */
-export function picker(text, isFolder, begin, kind) {
+export function picker(text, isFolder, begin, kind, takesHidden) {
   const input = el('input', { type: 'file', multiple: true, webkitdirectory: isFolder, hidden: true, 'aria-label': text });
   input.addEventListener('change', () => {
-    begin(chosen([...(input.files ?? [])], uploads.includesHidden));
+    begin(chosen([...(input.files ?? [])], uploads.includesHidden || Boolean(takesHidden?.())));
     input.value = '';
   });
   return [el('button', { type: 'button', class: kind, onclick: () => input.click() }, text), input];
@@ -27,8 +28,9 @@ export function picker(text, isFolder, begin, kind) {
  * @param {(target: EventTarget | null) => HTMLElement} zoneAt Returns the zone that takes a drop on an element.
  * @param {(selection: Selection, zone: HTMLElement) => void} begin
  * @param {AbortSignal} signal
+ * @param {(zone: HTMLElement) => boolean} [takesHidden] Returns whether a zone takes hidden files without being asked to.
  */
-export function acceptDrops(zoneAt, begin, signal) {
+export function acceptDrops(zoneAt, begin, signal, takesHidden) {
   /** @type {HTMLElement | null} */
   let marked = null;
   /** @param {HTMLElement | null} zone */
@@ -44,8 +46,9 @@ export function acceptDrops(zoneAt, begin, signal) {
     if (!dataTransfer?.types.includes('Files')) return;
 
     const zone = zoneAt(target);
+    const includesHidden = uploads.includesHidden || Boolean(takesHidden?.(zone));
     try {
-      begin(await dropped(dataTransfer, uploads.includesHidden), zone);
+      begin(await dropped(dataTransfer, includesHidden), zone);
     } catch (error) {
       note(errorText(error));
     }

@@ -305,7 +305,8 @@ async fn broken_build_is_refused_and_skipped_files_are_named() {
     members.start_and_wait_for_metrics(&[0]).await;
     let peer = &members.peers[0];
     fs::create_dir_all(peer.path("site/.well-known")).unwrap();
-    fs::write(peer.path("site/.well-known/a"), "hidden").unwrap();
+    fs::write(peer.path("site/.well-known/a"), "").unwrap();
+    fs::write(peer.path("site/.env"), "hidden").unwrap();
     assert_refused(peer, "publish docs site", "the build is empty");
     write_site(peer, "one");
     fs::write(peer.path("site/_redirects"), "/old /new 301!\n").unwrap();
@@ -319,7 +320,7 @@ async fn broken_build_is_refused_and_skipped_files_are_named() {
     let stderr = String::from_utf8(stderr).unwrap();
     assert!(stdout.contains(&cid), "{stdout}{stderr}");
     assert!(
-        stderr.contains("\"result/.well-known\"") && stderr.contains("Published 2 files, 18 B.\n"),
+        stderr.contains("files: \"result/.env\".") && stderr.contains("Published 3 files, 18 B.\n"),
         "{stderr}"
     );
     assert_eq!(ctl(peer, "add -r site").stderr, b"");

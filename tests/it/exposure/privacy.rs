@@ -344,3 +344,35 @@ async fn daemon_of_unknown_privacy_gets_no_content_without_a_connection() {
         assert_eq!(members.daemons[1].n_requests(upload), 0, "{upload}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn put_takes_hidden_files_only_where_no_stranger_reads_them() {
+    let mut private = init_members(1, |_, config| {
+        config["ipfs_connector"]["names"] = json!({
+            "hosts": { "docs.example.org": "docs" },
+            "listen_multiaddress": ["/ip4/127.0.0.1/tcp/0"],
+        });
+    })
+    .await;
+    write_key(&private.peers[0]);
+    private.start_and_wait_for_metrics(&[0]).await;
+    let public = start(1, 0).await;
+
+    let [private, public] = [&private.peers[0], &public.peers[0]];
+    for peer in [private, public] {
+        fs::create_dir_all(peer.path("project/src/.git")).unwrap();
+        fs::write(peer.path("project/src/.git/HEAD"), "main").unwrap();
+    }
+
+    run(private, "put -r project home/");
+    assert_eq!(run(private, "cat home/project/src/.git/HEAD"), "main");
+    assert_refused(private, "put -r project docs/", "served as a site");
+
+    assert_refused(public, "put -r project home/", "--hidden=false");
+    assert_eq!(run(public, "pin ls"), "");
+    run(public, "put -r --exclude .git project home/");
+    run(public, "put -r --hidden=false project home/");
+    assert_eq!(run(public, "ls home/project/src"), "");
+    run(public, "put -r --hidden project home/");
+    assert_eq!(run(public, "cat home/project/src/.git/HEAD"), "main");
+}

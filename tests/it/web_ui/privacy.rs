@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::drivers::browser::Browser;
 use crate::web_ui::basics::served;
 use crate::web_ui::files::check_view;
+use crate::web_ui::session::Session;
 
 const UNKNOWN: &str = "Assume public";
 
@@ -78,4 +79,33 @@ async fn content_is_not_called_private_unless_the_peer_says_so() {
         wait_for_badge(&mut browser, UNKNOWN);
     }
     assert_eq!(browser.errors, Vec::<String>::new());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_into_a_folder_has_hidden_files_only_in_a_private_cluster() {
+    let Some(mut session) = Session::start().await else {
+        return;
+    };
+    session.ctl(&["mkdir", "home/empty"]);
+    session.browser.go("#/files/home");
+    session.wait_for_rows(&["empty"]);
+
+    for (privacy, badge) in [("public", "Public"), ("private", "Private")] {
+        let about = format!("{{ ...await (await realFetch(url)).json(), privacy: '{privacy}' }}");
+        replace_about(&mut session.browser, &format!("Response.json({about})"));
+        wait_for_badge(&mut session.browser, badge);
+
+        session.write(&format!("{privacy}/main.c"), "int main;");
+        let hidden = session.write(&format!("{privacy}/.env"), "secret");
+        let directory = hidden.parent().unwrap().to_owned();
+        session
+            .browser
+            .choose("input[webkitdirectory]", &[directory]);
+        session.browser.wait_for("Uploaded.");
+        session.browser.press("Dismiss");
+
+        let listed = session.ctl(&["ls", &format!("home/{privacy}")]);
+        assert_eq!(listed.contains(".env"), privacy == "private", "{listed}");
+    }
+    session.stop().await;
 }

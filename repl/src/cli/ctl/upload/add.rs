@@ -221,6 +221,7 @@ pub(super) async fn sources(request: &Request<'_>, params: &AddParams) -> Result
     let options = FileOptions {
         recursive: params.recursive,
         hidden: params.hidden,
+        well_known: false,
         no_copy: params.no_copy,
         sends_metadata: preserve_flag(request.flags).is_some(),
     };

@@ -40,6 +40,9 @@ const EMPTY_STDIN: &str = "lstat -: no such file or directory, and standard inpu
 /// The paths under which a process finds its open files.
 const DESCRIPTOR_PATHS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
 
+/// The directory in which a site has its standard resources (RFC 8615).
+const WELL_KNOWN: &str = ".well-known";
+
 /// Size of the buffer for reading a file.
 pub(crate) const READ_BYTES: usize = 256 * 1024;
 
@@ -58,6 +61,8 @@ pub(crate) struct FileOptions {
     pub(crate) recursive: bool,
     /// Whether directory entries whose names start with a dot are included.
     pub(crate) hidden: bool,
+    /// Whether `.well-known` is included even if other such entries are not.
+    pub(crate) well_known: bool,
     /// Whether `--nocopy` is set, which allows only URLs.
     pub(crate) no_copy: bool,
     /// Whether modes and modification times are sent, which only local files have.
@@ -181,7 +186,44 @@ impl Files {
     /// Returns whether the directory entry at `path`, which would be uploaded as `name`, is sent.
     pub(super) fn includes(&self, path: &Path, name: &[u8]) -> bool {
         let is_hidden = path.file_name().is_some_and(is_hidden);
-        (self.options.hidden || !is_hidden) && self.excludes.find(path, name).is_none()
+        let is_wanted =
+            self.options.hidden || self.options.well_known && path.ends_with(WELL_KNOWN);
+        (is_wanted || !is_hidden) && self.excludes.find(path, name).is_none()
+    }
+
+    /// Includes `.well-known`, although it is hidden.
+    pub(super) fn include_well_known(&mut self) {
+        self.options.well_known = true;
+    }
+
+    /// Includes all hidden entries.
+    pub(super) fn include_hidden(&mut self) {
+        self.options.hidden = true;
+    }
+
+    /// Returns an entry that is skipped only because it is hidden. Performs blocking I/O.
+    pub(super) fn find_skipped(&self) -> api::Result<Option<PathBuf>> {
+        let mut pending: Vec<_> = self
+            .local_roots()
+            .map(|(path, name)| (path.to_owned(), name.to_vec()))
+            .collect();
+
+        while let Some((path, name)) = pending.pop() {
+            if !path.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+                continue;
+            }
+
+            let entries =
+                children(&path, &name).map_err(|error| io_error("open", &path, &error))?;
+            for (path, name) in entries {
+                if self.includes(&path, &name) {
+                    pending.push((path, name));
+                } else if self.excludes.find(&path, &name).is_none() {
+                    return Ok(Some(path));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the entries of a directory that are sent, like [`children`].

@@ -102,7 +102,8 @@ timed out.
 
 A path that is a symbolic link is followed. /ipfs/CID and ipfs://CID stand for
 --cid, and /ipns/NAME for its present content. An empty build is refused, and so
-is a _redirects file that the gateway cannot use.
+is a _redirects file that the gateway cannot use. Hidden files need --hidden,
+except for .well-known.
 
 To follow somebody else's name, and get each new version, run on a member:
 ipfs-cluster-service config set ipfs_connector.names.follow.NAME /ipns/SOURCE
@@ -292,6 +293,7 @@ async fn publish_files(
     }
 
     let mut files = sources(request, params).await?;
+    files.include_well_known();
     files
         .check_names()
         .map_err(|error| Failure::new("", error))?;

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::sync::Arc;
 
+use cluster_client::RestClient;
 use cluster_types::go::size;
 use cluster_types::text::counted;
 use cluster_types::{FolderChange, FolderRequest, MAX_KEEP};
@@ -58,6 +59,9 @@ a slash, the files go into it. DIRECTORY/. stands for what is in a directory.
   put a.pdf b.pdf papers/2027/
   put -r photos/. albums/summer
 
+In a private cluster, hidden files are copied too. In a public cluster and into a
+site, they need a decision: --hidden includes them, and --hidden=false skips them.
+
 A replaced or removed file can be brought back for 30 days: see \"versions\".
 ",
         flags,
@@ -84,10 +88,16 @@ pub(crate) async fn put(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 
     let mut files = sources(&upload, &params).await?;
     files
-        .check_names()
-        .and_then(|()| files.follow_links())
+        .follow_links()
         // A link has become a directory, which other patterns match.
         .and_then(|()| files.exclude(flags.list("exclude")))
+        .map_err(|cause| Failure::new("", cause))?;
+
+    if !flags.is_set("hidden") {
+        decide_on_hidden(&request.client, &target.folder, &mut files).await?;
+    }
+    files
+        .check_names()
         .map_err(|cause| Failure::new("", cause))?;
 
     let becomes_folder = target.is_new_name(&request.client).await?;
@@ -129,6 +139,41 @@ pub(crate) async fn put(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         output.inform(&format!("Stored {files} ({}).", size::bytes(tally.n_bytes)));
     }
     Ok(())
+}
+
+/// Includes hidden files if no stranger can read the folder. Otherwise it fails if there are any,
+/// because skipping them would lose them, and storing them could publish a secret.
+async fn decide_on_hidden(
+    client: &RestClient,
+    folder: &str,
+    files: &mut Files,
+) -> Result<(), Failure> {
+    let skipped = files.find_skipped();
+    let Some(path) = skipped.map_err(|cause| Failure::new("", cause.message))? else {
+        return Ok(());
+    };
+
+    let is_private = match client.is_private().await {
+        // A token that is limited to published names may not ask.
+        Err(error) if error.code == 403 => false,
+        is_private => is_private?,
+    };
+    let reason = if !is_private {
+        "this cluster may be public".to_owned()
+    } else if client.serves_as_site(folder).await? {
+        format!("{folder} is served as a site")
+    } else {
+        files.include_hidden();
+        return Ok(());
+    };
+
+    Err(Failure::new(
+        "",
+        format!(
+            "{path:?} is hidden, and {reason}, so nothing was stored. Add --hidden to store hidden \
+             files, or --hidden=false to skip them"
+        ),
+    ))
 }
 
 /// Returns whether a path stands for what is in a directory.
