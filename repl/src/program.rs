@@ -13,7 +13,7 @@ use tokio::runtime::{Handle, Runtime};
 
 use crate::cli::ctl::{blame_host_variable, connect, host_list};
 use crate::cli::exit::{self, Failure};
-use crate::cli::table::{Done, Values};
+use crate::cli::table::Values;
 use crate::cli::{complete, empty, man, offers};
 use crate::interactive;
 use crate::session::{Session, SessionArgs};
@@ -47,15 +47,12 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
     let app = catalog::app();
     let (values, rest) = match app.globals(args, env) {
         Ok(read) => read,
-        Err(Done {
-            stdout,
-            stderr,
-            code,
-        }) => {
-            exit::print(&stdout);
-            exit::print_error(&stderr);
+        Err(mut done) => {
+            done.move_error_to_stderr();
+            exit::print(&done.stdout);
+            exit::print_error(&done.stderr);
             // The shell reports all usage errors with exit code 2.
-            return if code == 0 { exit_code(Ok(())) } else { 2 };
+            return if done.code == 0 { exit_code(Ok(())) } else { 2 };
         }
     };
 

@@ -16,7 +16,9 @@ use std::process::ExitCode;
 use base::observe::log;
 use cluster_repl::cli::arity;
 use cluster_repl::cli::ctl::output::{Failure, Output, advice};
-use cluster_repl::cli::ctl::{app, blame_host_variable, connect, run_archive, run_command};
+use cluster_repl::cli::ctl::{
+    app, blame_host_variable, connect, is_from_go, run_archive, run_command,
+};
 
 pub(in crate::cli) use self::libp2p::dialer;
 use crate::cli::table::Parsed;
@@ -96,9 +98,17 @@ pub fn main() -> ExitCode {
 fn parse(args: Vec<OsString>, env: &dyn Fn(&str) -> Option<String>) -> Parsed {
     let app = app();
     let mut done = match app.parse(args.clone(), env) {
-        Parsed::Done(done) if done.code == 0 => done,
-        other => return other,
+        Parsed::Done(done) => done,
+        run @ Parsed::Run(_) => return run,
     };
+
+    if done.code != 0 {
+        let path = app.named_command(&args);
+        if !path.is_empty() && !is_from_go(&path) {
+            done.move_error_to_stderr();
+        }
+        return Parsed::Done(done);
+    }
 
     if let Parsed::Run(run) = app.parse([args, vec!["summary".into()]].concat(), env) {
         if std::io::stdout().is_terminal() {

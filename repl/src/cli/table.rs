@@ -36,6 +36,15 @@ pub struct Done {
     pub code: u8,
 }
 
+impl Done {
+    /// Moves the text of a usage error to standard error, which a script does not discard.
+    pub fn move_error_to_stderr(&mut self) {
+        if self.code != 0 {
+            self.stderr.insert_str(0, &std::mem::take(&mut self.stdout));
+        }
+    }
+}
+
 /// A parsed command with its flags and arguments.
 #[derive(Debug)]
 pub struct Run {
@@ -220,6 +229,19 @@ impl App {
             Ok(run) => Parsed::Run(run),
             Err(done) => Parsed::Done(done),
         }
+    }
+
+    /// Returns the path of the command that a line names, even if the line cannot be parsed.
+    pub fn named_command(&self, args: &[OsString]) -> Vec<&'static str> {
+        let mut path = Vec::new();
+        let mut commands = &self.commands;
+        for arg in args {
+            if let Some(command) = commands.iter().find(|command| arg == command.name) {
+                path.push(command.name);
+                commands = &command.commands;
+            }
+        }
+        path
     }
 
     fn walk(&self, args: Vec<OsString>, env: &dyn Fn(&str) -> Option<String>) -> Result<Run, Done> {

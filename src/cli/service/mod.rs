@@ -134,8 +134,13 @@ pub fn main() -> ExitCode {
     let env = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
     let app = app(&paths::home(".ipfs-cluster"));
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();
-    let run = match app.parse(config::normalize(&app, args), &env) {
-        Parsed::Done(done) => return exit::done(&done),
+    let run = match app.parse(config::normalize(&app, args.clone()), &env) {
+        Parsed::Done(mut done) => {
+            if !is_from_go(&app.named_command(&args)) {
+                done.move_error_to_stderr();
+            }
+            return exit::done(&done);
+        }
         Parsed::Run(run) => run,
     };
     if let Err(failure) = check_arguments(&app, &run) {
@@ -153,9 +158,13 @@ fn check_arguments(app: &App, run: &Run) -> Result<(), Failure> {
     match run.path[..] {
         // These name the flag that was meant. `up` must not quote what may be an invitation.
         ["up" | "invite"] => Ok(()),
-        ["init" | "daemon" | "state" | "version", ..] => arity::check(app, run, true),
-        _ => arity::check(app, run, false),
+        _ => arity::check(app, run, is_from_go(&run.path)),
     }
+}
+
+/// Returns whether the Go implementation has the command at `path`. An empty path is the program.
+fn is_from_go(path: &[&str]) -> bool {
+    matches!(path, [] | ["init" | "daemon" | "state" | "version", ..])
 }
 
 /// Returns whether `--force` stands before or after the command.

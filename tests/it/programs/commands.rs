@@ -319,3 +319,22 @@ async fn adding_several_files_again_warns_of_a_new_expiry() {
     let added = desk.ctl(&["add", "--expire-in", "1h", "-r", "photos", "a.txt"]);
     assert!(String::from_utf8_lossy(&added.stderr).contains("now expires"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_commands_of_go_print_errors_on_standard_output() {
+    let desk = Desk::new().await;
+    for (line, is_from_go) in [
+        ("names rm absent", false),
+        ("--json names rm absent", false),
+        ("--host 127.0.0.1:0 put -r photos papers/", false),
+        ("put --nosuch photos papers/", false),
+        ("put --timeout soon photos papers/", false),
+        ("pin ls bafkqaaa", true),
+        ("pin ls --nosuch", true),
+    ] {
+        let output = desk.ctl(&Vec::from_iter(line.split(' ')));
+        assert!(!output.status.success(), "{line}");
+        assert_eq!(!output.stdout.is_empty(), is_from_go, "{line}: {output:?}");
+        assert!(is_from_go || !output.stderr.is_empty(), "{line}");
+    }
+}

@@ -279,14 +279,8 @@ async fn failed_backup_keeps_the_previous_file() {
             stream.write_all(response.as_bytes()).await.unwrap();
         };
         let ((), output) = tokio::join!(serve, ctl_backup(&host, file.to_str().unwrap()));
-        // ctl prints the peer's own errors on standard output.
-        let message = if status.starts_with("500") {
-            &output.stdout
-        } else {
-            &output.stderr
-        };
         assert!(
-            !output.status.success() && String::from_utf8_lossy(message).contains(expected),
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected),
             "{output:?}"
         );
         assert_eq!(fs::read_to_string(&file).unwrap(), earlier);

@@ -5,7 +5,8 @@
 //! arguments ─ app (table) ─ Request ─ commands ─ RestClient ─ Output ─ exit code
 //! ```
 //!
-//! - Responses go to standard output, including error responses. Local errors go to standard error.
+//! - Responses go to standard output, and errors to standard error. Only the commands of the Go
+//!   implementation print error responses and usage errors on standard output, as Go does.
 //! - Exit codes: 0 (success), 1 (local or connection error), 2 (error response), 3 (unknown
 //!   command), 4 (`audit` found missing replicas, or a peer is not safe to stop), 62 (`--wait`
 //!   timed out).
@@ -545,7 +546,8 @@ const GO_COMMANDS: [&str; 21] = [
     "commands",
 ];
 
-fn is_from_go(path: &[&str]) -> bool {
+/// Returns whether the Go implementation has the command or group at `path`.
+pub fn is_from_go(path: &[&str]) -> bool {
     GO_COMMANDS.contains(&path.join(" ").as_str())
 }
 

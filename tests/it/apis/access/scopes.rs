@@ -483,7 +483,7 @@ async fn ctl_manages_tokens_and_an_open_api_still_validates_them() {
     ];
     let (_, secret, warning) = ctl(&create);
     assert!(warning.contains("without credentials"), "{warning}");
-    assert!(ctl(&create).1.contains("exists already"));
+    assert!(ctl(&create).2.contains("exists already"));
     let listed = ctl(&["token", "ls"]).1;
     assert!(
         listed.contains("| ci | add | active | Expires: 2") && !listed.contains(secret.trim()),
@@ -494,7 +494,7 @@ async fn ctl_manages_tokens_and_an_open_api_still_validates_them() {
     assert!(with_token(&["version"]).0);
     assert!(
         with_token(&["token", "ls"])
-            .1
+            .2
             .contains("this request needs admin")
     );
     assert!(

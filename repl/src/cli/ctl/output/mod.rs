@@ -35,7 +35,8 @@ use crate::render::view::{self, Names, View};
 pub enum Failure {
     /// A local error, which is printed to standard error.
     Line(exit::Failure),
-    /// The peer returned an error or did not respond. The error is printed to standard output.
+    /// The peer returned an error or did not respond. Only a command of the Go implementation prints
+    /// this to standard output.
     Call(client::Error),
     /// The consumer of the output has closed it, as with a broken pipe.
     Gone,
@@ -469,9 +470,7 @@ impl<'a> Output<'a> {
     }
 
     fn document<T: Serialize>(&mut self, answer: &T) -> Result<(), Failure> {
-        let mut text = String::from_utf8_lossy(&json::to_vec_indent(answer, "    ")).into_owned();
-        text.push('\n');
-        self.raw(&text)
+        self.raw(&json_document(answer))
     }
 
     fn lines<T: Text>(&mut self, items: &[T], is_alone: bool) -> Result<(), Failure> {
@@ -522,17 +521,16 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Prints a failed API call on standard output, and its reason on standard error.
+    /// Prints a failed API call, and then its reason on standard error. Scripts expect the error of
+    /// a command of the Go implementation on standard output.
     fn print_call_error(&mut self, error: &client::Error) {
         // The Go implementation does not print the detailed reason of an error. To keep
         // standard output identical, the reason goes to standard error.
         let (message, reason) = split_reason(&error.message);
+        let code = error.code;
 
-        let written = if self.is_json {
-            self.document(&ErrorResponse {
-                code: error.code,
-                message,
-            })
+        let text = if self.is_json {
+            json_document(&ErrorResponse { code, message })
         } else {
             // A plain-text error response ends in a line feed. Keep it, because the Go
             // implementation prints it too.
@@ -540,12 +538,12 @@ impl<'a> Output<'a> {
                 Some(text) => one_line(text) + "\n",
                 None => one_line(message),
             };
-            self.raw(&format!(
-                "An error occurred:\n  Code: {}\n  Message: {message}\n",
-                error.code
-            ))
+            format!("An error occurred:\n  Code: {code}\n  Message: {message}\n")
         };
-        if let Err(Failure::Line(failure)) = written {
+
+        if self.is_own {
+            exit::print_error(&text);
+        } else if let Err(Failure::Line(failure)) = self.raw(&text) {
             print_error_line(&failure.line);
             print_error_line(message);
         }
@@ -554,6 +552,12 @@ impl<'a> Output<'a> {
             print_error_line(&essence(reason));
         }
     }
+}
+
+fn json_document(answer: &impl Serialize) -> String {
+    let mut text = String::from_utf8_lossy(&json::to_vec_indent(answer, "    ")).into_owned();
+    text.push('\n');
+    text
 }
 
 fn print_call_advice(message: &str) {
