@@ -4,7 +4,8 @@ import time
 
 from daemons import Figures, Ipfs, Lab, Peer, Row, curl, send_all, wait_for
 
-# The settings of the side that waits.
+# The settings of the side that does not wait, and of the one that does. Earlier releases need the latter.
+ONE_MACHINE = {"pin_tracker.writes.acknowledgement": "one_machine"}
 TWO_MACHINES = {"pin_tracker.writes.acknowledgement": "two_machines"}
 
 # The size of the MFS tree that is written to, and the number of measured commands.

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from acknowledgement_rows import TWO_MACHINES, start_peers
+from acknowledgement_rows import ONE_MACHINE, TWO_MACHINES, start_peers
 from daemons import Figures, Ipfs, Lab, Peer, curl, required_path, wait_for
 
 N_FILES_EACH = 100
@@ -73,7 +73,7 @@ def put_through_mfs(peer: Peer, root: str) -> Callable[[Path], object]:
 
 def folder_with_kubo(lab: Lab) -> Figures:
     """Neither side waits for a second machine."""
-    peers = start_peers(lab, [Ipfs(lab, None) for _ in range(3)])
+    peers = start_peers(lab, [Ipfs(lab, None) for _ in range(3)], ONE_MACHINE)
     first = peers[0]
     tree = make_tree(lab, "large", N_LARGE)
 

@@ -77,9 +77,9 @@ section! {
         pub pin_only_on_trusted_peers: bool = false => "PinOnlyOnTrustedPeers" Plain;
         /// Whether pins are allocated only to untrusted peers. Default false.
         pub pin_only_on_untrusted_peers: bool = false => "PinOnlyOnUntrustedPeers" Plain;
-        /// Whether to skip re-allocating the pins of offline peers. Default true, but false if the
-        /// file omits the key.
-        pub disable_repinning: bool = true => "DisableRepinning" Plain;
+        /// Whether to skip re-allocating the pins of offline peers. Default false. The Go
+        /// implementation writes true into a new file.
+        pub disable_repinning: bool = false => "DisableRepinning" Plain;
         /// Settings for re-allocating the pins of offline peers. Omitted from the file if all are
         /// at their defaults.
         pub repair: Repair = Repair::default() => "Repair" Subsection unless_default;

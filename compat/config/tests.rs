@@ -72,11 +72,16 @@ fn consensus(name: &str) -> Consensus {
     }
 }
 
-/// Replaces the placeholders for the secret and the host name in a fixture.
+/// Replaces the placeholders for the secret and the host name in a file that Go's `init` has
+/// written, and turns repair on.
 fn fill(text: &str, config: &Config) -> String {
     let secret = config.cluster.secret.map(hex::encode).unwrap_or_default();
     text.replace("<secret>", &secret)
         .replace("{hostname}", &gethostname::gethostname().to_string_lossy())
+        .replace(
+            "\"disable_repinning\": true",
+            "\"disable_repinning\": false",
+        )
 }
 
 /// Returns a minimal configuration file that has `sections` in addition to `cluster`.
@@ -196,6 +201,17 @@ fn init_output_matches_go_byte_for_byte() {
         let again = Config::parse(&expected, Path::new("/nowhere"), &Env::default()).unwrap();
         assert_eq!(again.to_json(), expected, "{name}, loaded and saved");
     }
+}
+
+#[test]
+fn file_of_go_waits_for_a_second_machine_and_keeps_its_choice_about_repair() {
+    let written = fixture_text("init-pebble.json").replace("<secret>", "");
+    let config = parse(&written).unwrap();
+    assert!(config.writes.waits_for_second_machine());
+    assert!(config.cluster.disable_repinning);
+
+    let chosen = with_sections(r#","pin_tracker":{"writes":{"acknowledgement":"one_machine"}}"#);
+    assert!(!parse(&chosen).unwrap().writes.waits_for_second_machine());
 }
 
 #[test]

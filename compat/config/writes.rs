@@ -10,9 +10,9 @@ section! {
     /// When a peer responds to a request that changes a pin.
     #[non_exhaustive]
     Writes, WritesTable = "writes.jsonConfig" {
-        /// How many machines have a write before its response: `one_machine`, which is the
-        /// default, or `two_machines`.
-        pub acknowledgement: String = ONE_MACHINE.to_owned() => "Acknowledgement" NonEmpty;
+        /// How many machines have a write before its response: `two_machines`, which is the
+        /// default, or `one_machine`.
+        pub acknowledgement: String = TWO_MACHINES.to_owned() => "Acknowledgement" NonEmpty;
     }
 }
 
@@ -21,6 +21,13 @@ impl Writes {
     pub fn with_two_machines() -> Self {
         Self {
             acknowledgement: TWO_MACHINES.to_owned(),
+        }
+    }
+
+    /// Returns the settings with which a write waits for no other machine.
+    pub fn with_one_machine() -> Self {
+        Self {
+            acknowledgement: ONE_MACHINE.to_owned(),
         }
     }
 

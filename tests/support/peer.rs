@@ -90,7 +90,9 @@ pub fn spawn_quiet(command: &mut Command) -> Child {
 pub const SECRET: &str = "5f0a3c9d1e7b24680f1e2d3c4b5a69788796a5b4c3d2e1f00123456789abcdef";
 
 /// Configures a peer for a multi-peer cluster: sets the secret and shortens the gossip heartbeat.
+/// Repair is off unless the test turns it on, or its timer would move pins on a slow machine.
 pub fn set_member(config: &mut Value, secret: &str) {
+    config["cluster"]["disable_repinning"] = true.into();
     config["cluster"]["secret"] = secret.into();
     config["cluster"]["pubsub"]["heartbeat_interval"] = "500ms".into();
 }

@@ -18,6 +18,10 @@ pub(super) const PREFIX: &str = "join1_";
 /// fields, but skip white space.
 const TWO_MACHINES: u8 = b' ';
 
+/// The JSON begins with this byte if the operator has turned that wait off. Older peers write
+/// neither byte for their default, so the new peer then takes its own.
+const ONE_MACHINE: u8 = b'\t';
+
 /// Maximum size of an invitation. It leaves space for about 800 trusted peers.
 pub(super) const MAX_BYTES: usize = 64 << 10;
 
@@ -91,11 +95,11 @@ impl Invitation {
         config.crdt.trust_all = self.trusted_peers.is_none();
         config.crdt.trusted_peers = self.trusted_peers.clone().unwrap_or_default();
 
-        config.writes.present = self.waits_for_second_machine;
+        config.writes.present = true;
         config.writes.value = if self.waits_for_second_machine {
             Writes::with_two_machines()
         } else {
-            Writes::default()
+            Writes::with_one_machine()
         };
     }
 
@@ -127,9 +131,12 @@ impl Invitation {
         };
 
         let mut json = serde_json::to_vec(&encoded).map_err(|cause| cause.to_string())?;
-        if self.waits_for_second_machine {
-            json.insert(0, TWO_MACHINES);
-        }
+        let acknowledgement = if self.waits_for_second_machine {
+            TWO_MACHINES
+        } else {
+            ONE_MACHINE
+        };
+        json.insert(0, acknowledgement);
 
         let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json));
         if token.len() > MAX_BYTES {
@@ -192,7 +199,7 @@ impl Invitation {
             cluster_name: encoded.name,
             trusted_peers: encoded.trusted.map(peers).transpose().ok()?,
             replication: encoded.replication,
-            waits_for_second_machine: json.first() == Some(&TWO_MACHINES),
+            waits_for_second_machine: json.first() != Some(&ONE_MACHINE),
             is_privacy_unknown: encoded.swarm_key.is_absent(),
             swarm_key: match encoded.swarm_key {
                 EncodedKey::Stated(text) => text.map(key).transpose().ok()?,
@@ -312,6 +319,15 @@ mod tests {
         };
 
         assert_eq!(fields(true), fields(false));
+    }
+
+    #[test]
+    fn invitation_with_the_default_of_an_older_peer_turns_the_wait_on() {
+        let token = Rng(4).invitation().to_token().unwrap();
+        let json = URL_SAFE_NO_PAD.decode(&token[PREFIX.len()..]).unwrap();
+        let older = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json.trim_ascii()));
+
+        assert!(Invitation::parse(&older).unwrap().waits_for_second_machine);
     }
 
     #[test]

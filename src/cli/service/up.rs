@@ -245,7 +245,6 @@ pub(super) fn create_default(context: &Context) -> Result<(), Failure> {
 
 /// Applies the settings in which `up` differs from `init` to a default configuration.
 fn recommend(config: &mut Config, hosts: &[String]) {
-    config.cluster.disable_repinning = false;
     config.log.present = true;
     config.log.quiet = true;
     config.writes.present = true;

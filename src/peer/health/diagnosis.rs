@@ -265,8 +265,8 @@ impl Diagnosis {
             ),
             Self::RepairDisabled => Words::new(
                 "This peer does not replace lost replicas.",
-                "To enable repair, set disable_repinning (true by default) and repair.dry_run to \
-                 false in its configuration.",
+                "To enable repair, set disable_repinning and repair.dry_run to false in its \
+                 configuration.",
             ),
             Self::DaemonShared { peers, daemon } => Words::new(
                 format!(

@@ -195,6 +195,8 @@ async fn batches_replicate_in_both_directions() {
     let change = |config: &mut Value| {
         config["consensus"]["crdt"]["batching"] =
             json!({ "max_batch_size": 50, "max_batch_age": "300ms", "max_queue_size": 5000 });
+        // A write that waits for a second machine ends its batch.
+        config["pin_tracker"]["writes"]["acknowledgement"] = "one_machine".into();
     };
     let Some(mut pair) = Pair::start(&[], change).await else {
         return;

@@ -498,6 +498,18 @@ fn without_extra_offers(mut result: Value, expected: &Value) -> Value {
     result
 }
 
+/// Turns repair on in a recorded configuration file, because Go's `init` turns it off.
+fn with_repair(recorded: &Value) -> Value {
+    let mut expected = recorded.clone();
+    if let Some(Value::String(file)) = expected.pointer_mut("/content/text") {
+        *file = file.replace(
+            "\"disable_repinning\": true",
+            "\"disable_repinning\": false",
+        );
+    }
+    expected
+}
+
 fn replay(name: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/cli/{name}.json"));
     let recording: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
@@ -511,7 +523,7 @@ fn replay(name: &str) {
         if expected.is_null() || DEVIATIONS.contains(&(name, number)) {
             continue;
         }
-        let mut expected = expected.clone();
+        let mut expected = with_repair(expected);
         // A mistyped value gets Go's first line, but no help page.
         if expected["first"]
             .as_str()

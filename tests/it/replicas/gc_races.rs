@@ -446,7 +446,10 @@ async fn proxy_relays_the_error_of_an_upload_rejected_before_it_is_read() {
 
 /// Starts two members and waits until the first has the metrics of both.
 async fn pair(here: &FakeKubo, there: &FakeKubo) -> [Peer; 2] {
-    let mut one = Peer::init_member(here, SECRET, |_| {});
+    // The wait for a second machine would send further blocks.
+    let mut one = Peer::init_member(here, SECRET, |config| {
+        config["pin_tracker"]["writes"]["acknowledgement"] = "one_machine".into();
+    });
     one.start().await;
     let addr = one.id_and_addr().await.1;
     let mut other = Peer::init_member(there, SECRET, |config| {

@@ -94,14 +94,13 @@ impl Sim {
     }
 
     /// Creates machines whose peers know each other's addresses. They have the default
-    /// configuration, except that repair is on. Their daemons run, but their peers do not.
+    /// configuration. Their daemons run, but their peers do not.
     pub(crate) fn new(n_machines: usize) -> Self {
         let ids: Vec<PeerId> = (0..n_machines).map(|n| peer_id(0, n)).collect();
         let machine = |n: usize| {
             let mut config =
                 Config::defaults(config::Consensus::Crdt, config::Engine::Lmdb, "/".as_ref());
             config.cluster.peername = format!("n{n}");
-            config.cluster.disable_repinning = false;
             Machine {
                 config,
                 disk: Disk::default(),
@@ -130,7 +129,7 @@ impl Sim {
         Self::started_with(n_machines, |_, _| {}).await
     }
 
-    /// Like [`Sim::started`], but repair is off, as after `init`.
+    /// Like [`Sim::started`], but repair is off, as in a file that Go has written.
     pub(crate) async fn started_without_repair(n_machines: usize) -> Self {
         Self::started_with(n_machines, |_, config| {
             config.cluster.disable_repinning = true;

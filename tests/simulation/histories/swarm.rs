@@ -288,8 +288,8 @@ impl Swarm {
         if self.has(Step::WriteMfs) {
             config.ipfsproxy.value.mode = "kubo".into();
         }
-        if self.waits_for_second_machine {
-            config.writes.value = Writes::with_two_machines();
+        if !self.waits_for_second_machine {
+            config.writes.value = Writes::with_one_machine();
         }
         if self.has(Step::FillQueue) {
             config.stateless.value.concurrent_pins = 1;

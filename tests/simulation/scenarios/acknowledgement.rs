@@ -60,8 +60,8 @@ fn machines(n_machines: usize, waits: bool) -> Sim {
     for at in 0..n_machines {
         let config = sim.config(at);
         config.ipfsproxy.value.mode = "kubo".into();
-        if waits {
-            config.writes.value = Writes::with_two_machines();
+        if !waits {
+            config.writes.value = Writes::with_one_machine();
         }
     }
     sim
