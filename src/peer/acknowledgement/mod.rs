@@ -57,6 +57,8 @@ pub(crate) struct Write<'a> {
 pub(crate) struct Content<'a> {
     pub(crate) pin: &'a Pin,
     pub(crate) holders: Vec<PeerId>,
+    /// The peers that have taken all blocks of the request, with or without a receipt.
+    pub(crate) receivers: Vec<PeerId>,
     /// The root of an earlier version, whose blocks the request has not brought.
     pub(crate) earlier: Option<Cid>,
     pub(crate) brought: Brought,
@@ -77,6 +79,7 @@ impl<'a> Content<'a> {
         Self {
             pin,
             holders,
+            receivers: Vec::new(),
             earlier: pin.options.pin_update,
             brought,
         }

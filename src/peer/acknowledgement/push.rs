@@ -3,16 +3,18 @@
 //! A download waits behind all that its daemon has asked for earlier, which takes minutes on a busy
 //! line. These blocks use the connection between the peers instead.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_api::{Error, Result};
+use cluster_api::{Result, is_no_space};
 use cluster_types::PeerId;
 use futures::channel::mpsc;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use net::rpc::{self, Call};
 use placement::Placement;
+use tracing::debug;
 
 use super::new_blocks::NewBlocks;
 use crate::handles::Handles;
@@ -20,6 +22,18 @@ use crate::internal_error;
 use crate::ipfs::daemons::peer_error;
 use crate::transfers::{Transfer, Transfers};
 use crate::uploads::received::store_blocks;
+
+/// How the transfer of blocks to a peer has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pushed {
+    /// The peer has confirmed that it stores and protects all of them.
+    Confirmed,
+    /// The peer has taken all of them without a receipt, as a Go peer does.
+    Delivered,
+    /// The peer's daemon is full or public, so it cannot download them either.
+    Refused,
+    Failed,
+}
 
 pub(super) struct BlockPusher {
     peer: PeerId,
@@ -42,25 +56,42 @@ impl BlockPusher {
         }
     }
 
-    /// Succeeds once `peer` has confirmed that it stores and protects all of the blocks.
-    pub(super) async fn push(&self, peer: PeerId, blocks: NewBlocks) -> Result<()> {
-        if peer == self.peer {
-            return self.store_here(blocks).await;
-        }
+    /// Sends the blocks to the daemon of `peer`.
+    pub(super) async fn push(&self, peer: PeerId, blocks: NewBlocks) -> Pushed {
+        let pushed = if peer == self.peer {
+            self.store_here(blocks).await.map(|()| Pushed::Confirmed)
+        } else {
+            self.send(peer, blocks).await
+        };
 
+        pushed.unwrap_or_else(|cause| {
+            debug!(target: "cluster", "sending the blocks of a write to {peer}: {cause}");
+            if is_no_space(&cause.message) || self.placement.privacy().is_exposed(&peer) {
+                Pushed::Refused
+            } else {
+                Pushed::Failed
+            }
+        })
+    }
+
+    async fn send(&self, peer: PeerId, blocks: NewBlocks) -> Result<Pushed> {
         let checked = self.placement.privacy().check_destination(peer).await;
         checked.map_err(peer_error)?;
         let _slot = self.transfers.take(peer, Transfer::Upload).await;
 
         let (mut queue, encoded) = mpsc::channel(1);
         let mut replies = self.rpc.stream(peer, Call::BlockStream, encoded.boxed());
-        let receipt = async {
-            // A Go peer sends none. It does not protect the blocks, but pins them sooner.
-            let receipt = replies.try_next().await.map_err(peer_error)?;
-            receipt.ok_or_else(|| Error::internal("the peer has sent no receipt"))
-        };
+        let mut receipt = pin!(replies.try_next().map_err(peer_error));
+        tokio::select! {
+            biased;
+            early = &mut receipt => return early.map(|_| Pushed::Failed),
+            fed = feed(blocks, &mut queue) => fed?,
+        }
 
-        tokio::try_join!(feed(blocks, &mut queue), receipt).map(drop)
+        Ok(match receipt.await? {
+            Some(_) => Pushed::Confirmed,
+            None => Pushed::Delivered,
+        })
     }
 
     async fn store_here(&self, blocks: NewBlocks) -> Result<()> {
@@ -79,7 +110,10 @@ async fn feed(mut blocks: NewBlocks, queue: &mut mpsc::Sender<Bytes>) -> Result<
     while let Some(batch) = blocks.next_blocks().await? {
         for block in batch {
             let encoded = wire::add::encode(&block).into();
-            queue.send(encoded).await.map_err(internal_error)?;
+            if queue.send(encoded).await.is_err() {
+                // The receiver has failed. The caller gets its reason, and drops this future.
+                return std::future::pending().await;
+            }
         }
     }
 

@@ -139,6 +139,7 @@ impl Uploads {
             sent: Mutex::default(),
             guards: Arc::default(),
             holders: Arc::default(),
+            receivers: Holders::default(),
             notice: Notice::current(),
             parts: Mutex::default(),
             files: Mutex::default(),
@@ -386,6 +387,8 @@ struct UploadHost {
     sent: Mutex<SentBytes>,
     guards: Guards,
     holders: Arc<Holders>,
+    /// The peers that have stored all those blocks, whether or not they protect them.
+    receivers: Holders,
     /// The notice of the request, whose task the importer does not run in.
     notice: Notice,
     /// The parts that have such a claim. The lock is never held across an await.
@@ -547,12 +550,8 @@ impl UploadHost {
     /// Returns when a written pin of this upload may be acknowledged.
     async fn acknowledge(&self, pin: &Pin, has_file_names: bool) -> Result<(), Error> {
         let acknowledger = &self.uploads.writer.acknowledger;
-        let mut holders = match pin.pin_type {
-            PinType::Shard | PinType::ClusterDag => self.holders.take(),
-            // A meta pin has no blocks of its own.
-            PinType::Meta => None,
-            _ => self.holders.get(),
-        };
+        let mut holders = self.holders.of(pin);
+        let receivers = self.receivers.of(pin).unwrap_or_default();
         if holders.as_ref().is_some_and(Vec::is_empty) {
             holders = Some(acknowledger.wait_for_first_replica(pin).await?);
         }
@@ -560,7 +559,10 @@ impl UploadHost {
         let write = Write {
             cid: pin.cid,
             has_file_names,
-            content: holders.map(|holders| Content::new(pin, holders, Brought::AnyBlock)),
+            content: holders.map(|holders| Content {
+                receivers,
+                ..Content::new(pin, holders, Brought::AnyBlock)
+            }),
         };
         Ok(acknowledger.wait(write, &self.notice).await?)
     }
@@ -680,6 +682,7 @@ impl Host for UploadHost {
         let uploads = &self.uploads;
         let sender = &uploads.block_sender;
         let delivery = sender.stream_blocks(destinations, hold, blocks).await?;
+        self.receivers.on_blocks(delivery.stored_by.clone());
         *self.stored_by.lock() = delivery.stored_by;
         self.holders.on_blocks(delivery.protected_by);
         Ok(())

@@ -4,7 +4,7 @@
 //! them. An earlier release sends none either, and is just as silent if it stops before it has
 //! stored them.
 
-use cluster_types::PeerId;
+use cluster_types::{PeerId, Pin, PinType};
 use parking_lot::Mutex;
 
 /// The peers that protect all blocks of the pin that is being uploaded. It is `None` until blocks
@@ -34,8 +34,14 @@ impl Holders {
         self.0.lock().clone()
     }
 
-    /// Returns the holders of a shard. The next shard has its own.
-    pub(super) fn take(&self) -> Option<Vec<PeerId>> {
-        self.0.lock().take()
+    /// Returns the holders of a pin that has just been written.
+    pub(super) fn of(&self, pin: &Pin) -> Option<Vec<PeerId>> {
+        match pin.pin_type {
+            // The next shard has its own.
+            PinType::Shard | PinType::ClusterDag => self.0.lock().take(),
+            // A meta pin has no blocks of its own.
+            PinType::Meta => None,
+            _ => self.get(),
+        }
     }
 }

@@ -72,6 +72,17 @@ async fn peer_records_its_privacy_and_does_not_start_without_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn upload_does_not_wait_for_a_public_member() {
+    let members = start(2, 1).await;
+    let peer = &members.peers[0];
+
+    let uploaded = command(peer, "proxy", "add", Some(b"letter"));
+    let response = tokio::time::timeout(Duration::from_secs(30), uploaded).await;
+    let text = response.unwrap().text();
+    assert!(text.contains("only one machine has this write"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn private_repository_does_not_start_with_a_new_public_configuration() {
     let mut private = start(1, 1).await;
     private.peers[0].stop().await;

@@ -1,7 +1,8 @@
-//! With `two_machines`, a second peer has an upload at its response, or the client is told.
+//! By default, a second peer has an upload at its response, or the client is told.
 
 use std::time::{Duration, Instant};
 
+use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, cid, tolerate_stalls};
 
@@ -20,7 +21,6 @@ async fn start(n_peers: usize) -> Members {
     let mut members = Members::init(n_peers, |_, daemon| {
         Peer::init_member(daemon, SECRET, |config| {
             tolerate_stalls(config);
-            config["pin_tracker"]["writes"] = json!({ "acknowledgement": "two_machines" });
             config["api"]["ipfsproxy"]["mode"] = "kubo".into();
             config["consensus"]["crdt"]["batching"] =
                 json!({ "max_batch_size": 1000, "max_batch_age": "1h" });
@@ -74,6 +74,24 @@ async fn second_peer_has_the_pin_the_blocks_and_the_file_name_at_the_response() 
     }
     let (_, listed, _) = ctl(&members.peers[1], &["ls"]);
     assert_eq!(listed.matches("report.pdf").count(), 3, "{listed}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_does_not_wait_for_the_download_of_a_full_member() {
+    let members = start(2).await;
+    let full = r#"{"Message":"write blocks/x.data: no space left on device","Type":"error"}"#;
+    members.daemons[1].set_rules(vec![
+        Rule::reply("block/put", "500 Internal Server Error", full),
+        Rule::reply("dag/import", "500 Internal Server Error", full),
+        // Kubo drops the blocks that it cannot store, and waits for them again.
+        Rule::new("pin/add", vec![Part::Hang]),
+    ]);
+
+    for target in ["/add", "/add?local=true"] {
+        let uploaded = upload(&members.peers[0], "rest", target, target.as_bytes());
+        let response = tokio::time::timeout(Duration::from_secs(30), uploaded).await;
+        assert!(response.unwrap().body.contains(WARNING), "{target}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

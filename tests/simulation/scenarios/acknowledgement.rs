@@ -13,7 +13,9 @@ use cluster_compat::types::{Pin, PinEdit, PinOptions};
 use futures::TryStreamExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::harness::{Content, DiskFault, Shape, Sim, mins, on, replicas, secs, simulate};
+use crate::harness::{
+    Content, DiskFault, Lower, NO_SPACE, Shape, Sim, mins, on, replicas, secs, simulate,
+};
 
 /// Number of seeds for each kind of write.
 const SEEDS: u64 = 3;
@@ -381,6 +383,86 @@ fn no_failure_of_the_second_machine_makes_the_wait_endless() {
             assert!(stored.is_ok_and(|(_, has_notice)| has_notice), "{failure}");
         });
     }
+}
+
+/// Fills the queues of all peers with pins that nobody can supply.
+async fn fill_queues(sim: &Sim) {
+    for n in 1..100 {
+        let nowhere = Content::new(n);
+        sim.pin(0, &nowhere, PinOptions::default()).await.unwrap();
+    }
+    sleep(secs(10)).await;
+}
+
+#[test]
+fn write_does_not_wait_for_the_queue_of_a_go_peer_or_a_follower() {
+    for is_go in [true, false] {
+        simulate(0, async {
+            let mut sim = machines(2, true);
+            if is_go {
+                sim.make_go(1);
+            } else {
+                sim.config(1).cluster.follower_mode = true;
+            }
+            sim.start_all(&[0, 1]).await;
+            fill_queues(&sim).await;
+
+            let (took, _) = store_small(&sim, 0).await;
+            assert!(took < secs(10), "{took:?}, with Go: {is_go}");
+        });
+    }
+}
+
+#[test]
+fn write_does_not_wait_for_the_download_of_an_untrusted_member() {
+    simulate(0, async {
+        let mut sim = machines(3, true);
+        let trusted = sim.ids[..2].to_vec();
+        for at in 0..3 {
+            sim.config(at).crdt.trust_all = false;
+            sim.config(at).crdt.trusted_peers.clone_from(&trusted);
+        }
+        sim.start_all(&[0, 1, 2]).await;
+        sim.ipfs.set_refusal(1, NO_SPACE);
+        sim.ipfs.set_block_time(2, mins(1));
+
+        let (took, has_notice) = store_small(&sim, 0).await;
+        assert!(took < secs(10) && has_notice, "{took:?}");
+    });
+}
+
+#[test]
+fn write_does_not_wait_for_a_lower_cluster_that_cannot_get_the_blocks() {
+    simulate(0, async {
+        let mut sim = machines(3, true);
+        sim.tell(0, &[0, 1]);
+        sim.tell(1, &[0, 1]);
+        sim.tell(2, &[2]);
+        sim.stack(1, 2, Lower::Rust);
+        sim.start_all(&[2]).await;
+        sim.start_all(&[0, 1]).await;
+        sleep(mins(1)).await;
+        sim.ipfs.set_block_time(2, mins(1));
+
+        let (took, _) = store_small(&sim, 0).await;
+        assert!(took < secs(10), "{took:?}");
+    });
+}
+
+#[test]
+fn write_does_not_wait_for_a_drained_member() {
+    simulate(0, async {
+        let sim = started(2).await;
+        sim.drain(0, 1).await.unwrap();
+        sleep(mins(1)).await;
+
+        for (n, options) in [(0, replicas(1, 2)), (1, PinOptions::default())] {
+            let content = content_on(&sim, 0, n, Duration::ZERO);
+            let (took, has_notice) = store(&sim, &content, options).await;
+            assert!(took < secs(2), "{took:?}");
+            assert_eq!(has_notice, sim.ipfs.copies(&content) == [0]);
+        }
+    });
 }
 
 #[test]

@@ -151,10 +151,8 @@ impl MfsReplicator {
 
         let replicated = self.progress.lock().replicated;
         let content = Content {
-            pin: &pin,
-            holders: vec![self.peer],
             earlier: self.flushes.earlier_than(pin.cid).or(replicated),
-            brought: Brought::NewBlocks,
+            ..Content::new(&pin, vec![self.peer], Brought::NewBlocks)
         };
         let write = Write {
             content: Some(content),
