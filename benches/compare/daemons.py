@@ -98,6 +98,8 @@ class Process:
 
     def measure(self, name: str, work: Callable[[], object]) -> Figures:
         """Returns the duration of `work`, and the CPU time that this process used meanwhile."""
+        # A peer that syncs Kubo's file system would otherwise also write the input files.
+        os.sync()
         cpu, began = self.cpu_seconds(), time.monotonic()
         work()
         return {f"{name}: time, s": time.monotonic() - began, f"{name}: CPU, s": self.cpu_seconds() - cpu}

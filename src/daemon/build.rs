@@ -146,6 +146,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     if let Some(node) = &node {
         ipfs.set_peer_key(&node.peer_keys().own);
     }
+    ipfs.enable_syncing(&config.folder);
     let daemon_rules = daemon_rules(config, &ipfs, node.is_some());
     ipfs.load_temp_pins(Arc::new(db.clone()))
         .map_err(Error::step("creating IPFS Connector component"))?;

@@ -20,16 +20,19 @@
 //! - A failure that the daemon reports after its first output, in a trailer or an error line, fails
 //!   the call.
 //!
-//! The modules `gc_lock` and `temp_pin` protect newly added blocks from garbage collection.
+//! The modules `gc_lock` and `temp_pin` protect newly added blocks from garbage collection, and
+//! `durability` protects them from a power cut.
 
 mod batch_walk;
 mod bitswap;
 mod block;
+mod block_storage;
 mod burst;
 mod collection_wait;
 mod command;
 mod config;
 mod content;
+mod durability;
 mod empty_block;
 mod frontier;
 mod gc_lock;
@@ -75,6 +78,8 @@ use tracing::warn;
 pub use self::batch_walk::{BatchWalk, WalkError};
 pub use self::bitswap::{Downloads, Traffic};
 pub use self::command::Output;
+use self::durability::Durability;
+pub use self::durability::{Disconnection, Synced, is_inline_leaf};
 pub use self::frontier::Frontier;
 pub use self::gc_lock::GcLock;
 pub use self::hashing::AnyCid;
@@ -314,6 +319,7 @@ struct Inner {
     /// Number of uploads of blocks that the daemon has ended with an error.
     n_failed_uploads: AtomicU64,
     temp_pins: TempPins,
+    durability: Durability,
     burst: burst::Burst,
     fetched: content::FetchedBytes,
     lookup_breaker: LookupBreaker,
@@ -364,6 +370,7 @@ impl Client {
         proxy: Option<HttpProxy>,
         options: Options,
     ) -> Result<Self, Error> {
+        let durability = Durability::new(proxy.is_none().then(|| address.clone()));
         let daemon = Arc::new(Daemon::new(address, proxy, &options.api_auth)?);
 
         let inner = Inner {
@@ -376,6 +383,7 @@ impl Client {
             is_disk_full: AtomicBool::new(false),
             n_failed_uploads: AtomicU64::new(0),
             temp_pins: TempPins::default(),
+            durability,
             burst: burst::Burst::default(),
             go_cluster: lower::GoCluster::default(),
             lookup_breaker: LookupBreaker::default(),

@@ -148,6 +148,9 @@ pub const TRACKER_INHERITED_PREFIX: &[u8] = b"inherited/";
 /// Tracker: key prefix, followed by the pinset key of an unconfirmed pin that a formerly allocated
 /// peer has lost. Value: empty.
 pub const TRACKER_LOST_ELSEWHERE_PREFIX: &[u8] = b"lost-elsewhere/";
+/// Tracker: key prefix, followed by the Unix second (`i64`) in which a download to a disk that may
+/// not be synced has ended, and the pinset key. Value: empty.
+pub const TRACKER_LATE_DOWNLOAD_PREFIX: &[u8] = b"late download/";
 /// Kubo client: key prefix, followed by the CID of a temporary pin, which protects uploaded blocks
 /// from garbage collection. Value: the concatenated CIDs of the pins that must exist before it is
 /// removed. If the list starts with the temporary pin's own CID, another peer submits those pins,

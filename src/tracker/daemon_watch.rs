@@ -108,7 +108,9 @@ impl Tracker {
         if was_down || observed.id != id {
             self.shared.loss_signs.record();
         }
-        let Some(id) = id else { return };
+        let Some(id) = id else {
+            return self.on_outage();
+        };
         if was_down {
             self.on_restart();
         }

@@ -58,6 +58,7 @@ mod healing;
 mod history;
 mod index;
 mod interrupted;
+mod late_downloads;
 mod ledger;
 mod lower;
 mod merge_join;
@@ -482,6 +483,7 @@ impl Shared {
         tasks.spawn_until_stopped("tracker roots", healing::check_roots(shared()));
         tasks.spawn_until_stopped("tracker block loss", block_loss::run(shared()));
         tasks.spawn_until_stopped("tracker recent pins", suspects::run(shared()));
+        tasks.spawn_until_stopped("tracker restarts", suspects::watch_restarts(shared()));
         tasks.spawn("tracker audit", reconcile::run(shared(), tasks.token()));
         tasks.spawn("tracker remotes", remotes::run(shared(), tasks.token()));
         tasks.spawn("tracker waiting", spill::run(shared(), tasks.token()));

@@ -40,6 +40,8 @@ struct Lookup {
     is_direct: bool,
     /// Whether an unpin of the CID was queued after the query began.
     is_stale: bool,
+    /// Whether the daemon had all blocks when they were last synced.
+    is_synced: bool,
     at: Instant,
 }
 
@@ -69,6 +71,7 @@ impl Lookups {
                 content: None,
                 is_direct,
                 is_stale: false,
+                is_synced: false,
                 at: Instant::now(),
             },
         );
@@ -102,6 +105,14 @@ impl Lookups {
         }
 
         self.0.remove(&pin.cid)?.valid_for(pin)
+    }
+
+    /// Returns whether all of a pin's content is on disk, so that its worker need not sync it.
+    pub(super) fn is_synced(&self, cid: &Cid) -> bool {
+        let lookup = self.0.get(cid);
+        lookup.is_some_and(|lookup| {
+            lookup.is_synced && !lookup.is_stale && lookup.at.elapsed() < LOOKUP_LIFETIME
+        })
     }
 
     /// Returns whether the daemon has just pinned all of a pin's content.
@@ -140,6 +151,16 @@ impl Tracker {
             .lock()
             .lookups
             .begin(pin.cid, pin.max_depth == 0);
+    }
+
+    /// Records that the daemon had all blocks of some protected roots before they were synced.
+    pub fn on_synced(&self, roots: &[Cid]) {
+        let lookups = &mut self.shared.lock().lookups;
+        for root in roots {
+            if let Some(lookup) = lookups.0.get_mut(root) {
+                lookup.is_synced = !lookup.is_direct;
+            }
+        }
     }
 
     /// Returns whether the daemon has confirmed the latest change of a pin by pinning it.

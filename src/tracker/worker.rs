@@ -298,12 +298,14 @@ impl Worker {
             Kind::Pin if is_listed => return Ok(WorkResult::Damaged),
             Kind::Pin if job.is_damaged || self.shared.outbox.is_damaged(cid) => {
                 Box::pin(self.shared.heal(&job.pin, progress)).await?;
+                Box::pin(self.shared.make_durable(&job.pin, progress, true)).await?;
             }
             Kind::Pin => {
                 if job.pin.max_depth == 0 || job.pin.options.has_marks() {
                     Box::pin(self.shared.prepare_depth(&job.pin)).await?;
                 }
 
+                let is_synced = self.shared.lock().lookups.is_synced(cid);
                 let looked_up = self
                     .shared
                     .lock()
@@ -311,8 +313,13 @@ impl Worker {
                     .take(&job.pin)
                     .filter(|_| !ipfs.is_cluster());
                 self.shared.download(&job.pin, looked_up, progress).await?;
-                if self.shared.may_inherit_damage(&job.pin) {
+
+                let is_repaired = self.shared.may_inherit_damage(&job.pin);
+                if is_repaired {
                     Box::pin(self.shared.heal(&job.pin, progress)).await?;
+                }
+                if is_repaired || !is_synced {
+                    Box::pin(self.shared.make_durable(&job.pin, progress, is_repaired)).await?;
                 }
                 if ipfs.is_go_cluster() {
                     self.shared.pinned_in_go_cluster.notify_one();

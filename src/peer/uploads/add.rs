@@ -289,6 +289,24 @@ impl LocalDestination {
         Ok(())
     }
 
+    /// Protects the blocks of an upload, and writes them to disk.
+    async fn secure(&self, roots: &[Cid], may_lack: bool) -> Result<(), kubo::Error> {
+        self.protect(roots, may_lack).await?;
+
+        let synced = self.uploads.ipfs.sync_blocks().await?;
+        if synced == kubo::Synced::Certainly && !may_lack {
+            self.uploads.tracker.on_synced(roots);
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::secure`], with temporary pins that wait for `pins`.
+    async fn secure_until(&self, pins: AwaitedPins<'_>) -> Result<kubo::TempPinGuard, kubo::Error> {
+        let protected = self.ingest.keep_until(pins).await?;
+        self.uploads.ipfs.sync_blocks().await?;
+        Ok(protected)
+    }
+
     fn protect_later(&self, roots: &[Cid]) {
         for root in roots {
             self.uploads.tracker.protect_later(&Pin::new(*root));
@@ -354,7 +372,7 @@ impl adder::Hold for LocalDestination {
             return Ok(Vec::new());
         }
 
-        self.protect(roots, may_lack)
+        self.secure(roots, may_lack)
             .await
             .or_else(|cause| self.on_protection_failure(&cause))?;
         // The guards undo the pins in the daemon, so the importer has none to undo.
@@ -366,7 +384,7 @@ impl adder::Hold for LocalDestination {
             cids: &[pin],
             sender: None,
         };
-        let protected = match self.ingest.keep_until(pins).await {
+        let protected = match self.secure_until(pins).await {
             Ok(protected) => Some(protected),
             Err(cause) => {
                 self.on_protection_failure(&cause)?;

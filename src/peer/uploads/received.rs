@@ -1,7 +1,7 @@
 //! Stores the blocks that another peer sends during an upload.
 //!
-//! The blocks get a temporary pin before the sender gets its response. The temporary pin stays
-//! until the cluster pins of their roots have arrived.
+//! The blocks are on disk and have a temporary pin before the sender gets its response. That pin
+//! stays until the cluster pins of their roots have arrived.
 
 use base::task::Tasks;
 use cluster_types::PeerId;
@@ -58,5 +58,6 @@ pub(crate) async fn store_blocks(
         cids: &root_finder.into_roots(),
         sender: Some(sender),
     };
-    ingest.keep_until(pins).await.map(drop).map_err(failed)
+    ingest.keep_until(pins).await.map_err(failed)?;
+    ipfs.sync_blocks().await.map(drop).map_err(failed)
 }

@@ -143,6 +143,14 @@ impl Protector {
                     pin.cid
                 )))
             }
+            (Source::LocalBlock | Source::LocalDag, _) | (_, Some(LocalContent::Pinned)) => {
+                let synced = self.ipfs.sync_blocks().await;
+                let synced = synced.map_err(|cause| Error::internal(cause.to_string()))?;
+                if synced == kubo::Synced::Certainly && content == Some(LocalContent::Pinned) {
+                    self.tracker.on_synced(&[pin.cid]);
+                }
+                Ok(())
+            }
             _ => Ok(()),
         }
     }

@@ -535,6 +535,41 @@ fn latest_pins_are_healed_after_a_power_cut_and_read_before_a_collection() {
     }
 }
 
+#[test]
+fn old_pin_that_has_just_arrived_is_healed_after_a_power_cut() {
+    for has_peer_survived in [false, true] {
+        simulate(0, async {
+            let mut sim = Sim::started(2).await;
+            let content = Content::new(0);
+            let shape = Shape {
+                n_blocks: 30,
+                copy_time: mins(20),
+                ..Shape::default()
+            };
+            sim.ipfs.define(&content, shape);
+            sim.ipfs.put(1, &content);
+            sim.pin(1, &content, on(&[0, 1])).await.unwrap();
+            let is_stored = async || sim.ipfs.holders(&content) == [0, 1];
+            sim.until("the pin is stored", mins(30), is_stored).await;
+            sleep(secs(5)).await;
+
+            if has_peer_survived {
+                sim.ipfs.stop(0);
+                sim.ipfs.change_blocks(0, &content, Blocks::only(2));
+                sleep(secs(30)).await;
+                sim.ipfs.start(0);
+            } else {
+                sim.crash(0).await;
+                sim.ipfs.change_blocks(0, &content, Blocks::only(2));
+                sim.start_all(&[0]).await;
+            }
+
+            let is_healed = async || sim.ipfs.holders(&content) == [0, 1];
+            sim.until("the replica is whole", mins(4), is_healed).await;
+        });
+    }
+}
+
 /// Loses the only copy before another peer has asked for it, and restarts the peers that remain.
 async fn lose_source_at_once(options: PinOptions, is_removed: bool) -> Sim {
     let mut sim = Sim::started_without_repair(3).await;

@@ -13,8 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 
 const SWITCHES: [&str; 2] = ["FilestoreEnabled", "UrlstoreEnabled"];
 
-/// Warns if the filestore or the urlstore is on. The check of durability already reports a daemon
-/// that hides its settings.
+/// Warns if the filestore or the urlstore is on.
 pub(super) async fn check(settings: &IpfsHttp) -> Option<Finding> {
     let client = kubo::Client::new(settings).ok()?;
     let response = timeout(TIMEOUT, client.call::<Value>("config?arg=Experimental")).await;

@@ -257,7 +257,7 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
     match repository(&config.ipfshttp).await {
         Ok(stat) => {
             let mut findings = storage(&name, &raise("Kubo's Datastore.StorageMax"), &stat);
-            findings.push(super::durability::check(&config.ipfshttp).await);
+            findings.extend(super::durability::check(config).await);
             findings.extend(super::filestore::check(&config.ipfshttp).await);
             findings
         }

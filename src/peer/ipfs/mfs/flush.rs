@@ -10,7 +10,7 @@ use cluster_types::{Cid, Party, Pin};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::MfsReplicator;
 use super::order::ordinal_of;
@@ -95,8 +95,17 @@ impl Flushes {
 }
 
 impl MfsReplicator {
-    /// Waits until a second machine has the current root, if writes wait for one.
+    /// Waits until the blocks of the current root are on disk, and on a second machine.
     pub(crate) async fn acknowledge_flush(&self) {
+        let (synced, ()) = tokio::join!(self.ipfs.sync_blocks(), self.wait_for_second_machine());
+        if let Err(cause) = synced {
+            warn!(target: "cluster", "the flushed MFS root may not be on disk: {cause}");
+            self.writer.acknowledger.report_unconfirmed();
+        }
+    }
+
+    /// Waits until a second machine has the current root, if writes wait for one.
+    async fn wait_for_second_machine(&self) {
         let acknowledger = &self.writer.acknowledger;
         if !acknowledger.requires_second_machine() || !self.is_started() {
             return;
