@@ -201,11 +201,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Writes a pin to the pinset and returns the pin as submitted. IPFS daemons fetch the content
     /// afterwards.
     async fn pin(&self, pin: Pin) -> Result<Pin>;
-    /// Removes a pin from the pinset, whoever needs it, and returns the removed pin.
+    /// Removes a pin from the pinset, and returns it as it was. The pin stays for published names
+    /// and for guests, which are tokens with the scope `own`.
     async fn unpin(&self, cid: Cid) -> Result<Pin>;
-    /// Like [`ClusterApi::unpin`], but the claims of tokens with the scope `own` stay. The default
-    /// implementation knows no such tokens, and calls `unpin`.
-    async fn unpin_sparing_guests(&self, cid: Cid) -> Result<Pin> {
+    /// Like [`ClusterApi::unpin`], but the claims of guests end too. The default implementation
+    /// knows no guests, and calls `unpin`.
+    async fn take_down(&self, cid: Cid) -> Result<Pin> {
         self.unpin(cid).await
     }
     /// Ends the claim of `party` on a pin, and no other. Returns the pin as it was. Fails with

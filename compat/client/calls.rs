@@ -92,8 +92,14 @@ impl RestClient {
             .await
     }
 
-    /// Like [`Self::unpin_path`], but the claims of tokens with the scope `own` stay. Go peers and
-    /// older Rust peers end those too.
+    /// Like [`Self::unpin_path`], but the claims of tokens with the scope `own` end too.
+    pub async fn take_down_path(&self, path: &str) -> Result<Pin> {
+        let target = format!("/pins{}?everyone=true", escape_path(path));
+        self.document(Method::DELETE, &target).await
+    }
+
+    /// Like [`Self::unpin_path`], but a peer of release 0.4.0 also leaves the claims of tokens with
+    /// the scope `own`.
     pub async fn unpin_path_sparing_guests(&self, path: &str) -> Result<Pin> {
         let target = format!("/pins{}?spare-guests=true", escape_path(path));
         self.document(Method::DELETE, &target).await

@@ -63,10 +63,8 @@ impl ClusterApi for RestClient {
         Ok(RestClient::unpin(self, cid).await?)
     }
 
-    async fn unpin_sparing_guests(&self, cid: Cid) -> Result<Pin> {
-        Ok(self
-            .unpin_path_sparing_guests(&format!("/ipfs/{cid}"))
-            .await?)
+    async fn take_down(&self, cid: Cid) -> Result<Pin> {
+        Ok(self.take_down_path(&format!("/ipfs/{cid}")).await?)
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {

@@ -20,8 +20,8 @@ const REDACTED: &str = "REDACTED";
 const HARMLESS_PARAMETERS: &str = "\
     after all allow-shortfall before blocks c chunker cid cid-base cid-codec cid-ver cid-version \
     cids compression-level count cursor dht-record-count dht-timeout dhtrc dhtt differ dry-run \
-    empty-dirs enc encoding everywhere existing expire-at expire-in f file_name filename files \
-    filter format from good hash heal-timeout hidden i inline inline-limit input-codec interval \
+    empty-dirs enc encoding everyone everywhere existing expire-at expire-in f file_name filename \
+    files filter format from good hash heal-timeout hidden i inline inline-limit input-codec interval \
     ipns-base k keep kind l last-replicas layout length lifetime limit local log-level match \
     max-bytes max-depth max-directory-links max-file-links max-hamt-fanout max_size meta mhlen \
     mhtype min_size mode mtime mtime-nsecs n name no-pin nocopy num-providers o offset only-hash \

@@ -372,8 +372,11 @@ paths:
       operationId: unpin
       tags: [pins]
       summary: Unpins a CID
-      description: Removes the pin with all its claims. `POST /removed/{hash}/restore` restores it.
+      description: >-
+        Ends all claims except those of published names and of tokens with the scope `own`. If the pin stays for them, `kept_for`
+        names them. The response is 400 if it had no other claim. `POST /removed/{hash}/restore` undoes the request.
       parameters:
+        - { $ref: "#/components/parameters/everyone" }
         - { $ref: "#/components/parameters/spareGuests" }
       responses:
         "200": { description: The pin that was removed, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
@@ -509,6 +512,7 @@ paths:
     delete:
       operationId: unpinPath
       parameters:
+        - { $ref: "#/components/parameters/everyone" }
         - { $ref: "#/components/parameters/spareGuests" }
       tags: [pins]
       summary: Resolves a path and unpins it
@@ -1570,10 +1574,15 @@ components:
       description: The cursor of the next page; absent on the last one
       schema: { type: string }
   parameters:
+    everyone:
+      name: everyone
+      in: query
+      description: Ends the claims of tokens with the scope `own` too. Needs the scope `write`.
+      schema: { type: boolean }
     spareGuests:
       name: spare-guests
       in: query
-      description: Leaves the claims of tokens with the scope `own`. The request fails if the pin has no other claim.
+      description: Asks for the default, which a peer of release 0.4.0 applies only with this parameter.
       schema: { type: boolean }
     hash: { name: hash, in: path, required: true, description: A CID, schema: { type: string, minLength: 1 }, example: bafkqabdsnuqgc }
     peer: { name: peer, in: path, required: true, description: A peer id, schema: { type: string, minLength: 1 }, example: 12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt }
@@ -1706,6 +1715,10 @@ components:
       additionalProperties: false
       required: [replication_factor_min, replication_factor_max, name, mode, shard_size, user_allocations, expire_at, metadata, pin_update, origins, cid, type, allocations, max_depth, reference, timestamp]
       properties:
+        kept_for:
+          type: array
+          description: Only in the response to a removal, and only if the pin stays. It has the claims that are left.
+          items: { $ref: "#/components/schemas/Claim" }
         overruled:
           type: array
           description: Only in the response to a pin or an edit, and only if another claim outweighs one of its options

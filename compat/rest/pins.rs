@@ -2,17 +2,30 @@
 //! orphans (IPFS daemon pins that are not allocated to the daemon's peer).
 
 use cluster_api::access::Caller;
-use cluster_api::{self as api, resolve_allocations};
+use cluster_api::{self as api, ClusterApi, ErrorKind, resolve_allocations};
 use cluster_http::respond;
 use cluster_types::go::path::ContentPath;
-use cluster_types::{Cid, NOT_UTF8, Party, Pin, PinEdit, PinMode, PinOptions, excerpt, parse_cid};
+use cluster_types::{
+    Cid, Claim, NOT_UTF8, Party, Pin, PinEdit, PinMode, PinOptions, excerpt, parse_cid,
+};
 use http::StatusCode;
 
 use super::error::{Failure, document};
 use super::{Answer, Call};
 
-/// The parameter with which an unpin leaves the claims of tokens with the scope `own`.
+/// The parameter with which an unpin also ends the claims of tokens with the scope `own`.
+const EVERYONE: &str = "everyone";
+
+/// The parameter with which clients of release 0.4.0 ask for what is now the default.
 const SPARE_GUESTS: &str = "spare-guests";
+
+/// A pin as it was before an unpin, with the claims for which it stays.
+#[derive(serde::Serialize)]
+struct Kept {
+    #[serde(flatten)]
+    pin: Pin,
+    kept_for: Vec<Claim>,
+}
 
 /// A written pin, with the options of the request that have no effect.
 #[derive(serde::Serialize)]
@@ -67,12 +80,45 @@ pub(super) async fn edit(call: Call) -> Answer {
 /// Handles `DELETE /pins/{hash}`: removes the CID from the pinset.
 pub(super) async fn unpin(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
-    let pin = if call.flag(SPARE_GUESTS)? {
-        call.api.unpin_sparing_guests(cid).await?
+    let pin = if is_takedown(&call)? {
+        call.api.take_down(cid).await?
     } else {
         call.api.unpin(cid).await?
     };
-    Ok(respond::json(StatusCode::OK, &pin))
+    unpinned(&*call.api, pin).await
+}
+
+fn is_takedown(call: &Call) -> Result<bool, Failure> {
+    let is_takedown = call.flag(EVERYONE)?;
+    if call.flag(SPARE_GUESTS)? && is_takedown {
+        return Err(Failure::bad_request(format!(
+            "the parameters {EVERYONE} and {SPARE_GUESTS} exclude each other; leave one out"
+        )));
+    }
+    Ok(is_takedown)
+}
+
+/// Responds to an unpin. Only a pin with marks can have stayed.
+async fn unpinned(api: &dyn ClusterApi, pin: Pin) -> Answer {
+    if pin.options.has_marks() {
+        with_remaining_claims(api, pin).await
+    } else {
+        Ok(respond::json(StatusCode::OK, &pin))
+    }
+}
+
+/// Responds with a pin as it was before a removal, and names who still has it.
+async fn with_remaining_claims(api: &dyn ClusterApi, pin: Pin) -> Answer {
+    let mut kept_for = match api.submitted_allocation(pin.cid).await {
+        Ok(left) => left.claims(),
+        Err(cause) if cause.kind == ErrorKind::NotFound => {
+            return Ok(respond::json(StatusCode::OK, &pin));
+        }
+        Err(cause) => return Err(cause.into()),
+    };
+
+    kept_for.retain(|claim| !claim.party.is_handover());
+    Ok(respond::json(StatusCode::OK, &Kept { pin, kept_for }))
 }
 
 /// Handles `POST /pins/{keyType}/{path}`: pins the CID that an IPFS path resolves to.
@@ -91,13 +137,13 @@ pub(super) async fn pin_path(call: Call) -> Answer {
 /// Handles `DELETE /pins/{keyType}/{path}`: unpins the CID that an IPFS path resolves to.
 pub(super) async fn unpin_path(call: Call) -> Answer {
     let (path, _) = path_target(&call)?;
-    let pin = if call.flag(SPARE_GUESTS)? {
+    let pin = if is_takedown(&call)? {
         let cid = call.api.resolve(&path).await?;
-        call.api.unpin_sparing_guests(cid).await?
+        call.api.take_down(cid).await?
     } else {
         call.api.unpin_path(&path).await?
     };
-    Ok(respond::json(StatusCode::OK, &pin))
+    unpinned(&*call.api, pin).await
 }
 
 /// Handles `GET /pins/{hash}/claims`: lists the parties that need a pin.

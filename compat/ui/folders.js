@@ -139,7 +139,7 @@ export function replicationOf(source) {
  * @param {string} cid
  */
 export async function unpinMoved(cid) {
-  await request('DELETE', `/pins/${cid}?spare-guests=true`);
+  await request('DELETE', `/pins/${cid}`);
   announceChange();
   if (!hasScope('admin')) return;
 

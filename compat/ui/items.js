@@ -70,6 +70,30 @@ export function isOurs(pin) {
 }
 
 /**
+ * Returns whether guests need a pin, and neither the users nor a program do.
+ * @param {import('./types.js').Pin | undefined} pin
+ */
+export function isOnlyOfGuests(pin) {
+  if (!pin || isOurs(pin)) return false;
+
+  const owners = partiesOf(pin).filter((party) => OWNER.test(party));
+  return owners.length > 0 && owners.every((party) => isGuestsClaim(pin, party));
+}
+
+/**
+ * @param {import('./types.js').Pin} pin
+ * @param {string} party
+ */
+function isGuestsClaim(pin, party) {
+  try {
+    return JSON.parse(pin.metadata?.[CLAIM_PREFIX + party] ?? '').guest === true;
+  } catch {
+    // Anybody can write metadata through a Go peer.
+    return false;
+  }
+}
+
+/**
  * Returns whether a pin is somebody's file, and not only a version or another part of the cluster.
  * @param {import('./types.js').Pin | undefined} pin
  */

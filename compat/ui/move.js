@@ -230,7 +230,7 @@ async function removeMovedTop(top) {
   if (top.published) await request('DELETE', `/names/${top.id}`);
   else await unpinMoved(top.cid);
 
-  for (const { cid } of top.earlier) await request('DELETE', `/pins/${cid}?spare-guests=true`);
+  for (const { cid } of top.earlier) await request('DELETE', `/pins/${cid}`);
   announceChange();
 }
 

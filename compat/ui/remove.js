@@ -13,7 +13,7 @@ import {
   folderPath,
   hrefOf,
   isAtTop,
-  isOurs,
+  isOnlyOfGuests,
   keyOf,
 } from './items.js';
 import { undoUnpins } from './restore.js';
@@ -119,7 +119,7 @@ async function removeGroup(group, removed) {
     for (const cid of new Set(versions.map(({ cid }) => cid))) removed.pins.push({ cid, name });
   } else {
     for (const cid of pinnedCids(first)) {
-      const query = sparesGuests(first) ? '?spare-guests=true' : '';
+      const query = isTakedown(first) ? '?everyone=true' : '';
       await request('DELETE', `/pins/${encodeURIComponent(cid)}${query}`);
       removed.pins.push({ cid, name });
     }
@@ -128,11 +128,11 @@ async function removeGroup(group, removed) {
 }
 
 /**
- * The user's own file goes without the same file of a guest. A guest's row goes for everybody.
+ * A guest's row goes for everybody. Any other row goes without the same file of a guest.
  * @param {Item} item
  */
-function sparesGuests({ top }) {
-  return !isGuest() && isOurs(top.pin);
+function isTakedown({ top }) {
+  return !isGuest() && isOnlyOfGuests(top.pin);
 }
 
 /** @param {Removed} removed */
@@ -162,7 +162,7 @@ function pinnedCids(item) {
 async function effects(items, signal) {
   const tops = items.filter(isAtTop).map(({ top }) => top);
   const cids = items.flatMap(pinnedCids);
-  const spared = items.filter(sparesGuests).flatMap(pinnedCids);
+  const spared = items.filter((item) => !isTakedown(item)).flatMap(pinnedCids);
   const others = cids.filter((cid) => !spared.includes(cid));
   const nEarlier = tops.reduce((sum, top) => sum + top.earlier.length, 0);
   const names = items.slice(0, MAX_NAMED).map(({ name }) => `“${name}”`);

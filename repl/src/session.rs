@@ -79,8 +79,6 @@ pub struct Session {
     /// Background tasks, which are aborted when the session is dropped.
     pub(crate) background: JoinSet<()>,
     script_depth: usize,
-    /// Whether `each` has given the current command pins that were selected by their names.
-    has_named_selection: bool,
     /// The connection that was selected before the current top-level statement started. It is
     /// selected again if the statement is cancelled.
     checkpoint_host: usize,
@@ -114,7 +112,6 @@ impl Session {
             history: Vec::new(),
             background: JoinSet::new(),
             script_depth: 0,
-            has_named_selection: false,
             checkpoint_host: 0,
         }
     }
@@ -164,7 +161,6 @@ impl Session {
         let outcome = until_interrupted(Box::pin(self.run(text)), stop).await;
         if outcome.is_none() {
             (self.screen, self.confirm_policy, self.script_depth) = before;
-            self.has_named_selection = false;
             self.current = self.checkpoint_host;
             self.restore_arguments(arguments);
         }
@@ -414,10 +410,7 @@ impl Session {
                 stages: later,
                 ..statement.clone()
             };
-            self.has_named_selection = run.is_some_and(|run| removal::is_by_name(run, &stages));
-            let done = self.each(&each[1..], collected, rest).await;
-            self.has_named_selection = false;
-            return done;
+            return self.each(&each[1..], collected, rest).await;
         }
         Ok(())
     }
@@ -485,7 +478,6 @@ impl Session {
         };
 
         let mut run = local_paths::expand(run, words)?;
-        run.flags.spares_guests = self.has_named_selection;
         if let Err(refusal) = catalog::check_arity(&self.app, &run) {
             // A script must not run the lines after `exit 1`.
             if run.path == ["exit"] {

@@ -184,12 +184,12 @@ impl ClusterApi for Cluster {
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        self.end_claims(cid, Requester::User, Change::Remove(Guests::Ended))
+        self.end_claims(cid, Requester::User, Change::Remove(Guests::Spared))
             .await
     }
 
-    async fn unpin_sparing_guests(&self, cid: Cid) -> Result<Pin> {
-        self.end_claims(cid, Requester::User, Change::Remove(Guests::Spared))
+    async fn take_down(&self, cid: Cid) -> Result<Pin> {
+        self.end_claims(cid, Requester::User, Change::Remove(Guests::Ended))
             .await
     }
 

@@ -325,8 +325,8 @@ impl ClusterApi for OwnView {
         Ok(pin)
     }
 
-    async fn unpin_sparing_guests(&self, cid: Cid) -> Result<Pin> {
-        self.unpin(cid).await
+    async fn take_down(&self, _: Cid) -> Result<Pin> {
+        refused()
     }
 
     async fn unpin_path(&self, path: &str) -> Result<Pin> {

@@ -263,7 +263,6 @@ fn cluster_compat__api__ClusterApi() {
         async fn force_peer_rm(&self, _: PeerId) -> cluster_compat::api::Result<()> { any() }
         async fn pin(&self, _: Pin) -> cluster_compat::api::Result<Pin> { any() }
         async fn unpin(&self, _: Cid) -> cluster_compat::api::Result<Pin> { any() }
-        async fn unpin_sparing_guests(&self, _: Cid) -> cluster_compat::api::Result<Pin> { any() }
         async fn end_claim(&self, _: Cid, _: Party) -> cluster_compat::api::Result<Pin> { any() }
         async fn pin_path(&self, _: &str, _: PinOptions) -> cluster_compat::api::Result<Pin> { any() }
         async fn pin_stored_block(&self, _: Pin) -> cluster_compat::api::Result<Pin> { any() }

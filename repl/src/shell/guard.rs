@@ -179,7 +179,7 @@ impl Confirmer<'_> {
         run: &Run,
         names: &Names,
     ) -> CommandResult {
-        self.confirm_takedowns(client, run).await?;
+        self.confirm_tokens(client, run).await?;
         let Some(question) = question(run, names) else {
             return Ok(());
         };
@@ -197,12 +197,10 @@ impl Confirmer<'_> {
         }
     }
 
-    /// Asks on a terminal before `pin rm CID` ends the pins of tokens.
-    async fn confirm_takedowns(self, client: &RestClient, run: &Run) -> CommandResult {
-        let is_takedown = run.path == ["pin", "rm"]
-            && !run.flags.spares_guests
-            && !run.flags.bool(catalog::DRY_RUN);
-        if !is_takedown || self.policy != ConfirmPolicy::Terminal {
+    /// Asks on a terminal before `pin rm` ends the pins of tokens.
+    async fn confirm_tokens(self, client: &RestClient, run: &Run) -> CommandResult {
+        let is_removal = run.path == ["pin", "rm"] && !run.flags.bool(catalog::DRY_RUN);
+        if !is_removal || self.policy != ConfirmPolicy::Terminal {
             return Ok(());
         }
 
@@ -211,7 +209,8 @@ impl Confirmer<'_> {
             .iter()
             .filter_map(|arg| parse_cid(&arg.to_string_lossy()).ok())
         {
-            if let Some(question) = crate::cli::ctl::takedown_question(client, cid).await {
+            if let Some(question) = crate::cli::ctl::tokens_question(client, &run.flags, cid).await
+            {
                 self.confirm(&excerpt(&question, 400))?;
             }
         }

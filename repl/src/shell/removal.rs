@@ -3,8 +3,6 @@
 //! The checks never change a selection, so a line removes what it would list, or nothing. `--yes`
 //! does not skip them. The conditions of `pins where` are checked in `filter::ambiguity`, and
 //! `filter::certainty` leaves out the pins for which they are unknown.
-//!
-//! After a selection by name, `each pin rm` spares the pins of `own` tokens, as `pin rm NAME` does.
 
 use cluster_client::RestClient;
 use cluster_types::{
@@ -120,8 +118,15 @@ impl<'a> OwnerSelection<'a> {
     /// Fails if a pin of a selected owner also belongs to somebody else.
     fn check(&self, pin: &Pin) -> Result<(), String> {
         let is_selected = |owner: &Party| self.selects(owner);
-        let (selected, others): (Vec<_>, Vec<_>) =
+        let (selected, mut others): (Vec<_>, Vec<_>) =
             owners::of(pin).into_iter().partition(is_selected);
+
+        // A removal of the users' pin leaves those of guests.
+        if selected.contains(&Party::users()) {
+            for guest in pin.claims().iter().filter(|claim| claim.is_guest) {
+                others.retain(|other| *other != guest.party);
+            }
+        }
         let ([owner, ..], [other, ..]) = (&selected[..], &others[..]) else {
             return Ok(());
         };
@@ -130,24 +135,13 @@ impl<'a> OwnerSelection<'a> {
             let owner = quote(&owner.to_string());
             format!("\"pin release {owner}\" ends the pins of that owner alone")
         } else {
-            "Remove pins by their names to spare those of guests".to_owned()
+            "To remove it for both, give its CID".to_owned()
         };
         Err(format!(
             "{} is pinned for {owner} and for {other}, so nothing was removed. {remedy}",
             pin.cid
         ))
     }
-}
-
-/// Returns whether a command and its stages select pins by their names, which a guest's pins can
-/// share with the operator's.
-pub(crate) fn is_by_name(run: &Run, stages: &[Vec<Word>]) -> bool {
-    let has_name_condition = run.args.iter().any(|arg| {
-        let text = arg.to_string_lossy();
-        text.split(|c: char| !c.is_alphanumeric())
-            .any(|word| word == "name")
-    });
-    has_name_condition || Search::all(run, stages).is_ok_and(|all| !all.is_empty())
 }
 
 /// Checks the `cids` that a command and its stages have selected for a removal.

@@ -166,7 +166,7 @@ async fn restore_does_not_revive_a_claim_that_a_token_gave_up_on_a_shared_pin() 
 
     // The token also gives up a claim that an earlier removal has recorded.
     run(peer, &format!("{guest} add -Q shared"));
-    run(peer, &format!("pin rm {cid}"));
+    run(peer, &format!("pin rm --everyone {cid}"));
     run(peer, "add -Q shared");
     run(peer, &format!("{guest} add -Q shared"));
     run(peer, &format!("{guest} pin rm {cid}"));
@@ -245,7 +245,7 @@ async fn removal_of_a_selection_spares_the_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removal_by_name_spares_the_token_and_removal_by_cid_names_it() {
+async fn removal_by_name_spares_the_token_and_a_takedown_names_it() {
     let members = start().await;
     let peer = &members.peers[0];
     let guest = guest_flag(peer);
@@ -263,13 +263,42 @@ async fn removal_by_name_spares_the_token_and_removal_by_cid_names_it() {
     assert_refused(peer, "pin rm --ns shared", &other);
     assert_refused(peer, "pin edit --expire-in 1h hers", &cid);
 
-    let said = notes(peer, &format!("pin rm --ns {cid}"));
+    let said = notes(peer, &format!("pin rm --ns --everyone {cid}"));
     assert!(
         said.contains("ended the pin of the token \"guest\""),
         "{said}"
     );
     run(peer, &format!("pin restore {cid}"));
     assert!(run(peer, &format!("{guest} pin ls")).contains("hers"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removal_by_cid_spares_the_token_however_often_it_is_repeated() {
+    let members = start().await;
+    let peer = &members.peers[0];
+    let guest = guest_flag(peer);
+    let cid = run(peer, &format!("{guest} add -Q shared"));
+    let stays = "stays pinned for the token \"guest\"";
+
+    for route in [format!("/pins/{cid}"), format!("/pins/ipfs/{cid}")] {
+        run(peer, "add -Q shared");
+        let removed = peer.rest("DELETE", &route).await.documents();
+        assert_eq!(removed[0]["kept_for"][0]["party"], "token/guest");
+        assert_eq!(peer.rest("DELETE", &route).await.status, 400);
+    }
+
+    run(peer, "add -Q shared");
+    assert!(notes(peer, &format!("pin rm --wait {cid}")).contains(stays));
+    assert_refused(peer, &format!("rm {cid}"), stays);
+
+    run(peer, "add -Q shared");
+    fs::write(peer.path("tidy"), "ls --owner user | each pin rm").unwrap();
+    run(peer, "shell --yes -c source\ttidy");
+    assert_eq!(run(peer, &format!("{guest} cat {cid}")), "shared");
+
+    assert_refused(peer, &format!("{guest} rm --everyone {cid}"), "scope own");
+    run(peer, &format!("rm --everyone --wait {cid}"));
+    assert_eq!(run(peer, &format!("{guest} pin ls")), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -280,7 +309,7 @@ async fn restore_by_name_means_the_own_pin_of_the_operator() {
     let his = run(peer, "add -Q shared");
     let hers = run(peer, &format!("{guest} add -Q --name shared private"));
     for cid in [&his, &hers] {
-        run(peer, &format!("pin rm --ns {cid}"));
+        run(peer, &format!("pin rm --ns --everyone {cid}"));
     }
 
     run(peer, "pin restore shared");

@@ -266,7 +266,7 @@ async fn guest_restores_her_own_removals_within_her_quota() {
     let second = run(peer, &as_eva("add -Q --wait second"));
     assert_refused(peer, &as_eva("pin restore first"), "of 3.0 MB");
 
-    run(peer, &format!("pin rm {second}"));
+    run(peer, &format!("pin rm --everyone {second}"));
     let undo_takedown = as_eva(&format!("pin restore {second}"));
     assert_refused(peer, &undo_takedown, "does not remember");
     run(peer, &as_eva("pin restore first"));

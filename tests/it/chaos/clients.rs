@@ -332,7 +332,7 @@ impl<'a> Client<'a> {
         let request = match self.chance.below(3) {
             0 if !entry.has_guest_claim => via.proxy(&format!("pin/rm?arg={cid}")),
             1 if !entry.has_guest_claim => via.pinsvc("DELETE", &format!("/pins/{cid}")),
-            _ => via.rest("DELETE", &format!("/pins/{cid}")),
+            _ => via.rest("DELETE", &format!("/pins/{cid}?everyone=true")),
         };
         let receipt = send_write(request).await?;
         let confirmation = self.cluster.judge_response(via, &receipt, &cid).await;

@@ -260,8 +260,9 @@ impl<'a, W: World> History<'a, W> {
 
         self.log.push("releases".to_owned());
         let via = self.chance.below(FRAIL_PEER);
+        let unpins = self.chance.one_in(2);
         for actor in [self.control, self.shared] {
-            self.succeeds(self.world.release(via, actor).await);
+            self.end_claim(via, actor, unpins).await;
         }
         self.is_claimed = false;
         self.chosen = None;
@@ -325,8 +326,25 @@ impl<'a, W: World> History<'a, W> {
 
         self.log.push("the other leaves".to_owned());
         let via = self.chance.below(FRAIL_PEER);
-        self.succeeds(self.world.release(via, self.other).await);
+        let unpins = self.chance.one_in(2);
+        self.end_claim(via, self.other, unpins).await;
         self.is_claimed_by_other = false;
+    }
+
+    /// Ends the claim of an actor. With `unpins`, the users do that as `pin rm CID` does, and repeat
+    /// it, if the other party is one that survives that.
+    async fn end_claim(&mut self, via: usize, actor: Actor, unpins: bool) {
+        let has_guest = [self.shared.kind, self.other.kind].contains(&Kind::Guest);
+        if !unpins || actor.kind != Kind::Users || !has_guest {
+            return self.succeeds(self.world.release(via, actor).await);
+        }
+
+        self.log.push("  by an unpin, twice".to_owned());
+        let operator = self.world.operator(via);
+        self.succeeds(operator.unpin(actor.cid).await.map(drop));
+        if operator.unpin(actor.cid).await.is_ok() {
+            self.fail("removal: a repeated unpin has succeeded", "");
+        }
     }
 
     fn succeeds(&self, result: Result<()>) {

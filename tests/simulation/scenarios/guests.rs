@@ -107,7 +107,7 @@ fn member_that_was_offline_restores_a_takedown_but_not_what_the_guest_gave_up() 
         api.release_pin_for(replaced.cid, successor.cid, Requester::User)
             .await
             .unwrap();
-        sim.peer(0).unpin(taken_down.cid).await.unwrap();
+        sim.peer(0).take_down(taken_down.cid).await.unwrap();
         sleep(mins(1)).await;
         sim.start_all(&[2]).await;
         sleep(mins(2)).await;

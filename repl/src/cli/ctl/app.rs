@@ -470,11 +470,16 @@ fn wait_flags(wait: &'static str, no_status: &'static str) -> [Flag; 4] {
 }
 
 /// Declares the flags of `pin rm`.
-pub(super) fn unpin_flags() -> [Flag; 4] {
-    wait_flags(
+pub(super) fn unpin_flags() -> Vec<Flag> {
+    let mut flags = Vec::from(wait_flags(
         WAIT_RM,
         "Prevents fetching pin status after unpinning (faster, quieter)",
-    )
+    ));
+    flags.push(Flag::bool(
+        "everyone",
+        "take the content down, also for tokens with the scope own",
+    ));
+    flags
 }
 
 fn pin() -> Vec<Command> {
@@ -551,12 +556,12 @@ Peers named with --allocations are preferred, within those factors.
 Removes a CID, the target of a path, or the one pin with a name from the pinset. It
 disappears from \"pin ls\" at once, and the IPFS daemons unpin it soon afterwards.
 
-The pin is removed even if a token, an upper cluster or an MFS needs it; \"why\"
-shows who does. If you give a name, the pins of tokens with the scope own stay.
+The pin is removed even if an add token, an upper cluster or an MFS needs it; \"why\"
+shows who does. It stays for tokens with the scope own, unless you give --everyone.
 \"pin restore\" restores the pin, but not content that garbage collection has
 deleted in the meantime.
 ",
-            unpin_flags().into(),
+            unpin_flags(),
         ),
         command(
             "update",

@@ -73,7 +73,7 @@ use self::folders::remove::Targets;
 use self::folders::{change, history, remove};
 use self::lookup::{find, names, peer_names};
 use self::output::{Failure, Output};
-pub(crate) use self::pinset::unpin::takedown_question;
+pub(crate) use self::pinset::unpin::tokens_question;
 use self::pinset::{backup, hand_over, owners, pin, removed, status, unpin, why};
 use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;

@@ -1,6 +1,7 @@
 //! Decides which claims a request ends. Only a takedown ends the claim of a guest against its will.
 
 use cluster_api::{Error, Result};
+use cluster_types::text::enumerate_first;
 use cluster_types::{
     Cid, Claim, ClaimSize, FolderHold, Party, PartyKind, Pin, PinMode, VersionClaim,
     larger_factors, later_expiry, peers_of,
@@ -15,6 +16,9 @@ const MAX_SUCCESSORS: usize = 16;
 
 /// How much of the name of a token's or a secret's claim the claim of its successor keeps.
 const MAX_SUCCESSOR_NAME_BYTES: usize = 255;
+
+/// Maximum number of guests that a refusal names.
+const MAX_NAMED_GUESTS: usize = 10;
 
 /// Ends the claims that `party` may release.
 ///
@@ -91,15 +95,23 @@ pub(super) fn remove(claims: &mut Vec<Claim>, guests: Guests, existing: &Pin) ->
     }
 
     refuse_version(existing)?;
-    match claims.iter().find(|claim| claim.is_guest) {
-        Some(guest) => Err(Error::bad_request(format!(
-            "{cid} stays pinned for {}, whose holder removes its own pins; to take it down, run \
-             `pin rm {cid}`",
-            guest.describe(),
-            cid = existing.cid
-        ))),
-        None => Ok(()),
+    refuse_guests(claims, existing)
+}
+
+/// Refuses an unpin that ends no claim, if guests keep the pin.
+fn refuse_guests(claims: &[Claim], pin: &Pin) -> Result<()> {
+    let guests = claims.iter().filter(|claim| claim.is_guest);
+    let guests: Vec<String> = guests.map(Claim::describe).collect();
+    if guests.is_empty() {
+        return Ok(());
     }
+
+    let named = &guests[..guests.len().min(MAX_NAMED_GUESTS)];
+    Err(Error::bad_request(format!(
+        "{cid} stays pinned for {}; to take it down, run `pin rm --everyone {cid}`",
+        enumerate_first(named, guests.len()),
+        cid = pin.cid
+    )))
 }
 
 pub(super) fn remove_claim(claims: &mut Vec<Claim>, party: &Party) -> Result<()> {

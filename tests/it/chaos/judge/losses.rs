@@ -130,7 +130,8 @@ impl Judge<'_> {
             .iter()
             .filter(|cid| survey.pinset.contains_key(*cid))
         {
-            let result = fetch(cluster.first().rest("DELETE", &format!("/pins/{cid}"))).await;
+            let takedown = format!("/pins/{cid}?everyone=true");
+            let result = fetch(cluster.first().rest("DELETE", &takedown)).await;
             cluster
                 .journal
                 .count("removal of a pin without content", &result);

@@ -57,6 +57,12 @@ impl Targets {
             let cause = format!("--wait is for pins, and {path:?} stays in its folder's history");
             return Err(Failure::new("reading the arguments", cause));
         }
+        if run.flags.bool("everyone")
+            && let Some(path) = targets.paths.first()
+        {
+            let cause = format!("--everyone is for pins, and {path:?} is a path in a folder");
+            return Err(Failure::new("reading the arguments", cause));
+        }
         Ok(targets)
     }
 }

@@ -161,7 +161,7 @@ pub(crate) async fn pins_named(
     {
         let cause = format!(
             "{name:?} stays pinned for {guest}, whose holder removes its own pins; to take it \
-             down, give its CID: {cid}"
+             down, run \"pin rm --everyone {cid}\""
         );
         return Err(Failure::new(ERROR_CONTEXT, cause));
     }

@@ -1,4 +1,4 @@
-//! The `pin rm` command. By CID it is a takedown, and by name it spares the pins of guests.
+//! The `pin rm` command. With `--everyone` it is a takedown, which ends the pins of guests too.
 
 use std::io::IsTerminal as _;
 
@@ -12,6 +12,7 @@ use super::unpin_confirmation;
 use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
+use crate::cli::table::Values;
 use crate::escape::pin_argument;
 
 /// How many of the latest removals are searched for the one that has just been made.
@@ -25,10 +26,13 @@ pub(crate) async fn rm(
 ) -> Result<(), Failure> {
     let client = &request.client;
     let path = path(&request.arg(0))?;
-    let removed = if is_by_name {
+    let removed = if request.flags.bool("everyone") {
+        confirm_tokens(request, &path, output).await?;
+        client.take_down_path(&path).await?
+    } else if is_by_name {
         client.unpin_path_sparing_guests(&path).await?
     } else {
-        confirm_takedown(client, &path, output).await?;
+        confirm_tokens(request, &path, output).await?;
         client.unpin_path(&path).await?
     };
 
@@ -59,7 +63,8 @@ pub(crate) async fn rm(
     let guests = describe(staying.iter().filter(|claim| is_of_token(claim)));
     if !guests.is_empty() {
         output.note(&format!(
-            "The content stays pinned for {guests}. To take it down, run \"pin rm {}\".",
+            "The content stays pinned for {guests}. To take it down, run \
+             \"pin rm --everyone {}\".",
             removed.cid
         ));
     }
@@ -99,17 +104,24 @@ async fn closing_line(client: &RestClient, removed: &Pin) -> String {
     }
 }
 
-/// Returns the question to ask before a takedown of `cid`, if it would end the pins of tokens.
-pub(crate) async fn takedown_question(client: &RestClient, cid: Cid) -> Option<String> {
+/// Returns the question to ask before `pin rm` with these flags ends the pins of tokens.
+pub(crate) async fn tokens_question(
+    client: &RestClient,
+    flags: &Values,
+    cid: Cid,
+) -> Option<String> {
     // If the pin cannot be read, the removal reports the peer's error.
     let claims = client.allocation(cid).await.ok()?.claims();
-    let tokens = describe(claims.iter().filter(|claim| is_of_token(claim)));
+    let is_takedown = flags.bool("everyone");
+    let is_ended = |claim: &&Claim| is_of_token(claim) && (is_takedown || !claim.is_guest);
+
+    let tokens = describe(claims.iter().filter(is_ended));
     (!tokens.is_empty()).then(|| format!("End the pin of {tokens} on {cid}"))
 }
 
 /// Asks on a terminal. The shell has asked already.
-async fn confirm_takedown(
-    client: &RestClient,
+async fn confirm_tokens(
+    request: &Request<'_>,
     path: &str,
     output: &Output<'_>,
 ) -> Result<(), Failure> {
@@ -120,7 +132,7 @@ async fn confirm_takedown(
     let Some(cid) = cid.filter(|_| is_interactive && !output.is_shell()) else {
         return Ok(());
     };
-    let Some(question) = takedown_question(client, cid).await else {
+    let Some(question) = tokens_question(&request.client, request.flags, cid).await else {
         return Ok(());
     };
 

@@ -142,7 +142,7 @@ impl Uploads {
         };
 
         let route = if file.is_of_guest {
-            Removal::Rest
+            Removal::Takedown
         } else {
             world.pick(&[Removal::Rest, Removal::Proxy, Removal::PinningService])
         };
@@ -173,6 +173,8 @@ impl Uploads {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Removal {
     Rest,
+    /// Ends the claims of guests too.
+    Takedown,
     Proxy,
     PinningService,
 }
@@ -187,6 +189,7 @@ pub(super) async fn remove(world: &World, cid: &str, route: Removal) {
         fetch(via.rest("GET", &format!("/allocations/{cid}"))).await?;
         send_write(match route {
             Removal::Rest => via.rest("DELETE", &format!("/pins/{cid}")),
+            Removal::Takedown => via.rest("DELETE", &format!("/pins/{cid}?everyone=true")),
             Removal::Proxy => via.proxy(&format!("pin/rm?arg={cid}")),
             Removal::PinningService => via.pinsvc("DELETE", &format!("/pins/{cid}")),
         })
