@@ -209,6 +209,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn take_down(&self, cid: Cid) -> Result<Pin> {
         self.unpin(cid).await
     }
+    /// Removes one of the [names](Pin::names) of a pin, and returns the pin as it was. With its last
+    /// name, the pin is removed as by [`ClusterApi::unpin`]. The default implementation knows only
+    /// one name, and calls `unpin`.
+    async fn remove_pin_name(&self, cid: Cid, _name: &str) -> Result<Pin> {
+        self.unpin(cid).await
+    }
     /// Ends the claim of `party` on a pin, and no other. Returns the pin as it was. Fails with
     /// [`ErrorKind::NotFound`] if the party has no claim on it.
     async fn end_claim(&self, _cid: Cid, _party: Party) -> Result<Pin> {
@@ -780,12 +786,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     fn record_write(&self, _request: &str) {}
 
     /// Imports files and pins their root. Results are yielded while the upload is read. Dropping
-    /// the stream aborts the import.
+    /// the stream aborts the import. An existing pin keeps its names, and is neither shortened nor
+    /// lowered.
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput>;
 
     /// Like [`import`](Self::import), but the roots are pinned as by
-    /// [`merge_pin`](Self::merge_pin). The default implementation calls `import`, so it replaces
-    /// the options of an existing pin.
+    /// [`merge_pin`](Self::merge_pin). The default implementation calls `import`.
     fn merge_import(
         &self,
         mut params: AddParams,

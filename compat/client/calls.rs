@@ -105,6 +105,19 @@ impl RestClient {
         self.document(Method::DELETE, &target).await
     }
 
+    /// Removes one name of a pin, and the pin with its last name (`DELETE /pins/{cid}/names`).
+    /// Returns the pin as it was, or `None` if the peer does not offer that to this client.
+    pub async fn remove_pin_name(&self, cid: Cid, name: &str) -> Result<Option<Pin>> {
+        let target = format!("/pins/{cid}/names?name={}", escape(name));
+        match self.document(Method::DELETE, &target).await {
+            Ok(pin) => Ok(Some(pin)),
+            Err(error) if error.message.trim() == cluster_types::api::PIN_NOT_FOUND => Err(error),
+            // An older peer refuses a guest on every route that it does not know.
+            Err(error) if matches!(error.code, 403..=405) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Ends the claim of `party` on a pin (`DELETE /pins/{cid}/claims`). Returns the pin as it was,
     /// or `None` if the party has no claim on it.
     pub async fn end_claim(&self, cid: Cid, party: &Party) -> Result<Option<Pin>> {

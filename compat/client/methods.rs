@@ -67,6 +67,11 @@ impl ClusterApi for RestClient {
         Ok(self.take_down_path(&format!("/ipfs/{cid}")).await?)
     }
 
+    async fn remove_pin_name(&self, cid: Cid, name: &str) -> Result<Pin> {
+        let removed = RestClient::remove_pin_name(self, cid, name).await?;
+        removed.ok_or_else(|| Error::internal("this peer cannot remove single names of a pin"))
+    }
+
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
         let path = parse_path(path).map_err(Error::bad_request)?;
         Ok(RestClient::pin_path(self, &path, &options).await?)

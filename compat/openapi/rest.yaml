@@ -124,9 +124,9 @@ paths:
         - name: existing
           in: query
           description: >-
-            What happens if the caller already has a claim on the CID. With `replace`, the request's options replace those
-            of the claim. With `merge`, options that the request omits are kept. With `keep`, the existing options take
-            precedence. With `merge` and `keep`, an upload without an expiry makes the claim permanent.
+            What happens if the caller already has a claim on the CID. With `replace`, the request's options apply, and omitted
+            replication factors are the defaults. With `merge`, omitted factors are kept. With `keep`, the existing options take
+            precedence. In each case the claim keeps the later expiry, the larger factors, its other metadata and its earlier names.
           schema: { type: string, enum: [replace, merge, keep], default: replace }
         - { name: layout, in: query, description: Shape of a file's DAG, schema: { type: string, enum: [balanced, trickle] } }
         - { name: chunker, in: query, description: "`size-N`, `rabin-MIN-AVG-MAX` or `buzhash`", schema: { type: string }, example: size-262144 }
@@ -440,6 +440,25 @@ paths:
       description: Needs the scope `write`. The pin stays if another party needs it. The response is 404 if the party has no claim.
       parameters:
         - { name: party, in: query, required: true, description: "`user`, `token/NAME`, `secret/NAME` or `cluster/ID`", schema: { type: string }, example: token/eva }
+      responses:
+        "200": { description: The pin as it was, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /pins/{hash}/names:
+    parameters:
+      - { $ref: "#/components/parameters/hash" }
+    delete:
+      operationId: removePinName
+      tags: [pins]
+      summary: Removes one name of a pin
+      description: >-
+        If the content was also uploaded under another name, the pin stays under that name, and the response has `kept_for`.
+        Otherwise this is an unpin. The response is 400 if the pin has only other names.
+      parameters:
+        - { name: name, in: query, required: true, description: "The name of an upload, or its file name if it had none", schema: { type: string }, example: daily }
       responses:
         "200": { description: The pin as it was, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
         "400": { $ref: "#/components/responses/Refused" }

@@ -203,6 +203,7 @@ enum Endpoint {
     Capacity,
     Replicas,
     EndClaim,
+    RemovePinName,
     Space,
     SetQuota,
     RemovedPaths,
@@ -316,6 +317,7 @@ const ROUTES: [(&str, &str, Endpoint); 86] = [
     ("GET", "/names/{name}/removed", Endpoint::RemovedPaths),
     ("POST", "/tokens/{token}/sign-in", Endpoint::CreateSignIn),
     ("POST", "/sign-in", Endpoint::SignIn),
+    ("DELETE", "/pins/{hash}/names", Endpoint::RemovePinName),
 ];
 
 impl Endpoint {
@@ -327,7 +329,7 @@ impl Endpoint {
             Health | Ready | SignIn => return Permission::Public,
             Files | File | Capacity | Replicas | Space => Scope::Read,
             SetQuota | CreateSignIn => Scope::Admin,
-            RenameFile | EndClaim => Scope::Write,
+            RenameFile | EndClaim | RemovePinName => Scope::Write,
             Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph
             | Alerts | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary
             | Fetching | MissingPeers | Audit | Activity | Orphans | Drained | Events | About
@@ -392,6 +394,7 @@ impl Endpoint {
             Self::Raft => health::raft(call).boxed(),
             Self::Claims => pins::claims(call).boxed(),
             Self::EndClaim => pins::end_claim(call).boxed(),
+            Self::RemovePinName => pins::remove_name(call).boxed(),
             Self::Removed => removed::list(call).boxed(),
             Self::Restore => removed::restore(call).boxed(),
             Self::RestoreRecent => removed::restore_recent(call).boxed(),

@@ -146,6 +146,18 @@ pub(super) async fn unpin_path(call: Call) -> Answer {
     unpinned(&*call.api, pin).await
 }
 
+/// Handles `DELETE /pins/{hash}/names`: removes one name of a pin, and the pin with its last name.
+pub(super) async fn remove_name(call: Call) -> Answer {
+    let cid = cid(&call)?;
+    let name = call.query.get("name");
+    if name.is_empty() {
+        return Err(Failure::bad_request("the parameter name is missing"));
+    }
+
+    let pin = call.api.remove_pin_name(cid, name).await?;
+    with_remaining_claims(&*call.api, pin).await
+}
+
 /// Handles `GET /pins/{hash}/claims`: lists the parties that need a pin.
 pub(super) async fn claims(call: Call) -> Answer {
     let pin = call.api.allocation(cid(&call)?).await?;

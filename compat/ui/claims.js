@@ -1,17 +1,19 @@
 // @ts-check
 // Claims: the parties that need a pin, each with its own options.
 
-import { Refused, get } from './api.js';
+import { Refused, get, request } from './api.js';
 import { el, errorText, named, number, time } from './dom.js';
+import { NAME_PREFIX, labelOf, namesOf, sharedNames } from './file-info.js';
+import { isSomebodysFile, ownersLabel } from './items.js';
 
 /** @typedef {import('./types.js').Claim} Claim */
 
 /** Maximum number of parties that a confirmation names. */
 const MAX_NAMED = 10;
 
-/** Returns whether the cluster uses a metadata key to record claims. @param {string} key */
+/** Returns whether the cluster uses a metadata key to record claims or names. @param {string} key */
 export function isInternalKey(key) {
-  return key.startsWith('pinned-for:') || key === 'pinned-review';
+  return key.startsWith('pinned-for:') || key.startsWith(NAME_PREFIX) || key === 'pinned-review';
 }
 
 /** Returns the metadata entries without the internal ones. @param {Record<string, string> | null} metadata */
@@ -52,6 +54,21 @@ export function isKept(cid) {
   return claimsOf(cid).then((claims) => claims.length > 0, () => null);
 }
 
+/**
+ * Removes a pin by the name that the list shows. Returns false if only that name goes, because the pin has another.
+ * @param {string} cid
+ * @param {import('./types.js').FilePin | undefined} pin
+ */
+export async function unpinByName(cid, pin) {
+  const route = `/pins/${encodeURIComponent(cid)}`;
+  const name = labelOf(pin);
+  const isFile = pin !== undefined && isSomebodysFile(pin);
+  const hasName = isFile && name === ownersLabel(pin) && namesOf(pin).includes(name);
+
+  await request('DELETE', hasName ? `${route}/names?${new URLSearchParams({ name })}` : route);
+  return !hasName || !sharedNames(pin).length;
+}
+
 /** Renders the section "Needed by", unless only the users need the pin. @param {Claim[]} claims */
 export function neededBy(claims) {
   if (!otherClaims(claims).length) return [];
@@ -90,6 +107,6 @@ export async function removalWarning(cids, sparesGuests, signal) {
   if (!shared.length) return kept;
   const parties = [...new Set(shared.flat().map((claim) => claim.description))];
   const more = parties.length > MAX_NAMED ? `; and ${number(parties.length - MAX_NAMED)} more` : '';
-  const effect = sparesGuests ? 'Friends keep their copies, but programs do not.' : 'This removes it for them too.';
+  const effect = sparesGuests ? 'Friends keep their copies. Programs do only if they use another name.' : 'This removes it for them too.';
   return `${subjectOf(shared.length)} needed by ${parties.slice(0, MAX_NAMED).join('; ')}${more}. ${effect} ${kept}`;
 }

@@ -40,9 +40,26 @@ export function labelOf(pin) {
   return pin?.name || pin?.file?.name || '';
 }
 
-/** Returns the names of the files that share a pin, if there are several. @param {import('./types.js').FileInfo | null | undefined} file */
-export function sharedNames(file) {
-  return file?.other_names?.length ? [file.name, ...file.other_names] : [];
+/** Prefix of the metadata keys that list the names of a pin's uploads. */
+export const NAME_PREFIX = 'pinned-as:';
+
+/** @typedef {{ name: string, metadata?: Record<string, string> | null, file?: import('./types.js').FileInfo | null }} NamedPin */
+
+/** Returns the names under which a pin's content was uploaded. @param {NamedPin} pin */
+export function namesOf({ name, metadata, file }) {
+  const keys = Object.keys(metadata ?? {}).filter((key) => key.startsWith(NAME_PREFIX));
+  const listed = keys.map((key) => key.slice(NAME_PREFIX.length));
+
+  // A single file name belongs to the upload that has named the pin.
+  const files = file?.name ? [file.name, ...(file.other_names ?? [])] : [];
+  const implied = !listed.length && (!name || files.length > 1) ? files : [];
+  return [...new Set([...listed, ...implied, name])].filter(Boolean);
+}
+
+/** Returns the names that share a pin, if there are several. @param {NamedPin | undefined} pin */
+export function sharedNames(pin) {
+  const names = pin ? namesOf(pin) : [];
+  return names.length > 1 ? names : [];
 }
 
 /**

@@ -325,7 +325,7 @@ export class FileList {
 
     const { pin, published, earlier } = item.top;
     const prefix = isOurs(pin) ? 'also from' : 'from';
-    const otherNames = sharedNames(pin?.file).filter((name) => name !== item.name);
+    const otherNames = sharedNames(pin).filter((name) => name !== item.name);
     const notes = [
       ...ownersOf(pin).map((owner) => label('owner', `${prefix} ${owner}`)),
       ...otherNames.map((name) => el('span', {}, 'also ', el('bdi', {}, name))),

@@ -3,7 +3,7 @@
 
 import { hasScope } from './about.js';
 import { Refused, request } from './api.js';
-import { visibleMetadata } from './claims.js';
+import { unpinByName, visibleMetadata } from './claims.js';
 import { sure } from './dom.js';
 import { announceChange } from './items.js';
 import { activeLinks } from './share.js';
@@ -101,7 +101,7 @@ export async function folderOf(top) {
   followMove(`#/files/${top.id}`, `#/files/${name}`);
   top.id = name;
   top.pin = undefined;
-  await unpinMoved(pin.cid);
+  await unpinMoved(pin.cid, pin);
   return name;
 }
 
@@ -137,11 +137,12 @@ export function replicationOf(source) {
 /**
  * Removes the user's pin of content that a folder has taken over.
  * @param {string} cid
+ * @param {import('./types.js').FilePin | undefined} pin
  */
-export async function unpinMoved(cid) {
-  await request('DELETE', `/pins/${cid}`);
+export async function unpinMoved(cid, pin) {
+  const isUnpinned = await unpinByName(cid, pin);
   announceChange();
-  if (!hasScope('admin')) return;
+  if (!isUnpinned || !hasScope('admin')) return;
 
   // The peer refuses this while a member is offline. The trash then lists the pin, which is harmless.
   request('DELETE', `/removed/${cid}`).catch((error) => {

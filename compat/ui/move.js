@@ -2,6 +2,7 @@
 // Moves items into a folder or to the top, and the dialog that chooses where.
 
 import { request } from './api.js';
+import { unpinByName } from './claims.js';
 import { counted, el, errorText, fill, formDialog, named, sure } from './dom.js';
 import { filesOf, labelOf } from './file-info.js';
 import { changeFolder, confirmChange, folderOf, unpinMoved } from './folders.js';
@@ -228,9 +229,9 @@ async function pinAtTop(items, signal) {
 /** @param {import('./items.js').Top} top */
 async function removeMovedTop(top) {
   if (top.published) await request('DELETE', `/names/${top.id}`);
-  else await unpinMoved(top.cid);
+  else await unpinMoved(top.cid, top.pin);
 
-  for (const { cid } of top.earlier) await request('DELETE', `/pins/${cid}`);
+  for (const pin of top.earlier) await unpinByName(pin.cid, pin);
   announceChange();
 }
 

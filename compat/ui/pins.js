@@ -9,7 +9,7 @@ import { setCopies } from './edit.js';
 import { filesOf, labelOf, percentages, sharedNames } from './file-info.js';
 import { health, healthChanges, latestHealth } from './health.js';
 import { icon } from './icons.js';
-import { bareItem } from './items.js';
+import { bareItem, pinItem } from './items.js';
 import { MAX_LISTED, PAGE_ROWS, isPair, pages, sortsStates, states } from './listing.js';
 import { remove } from './remove.js';
 import { size } from './values.js';
@@ -153,7 +153,13 @@ export function pins(view) {
 
   async function removeSelected() {
     const chosen = rows.filter((row) => selected.has(row.cid));
-    await remove(chosen.map((row) => bareItem(row.cid, labelOf(row) || short(row.cid))), signal);
+    // The rows lack the owners and the earlier names, which decide what a removal ends.
+    const pins = await filesOf(chosen.map((row) => row.cid), signal);
+    const items = chosen.map((row) => {
+      const pin = pins.get(row.cid);
+      return pin ? pinItem(pin) : bareItem(row.cid, labelOf(row) || short(row.cid));
+    });
+    await remove(items, signal);
   }
 
   /** Loads and draws the current page. */
@@ -281,7 +287,7 @@ function cells(row) {
   const statuses = Object.entries(row.peers ?? {}).filter(([, { status }]) => status !== 'remote');
   const wanted = wantedCopies(row, statuses.map(([peer]) => peer));
   const name = labelOf(row);
-  const others = sharedNames(row.file).filter((other) => other !== name);
+  const others = sharedNames(row).filter((other) => other !== name);
   const entry = el('div', { class: 'entry' },
     mayUnpin() && el('input', { type: 'checkbox', value: row.cid, 'aria-label': `Select ${name || row.cid}` }),
     icon(row.file?.kind, row.file?.name || name), pinLink(row.cid, name));

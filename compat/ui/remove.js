@@ -3,7 +3,7 @@
 
 import { isGuest } from './about.js';
 import { collect, Refused, request } from './api.js';
-import { isKept, removalWarning } from './claims.js';
+import { isKept, removalWarning, unpinByName } from './claims.js';
 import { counted, errorText, note, sure } from './dom.js';
 import { batches, sharedNames } from './file-info.js';
 import { changeFolder, confirmChange, folderOf, restOfAddress } from './folders.js';
@@ -92,7 +92,8 @@ export async function remove(items, signal) {
     failure && `The others failed: ${failure}`,
     await keptContent(removed.items),
   ];
-  note(sentences.join(' '), { label: 'Undo', run: () => undo(removed) });
+  const canUndo = removed.pins.length + removed.undoSteps.length > 0;
+  note(sentences.join(' '), canUndo ? { label: 'Undo', run: () => undo(removed) } : undefined);
 }
 
 /**
@@ -119,12 +120,25 @@ async function removeGroup(group, removed) {
     for (const cid of new Set(versions.map(({ cid }) => cid))) removed.pins.push({ cid, name });
   } else {
     for (const cid of pinnedCids(first)) {
-      const query = isTakedown(first) ? '?everyone=true' : '';
-      await request('DELETE', `/pins/${encodeURIComponent(cid)}${query}`);
-      removed.pins.push({ cid, name });
+      if (await unpin(first, cid)) removed.pins.push({ cid, name });
     }
   }
   removed.items.push(...group);
+}
+
+/**
+ * Removes one version of a row. Returns false if only its name goes, because the pin has another.
+ * @param {Item} item
+ * @param {string} cid
+ */
+async function unpin(item, cid) {
+  if (isTakedown(item)) {
+    await request('DELETE', `/pins/${encodeURIComponent(cid)}?everyone=true`);
+    return true;
+  }
+
+  const { earlier, pin } = item.top;
+  return unpinByName(cid, earlier.find((version) => version.cid === cid) ?? pin);
 }
 
 /**
@@ -172,8 +186,7 @@ async function effects(items, signal) {
     items.length > 1 && `${names.join(', ')}.`,
     nEarlier > 0 && `This includes ${counted(nEarlier, 'earlier version', 'earlier versions')}.`,
     tops.some((top) => top.published) && 'All versions of the folder go, and its links end.',
-    isGuest() && 'This includes any copy that you have uploaded under another name.',
-    !isGuest() && (await sharedFilesWarning(cids, signal)),
+    await sharedFilesWarning(spared, signal),
     !isGuest() && (await removalWarning(spared, true, signal)),
     !isGuest() && (await removalWarning(others, false, signal)),
     tops.length
@@ -192,10 +205,10 @@ async function sharedFilesWarning(cids, signal) {
   let warning = '';
   try {
     for (const some of batches(cids)) {
-      for (const { file } of await collect(`/files?cids=${some}`, signal)) {
-        const names = sharedNames(file).map((name) => `“${name}”`);
+      for (const pin of await collect(`/files?cids=${some}`, signal)) {
+        const names = sharedNames(pin).map((name) => `“${name}”`);
         if (!names.length) continue;
-        warning += `${names.join(' and ')} have the same content, so they are removed together. `;
+        warning += `${names.join(' and ')} have the same content, which stays until its last name is removed. `;
       }
     }
   } catch (error) {
@@ -214,7 +227,8 @@ async function sharedFilesWarning(cids, signal) {
 async function keptContent(items) {
   if (isGuest()) return '';
 
-  const kept = await Promise.all(items.flatMap(pinnedCids).map(isKept));
+  const unpinned = items.filter(({ top }) => !sharedNames(top.pin).length);
+  const kept = await Promise.all(unpinned.flatMap(pinnedCids).map(isKept));
   if (kept.includes(true)) return 'A friend, a folder or the MFS keeps its content.';
   return kept.includes(null) ? 'It is unknown whether somebody else keeps the content.' : '';
 }

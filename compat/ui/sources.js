@@ -160,7 +160,12 @@ export async function* topPages(text, owner, signal) {
  * @param {string} text
  */
 function showsText(pin, text) {
-  const names = [ownersLabel(pin), pin.file?.name ?? '', ...sharedNames(pin.file)];
+  const names = [
+    ownersLabel(pin),
+    pin.file?.name ?? '',
+    ...(pin.file?.other_names ?? []),
+    ...sharedNames(pin),
+  ];
   const texts = [...names, ...visibleMetadata(pin.metadata).flat()];
   return pin.cid.startsWith(text) || texts.some((one) => contains(one, text));
 }

@@ -314,7 +314,7 @@ impl Session {
     async fn command(&mut self, statement: &Statement, words: &[Word]) -> CommandResult {
         let action = catalog::resolve(&self.app, words).map_err(CommandError::Usage)?;
         let run = match &action {
-            Action::Run(run) => Some(run),
+            Action::Run(run) => Some(&**run),
             Action::Help(_) => None,
         };
         if let Some(run) = run

@@ -88,12 +88,16 @@ impl Cluster {
     /// Applies a change that ends claims. MFS may link to their content, so its recent writes are
     /// replicated first.
     async fn end_claims(&self, cid: Cid, requester: Requester, change: Change) -> Result<Pin> {
-        let has_successor = matches!(change, Change::Supersede { .. });
+        self.apply_removal(Request::new(cid, self.party_of(requester), change))
+            .await
+    }
+
+    async fn apply_removal(&self, request: Request) -> Result<Pin> {
+        let cid = request.cid;
+        let has_successor = matches!(request.change, Change::Supersede { .. });
         Box::pin(self.inner.mfs.before_unpin()).await;
 
-        let pin = self
-            .apply(Request::new(cid, self.party_of(requester), change))
-            .await?;
+        let pin = self.apply(request).await?;
 
         self.inner.mfs.on_unpinned(&pin);
         if has_successor {
@@ -191,6 +195,21 @@ impl ClusterApi for Cluster {
     async fn take_down(&self, cid: Cid) -> Result<Pin> {
         self.end_claims(cid, Requester::User, Change::Remove(Guests::Ended))
             .await
+    }
+
+    async fn remove_pin_name(&self, cid: Cid, name: &str) -> Result<Pin> {
+        let files = &self.inner.files;
+        let change = Change::RemoveName(name.to_owned());
+        let mut request = Request::new(cid, self.party.clone(), change);
+        // A guest's file names are in her claim.
+        if self.is_own_only {
+            return self.apply_removal(request).await;
+        }
+
+        request.known_file_names = files.records.names_of(cid).await?;
+        let pin = self.apply_removal(request).await?;
+        files.remove_file_name(&pin, name).await?;
+        Ok(pin)
     }
 
     async fn end_claim(&self, cid: Cid, party: Party) -> Result<Pin> {

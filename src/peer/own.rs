@@ -329,6 +329,14 @@ impl ClusterApi for OwnView {
         refused()
     }
 
+    async fn remove_pin_name(&self, cid: Cid, name: &str) -> Result<Pin> {
+        let pin = self.allocation_for_write(cid).await?;
+        if !self.dismiss_refusal(cid).await? {
+            self.0.remove_pin_name(cid, name).await?;
+        }
+        Ok(pin)
+    }
+
     async fn unpin_path(&self, path: &str) -> Result<Pin> {
         self.unpin(self.resolve(path).await?).await
     }

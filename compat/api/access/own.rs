@@ -26,6 +26,7 @@ impl OwnRoutes {
             (_, "GET" | "POST" | "DELETE", ["pins", _]) | (_, "GET", ["pins"]) => true,
             (Self::PinningService, "POST", ["pins"]) => true,
             (Self::Rest, "POST", ["add"]) => true,
+            (Self::Rest, "DELETE", ["pins", _, "names"]) => true,
             (Self::Rest, "POST" | "DELETE", ["pins", "ipfs" | "ipns" | "ipld", _, ..]) => true,
             (Self::Rest, "GET", ["allocations" | "files"] | ["allocations" | "files", _]) => true,
             (Self::Rest, "GET" | "HEAD", ["content", _, ..]) => true,

@@ -49,6 +49,7 @@ pub(crate) mod page_size;
 mod party;
 mod peer;
 mod pin;
+mod pin_names;
 mod privacy;
 pub(crate) mod query;
 mod raft;
@@ -128,6 +129,7 @@ pub use self::page_size::{MAX_PAGE_EXCESS_BYTES, USUAL_PIN_BYTES};
 pub use self::party::{Party, PartyKind};
 pub use self::peer::{PeerId, parse_peer_id};
 pub use self::pin::{Pin, PinDepth, PinType, PinTypes};
+pub use self::pin_names::{NAME_PREFIX, name_key};
 pub use self::privacy::Privacy;
 pub use self::query::{
     MAX_PAGE_PINS, NameMatch, Page, PinQuery, PinSort, Shortlist, cid_begins, expires, is_cut,

@@ -16,8 +16,8 @@ pub struct Values {
     values: BTreeMap<&'static str, FlagValue>,
     /// The canonical names of the flags that were given on the command line.
     arguments: Vec<&'static str>,
-    /// Whether the CIDs of a removal come from names, so that it is no takedown.
-    pub(crate) spares_guests: bool,
+    /// For each argument of a removal, the name that the shell has replaced with its CID, if any.
+    pub(crate) given_names: Vec<Option<String>>,
     /// Whether the user has typed a shortcut such as `rm`, which need not behave like Go's command.
     pub(crate) is_shortcut: bool,
 }

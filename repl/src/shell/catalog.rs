@@ -271,7 +271,7 @@ in https://user:password@peer:9094, or with --token-file.
 #[derive(Debug)]
 pub(crate) enum Action {
     /// Run a command.
-    Run(Run),
+    Run(Box<Run>),
     /// Show the help page of the command with this path.
     Help(Vec<String>),
 }
@@ -415,12 +415,12 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     }
 
     match parse_arguments(flags, &path, rest) {
-        Ok((flags, args)) => Ok(Action::Run(Run {
+        Ok((flags, args)) => Ok(Action::Run(Box::new(Run {
             path,
             globals: Values::default(),
             flags,
             args,
-        })),
+        }))),
         Err(Stop::Empty(reason)) => Err(reason),
         Err(Stop::Help) if is_rm => Ok(help_on(&["rm"])),
         Err(Stop::Help) => Ok(help_on(&path)),

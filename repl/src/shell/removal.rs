@@ -251,21 +251,15 @@ fn check_habits(stage: &[Word]) -> Result<(), String> {
     ))
 }
 
-/// Fails if only some of the files that share a pin match. A pin that matches by a name of its own
-/// is meant as a whole.
+/// Fails if only some of the names that share a pin match.
 pub(super) fn check_shared(
     pin: &Pin,
     file: &FileInfo,
     matches: impl Fn(&str) -> bool,
 ) -> Result<(), String> {
-    let own = pin.options.name.as_str();
-    let has_own_name = !own.is_empty() && file.names().all(|name| name != own);
-    if file.other_names.is_empty() || has_own_name && matches(own) {
-        return Ok(());
-    }
-
-    let matched = file.names().find(|name| matches(name));
-    let unmatched = file.names().find(|name| !matches(name));
+    let names = pin.names(file);
+    let matched = names.iter().find(|name| matches(name));
+    let unmatched = names.iter().find(|name| !matches(name));
     let (Some(matched), Some(unmatched)) = (matched, unmatched) else {
         return Ok(());
     };

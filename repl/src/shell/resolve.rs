@@ -3,7 +3,7 @@
 
 use cluster_types::Cid;
 
-use crate::cli::ctl::lookup::names::{Lookup, NameError, find_pin, removes_by_name};
+use crate::cli::ctl::lookup::names::{Lookup, NameError, find_pin, given_name};
 use crate::cli::ctl::lookup::peer_names::PeerResolver;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::table::Run;
@@ -34,7 +34,7 @@ pub(crate) async fn resolve_arguments(
     }
 
     let mut flags = run.flags.clone();
-    flags.spares_guests = removes_by_name(run);
+    flags.given_names = (0..args.len()).map(|n| given_name(run, n)).collect();
     Ok(Run {
         path: run.path.clone(),
         globals: Default::default(),

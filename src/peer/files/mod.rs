@@ -95,6 +95,19 @@ impl Files {
             .ok_or_else(Error::not_found)
     }
 
+    /// Takes a name that has been removed from `pin` out of its file names. The last name stays,
+    /// because the pin can be restored by it.
+    pub(super) async fn remove_file_name(&self, pin: &Pin, name: &str) -> Result<()> {
+        let file = self.join_one(pin.clone()).await?.file;
+        let has_stayed = pin.names(&file).iter().any(|other| other != name);
+
+        let others: Vec<&str> = file.names().filter(|other| *other != name).collect();
+        if has_stayed && others.len() < file.names().count() {
+            self.set_file_names(pin.cid, &others).await?;
+        }
+        Ok(())
+    }
+
     /// Returns what can be learned at once about the content of a pin.
     async fn learn(&self, pin: &Pin) -> Result<FileInfo> {
         self.learner.learn_now(pin).await;

@@ -208,6 +208,12 @@ impl Records {
         self.get_committed(cids).await
     }
 
+    /// Returns the file names of a CID, the oldest first.
+    pub(crate) async fn names_of(self: &Arc<Self>, cid: Cid) -> Result<Vec<String>> {
+        let (_, record) = self.get(vec![cid]).await?.pop().unwrap_or_default();
+        Ok(record.into_info().names().map(str::to_owned).collect())
+    }
+
     /// Returns the record of each CID, without forcing a commit.
     pub(super) async fn get_committed(&self, cids: Vec<Cid>) -> Result<Vec<(Cid, FileRecord)>> {
         let db = Arc::clone(&self.db);

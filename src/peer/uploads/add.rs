@@ -428,10 +428,11 @@ struct UploadHost {
     quota: Option<UploadQuota>,
 }
 
-/// What a guest's claim records about her upload.
+/// What the request for the claim of an upload says about its content.
 #[derive(Default)]
-struct GuestFacts {
+struct ClaimFacts {
     file_names: Vec<String>,
+    known_file_names: Vec<String>,
     size: ClaimSize,
 }
 
@@ -449,14 +450,14 @@ impl UploadHost {
         }
     }
 
-    async fn write_pin(&self, pin: Pin, guest: GuestFacts) -> Result<Pin, Error> {
+    async fn write_pin(&self, pin: Pin, facts: ClaimFacts) -> Result<Pin, Error> {
         if let Some(restored) = &self.restored {
             return self.write_restored(restored, pin).await;
         }
 
         let cid = pin.cid;
         let change = match pin.pin_type {
-            PinType::Meta => return self.pin_meta(pin, guest).await,
+            PinType::Meta => return self.pin_meta(pin, facts).await,
             PinType::Shard | PinType::ClusterDag => {
                 self.parts.lock().insert(cid);
                 if pin.pin_type == PinType::Shard {
@@ -470,8 +471,9 @@ impl UploadHost {
         };
 
         let request = Request {
-            file_names: guest.file_names,
-            size: guest.size,
+            file_names: facts.file_names,
+            known_file_names: facts.known_file_names,
+            size: facts.size,
             ..self.request(cid, change)
         };
         Ok(match &self.client.draft {
@@ -586,13 +588,14 @@ impl UploadHost {
     }
 
     /// Writes a meta pin. Then ends the claims of this upload on its parts.
-    async fn pin_meta(&self, meta: Pin, guest: GuestFacts) -> Result<Pin, Error> {
+    async fn pin_meta(&self, meta: Pin, facts: ClaimFacts) -> Result<Pin, Error> {
         let writer = &self.uploads.writer;
         self.check_parts().await?;
         let claim = Change::Claim(Box::new(meta.clone()), self.client.options);
         let request = Request {
-            file_names: guest.file_names,
-            size: guest.size,
+            file_names: facts.file_names,
+            known_file_names: facts.known_file_names,
+            size: facts.size,
             ..self.request(meta.cid, claim)
         };
         let pin = writer.apply(request).await?;
@@ -799,13 +802,13 @@ impl Host for UploadHost {
         let mut visible = existing.as_ref().map(Pin::claims).unwrap_or_default();
         visible.retain(|claim| !claim.is_guest);
         let is_shared = visible.iter().any(|claim| claim.party != *party);
-        let mut guest = GuestFacts::default();
+        let mut facts = ClaimFacts::default();
         if let Some(file) = &mut file
             && self.client.draft.is_none()
             && (self.client.is_own_only || party.is_restricted() && is_shared)
         {
             if self.client.is_own_only {
-                guest.file_names.extend(file.names().map(str::to_owned));
+                facts.file_names.extend(file.names().map(str::to_owned));
             }
 
             let name = std::mem::take(&mut file.name);
@@ -815,11 +818,19 @@ impl Host for UploadHost {
             }
         }
 
+        if !self.client.is_own_only {
+            let names = file.iter().flat_map(FileInfo::names);
+            facts.file_names.extend(names.map(str::to_owned));
+            if existing.is_some() || self.uploads.writer.is_pending(&cid) {
+                facts.known_file_names = self.uploads.records.names_of(cid).await?;
+            }
+        }
+
         self.check_stored_copies(&cid).await?;
         let was_removed = visible.is_empty() && matches!(pinset.is_known(&cid), Ok(true));
         let hold = self.hold_root(&pin, file.as_ref()).await?;
-        guest.size = hold.as_ref().map(|hold| hold.size).unwrap_or_default();
-        let pin = self.write_pin(pin, guest).await?;
+        facts.size = hold.as_ref().map(|hold| hold.size).unwrap_or_default();
+        let pin = self.write_pin(pin, facts).await?;
         if let Some(file) = &file {
             self.uploads
                 .records

@@ -3,6 +3,7 @@
 mod budget;
 mod claim;
 mod edit;
+mod names;
 mod part;
 mod removal;
 
@@ -124,8 +125,8 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             Some(existing),
         ) => edit::edit_part(existing, edit, further, required.is_some(), facts),
         (Change::Refill, Some(existing)) => Ok(refill(existing, facts)),
-        (change, Some(existing)) => {
-            let claims = claims_after(change, party, existing, facts)?;
+        (_, Some(existing)) => {
+            let claims = claims_after(request, existing, facts)?;
             Ok(with_claims(existing.clone(), claims, facts))
         }
     }
@@ -263,12 +264,8 @@ fn relocate(mut pin: Pin, existing: &Pin, uploaded: &Pin) -> (Pin, Action) {
 
 /// Returns the claims that an existing pin has after a change that affects nothing but its claims.
 /// No claims mean that the pin is removed.
-fn claims_after(
-    change: &Change,
-    party: &Party,
-    existing: &Pin,
-    facts: Facts<'_>,
-) -> Result<Vec<Claim>> {
+fn claims_after(request: &Request, existing: &Pin, facts: Facts<'_>) -> Result<Vec<Claim>> {
+    let Request { change, party, .. } = request;
     let mut claims = facts.claims();
     let is_content = matches!(existing.pin_type, PinType::Data | PinType::Meta);
 
@@ -316,6 +313,7 @@ fn claims_after(
         Change::Activate => activate(&mut claims, party, existing),
         Change::Expire(now) => claims.retain(|claim| !claim.is_expired_at(*now)),
         Change::Remove(guests) => removal::remove(&mut claims, *guests, existing)?,
+        Change::RemoveName(name) => names::remove(&mut claims, name, request, existing)?,
         Change::GiveUp(parties) => {
             for claim in claims.iter_mut().filter(|it| parties.contains(&it.party)) {
                 claim.give_up();

@@ -24,8 +24,10 @@ pub(crate) struct Request {
     pub(crate) has_all_content: bool,
     /// Whether a restore moves the existing pin to the peers that have received its content.
     pub(crate) needs_new_peers: bool,
-    /// The file names of a guest's upload, which her claim keeps.
+    /// The file names that an upload brings. A guest's claim keeps them.
     pub(crate) file_names: Vec<String>,
+    /// The file names that the pin has, if the request is about its names.
+    pub(crate) known_file_names: Vec<String>,
     /// The size of the content, if the party has a quota.
     pub(crate) size: ClaimSize,
     /// The guard of content that the caller has already protected.
@@ -69,6 +71,9 @@ pub(crate) enum Change {
     /// Removes the pin, whoever needs it. The versions of published names stay, and so does content
     /// that MFS has just linked to, until MFS is replicated.
     Remove(Guests),
+    /// Takes a name from the claims that have it. Without another name, it is a removal that spares
+    /// guests, or a guest's release.
+    RemoveName(String),
     /// Marks claims as given up, so that their end is not logged as a removal that can be undone.
     GiveUp(Vec<Party>),
     /// Gives a guest's claim its size, if that is still as it `was`. A pending claim then keeps the
@@ -97,7 +102,8 @@ pub(crate) enum Guests {
     Spared,
 }
 
-/// How the options of a request combine with those of the party's existing claim.
+/// How the options of a request combine with those of the party's existing claim. With none of them
+/// does an [upload](Request::is_upload) weaken that claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Options {
     /// The request's options replace them, as in the Go implementation.
@@ -135,6 +141,7 @@ impl Request {
             has_all_content: false,
             needs_new_peers: false,
             file_names: Vec::new(),
+            known_file_names: Vec::new(),
             size: ClaimSize::Unknown,
             protection: None,
         }
@@ -142,6 +149,11 @@ impl Request {
 
     pub(crate) fn claim(party: Party, pin: Pin, options: Options) -> Self {
         Self::new(pin.cid, party, Change::Claim(Box::new(pin), options))
+    }
+
+    /// Returns whether a client has sent the content. It cannot know whether that is pinned already.
+    pub(super) fn is_upload(&self) -> bool {
+        matches!(self.source, Source::Upload | Source::LocalBlock) && self.party.is_client()
     }
 
     /// Returns the pin whose content the request needs, if there is one.
@@ -201,7 +213,7 @@ impl Request {
             }
             // Credentials that allow `pin/update` may replace their own claim.
             Change::Supersede { .. } => Ok(()),
-            Change::Release if self.may_remove => Ok(()),
+            Change::Release | Change::RemoveName(_) if self.may_remove => Ok(()),
             _ if party.is_restricted() => {
                 Err(Error::forbidden(format!("{party} may only add pins")))
             }

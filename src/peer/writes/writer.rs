@@ -201,7 +201,9 @@ impl PinWriter {
             }
 
             let removed = match request.change {
-                Change::Remove(_) | Change::RemoveClaim(_) => existing.cloned(),
+                Change::Remove(_) | Change::RemoveClaim(_) | Change::RemoveName(_) => {
+                    existing.cloned()
+                }
                 _ => None,
             };
             let tokens = self.tokens.get().filter(|tokens| tokens.has_links_to(&cid));
@@ -281,6 +283,11 @@ impl PinWriter {
         Ok(read.map(|read| read.pin))
     }
 
+    /// Returns whether a pin of this CID has been written, and is not in the pinset yet.
+    pub(crate) fn is_pending(&self, cid: &Cid) -> bool {
+        self.pending.is_written(cid)
+    }
+
     fn authorise(&self, request: &mut Request) -> Result<()> {
         let existing = if request.names_marks() {
             self.reader.get_local(&request.cid)?
@@ -297,9 +304,10 @@ impl PinWriter {
         let mut read = pinset.stored(cid).map_err(internal_error)?;
 
         // The users' new pin does not depend on what it replaces, so it need not wait for a quorum
-        // or a batch.
+        // or a batch. But an upload must not weaken a pin that is still in a batch.
         let is_independent = matches!(request.change, Change::Claim(_, Options::Replace))
-            && request.party.kind() == PartyKind::Users;
+            && request.party.kind() == PartyKind::Users
+            && !(request.is_upload() && self.pending.is_written(cid));
         if read.is_some() || !is_independent || self.pending.has_marks(cid) {
             self.consensus
                 .refresh_pin(cid)

@@ -520,22 +520,17 @@ async fn file_is_not_lost_silently_because_another_has_the_same_content() {
     }
     let cid = stdout(ctl(&["add", "-Q", "keep.txt"]));
     let added = ctl(&["add", "-Q", "--expire-in", "1h", "copy.txt"]);
-    assert!(
-        String::from_utf8_lossy(&added.stderr).contains("\"keep.txt\" has the same content"),
-        "{added:?}"
-    );
     assert_eq!(stdout(added), cid);
     for (pin_name, name) in [("", "copy.txt"), ("scratch", "scratch")] {
         stdout(ctl(&["pin", "edit", "--name", pin_name, cid.trim()]));
         assert_refused(
-            &ctl(&["pin", "rm", name]),
-            "\"keep.txt\" and \"copy.txt\" have the same content",
-        );
-        assert_refused(
             &ctl(&["pin", "edit", "--expire-in", "1h", name]),
             "share one pin",
         );
-        stdout(ctl(&["pin", "edit", "--expire-in", "never", name]));
+        stdout(ctl(&["pin", "rm", name]));
+        assert_eq!(stdout(ctl(&["cat", "keep.txt"])), "same");
+        assert_refused(&ctl(&["rm", name]), "no pin has the name");
+        stdout(ctl(&["add", "-Q", "copy.txt"]));
     }
 
     let added = ctl(&["add", "-r", "-Q", "--expire-in", "1h", "folder/"]);

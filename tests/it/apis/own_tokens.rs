@@ -213,16 +213,16 @@ async fn token_cannot_remove_its_original_by_the_name_of_a_copy() {
         run(peer, &format!("{guest} add -Q {name}"));
     }
 
-    for name in ["original", "copy"] {
-        let reason = "\"original\" and \"copy\" have the same content";
-        assert_refused(peer, &format!("{guest} pin rm {name}"), reason);
-    }
+    let said = notes(peer, &format!("{guest} pin rm copy"));
+    assert!(said.contains("stays pinned as \"original\""), "{said}");
+    assert_eq!(run(peer, &format!("{guest} cat original")), "shared");
 
     // Her names are not the operator's, and they end with her claim.
     run(peer, "pin rm --ns shared");
     run(peer, &format!("{guest} pin rm {cid}"));
     run(peer, &format!("{guest} add -Q copy"));
     run(peer, &format!("{guest} pin rm copy"));
+    assert_eq!(run(peer, "pin ls"), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

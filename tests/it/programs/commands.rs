@@ -234,6 +234,26 @@ async fn script_removes_nothing_that_its_selection_may_not_mean() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pin_stays_until_the_name_of_each_upload_is_removed() {
+    let desk = Desk::new().await;
+    desk.add("dump.sql", "rows", &["--name", "before-upgrade"]);
+    desk.add("dump.sql", "rows", &[]);
+    desk.add("copy.sql", "rows", &["--name", "scratch"]);
+
+    assert!(stdout(desk.ctl(&["find", "upgrade"])).contains("before-upgrade"));
+    let selection = "pins where name=scratch | each pin rm";
+    assert_refused(&desk.script(selection), "share one pin");
+
+    stdout(desk.script("rm scratch dump.sql"));
+    assert_refused(&desk.ctl(&["rm", "scratch"]), "no pin has the name");
+    assert_eq!(stdout(desk.ctl(&["cat", "before-upgrade"])), "rows");
+
+    stdout(desk.ctl(&["rm", "before-upgrade"]));
+    assert_eq!(stdout(desk.shell("pins | count")), "0\n");
+    stdout(desk.ctl(&["pin", "restore", "before-upgrade"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pin_that_is_named_after_its_file_hides_no_other_version() {
     let desk = Desk::new().await;
     desk.add("report.txt", "old", &["--name", "report.txt"]);
@@ -264,7 +284,7 @@ async fn guest_can_wait_for_a_sharded_upload() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn guest_is_told_what_a_copy_does_to_her_original() {
+async fn guests_copy_does_not_make_her_original_expire() {
     let desk = Desk::new().await;
     let token = stdout(desk.ctl(&["token", "create", "eva", "--scope", "own"]));
     let add = ["--force-http", "--token", token.trim(), "add", "--wait"];
@@ -273,9 +293,10 @@ async fn guest_is_told_what_a_copy_does_to_her_original() {
     }
 
     stdout(desk.ctl(&[&add[..], &["thesis.pdf"]].concat()));
-    let added = desk.ctl(&[&add[..], &["--expire-in", "1h", "copy.pdf"]].concat());
-    let warnings = String::from_utf8_lossy(&added.stderr);
-    assert!(warnings.contains("now expires"), "{warnings}");
+    stdout(desk.ctl(&[&add[..], &["--expire-in", "1h", "copy.pdf"]].concat()));
+
+    let pins = stdout(desk.ctl(&["--enc=json", "pin", "ls"]));
+    assert!(pins.contains("0001-01-01T00:00:00Z"), "{pins}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -309,15 +330,6 @@ async fn empty_argument_is_refused_unless_it_is_harmless() {
     stdout(desk.ctl(&["--basic-auth", "", "pin", "add", "--ns", &cid, ""]));
     stdout(desk.ctl(&["pin", "edit", "--file-name", "", &cid]));
     stdout(desk.script(&format!("pin edit --name '' {cid}")));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn adding_several_files_again_warns_of_a_new_expiry() {
-    let desk = Desk::new().await;
-    desk.add("a.txt", "a", &["-r", "photos"]);
-
-    let added = desk.ctl(&["add", "--expire-in", "1h", "-r", "photos", "a.txt"]);
-    assert!(String::from_utf8_lossy(&added.stderr).contains("now expires"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -140,18 +140,16 @@ async fn add_says_that_several_files_become_one_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_person_is_told_that_a_name_is_replaced() {
+async fn only_a_person_is_told_that_content_outlasts_the_requested_expiry() {
     let members = private_peer().await;
     let peer = &members.peers[0];
-    add(peer, "notes.txt", &["--name", "jan", "--metadata", "a=b"]);
+    add(peer, "notes.txt", &[]);
     let path = peer.path("notes.txt").display().to_string();
 
-    let (_, said) = shown(peer, &format!("add --name feb {path}")).await;
-    for lost in ["as \"jan\"", "metadata \"a\""] {
-        assert!(said.contains(lost), "{said}");
-    }
+    let (_, said) = shown(peer, &format!("add --expire-in 1h {path}")).await;
+    assert!(said.contains("already stored for longer"), "{said}");
 
-    let (_, said) = shown(peer, &format!("add -Q --name mar {path}")).await;
+    let (_, said) = shown(peer, &format!("add -Q --expire-in 1h {path}")).await;
     assert_eq!(said.lines().count(), 1, "{said}");
 }
 

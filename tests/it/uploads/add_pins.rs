@@ -100,6 +100,51 @@ async fn upload_options_are_applied_to_the_pin() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn second_upload_neither_shortens_nor_lowers_a_pin() {
+    let (_daemon, peer) = started(|_| {}).await;
+    let monthly = "name=monthly&meta-k=v&expire-in=8760h&replication-min=1&replication-max=3";
+    let event = add(&peer, monthly, "rows").await;
+    let first = pin_of(&peer, &event).await.unwrap();
+
+    for existing in ["", "replace", "merge", "keep"] {
+        let daily = format!("name=daily&expire-in=1h&replication=1&existing={existing}");
+        add(&peer, &daily, "rows").await;
+
+        let pin = pin_of(&peer, &event).await.unwrap();
+        for key in ["expire_at", "replication_factor_max"] {
+            assert_eq!(pin[key], first[key], "{key} after {existing:?}");
+        }
+        let metadata = json!({"k": "v", "pinned-as:monthly": "", "pinned-as:daily": ""});
+        assert_eq!(pin["metadata"], metadata, "{existing:?}");
+    }
+
+    let route = format!("/pins/{}?replication=1", event["cid"].as_str().unwrap());
+    let pinned = peer.rest("POST", &route).await.documents();
+    assert_eq!(pinned[0]["replication_factor_max"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_keeps_a_pin_that_is_still_in_a_batch() {
+    let (_daemon, peer) = started(|config| {
+        let batching = json!({"max_batch_size": 100, "max_batch_age": "1h"});
+        config["consensus"]["crdt"]["batching"] = batching;
+    })
+    .await;
+    add(&peer, "", "rows").await;
+    let event = add(&peer, "name=scratch&expire-in=1h", "rows").await;
+
+    let route = format!(
+        "/pins/{}/names?name=scratch",
+        event["cid"].as_str().unwrap()
+    );
+    let removed = peer.rest("DELETE", &route).await.documents();
+
+    let left = &removed[0]["kept_for"][0];
+    assert_eq!(left["name"], "a");
+    assert_eq!(left["expire_at"], "0001-01-01T00:00:00Z");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn file_attributes_do_not_change_the_cid() {
     let (daemon, mut peer) = started(|_| {}).await;
     let plain = add(&peer, "no-pin=true", "alpha").await;

@@ -222,22 +222,6 @@ async fn get_to_a_dash_prints_the_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn adding_a_file_again_tells_what_its_pin_loses() {
-    let fixture = Fixture::new().await;
-    assert_eq!(
-        fixture.notes("add --wait --name jan --replication 2 --metadata a=b site/run"),
-        ""
-    );
-
-    let notes = fixture.notes("add --name feb --replication 1 --expire-in 1h site/run");
-
-    assert_eq!(notes.lines().count(), 2, "{notes}");
-    for lost in ["now expires", "--rmin 2"] {
-        assert!(notes.contains(lost), "{notes}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn mistyped_word_of_a_status_filter_is_named() {
     let fixture = Fixture::new().await;
     assert!(

@@ -555,6 +555,7 @@ Peers named with --allocations are preferred, within those factors.
             "
 Removes a CID, the target of a path, or the one pin with a name from the pinset. It
 disappears from \"pin ls\" at once, and the IPFS daemons unpin it soon afterwards.
+If you give a name, and the content was uploaded under another too, only that name goes.
 
 The pin is removed even if an add token, an upper cluster or an MFS needs it; \"why\"
 shows who does. It stays for tokens with the scope own, unless you give --everyone.

@@ -42,11 +42,15 @@ pub(crate) async fn run(
     }
 
     screen.start_spinner();
+    let mut shared_flags = run.flags.clone();
+    let mut given_names = std::mem::take(&mut shared_flags.given_names).into_iter();
     for args in batches(run, is_dry_run) {
+        let mut flags = shared_flags.clone();
+        flags.given_names = given_names.by_ref().take(args.len()).collect();
         let batch = Run {
             path: run.path.clone(),
             globals: Default::default(),
-            flags: run.flags.clone(),
+            flags,
             args: args.to_vec(),
         };
 

@@ -36,7 +36,7 @@ impl Uploads {
             if existing.is_none() && pin.pin_type != PinType::Meta && !pin.is_pin_everywhere() {
                 pin.allocations = Some(self.allocator.allocate_blocks(&options, &[]).await?);
             }
-            let written = host.write_pin(pin, super::GuestFacts::default()).await?;
+            let written = host.write_pin(pin, super::ClaimFacts::default()).await?;
             self.writer.acknowledger.wait_for_record(cid).await?;
             return Ok(written);
         };

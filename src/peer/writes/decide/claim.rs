@@ -11,7 +11,7 @@ use cluster_types::{
 use super::super::request::{Options, Request, Source};
 use super::{
     Action, Decision, Facts, ShardState, budget, check_growth, check_repin, complete_factors,
-    has_replicas, is_shared, is_users, new_claim, with_claims,
+    has_replicas, is_shared, is_users, names, new_claim, with_claims,
 };
 
 /// A request for a claim, as the three steps see it.
@@ -84,7 +84,16 @@ pub(super) fn claim(
         facts,
     };
 
-    let asked = with_options(claiming, wanted.clone())?;
+    let mut asked = with_options(claiming, wanted.clone())?;
+    let requested_factors = asked.options.factors();
+    let earlier = before
+        .iter()
+        .find(|claim| claim.party == *party)
+        .filter(|own| request.is_upload() && !own.is_expired_at(facts.now));
+    if let Some(earlier) = earlier {
+        keep_what_was_stored(&mut asked.options, &earlier.options);
+    }
+
     let is_direct = asked.pin_type == PinType::Data && asked.max_depth == 0;
     let mut pin = shape(claiming, asked)?;
     check_growth(existing, &pin)?;
@@ -92,7 +101,12 @@ pub(super) fn claim(
     let mut new = new_claim(party, pin.options.clone(), facts);
     new.is_guest = request.may_remove;
     new.has_uploaded = request.may_remove && request.has_all_content;
-    new.file_names = file_names(claiming, &new, &request.file_names);
+    if new.is_guest {
+        new.file_names = file_names(claiming, &new, &request.file_names);
+    }
+    if let Some(earlier) = earlier {
+        names::remember(&mut new, earlier, &wanted.options.name, request);
+    }
     new.options.mode = if is_direct && !claiming.has_recursive_claim() {
         PinMode::Direct
     } else {
@@ -105,6 +119,9 @@ pub(super) fn claim(
 
     let factors = new.factors();
     let claims = with_claim(claiming, new);
+    // The upload has chosen peers for fewer replicas, and must not fail for lack of the others.
+    let is_outweighed = factors != requested_factors;
+    let asks_for_more = earlier.is_none_or(|earlier| earlier.factors().0 != factors.0);
 
     let has_named_peers = wanted
         .options
@@ -137,6 +154,9 @@ pub(super) fn claim(
             pin.allocations = Some(Vec::new());
             return Ok((pin, Action::AllocateClaims { is_required: true }));
         }
+        if is_outweighed && has_replicas(&pin) {
+            return Ok(allocate_more(pin, asks_for_more));
+        }
         let action = allocation(claiming, &mut pin, factors, is_placed);
         return Ok((pin, action));
     };
@@ -151,12 +171,31 @@ pub(super) fn claim(
 
     let raises_minimum = usize::try_from(factors.0).ok() > existing.min_replicas();
     let is_required = claiming.replaces() || is_placed && (is_renewed || raises_minimum);
+    let is_required = is_required && (asks_for_more || !is_outweighed);
     let action = match action {
         Action::Allocate { .. } => Action::Allocate { is_required },
         Action::AllocateClaims { .. } => Action::AllocateClaims { is_required },
         action => action,
     };
     Ok((pin, action))
+}
+
+/// Keeps an upload from shortening or lowering the `earlier` claim, and from dropping its name,
+/// metadata or origins.
+fn keep_what_was_stored(options: &mut PinOptions, earlier: &PinOptions) {
+    let expire_at = later_expiry(options.expire_at, earlier.expire_at);
+    let factors = larger_factors(options.factors(), earlier.factors());
+
+    options.inherit(earlier);
+    options.expire_at = expire_at;
+    options.set_factors(factors);
+}
+
+/// Allocates a pin that needs more peers than its upload has chosen. If it replaces shards, only
+/// those peers have its content.
+fn allocate_more(mut pin: Pin, is_required: bool) -> (Pin, Action) {
+    pin.options.user_allocations.clone_from(&pin.allocations);
+    (pin, Action::Allocate { is_required })
 }
 
 /// Returns the size of the party's `new` claim. What it already keeps is not measured again.
@@ -438,6 +477,7 @@ fn copy_of(from: &Pin, wanted: &Pin, party: &Party, now: Time) -> Result<Pin> {
         ..from.clone()
     };
     pin.options.clear_owners();
+    pin.options.clear_listed_names();
     pin.options.pin_update = Some(from.cid);
 
     if !wanted.options.name.is_empty() {

@@ -152,6 +152,7 @@ fn edit_claims(claims: &mut [Claim], edit: &PinEdit, default_factors: (i64, i64)
         let follows =
             !has_users && claim.party.is_restricted() && claim.is_guest == is_led_by_guest;
         if n == 0 {
+            rename_in_list(&mut claim.options, edit);
             edit.apply(&mut claim.options);
         } else if follows {
             // They follow in what decides the pin's fate, but keep their names and metadata.
@@ -172,4 +173,14 @@ fn edit_claims(claims: &mut [Claim], edit: &PinEdit, default_factors: (i64, i64)
         }
     }
     Ok(())
+}
+
+/// Makes a new name replace the one that a claim shows in its list of names too.
+fn rename_in_list(options: &mut PinOptions, edit: &PinEdit) {
+    let shown = options.name.clone();
+    if let Some(name) = &edit.name
+        && options.unlist_name(&shown)
+    {
+        options.list_name(name);
+    }
 }

@@ -1,8 +1,11 @@
 //! Tests of what each kind of request does to the claims of a pin.
 
-use cluster_types::Cid;
+use std::collections::BTreeSet;
+
 use cluster_types::go::query::Query;
+use cluster_types::testing::chance::{Chance, histories};
 use cluster_types::testing::samples::peer;
+use cluster_types::{Cid, larger_factors, later_expiry};
 
 use cluster_types::PinEdit;
 
@@ -31,7 +34,10 @@ fn upper() -> Party {
 
 impl Record {
     fn apply(&mut self, party: Party, change: Change) -> Result<Action> {
-        let mut request = Request::new(Cid::default(), party, change);
+        self.send(Request::new(Cid::default(), party, change))
+    }
+
+    fn send(&mut self, mut request: Request) -> Result<Action> {
         request.authorise(self.0.as_ref())?;
         let facts = Facts {
             existing: self.0.as_ref(),
@@ -90,6 +96,60 @@ fn users_replace_or_merge_their_options_and_a_merge_drops_the_expiry() {
         assert_eq!(record.shown(), expected, "{options:?}");
         assert!(!record.0.unwrap().options.has_marks());
     }
+}
+
+#[test]
+fn no_upload_weakens_a_claim_and_each_keeps_it_until_its_name_is_removed() {
+    histories("UPLOAD", 300, |seed| {
+        let mut chance = Chance::new(seed);
+        let is_guest = chance.one_in(2);
+        let mut record = Record::default();
+        let mut names = BTreeSet::new();
+        let request = |party, change| Request {
+            may_remove: is_guest,
+            ..Request::new(Cid::default(), party, change)
+        };
+        let remover = if is_guest {
+            Party::token("eva")
+        } else {
+            Party::users()
+        };
+
+        for _ in 0..12 {
+            let name = format!("n{}", chance.below(10));
+            let expiry = ["", "1h", "9h"][chance.below(3)];
+            let factor = ["0", "1", "3", "-1"][chance.below(4)];
+            let wanted = pin(&format!(
+                "name={name}&expire-in={expiry}&replication={factor}"
+            ));
+            let options = [Options::Replace, Options::Merge, Options::Keep][chance.below(3)];
+            let party = if !is_guest && chance.one_in(3) {
+                ci()
+            } else {
+                remover.clone()
+            };
+
+            let before = record.0.clone();
+            let mut upload = request(party, Change::Claim(Box::new(wanted), options));
+            upload.source = Source::Upload;
+            record.send(upload).unwrap();
+            names.insert(name);
+
+            let now = &record.0.as_ref().unwrap().options;
+            if let Some(Pin { options: old, .. }) = before {
+                assert_eq!(later_expiry(now.expire_at, old.expire_at), now.expire_at);
+                assert_eq!(larger_factors(now.factors(), old.factors()), now.factors());
+            }
+        }
+
+        for name in names {
+            let has_claim = |pin: &Pin| !pin.claims()[0].is_given_up();
+            assert!(record.0.as_ref().is_some_and(has_claim), "before {name}");
+            let removal = request(remover.clone(), Change::RemoveName(name));
+            record.send(removal).unwrap();
+        }
+        assert!(record.0.is_none_or(|pin| pin.claims()[0].is_given_up()));
+    });
 }
 
 #[test]

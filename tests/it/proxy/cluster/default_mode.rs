@@ -52,7 +52,10 @@ async fn every_command_that_pins_makes_a_cluster_pin_and_keeps_its_options() {
         format!("/pins/{root}?name=contract&replication=2&meta-owner=legal&expire-in=1000h");
     assert_eq!(peer.rest("POST", &target).await.status, 200);
     let options = async || {
-        let pin = pin_of(peer, &root).await;
+        let mut pin = pin_of(peer, &root).await;
+        // An upload adds its file name to the pin's names.
+        let metadata = pin["metadata"].as_object_mut().unwrap();
+        metadata.retain(|key, _| !key.starts_with("pinned-as:"));
         [
             "name",
             "replication_factor_min",

@@ -1,11 +1,13 @@
 //! Resolves names, abbreviated CIDs and content paths in the arguments of a command, for ctl and
 //! the shell.
 
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
 use cluster_api::ClusterApi;
 use cluster_client::{self as client, RestClient, parse_path};
+use cluster_types::text::enumerate_first;
 use cluster_types::{Cid, Claim, ContentPath, FilePin, PinQuery, cid_begins, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
@@ -54,8 +56,7 @@ pub(crate) enum Lookup {
     Pin,
     /// Like `Pin`, but a name with several versions is an error, whoever has added them.
     Content,
-    /// Like `Pin`, but a published name is an error, and so are a pin that several files share and
-    /// a file with several versions.
+    /// Like `Pin`, but a published name is an error, and so is a file with several versions.
     Removal,
 }
 
@@ -81,14 +82,16 @@ impl Lookup {
     }
 }
 
-/// Returns whether a command removes a pin that it is given by name. The name is the caller's, so
-/// the pins of guests with the same content are not meant.
-pub(crate) fn removes_by_name(run: &Run) -> bool {
-    let is_name = |(n, arg): (usize, &OsString)| {
-        let text = arg.to_string_lossy();
-        Lookup::of(run, n, &text) == Some(Lookup::Removal) && !text.contains('…')
-    };
-    run.flags.spares_guests || run.args.iter().enumerate().any(is_name)
+/// Returns the name by which the argument at index `n` gives a pin that the command removes, now or
+/// by an expiry. The other names of that pin are not meant.
+pub(crate) fn given_name(run: &Run, n: usize) -> Option<String> {
+    if let Some(name) = run.flags.given_names.get(n) {
+        return name.clone();
+    }
+
+    let text = run.args.get(n)?.to_string_lossy();
+    let is_name = Lookup::of(run, n, &text) == Some(Lookup::Removal) && !text.contains('…');
+    is_name.then(|| text.into_owned())
 }
 
 /// Returns the arguments of a command, with names and abbreviated CIDs replaced by full CIDs.
@@ -382,33 +385,51 @@ async fn stored_pins(
             found = super::ownership::pins_named(client, &name, lookup, warnings).await?;
         }
     }
-
-    if lookup == Lookup::Removal
-        && let [cid] = found[..]
-    {
-        refuse_shared(client, cid).await?;
-    }
     Ok(found)
 }
 
-/// Fails if several files share a pin, because a user who names one of them may not know of the
-/// others.
-async fn refuse_shared(client: &RestClient, cid: Cid) -> Result<(), Failure> {
-    let file = match client.file(cid).await {
-        Err(error) if error.is_files_unsupported() => return Ok(()),
-        found => found?.file,
+/// Returns the names under which a pin is stored.
+pub(crate) async fn names_of(client: &RestClient, cid: Cid) -> client::Result<BTreeSet<String>> {
+    let found = labels::pins_of(client, &[cid]).await?.pop();
+    Ok(found
+        .map(|found| found.pin.names(&found.file))
+        .unwrap_or_default())
+}
+
+/// Returns the one of a pin's `names` that the user has typed as `text`, or else `text`.
+pub(crate) fn stored_spelling(names: &BTreeSet<String>, text: &str) -> String {
+    let bare = text.strip_suffix('/').unwrap_or(text);
+    let mut spellings = [text, bare].into_iter().flat_map(super::spellings::all_of);
+    spellings
+        .find(|spelling| names.contains(spelling))
+        .unwrap_or_else(|| text.to_owned())
+}
+
+/// Quotes the names of a pin for a sentence.
+pub(crate) fn describe_names(names: &BTreeSet<String>) -> String {
+    let describe = |name: &String| match name.as_str() {
+        "" => "a pin without a name".to_owned(),
+        name => format!("{name:?}"),
     };
-    if file.other_names.is_empty() {
+    let named: Vec<String> = names.iter().take(MAX_LISTED).map(describe).collect();
+
+    match &named[..] {
+        [one, other] => format!("{one} and {other}"),
+        _ => enumerate_first(&named, names.len()),
+    }
+}
+
+/// Fails if a pin has several names, because a user who gives one of them may not know of the
+/// others.
+pub(crate) async fn refuse_shared(client: &RestClient, cid: Cid) -> Result<(), Failure> {
+    let names = names_of(client, cid).await?;
+    if names.len() < 2 {
         return Ok(());
     }
 
-    let names = file
-        .names()
-        .map(|name| format!("{name:?}"))
-        .collect::<Vec<_>>()
-        .join(" and ");
     let cause = format!(
-        "{names} have the same content and share one pin; to remove them all, give its CID: {cid}"
+        "{} have the same content and share one pin; to remove them all, give its CID: {cid}",
+        describe_names(&names)
     );
     Err(Failure::new(ERROR_CONTEXT, cause))
 }

@@ -3,7 +3,7 @@
 
 use cluster_client::{self as client, RestClient};
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Claim, FilePin, FileQuery, Party, Pin, PinQuery};
+use cluster_types::{Cid, Claim, FilePin, FileQuery, Party, Pin, PinQuery, PinTypes, name_key};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
 use super::names::{ERROR_CONTEXT, Lookup, MAX_CANDIDATES};
@@ -54,7 +54,8 @@ impl Candidate {
         Self {
             cid: pin.cid,
             pinned_at: pin.timestamp,
-            has_name: pin.options.name == name,
+            has_name: pin.options.name == name
+                || pin.options.listed_names().any(|listed| listed == name),
             has_file_name: false,
             is_unnamed: pin.options.name.is_empty(),
             guest: lead.map(Claim::describe),
@@ -66,7 +67,8 @@ impl Candidate {
     fn of_file(found: &FilePin, name: &str) -> Self {
         Self {
             has_file_name: true,
-            is_unnamed: found.file.names().any(|file| file == found.label()),
+            is_unnamed: !found.pin.options.lists_names()
+                && found.file.names().any(|file| file == found.label()),
             ..Self::of(&found.pin, name)
         }
     }
@@ -187,10 +189,16 @@ fn newer_pin_warning(name: &str, chosen: &Candidate, others: &[Candidate]) -> Op
 /// Lists the pins with a name. Those of guests have a limit of their own, or a guest could push the
 /// others out of the list.
 async fn with_name(client: &RestClient, name: &str) -> client::Result<Vec<Candidate>> {
-    let pins = client.every_pin(&PinQuery {
+    let showing = client.every_pin(&PinQuery {
         name: name.to_owned(),
         ..PinQuery::default()
     });
+    let listing = client.every_pin(&PinQuery {
+        metadata: [(name_key(name), String::new())].into(),
+        types: PinTypes::parse("pin,meta-pin").unwrap_or_default(),
+        ..PinQuery::default()
+    });
+    let pins = showing.chain(listing.try_filter(|pin| future::ready(pin.options.name != name)));
 
     let mut n_of_guests = 0;
     let candidates = pins

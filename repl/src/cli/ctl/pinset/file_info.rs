@@ -132,6 +132,11 @@ pub(crate) fn all_names<'a>(pin: &'a Pin, file: Option<&'a FileInfo>) -> Vec<&'a
     if let Some(file) = file {
         names.extend(file.names().filter(|name| *name != own));
     }
+    for name in pin.options.listed_names() {
+        if !name.is_empty() && !names.contains(&name) {
+            names.push(name);
+        }
+    }
     names
 }
 
@@ -169,8 +174,10 @@ pub(super) fn table(found: &FilePin, owners: &str) -> Rows {
     let FilePin { pin, file } = found;
     let mut names = match found.label() {
         "" => "(no name)".to_owned(),
-        // Several files share this pin.
-        _ if file.names().count() > 1 => all_names(pin, Some(file)).join(", "),
+        // Several uploads share this pin.
+        _ if file.names().count() > 1 || pin.options.listed_names().count() > 1 => {
+            all_names(pin, Some(file)).join(", ")
+        }
         label => label.to_owned(),
     };
     if file.kind == Some(FileKind::Directory) {

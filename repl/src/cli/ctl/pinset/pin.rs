@@ -9,6 +9,7 @@ use cluster_types::{Pin, PinEdit, PinMode, PinOptions, PinTypes, TrackerStatus, 
 use tokio::time::Instant;
 
 use super::{private, query};
+use crate::cli::ctl::lookup::names::refuse_shared;
 use crate::cli::ctl::lookup::peer_names;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::{Request, cid, metadata};
@@ -183,8 +184,12 @@ fn requested_edit(flags: &Values) -> Result<PinEdit, Failure> {
     })
 }
 
-/// Runs the `pin edit` command.
-pub(crate) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+/// Runs the `pin edit` command. There is a `given_name` if it sets an expiry by the pin's name.
+pub(crate) async fn edit(
+    request: &Request<'_>,
+    given_name: Option<String>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let flags = request.flags;
     let cid = cid(&request.arg(0))?;
     let edit = requested_edit(flags)?;
@@ -205,6 +210,10 @@ pub(crate) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
             "",
             "no change was requested; \"pin edit --help\" lists the options",
         ));
+    }
+
+    if given_name.is_some() {
+        refuse_shared(&request.client, cid).await?;
     }
 
     let pin = request.client.edit(cid, &edit).await?;

@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::pin::{finish_write, path};
 use super::unpin_confirmation;
-use crate::cli::ctl::lookup::labels;
+use crate::cli::ctl::lookup::{labels, names};
 use crate::cli::ctl::output::{Failure, Output};
-use crate::cli::ctl::request::Request;
+use crate::cli::ctl::request::{Request, cid};
 use crate::cli::table::Values;
 use crate::escape::pin_argument;
 
@@ -21,7 +21,7 @@ const MAX_SEARCHED: usize = 100;
 /// Runs the `pin rm` command.
 pub(crate) async fn rm(
     request: &Request<'_>,
-    is_by_name: bool,
+    given_name: Option<String>,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
     let client = &request.client;
@@ -29,8 +29,11 @@ pub(crate) async fn rm(
     let removed = if request.flags.bool("everyone") {
         confirm_tokens(request, &path, output).await?;
         client.take_down_path(&path).await?
-    } else if is_by_name {
-        client.unpin_path_sparing_guests(&path).await?
+    } else if let Some(name) = given_name {
+        match remove_name(client, cid(&request.arg(0))?, &name, output).await? {
+            ByName::Unpinned(removed) => removed,
+            ByName::Kept(left) => return output.show(&left),
+        }
     } else {
         confirm_tokens(request, &path, output).await?;
         client.unpin_path(&path).await?
@@ -88,6 +91,46 @@ pub(crate) async fn rm(
         output.note(&closing_line(client, &removed).await);
     }
     Ok(())
+}
+
+/// What the removal of a name has done.
+enum ByName {
+    /// It was the last name of this pin.
+    Unpinned(Pin),
+    /// The pin stays like this, under another name.
+    Kept(Pin),
+}
+
+/// Removes a name of a pin, which the user has typed as `text`.
+async fn remove_name(
+    client: &RestClient,
+    cid: Cid,
+    text: &str,
+    output: &mut Output<'_>,
+) -> Result<ByName, Failure> {
+    let name = names::stored_spelling(&names::names_of(client, cid).await?, text);
+    let Some(removed) = client.remove_pin_name(cid, &name).await? else {
+        // This peer can remove a pin only with all its names.
+        names::refuse_shared(client, cid).await?;
+        let path = format!("/ipfs/{cid}");
+        let removed = client.unpin_path_sparing_guests(&path).await?;
+        return Ok(ByName::Unpinned(removed));
+    };
+
+    let Some(FilePin { pin, file }) = labels::pins_of(client, &[cid]).await?.pop() else {
+        return Ok(ByName::Unpinned(removed));
+    };
+    let mut others = pin.names(&file);
+    others.remove(&name);
+    if others.is_empty() {
+        return Ok(ByName::Unpinned(removed));
+    }
+
+    output.note(&format!(
+        "Removed the name {name:?}. The content stays pinned as {}.",
+        names::describe_names(&others)
+    ));
+    Ok(ByName::Kept(pin))
 }
 
 /// Says what was removed, and how to undo that if the peer can.

@@ -8,14 +8,13 @@ use cluster_api::Upload;
 use cluster_client::{self as client, Wait};
 use cluster_types::go::query::Query;
 use cluster_types::go::time::Time;
-use cluster_types::{AddParams, AddedOutput, Cid, PinOptions, TrackerStatus};
+use cluster_types::{AddParams, AddedOutput, Cid, Pin, PinOptions, TrackerStatus};
 use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Serialize, Serializer};
 use tokio::io::BufReader;
 
 use super::files::{FileOptions, Files, Stdin};
-use super::replaced_options::{self, EarlierPins, Outline};
 use super::tally::Skipped;
 use super::{car_check, car_files, closing};
 use crate::answer::Rows;
@@ -130,13 +129,6 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         }
     }
 
-    let earlier = if replaced_options::is_checked(&params.options) {
-        let upload = Outline::of(&files, params.wrap_with_directory);
-        EarlierPins::read(&request.client, upload).await
-    } else {
-        EarlierPins::default()
-    };
-
     let bar = shows_progress(flags, output).then(|| progress_bar(files.local_bytes()));
     if let Some(bar) = &bar {
         files = files.with_progress(bar.clone());
@@ -182,7 +174,7 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         output.note(&note);
     }
     if let Some(root) = printed.last() {
-        warn_about_pin(request, &params, &earlier, &root.output, output).await;
+        warn_about_pin(request, &params, &root.output, output).await;
     }
     if flags.bool("no-stream") {
         output.list(Some(&printed[..]))?;
@@ -350,31 +342,19 @@ fn is_quiet(flags: &Values, output: &Output<'_>) -> bool {
     flags.bool("quiet") || flags.bool("quieter") || output.is_json()
 }
 
-/// Warns if the pin of an upload differs from what the flags ask for, or affects other files.
+/// Warns if the pin of an upload differs from what the flags ask for.
 async fn warn_about_pin(
     request: &Request<'_>,
     params: &AddParams,
-    earlier: &EarlierPins,
     root: &AddedOutput,
     output: &mut Output<'_>,
 ) {
-    if let Some(cid) = root.cid {
-        let is_for_person = output.is_for_person() && !is_quiet(request.flags, output);
-        for warning in earlier.warnings(&request.client, cid, is_for_person).await {
-            output.note(&warning);
-        }
-    }
-
     if !params.shard && !params.local {
         let wanted = params.options.user_allocations.as_deref();
         peer_names::warn_unallocated(wanted, &root.allocations, output);
     }
 
     let expire_at = params.options.expire_at;
-    if !expire_at.is_zero() {
-        warn_shared_expiry(request, root, output).await;
-    }
-
     let (min, max) = params.options.factors();
     let may_be_overruled = !expire_at.is_zero() || min > 0 || max > 0;
     if may_be_overruled
@@ -382,6 +362,20 @@ async fn warn_about_pin(
         && let Ok(found) = request.client.file(cid).await
     {
         pin::warn_overruled(&found.pin, expire_at, (min, max), output);
+        note_later_expiry(&found.pin, expire_at, output);
+    }
+}
+
+/// Tells a person that the content outlasts the requested expiry, because it was stored before.
+fn note_later_expiry(pin: &Pin, expire_at: Time, output: &mut Output<'_>) {
+    let kept_until = pin.options.expire_at;
+    let lasts_longer = kept_until.is_zero() || kept_until.unix() > expire_at.unix();
+    if !expire_at.is_zero() && lasts_longer && !pin.options.has_marks() && output.is_for_person() {
+        output.note(&format!(
+            "This content was already stored for longer. To shorten that, run \"pin edit \
+             --expire-in DURATION {}\".",
+            pin.cid
+        ));
     }
 }
 
@@ -441,28 +435,6 @@ async fn wait_until_pinned(
                 .map(|_| ())
         })
         .await
-}
-
-/// Warns if an upload has given its expiry time to the same content under another name.
-async fn warn_shared_expiry(request: &Request<'_>, root: &AddedOutput, output: &mut Output<'_>) {
-    let Some(cid) = root.cid else { return };
-    // The upload has succeeded, and a peer that knows no file names cannot tell.
-    let Ok(found) = request.client.file(cid).await else {
-        return;
-    };
-
-    let other = found
-        .file
-        .names()
-        .find(|name| *name != root.name && *name != found.pin.options.name);
-    if let Some(other) = other
-        && !found.pin.options.expire_at.is_zero()
-    {
-        output.note(&format!(
-            "{other:?} has the same content, so it shares the pin and expires too. To keep it, run \
-             \"pin edit --expire-in never {cid}\"."
-        ));
-    }
 }
 
 /// Returns whether an item in the `add` response describes a shard or a cluster DAG (the node that

@@ -15,5 +15,4 @@ mod local_file;
 mod name_clash;
 pub(super) mod publish;
 pub(super) mod put;
-mod replaced_options;
 mod tally;
