@@ -92,9 +92,7 @@ pub mod consensus {
         pub use ::raft::{Raft, RaftArgs};
 
         pub mod offline {
-            pub use ::raft::offline::{
-                RaftDirectory as Folder, clean, import, other_members as fellows,
-            };
+            pub use ::raft::offline::{RaftDirectory as Folder, clean, other_members as fellows};
         }
     }
 }

@@ -1734,6 +1734,10 @@ components:
       additionalProperties: false
       required: [replication_factor_min, replication_factor_max, name, mode, shard_size, user_allocations, expire_at, metadata, pin_update, origins, cid, type, allocations, max_depth, reference, timestamp]
       properties:
+        file_names:
+          type: array
+          description: Only in a backup, and only if the pin has file names. The oldest is first.
+          items: { type: string }
         kept_for:
           type: array
           description: Only in the response to a removal, and only if the pin stays. It has the claims that are left.

@@ -6,6 +6,9 @@
 //! {"end_of_backup":true,"pins":1,"sha256":"…"}
 //! ```
 //!
+//! The line of a pin with file names has the further key `file_names`, which Go's and earlier
+//! releases' imports skip.
+//!
 //! The checksum covers every byte before the trailer. Every line, including the trailer, ends with
 //! a line feed.
 
@@ -18,7 +21,7 @@ use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
 
 use crate::go::time::Time;
-use crate::model::{Document, PeerId, Pin};
+use crate::model::{Document, MAX_FILE_NAMES, PeerId, Pin};
 
 /// The first bytes of every backup.
 pub const MAGIC: &[u8] = b"{\"ipfs_cluster_backup\":";
@@ -68,6 +71,20 @@ struct Trailer {
     end_of_backup: bool,
     pins: u64,
     sha256: String,
+}
+
+/// The key that a backup adds to the JSON of a pin.
+#[derive(Deserialize)]
+struct FileNames {
+    #[serde(default)]
+    file_names: Vec<String>,
+}
+
+/// Returns the file names in the JSON of a pin, the oldest first.
+pub fn file_names_in(json: &[u8]) -> serde_json::Result<Vec<String>> {
+    let mut names = serde_json::from_slice::<FileNames>(json)?.file_names;
+    names.truncate(MAX_FILE_NAMES);
+    Ok(names)
 }
 
 /// Running pin count and checksum of a backup.
@@ -143,8 +160,20 @@ impl Encoder {
 
     /// Returns the line for `pin` and adds it to the checksum.
     pub fn pin(&mut self, pin: &Pin) -> serde_json::Result<Line> {
+        self.pin_with_file_names(pin, &[])
+    }
+
+    /// Like [`Self::pin`], with the file names of the pin, the oldest first.
+    pub fn pin_with_file_names(&mut self, pin: &Pin, names: &[&str]) -> serde_json::Result<Line> {
         let mut json = Vec::new();
         pin.write_json(&mut json);
+        if !names.is_empty() {
+            json.pop();
+            json.extend_from_slice(b",\"file_names\":");
+            serde_json::to_writer(&mut json, names)?;
+            json.push(b'}');
+        }
+
         self.count_pin(&json);
         serde_json::from_slice(&json)
     }

@@ -27,6 +27,7 @@ use tracker::{Tracker, TrackerArgs};
 
 use super::addresses::{Addresses, WEB_UI};
 use super::apis::{ApiSockets, BoundAddresses, bind};
+use super::carry_over;
 use super::consensus::{self, ConsensusDeps, StartedConsensus};
 use super::judgement::judge;
 use super::peerstore::PeerstoreWriter;
@@ -509,6 +510,7 @@ async fn open_store(config: &Config, is_database_lost: bool) -> Result<Db, Error
             database_marker::record_loss(&config, &db)?;
         }
         database_marker::create(&config);
+        carry_over::check_cluster(&config, &db)?;
 
         if db.len(Table::Values)? == 0
             && let Ok(Some(found)) = GoDatastore::find(&config)

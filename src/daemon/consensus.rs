@@ -238,7 +238,7 @@ pub(super) fn wipe(config: &Config, db: Db) {
         if !db.close(GRACE) {
             error!(target: "cluster", "the database is still in use after {} s", GRACE.as_secs());
         }
-        offline::clean(config)
+        offline::remove_raft_state(config)
     } else {
         crdt::offline::clean(&db)
     };

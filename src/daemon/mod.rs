@@ -16,6 +16,7 @@
 mod addresses;
 mod apis;
 mod build;
+mod carry_over;
 mod consensus;
 mod data;
 pub(crate) mod database_marker;

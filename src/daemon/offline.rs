@@ -18,7 +18,7 @@ use store::pages::Scope;
 use store::{Db, Kv, Mem, Staged, Table, backups, orphan_candidates};
 
 use super::takeover::GoDatastore;
-use super::{data, database_marker};
+use super::{carry_over, data, database_marker};
 
 /// Maximum number of replaced CRDT databases that are kept as backups. It equals Raft's default.
 const CRDT_BACKUPS: usize = 6;
@@ -161,7 +161,7 @@ fn is_empty(db: &dyn Kv, pinset: &Pinset) -> Result<bool, state::Error> {
 
 /// Replaces the pinset of a stopped peer with pins read as JSON, and returns the number of pins
 /// read. The replacement is atomic: the new pinset is built separately and installed only when it
-/// is complete. The old state is kept as a backup.
+/// is complete. File names and tokens stay, and the old state is kept as a backup.
 pub fn import(
     config: &config::Config,
     peer: PeerId,
@@ -178,7 +178,11 @@ pub fn import(
     } else {
         initial_members(config, peer)
     };
-    raft::offline::import(&directory, &members, state::import(reader), overrides)
+    let pins_for = |next: &Db| {
+        carry_over::copy_from_closed(config, next)?;
+        Ok(state::import(reader).storing_file_names(next.clone()))
+    };
+    raft::offline::import(&directory, &members, pins_for, overrides)
 }
 
 /// Returns the members of an imported Raft cluster if the old state lists none: `peer` and the
@@ -266,23 +270,33 @@ pub(crate) fn import_crdt(
     overrides: &Overrides,
 ) -> Result<u64, consensus::Error> {
     replace(config, OldState::Keep, |next, scratch| {
-        offline::import(next, state::import(reader), overrides, scratch)
+        let pins = state::import(reader).storing_file_names(next.clone());
+        offline::import(next, pins, overrides, scratch)
     })
 }
 
-/// Deletes the pinset of a stopped peer and frees its disk space. In Raft mode the old state is
-/// kept as a backup.
+/// Deletes the pinset of a stopped peer and frees its disk space. File names and tokens stay. In
+/// Raft mode the old state is kept as a backup.
 pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     match config.consensus() {
-        Some(Consensus::Raft) => {
-            raft::offline::clean(&raft_folder(config))?;
+        Some(Consensus::Raft) if carry_over::is_needed(config)? => {
+            let keep = |next: &Db| Ok(carry_over::copy_from_closed(config, next)?);
+            raft::offline::clean_keeping(&raft_folder(config), keep)?;
             database_marker::remove(&config.folder);
             Ok(())
         }
+        Some(Consensus::Raft) => remove_raft_state(config),
         _ => replace(config, OldState::Delete, |next, _| {
             Ok(store::sync_state::init(next)?)
         }),
     }
+}
+
+/// Moves the whole database of a Raft peer to a backup.
+pub(super) fn remove_raft_state(config: &config::Config) -> Result<(), consensus::Error> {
+    raft::offline::clean(&raft_folder(config))?;
+    database_marker::remove(&config.folder);
+    Ok(())
 }
 
 /// Like [`rebuild`], for a pinset that the operator has chosen. It also supersedes the pins of a Go
@@ -306,10 +320,10 @@ fn replace<R>(
     Ok(output)
 }
 
-/// Replaces the database of a CRDT peer with a new one that `job` fills. The records of temporary
-/// pins are copied over. Old pins that the new pinset lacks are recorded as possible leftovers on
-/// the IPFS daemon (orphans). A corrupt database is moved to a backup, and nothing is copied from
-/// it.
+/// Replaces the database of a CRDT peer with a new one that `job` fills. File names, tokens and the
+/// records of temporary pins are copied over. Old pins that the new pinset lacks are recorded as
+/// possible leftovers on the IPFS daemon (orphans). A corrupt database is moved to a backup, and
+/// only its intact file names and tokens are copied.
 pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
     config: &config::Config,
     old_state: OldState,
@@ -328,7 +342,11 @@ pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
         Some(Ok(db)) => db,
         Some(Err(cause)) if !cause.is_damage() => return Err(cause.into()),
         Some(Err(_)) | None => {
-            let (staged, output) = Staged::build(&path, config.datastore.lmdb.map_size_bytes, job)?;
+            let map_size_bytes = config.datastore.lmdb.map_size_bytes;
+            let (staged, output) = Staged::build(&path, map_size_bytes, |next, scratch| {
+                carry_over::copy_from_closed(config, next)?;
+                job(next, scratch)
+            })?;
             if let Some(Err(damage)) = old {
                 tracing::warn!(target: "service", "setting a damaged state aside: {damage}");
                 directory.back_up(CRDT_BACKUPS).map_err(failed)?;
@@ -344,6 +362,7 @@ pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
         && !is_empty(&db, &Pinset::new(Arc::new(SetReads(db.clone())))).unwrap_or(false);
 
     let (staged, output) = db.stage_replacement(|old, next, scratch| {
+        carry_over::copy(config, old, next)?;
         let output = job(next, scratch)?;
         orphan_candidates::carry_over(old, &SetReads(old.clone()), next)?;
         store::kv::write(next, |transaction| {

@@ -337,7 +337,7 @@ impl Components {
             &successors,
             &links,
         );
-        let backups = Backups::new(&handles, &writer, scratch.clone());
+        let backups = Backups::new(&handles, &writer, &records, scratch.clone());
 
         let files = Arc::new(Files {
             acknowledger,

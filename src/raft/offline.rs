@@ -230,13 +230,24 @@ pub fn clean(directory: &RaftDirectory) -> Result<(), Error> {
     data_directory.clear().map_err(directory.failed())
 }
 
+/// Like [`clean`], but leaves a database without a Raft state, which `keep` fills.
+pub fn clean_keeping(
+    directory: &RaftDirectory,
+    keep: impl FnOnce(&Db) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let condition = directory.condition()?;
+    let (staged, ()) = Staged::build(&directory.path, directory.map_size_bytes, |db, _| keep(db))?;
+    Ok(directory.back_up(condition)?.install(staged)?)
+}
+
 /// Replaces the Raft state with an imported pinset in one durable step. The membership is that of
 /// the old state, or `members` if there was none. The old state is backed up as in [`clean`].
-/// Returns the number of pins read. Performs blocking I/O.
-pub fn import<E: std::fmt::Display>(
+/// `pins_for` is given the new database, for the rows that are no part of the Raft state. Returns the
+/// number of pins read. Performs blocking I/O.
+pub fn import<E: std::fmt::Display, Pins: IntoIterator<Item = Result<Pin, E>>>(
     directory: &RaftDirectory,
     members: &[PeerId],
-    pins: impl IntoIterator<Item = Result<Pin, E>>,
+    pins_for: impl FnOnce(&Db) -> Result<Pins, Error>,
     overrides: &Overrides,
 ) -> Result<u64, Error> {
     let condition = directory.condition()?;
@@ -248,7 +259,7 @@ pub fn import<E: std::fmt::Display>(
 
     let (staged, n_pins) =
         Staged::build(&directory.path, directory.map_size_bytes, |db, scratch| {
-            let n_pins = fill(db, pins, overrides, scratch, voters)?;
+            let n_pins = fill(db, pins_for(db)?, overrides, scratch, voters)?;
             if condition != Condition::Unreadable && store::exists(&directory.path) {
                 directory.carry_over(db)?;
             }

@@ -11,10 +11,13 @@ use std::ops::ControlFlow;
 
 use cluster_types::{Cid, FileInfo, FileSort, sorted_text};
 use store::meta::{FILE_KIND_PREFIX, FILE_NAME_PREFIX, FILE_RECORD_PREFIX, FILE_SIZE_PREFIX};
-use store::{Error, KvRead, KvWrite, Table};
+use store::{Error, Kv, KvRead, KvWrite, Table, kv};
 use tracing::warn;
 use wire::files::FileRecord;
 use wire::key;
+
+/// Number of records that one transaction of an import writes.
+pub(crate) const RECORDS_PER_WRITE: usize = 8192;
 
 fn record_key(cid: &Cid) -> Vec<u8> {
     [FILE_RECORD_PREFIX, key::of_cid(cid).as_bytes()].concat()
@@ -57,6 +60,63 @@ pub fn update(
         t.put(Table::Meta, &row, b"")?;
     }
     Ok(())
+}
+
+/// Returns whether any record has a name.
+pub fn has_names(view: &dyn KvRead) -> Result<bool, Error> {
+    let mut has_names = false;
+    view.scan(Table::Meta, FILE_NAME_PREFIX, None, &mut |_, _| {
+        has_names = true;
+        ControlFlow::Break(())
+    })?;
+    Ok(has_names)
+}
+
+/// Copies the records into another database, in one pass. Those that cannot be decoded are left
+/// out. Performs blocking I/O.
+pub fn copy_all(from: &dyn KvRead, to: &dyn Kv) -> Result<(), Error> {
+    let mut records = Vec::new();
+    let mut written = Ok(());
+
+    let scanned = from.scan(Table::Meta, FILE_RECORD_PREFIX, None, &mut |row, value| {
+        let cid = row.strip_prefix(FILE_RECORD_PREFIX).and_then(key::to_cid);
+        records.extend(cid.zip(FileRecord::decode(value).ok()));
+        if records.len() >= RECORDS_PER_WRITE {
+            written = add_to_unnamed(to, &mut records);
+        }
+
+        if written.is_ok() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    });
+
+    written?;
+    add_to_unnamed(to, &mut records)?;
+    scanned
+}
+
+/// Stores `records` in one transaction, and empties the list. Names that the database has already
+/// are more recent, and stay. Performs blocking I/O.
+pub(crate) fn add_to_unnamed(
+    db: &dyn Kv,
+    records: &mut Vec<(Cid, FileRecord)>,
+) -> Result<(), Error> {
+    if records.is_empty() {
+        return Ok(());
+    }
+
+    kv::write(db, |t| {
+        for (cid, added) in records.drain(..) {
+            update(t, &cid, |record| {
+                if record.named_at() == 0 {
+                    record.merge(&added);
+                }
+            })?;
+        }
+        Ok(())
+    })
 }
 
 /// Returns whether a CID is pinned or can be restored.

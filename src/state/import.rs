@@ -3,12 +3,16 @@
 
 use std::io::Read;
 
+use cluster_types::backup::file_names_in;
 use cluster_types::text::Utf8Reader;
 use cluster_types::{ImportedPin, Pin};
+use memchr::memmem;
+use store::Kv;
+use wire::files::FileRecord;
 use wire::pin_pb;
 
-use super::Error;
 use super::backup::BackupReader;
+use super::{Error, files};
 
 /// Minimum number of bytes requested from the input per read.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -29,6 +33,7 @@ pub fn import<R: Read>(reader: R) -> Import<R> {
         is_done: false,
         state: ParseState::Start,
         n_pins: 0,
+        file_names: Vec::new(),
     }
 }
 
@@ -44,6 +49,8 @@ pub struct Import<R> {
     is_done: bool,
     state: ParseState,
     n_pins: u64,
+    /// The file names of the latest pin.
+    file_names: Vec<String>,
 }
 
 /// The parser's position in the top-level structure of the input.
@@ -62,6 +69,25 @@ enum ParseState {
 }
 
 impl<R: Read> Import<R> {
+    /// Yields the same pins, and stores their file names in the database that is being built.
+    pub fn storing_file_names(mut self, db: impl Kv) -> impl Iterator<Item = Result<Pin, Error>> {
+        let mut records = Vec::new();
+        std::iter::from_fn(move || {
+            let next = self.next();
+            if let Some(Ok(pin)) = &next
+                && !self.file_names.is_empty()
+            {
+                records.push((pin.cid, saved_record(&self.file_names)));
+            }
+
+            let is_due = next.is_none() || records.len() >= files::RECORDS_PER_WRITE;
+            if is_due && let Err(cause) = files::add_to_unnamed(&db, &mut records) {
+                return Some(Err(cause.into()));
+            }
+            next
+        })
+    }
+
     fn pin(&mut self) -> Result<Option<Pin>, Error> {
         while let Some(byte) = self.next_byte()? {
             let state = match (self.state, byte) {
@@ -131,6 +157,14 @@ impl<R: Read> Import<R> {
                         pin_pb::check_size(&pin.0)
                             .map_err(|cause| self.failed(format!("{}: {cause}", pin.0.cid)))?;
                     }
+
+                    let json = &rest[..documents.byte_offset()];
+                    let file_names = match memmem::find(json, b"file_names") {
+                        Some(_) => file_names_in(json),
+                        None => Ok(Vec::new()),
+                    };
+                    self.file_names =
+                        file_names.map_err(|cause| self.failed(self.message(&cause)))?;
 
                     self.start += documents.byte_offset();
                     self.n_pins += 1;
@@ -211,6 +245,16 @@ impl<R: Read> Import<R> {
         tracing::error!(target: "service", "pin {number} of the input: {cause}");
         Error::Import { number, cause }
     }
+}
+
+/// Returns a record with the names of a backup. They get the earliest times, so that the names
+/// which a member has been given since then replace them.
+fn saved_record(names: &[String]) -> FileRecord {
+    let mut record = FileRecord::default();
+    for name in names {
+        record.add_name(name, 0);
+    }
+    record
 }
 
 fn line_ends(bytes: &[u8]) -> usize {

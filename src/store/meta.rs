@@ -79,6 +79,13 @@ pub const REMOTE_FAULT_PREFIX: &[u8] = b"remote fault/";
 /// the JSON that peers exchange.
 pub const TOKEN_PREFIX: &[u8] = b"token/";
 
+/// [`crate::tokens`]: a hash that identifies the cluster in which the peer has last run.
+pub const TOKENS_CLUSTER: &[u8] = b"tokens cluster";
+
+/// [`crate::tokens`]: present if the tokens come from a replaced database, until the peer starts.
+/// Value: empty.
+pub const TOKENS_CARRIED_OVER: &[u8] = b"tokens carried over";
+
 /// [`crate::archive_runs`]: the latest runs of archives that the cluster has made or restored, in
 /// the JSON that peers exchange.
 pub const ARCHIVE_RUNS: &[u8] = b"archive/runs";

@@ -43,3 +43,27 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     }
     Ok(())
 }
+
+/// Returns the cluster that the tokens belong to. Earlier releases have not recorded it.
+pub fn cluster(view: &dyn KvRead) -> Result<Option<Vec<u8>>, Error> {
+    Ok(view
+        .get(Table::Meta, meta::TOKENS_CLUSTER)?
+        .map(<[u8]>::to_vec))
+}
+
+/// Returns whether the tokens come from a replaced database, and the peer has not started since.
+pub fn are_carried_over(view: &dyn KvRead) -> Result<bool, Error> {
+    view.has(Table::Meta, meta::TOKENS_CARRIED_OVER)
+}
+
+/// Records that the tokens come from a replaced database of a cluster.
+pub fn set_carried_over(transaction: &mut dyn KvWrite, cluster: &[u8]) -> Result<(), Error> {
+    transaction.put(Table::Meta, meta::TOKENS_CLUSTER, cluster)?;
+    transaction.put(Table::Meta, meta::TOKENS_CARRIED_OVER, b"")
+}
+
+/// Records that the peer runs with the tokens in a cluster.
+pub fn set_cluster(transaction: &mut dyn KvWrite, cluster: &[u8]) -> Result<(), Error> {
+    transaction.delete(Table::Meta, meta::TOKENS_CARRIED_OVER)?;
+    transaction.put(Table::Meta, meta::TOKENS_CLUSTER, cluster)
+}

@@ -4697,7 +4697,6 @@ fn ipfs_cluster__consensus__raft__offline() {
     use ipfs_cluster::consensus::raft::offline as _;
     let _: fn(&Folder) -> Result<(), ipfs_cluster::consensus::Error> = ipfs_cluster::consensus::raft::offline::clean;
     let _: fn(&Folder, PeerId) -> Vec<PeerId> = ipfs_cluster::consensus::raft::offline::fellows;
-    { fn import<E: Display>(directory: &Folder, members: &[PeerId], pins: impl IntoIterator<Item = Result<Pin, E>>, overrides: &Overrides) -> Result<u64, ipfs_cluster::consensus::Error> { ipfs_cluster::consensus::raft::offline::import::<E>(directory, members, pins, overrides) } }
 }
 
 fn ipfs_cluster__consensus__raft__offline__Folder() {

@@ -13,6 +13,7 @@ use cluster_api::Result;
 use cluster_types::backoff::Policy;
 use cluster_types::{Cid, PeerId, Pin, PinType};
 use futures::TryStreamExt as _;
+use members::PinsetSync;
 use parking_lot::Mutex;
 use state::Pinset;
 use tokio::sync::Notify;
@@ -61,6 +62,7 @@ const ROUND_CHECK_EVERY: Duration = Duration::from_secs(3);
 pub(crate) struct Learner {
     peer: PeerId,
     pinset: Pinset,
+    sync: Arc<PinsetSync>,
     ipfs: kubo::Client,
     tracker: Tracker,
     records: Arc<Records>,
@@ -82,6 +84,7 @@ impl Learner {
         let this = Arc::new(Self {
             peer: handles.peer,
             pinset: handles.consensus.pinset(),
+            sync: Arc::clone(&handles.sync),
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             records: Arc::clone(records),
@@ -293,6 +296,12 @@ impl Learner {
                 self.ask_daemon(pins.to_vec(), LOOKUP_PAUSE).await?;
                 sleep(PAGE_PAUSE).await;
             }
+        }
+
+        // After `state cleanup`, the names wait for the pins that a member or an import brings back.
+        let has_pins = self.pinset.len().map_err(internal_error)? > 0;
+        if !has_pins || !self.sync.is_synced() {
+            return Ok(was_alone);
         }
 
         let mut after = self.records.trim_page(None).await?;

@@ -172,7 +172,7 @@ impl Records {
 
     /// Commits the queued updates. A failure loses them and is logged, because their pins have been
     /// acknowledged.
-    pub(super) async fn flush(self: &Arc<Self>) {
+    pub(crate) async fn flush(self: &Arc<Self>) {
         if let Err(cause) = self.write(Vec::new()).await {
             warn!(target: "cluster", "cannot store the file names of the latest uploads: {cause}");
         }
@@ -225,6 +225,12 @@ impl Records {
             })
         })
         .await
+    }
+
+    /// Returns what is committed about one CID. Performs blocking I/O.
+    pub(crate) fn read(&self, cid: &Cid) -> Result<FileInfo> {
+        let record = kv::read(&*self.db, |view| files::get(view, cid));
+        Ok(record.map_err(internal_error)?.into_info())
     }
 
     /// Deletes the records in one page whose pins are gone. Returns where the next page starts.

@@ -19,6 +19,7 @@ use state::consensus::Consensus;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::files::Records;
 use crate::handles::Handles;
 use crate::memory::Memory;
 use crate::writes::PinWriter;
@@ -58,6 +59,7 @@ pub(crate) struct Backups {
     sync: Arc<PinsetSync>,
     placement: Placement,
     writer: Arc<PinWriter>,
+    records: Arc<Records>,
     list_memory: Memory,
     /// Limits the number of concurrent backups to [`MAX_BACKUPS`].
     slots: Memory,
@@ -66,13 +68,19 @@ pub(crate) struct Backups {
 }
 
 impl Backups {
-    pub(crate) fn new(handles: &Handles, writer: &Arc<PinWriter>, scratch: PathBuf) -> Arc<Self> {
+    pub(crate) fn new(
+        handles: &Handles,
+        writer: &Arc<PinWriter>,
+        records: &Arc<Records>,
+        scratch: PathBuf,
+    ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             consensus: Arc::clone(&handles.consensus),
             sync: Arc::clone(&handles.sync),
             placement: handles.placement.clone(),
             writer: Arc::clone(writer),
+            records: Arc::clone(records),
             list_memory: handles.list_memory.clone(),
             slots: Memory::new(MAX_BACKUPS * BACKUP_BYTES),
             scratch,
@@ -106,6 +114,7 @@ impl Backups {
             )),
         };
 
+        self.records.flush().await;
         let (batches, mut received) = mpsc::channel(1);
         // The backup thread ends when the receiver is dropped. If the thread panics, the client
         // sees a backup that lacks its final trailer line.
@@ -230,7 +239,12 @@ impl Backups {
         while let Some(mut pin) = snapshot.next_pin().map_err(internal_error)? {
             // A restored cluster has no tokens from which it could tell.
             self.writer.mark_guests(&mut pin);
-            let line = encoder.pin(&pin).map_err(internal_error)?;
+            let file = self.records.read(&pin.cid)?;
+            let names: Vec<&str> = file.names().collect();
+
+            let line = encoder
+                .pin_with_file_names(&pin, &names)
+                .map_err(internal_error)?;
             n_bytes += line.as_bytes().len();
             batch.push(Ok(line));
             if n_bytes >= BATCH_BYTES {

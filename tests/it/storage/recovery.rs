@@ -1,6 +1,7 @@
 //! Tests the recovery procedures for a corrupt database in `docs/how-to/backup.md`, and what the
 //! offline commands must not touch.
 
+mod carry_over;
 mod checksums;
 mod faults;
 mod lost_state;

@@ -10,7 +10,7 @@ use super::assert_start_fails;
 use crate::storage::backup::{MODES, exported, import, peer_of, run};
 
 /// Changes a pin's name in place. Names with a capital letter are not in the index.
-fn change_name(peer: &Peer, directory: &str, name: &str) {
+pub(super) fn change_name(peer: &Peer, directory: &str, name: &str) {
     let path = peer.path(directory).join("data.mdb");
     let bytes = fs::read(&path).unwrap();
     let file = File::options().write(true).open(path).unwrap();

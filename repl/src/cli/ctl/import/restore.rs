@@ -3,10 +3,12 @@
 //! The peer adds only the claims that a pin lacks. Nobody can tell whether a claim that both have
 //! was changed later in the file or in the cluster, so each difference is reported.
 
+use std::collections::HashMap;
+
 use archive::Versions;
 use cluster_client::{self as client, RestClient};
 use cluster_types::go::time::Time;
-use cluster_types::{Claim, Pin, PinType};
+use cluster_types::{Cid, Claim, Pin, PinType};
 use futures::{StreamExt as _, stream};
 
 use super::Report;
@@ -15,6 +17,7 @@ use super::listing::Entry;
 use super::progress::Progress;
 use super::saved::SavedPins;
 use super::submit::{MAX_CONCURRENT, retry};
+use crate::cli::ctl::lookup::labels;
 use crate::cli::ctl::output::Failure;
 
 /// The order of the pins.
@@ -56,7 +59,7 @@ pub(super) async fn all<'a>(
     let pins = || {
         entries
             .iter()
-            .filter_map(|entry| Some((entry, saved.get(&entry.cid)?)))
+            .filter_map(|entry| Some((entry, saved.pins.get(&entry.cid)?)))
     };
     let versions = &read_versions(client, pins().map(|(_, pin)| pin)).await?;
 
@@ -64,7 +67,13 @@ pub(super) async fn all<'a>(
     let mut pending = Vec::new();
     for phase in [Phase::Content, Phase::Sharded, Phase::OldVersions] {
         let due = pins().filter(|(_, pin)| Phase::of(pin, versions).contains(&phase));
-        let restore = |(entry, pin)| async move { (entry, pin, one(client, pin, versions).await) };
+        let restore = |(entry, pin)| async move {
+            (
+                entry,
+                pin,
+                one(client, pin, &saved.file_names, versions).await,
+            )
+        };
         let mut results = stream::iter(due).map(restore).buffered(MAX_CONCURRENT);
 
         while let Some((entry, pin, result)) = results.next().await {
@@ -99,7 +108,12 @@ async fn read_versions<'a>(
 }
 
 /// Restores one pin. Returns the pin of the pinset, and whether it existed before.
-async fn one(client: &RestClient, saved: &Pin, versions: &Versions) -> client::Result<(Pin, bool)> {
+async fn one(
+    client: &RestClient,
+    saved: &Pin,
+    file_names: &HashMap<Cid, Vec<String>>,
+    versions: &Versions,
+) -> client::Result<(Pin, bool)> {
     let existed = match retry(|| client.allocation(saved.cid)).await {
         Ok(_) => true,
         Err(error) if error.code == 404 => false,
@@ -110,7 +124,21 @@ async fn one(client: &RestClient, saved: &Pin, versions: &Versions) -> client::R
     versions.hold_back(&mut pin);
     let written = retry(|| client.restore_archived(&pin, stream::empty().boxed())).await?;
     versions.on_written(&written);
+
+    if let Some(names) = file_names.get(&saved.cid) {
+        retry(|| name_file(client, saved.cid, names)).await?;
+    }
     Ok((written, existed))
+}
+
+/// Gives a pin its saved file names, unless it has some.
+async fn name_file(client: &RestClient, cid: Cid, names: &[String]) -> client::Result<()> {
+    let found = labels::pins_of(client, &[cid]).await?;
+    if found.iter().all(|found| found.file.name.is_empty()) {
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        client.set_file_names(cid, &names).await?;
+    }
+    Ok(())
 }
 
 /// Fails an entry that the pinset keeps less well than the file asks, and warns of other changes.

@@ -2,14 +2,19 @@
 
 use std::collections::HashMap;
 
-use cluster_types::backup::{MAGIC, Verifier};
+use cluster_types::backup::{MAGIC, Verifier, file_names_in};
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Pin, PinType, expires};
 
 use super::listing::{Entry, Listing};
 
 /// The pins of a file, by their CIDs.
-pub(super) type SavedPins = HashMap<Cid, Pin>;
+#[derive(Debug)]
+pub(super) struct SavedPins {
+    pub(super) pins: HashMap<Cid, Pin>,
+    /// Only a backup has these.
+    pub(super) file_names: HashMap<Cid, Vec<String>>,
+}
 
 /// Returns the pins of a file, and adds them to `listing`. Any damage fails the whole file.
 pub(super) fn parse(
@@ -17,7 +22,7 @@ pub(super) fn parse(
     listing: &mut Listing,
     note: &mut dyn FnMut(&str),
 ) -> Result<SavedPins, String> {
-    let mut pins = SavedPins::new();
+    let mut pins = HashMap::new();
     let mut add = |pin: Pin| {
         list(&pin, listing)?;
         match pins.insert(pin.cid, pin) {
@@ -29,8 +34,9 @@ pub(super) fn parse(
         }
     };
 
+    let mut file_names = HashMap::new();
     if text.as_bytes().starts_with(MAGIC) {
-        read_backup(text, add, note)?;
+        read_backup(text, add, &mut file_names, note)?;
     } else {
         exported(text).try_for_each(|pin| add(pin?))?;
     }
@@ -38,7 +44,7 @@ pub(super) fn parse(
     if pins.is_empty() {
         return Err("it has no pins".to_owned());
     }
-    Ok(pins)
+    Ok(SavedPins { pins, file_names })
 }
 
 /// Returns whether a text has whole pins, of which some have metadata or an expiry.
@@ -51,6 +57,7 @@ pub(super) fn has_options(text: &str) -> bool {
 fn read_backup(
     text: &str,
     mut add: impl FnMut(Pin) -> Result<(), String>,
+    file_names: &mut HashMap<Cid, Vec<String>>,
     note: &mut dyn FnMut(&str),
 ) -> Result<(), String> {
     let mut verifier = Verifier::default();
@@ -58,8 +65,15 @@ fn read_backup(
     for (number, line) in lines.filter(|(_, line)| !line.trim().is_empty()) {
         let is_pin = verifier.check(line.as_bytes());
         if is_pin.map_err(|cause| cause.to_string())? {
-            let pin = whole(serde_json::from_str(line));
-            add(pin.map_err(|cause| format!("line {number} is not a pin of a backup: {cause}"))?)?;
+            let invalid = |cause| format!("line {number} is not a pin of a backup: {cause}");
+            let pin = whole(serde_json::from_str(line)).map_err(invalid)?;
+            let names =
+                file_names_in(line.as_bytes()).map_err(|cause| invalid(cause.to_string()))?;
+
+            if !names.is_empty() {
+                file_names.insert(pin.cid, names);
+            }
+            add(pin)?;
         }
     }
 
