@@ -1,8 +1,9 @@
 //! Basic authentication and JWTs. (Go: `api/common/api.go`, `authHandler`)
 //!
 //! A JWT's issuer is a user name, and its HMAC key is that user's password. This module accepts
-//! exactly the tokens that golang-jwt 4.5 accepts. To prevent timing attacks, names and passwords
-//! are compared by digest, in constant time, and always against every configured user.
+//! the tokens that golang-jwt 4.5 accepts, unless that password is empty. To prevent timing attacks,
+//! names and passwords are compared by digest, in constant time, and always against every
+//! configured user.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -195,6 +196,11 @@ impl Credentials {
             .passwords
             .get(&claims.issuer)
             .ok_or("issuer not found")?;
+        // Anybody can sign with an empty key.
+        if password.is_empty() {
+            return Err("the issuer's password is empty");
+        }
+
         let verified = match head.unwrap_or_default().alg.as_str() {
             "HS256" => mac::<Hmac<Sha256>>(password, signed).verify_slice(&signature),
             "HS384" => mac::<Hmac<Sha384>>(password, signed).verify_slice(&signature),

@@ -29,10 +29,6 @@ pub(crate) enum Opening {
     AnyHost {
         api: &'static str,
     },
-    EmptyPassword {
-        api: &'static str,
-        user: String,
-    },
     PrivateGateway(Multiaddr),
     NoSecret,
 }
@@ -63,7 +59,6 @@ impl Opening {
             Self::Address { api, .. } | Self::Host { api, .. } | Self::AnyHost { api } => {
                 format!("Set api.{api}.require_token to true too.")
             }
-            Self::EmptyPassword { .. } => "Give that user a password.".to_owned(),
             Self::PrivateGateway(_) => {
                 "Keep the gateway on 127.0.0.1. To serve only published sites, set \
                  ipfs_connector.names.listen_multiaddress."
@@ -92,10 +87,6 @@ impl fmt::Display for Opening {
                 "api.{api} accepts every host name, so a reverse proxy lets everyone use it \
                  without credentials"
             ),
-            Self::EmptyPassword { api, user } => write!(
-                f,
-                "with an empty password, everyone can use api.{api} as {user:?}"
-            ),
             Self::PrivateGateway(addr) => write!(
                 f,
                 "everyone who can reach the gateway at {addr} can read this private cluster's \
@@ -116,7 +107,6 @@ pub(super) fn openings(config: &Config) -> Vec<Opening> {
         openings.push(Opening::Address { api, addr });
     }
     openings.extend(open_hosts(config));
-    openings.extend(empty_passwords(config));
 
     let gateways = open_private_gateways(config).into_iter().cloned();
     openings.extend(gateways.map(Opening::PrivateGateway));
@@ -156,26 +146,6 @@ fn is_public_name(host: &str) -> bool {
     let is_local = LOCAL_DOMAINS.iter().any(|ending| name.ends_with(ending));
     let is_own = name == Cluster::default().peername;
     name.contains('.') && name.parse::<IpAddr>().is_err() && !is_local && !is_own
-}
-
-fn empty_passwords(config: &Config) -> Vec<Opening> {
-    let mut openings = Vec::new();
-    for (api, users) in [
-        ("restapi", config.restapi.basic_auth_credentials.as_ref()),
-        (
-            "pinsvcapi",
-            config.pinsvcapi.basic_auth_credentials.as_ref(),
-        ),
-        ("ipfsproxy", Some(&config.ipfsproxy.basic_auth_credentials)),
-    ] {
-        for (user, password) in users.into_iter().flatten() {
-            if password.is_empty() {
-                let user = user.clone();
-                openings.push(Opening::EmptyPassword { api, user });
-            }
-        }
-    }
-    openings
 }
 
 pub(crate) fn needs_credentials(api: &HttpApi) -> bool {

@@ -114,10 +114,21 @@ fn issued_jwt_matches_go_and_authenticates() {
         token("user"),
         "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJ1c2VyIn0.l5OzH8D-jhBGpWOaTICi65_Njdgq78TV6t_z-5JymtQ"
     );
-    for name in ["user", "other", "empty", "名"] {
+    for name in ["user", "other", "名"] {
         let line = format!("bEaReR {}", token(name));
         assert_eq!(user(line.as_bytes()).as_deref(), Ok(name));
     }
+}
+
+#[test]
+fn jwt_of_a_user_with_an_empty_password_is_refused() {
+    let issuer = User {
+        name: "empty".to_owned(),
+        credentials: Arc::new(credentials()),
+    };
+    let line = format!("Bearer {}", issuer.token());
+
+    assert_eq!(user(line.as_bytes()), Err(Refusal::BadToken));
 }
 
 #[test]

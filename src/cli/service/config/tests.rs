@@ -144,10 +144,6 @@ fn refused_change_writes_nothing_and_says_why() {
             "require_token",
         ),
         ("cluster.secret ", "--force"),
-        (
-            r#"--json api.restapi.basic_auth_credentials {"ann":""}"#,
-            "empty password",
-        ),
     ] {
         let error = peer.set(pairs).unwrap_err();
         assert!(error.contains(expected), "{pairs}: {error}");
