@@ -19,7 +19,13 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
     tracing::info!(target: "config", "loading configuration from {shown}");
 
     let unreachable = |reason: reqwest::Error| {
-        tracing::error!(target: "config", "{} for {shown}", reason.without_url());
+        let reason = reason.without_url();
+        let mut cause: &dyn std::error::Error = &reason;
+        while let Some(inner) = cause.source() {
+            cause = inner;
+        }
+
+        tracing::error!(target: "config", "{reason} for {shown}: {cause}");
         Error::Fetch(url.to_owned())
     };
     let client = cluster_outbound::client_builder()

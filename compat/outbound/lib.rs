@@ -1,38 +1,103 @@
 //! Builds the HTTP clients for outside URLs, and decides which requests use a forward proxy.
 //!
 //! The proxy comes from environment variables. As in Go's `net/http`, a request for this machine
-//! never goes to the proxy, which could not deliver it and must not see its credentials.
+//! never goes to the proxy, which could not deliver it and must not see its credentials. A request
+//! whose proxy is invalid fails, and is never sent directly.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, ToSocketAddrs as _};
 
 use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
-use reqwest::{Client, ClientBuilder, Proxy};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::{Client, ClientBuilder, Proxy, Url};
 
 /// Returns a builder whose client follows the proxy variables of this process, also in redirects.
 pub fn client_builder() -> ClientBuilder {
     let rules = ProxyRules::from_env(&|name| std::env::var(name).ok());
-    let proxy = Proxy::custom(move |url| {
+
+    let mut builder = Client::builder();
+    let invalid: Vec<InvalidProxy> = rules.proxies().filter_map(Result::err).collect();
+    if !invalid.is_empty() {
+        builder = builder.dns_resolver(RefusingResolver(invalid));
+    }
+
+    builder.proxy(Proxy::custom(move |url| {
         let target = url.as_str().parse().ok()?;
-        rules.proxy_for(&target).map(with_remote_lookup)
-    });
-    Client::builder().proxy(proxy)
+        Some(match rules.proxy_for(&target)? {
+            Ok(proxy) => proxy.to_owned(),
+            Err(invalid) => format!("http://{}", invalid.placeholder_host()),
+        })
+    }))
 }
 
-/// Lets a SOCKS 5 proxy resolve the names, as Go does. Desktops write `socks://` for such a proxy.
-fn with_remote_lookup(proxy: &str) -> String {
-    match proxy.split_once("://") {
-        Some(("socks" | "socks5", rest)) => format!("socks5h://{rest}"),
-        _ => proxy.to_owned(),
+/// A proxy setting that cannot be used. Its value is left out, because it may contain a password.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "invalid proxy address in {variable}; write it as http://HOST:PORT or socks5://HOST:PORT, and \
+     percent-encode a user name and password"
+)]
+pub struct InvalidProxy {
+    variable: &'static str,
+}
+
+impl InvalidProxy {
+    /// Returns the host name that stands for this proxy in [`RefusingResolver`].
+    fn placeholder_host(self) -> String {
+        format!("{}.invalid", self.variable.to_lowercase())
     }
 }
+
+/// Fails the requests for invalid proxies. reqwest's choice of a proxy cannot return an error, so
+/// such a request gets a placeholder, whose lookup does.
+struct RefusingResolver(Vec<InvalidProxy>);
+
+impl Resolve for RefusingResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        let host = name.as_str().to_owned();
+        let mut proxies = self.0.iter().copied();
+        let invalid = proxies.find(|proxy| proxy.placeholder_host() == host);
+
+        Box::pin(async move {
+            if let Some(invalid) = invalid {
+                return Err(invalid.into());
+            }
+
+            let lookup = tokio::task::spawn_blocking(move || (host, 0).to_socket_addrs());
+            let addrs: Addrs = Box::new(lookup.await??);
+            Ok(addrs)
+        })
+    }
+}
+
+/// Returns the value of `variable` as a URL that reqwest will use. It would silently ignore some
+/// others.
+pub fn parse_proxy(variable: &'static str, value: &str) -> Result<String, InvalidProxy> {
+    let invalid = InvalidProxy { variable };
+
+    // As in Go, a SOCKS 5 proxy resolves the names. Desktops write `socks://` for such a proxy.
+    let text = match value.split_once("://") {
+        Some(("socks" | "socks5", rest)) => format!("socks5h://{rest}"),
+        Some(_) => value.to_owned(),
+        None => format!("http://{value}"),
+    };
+    let url = Url::parse(&text).map_err(|_| invalid)?;
+
+    let is_supported = Matcher::builder().all(url.as_str()).build_strict().is_ok();
+    if !is_supported || !url.has_host() {
+        return Err(invalid);
+    }
+    Ok(url.into())
+}
+
+/// The URL in a proxy variable, if the variable is set.
+type Setting = Option<Result<String, InvalidProxy>>;
 
 /// The values of the proxy variables. They may contain passwords.
 #[derive(Clone)]
 pub struct ProxyRules {
-    http: Option<String>,
-    https: Option<String>,
-    all: Option<String>,
+    http: Setting,
+    https: Setting,
+    all: Setting,
     no_proxy: String,
 }
 
@@ -44,40 +109,44 @@ impl ProxyRules {
             values.into_iter().flatten().find(|text| !text.is_empty())
         };
 
+        let proxy = |name: &'static str| variable(name).map(|value| parse_proxy(name, &value));
+
         // A CGI program gets the `Proxy` header of its client in `HTTP_PROXY`.
         let is_cgi = env("REQUEST_METHOD").is_some();
         Self {
-            http: variable("HTTP_PROXY").filter(|_| !is_cgi),
-            https: variable("HTTPS_PROXY"),
-            all: variable("ALL_PROXY"),
+            http: proxy("HTTP_PROXY").filter(|_| !is_cgi),
+            https: proxy("HTTPS_PROXY"),
+            all: proxy("ALL_PROXY"),
             no_proxy: variable("NO_PROXY").unwrap_or_default(),
         }
     }
 
-    /// Returns whether any proxy is set.
-    pub const fn has_proxy(&self) -> bool {
-        self.http.is_some() || self.https.is_some() || self.all.is_some()
+    /// Returns every proxy that is set.
+    pub fn proxies(&self) -> impl Iterator<Item = Result<&str, InvalidProxy>> {
+        [&self.http, &self.https, &self.all]
+            .into_iter()
+            .filter_map(url_of)
     }
 
     /// Returns the proxy for a URL. Beyond Go's rules, this follows curl in two points: `ALL_PROXY`
     /// applies, and `.example.org` in `NO_PROXY` also excludes `example.org`.
-    pub fn proxy_for(&self, target: &Uri) -> Option<&str> {
+    pub fn proxy_for(&self, target: &Uri) -> Option<Result<&str, InvalidProxy>> {
         if self.is_exempt(target) || is_listed(target, &self.no_proxy) {
             return None;
         }
-        self.of_scheme(target).or(self.all.as_deref())
+        self.of_scheme(target).or(url_of(&self.all))
     }
 
     /// Returns the proxy that Go would use for a URL. Go: `golang.org/x/net/http/httpproxy`.
-    pub fn go_proxy_for(&self, target: &Uri) -> Option<&str> {
+    pub fn go_proxy_for(&self, target: &Uri) -> Option<Result<&str, InvalidProxy>> {
         self.of_scheme(target).filter(|_| !self.is_exempt(target))
     }
 
-    fn of_scheme(&self, target: &Uri) -> Option<&str> {
+    fn of_scheme(&self, target: &Uri) -> Option<Result<&str, InvalidProxy>> {
         if is_https(target) {
-            self.https.as_deref()
+            url_of(&self.https)
         } else {
-            self.http.as_deref()
+            url_of(&self.http)
         }
     }
 
@@ -101,6 +170,11 @@ impl std::fmt::Debug for ProxyRules {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("ProxyRules").finish_non_exhaustive()
     }
+}
+
+fn url_of(setting: &Setting) -> Option<Result<&str, InvalidProxy>> {
+    let parsed = setting.as_ref()?;
+    Some(parsed.as_deref().map_err(|invalid| *invalid))
 }
 
 fn is_https(target: &Uri) -> bool {
@@ -161,7 +235,8 @@ mod tests {
             let (_, value) = variables.iter().find(|(name, _)| *name == wanted)?;
             Some((*value).to_owned())
         });
-        rules.proxy_for(&url.parse().unwrap()).map(str::to_owned)
+        let proxy = rules.proxy_for(&url.parse().unwrap())?;
+        Some(proxy.unwrap().to_owned())
     }
 
     #[test]
@@ -189,8 +264,14 @@ mod tests {
     fn variable_of_the_scheme_comes_first() {
         let variables = [("https_proxy", "secure"), ("ALL_PROXY", "any")];
 
-        assert_eq!(proxy_for("https://a.test", &variables).unwrap(), "secure");
-        assert_eq!(proxy_for("http://a.test", &variables).unwrap(), "any");
+        assert_eq!(
+            proxy_for("https://a.test", &variables).unwrap(),
+            "http://secure/"
+        );
+        assert_eq!(
+            proxy_for("http://a.test", &variables).unwrap(),
+            "http://any/"
+        );
         assert_eq!(proxy_for("http://a.test", &variables[..1]), None);
     }
 }

@@ -1,12 +1,15 @@
 //! Applies the proxy rules of all other requests to those of the S3 client.
 //!
 //! That client builds its own HTTP clients, from many `AWS_*` settings. They would send even a
-//! request for this machine to the proxy.
+//! request for this machine to the proxy, and bypass a proxy whose address is invalid.
+
+use std::collections::HashMap;
 
 use async_trait::async_trait;
-use cluster_outbound::ProxyRules;
+use cluster_outbound::{ProxyRules, parse_proxy};
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    ReqwestConnector,
 };
 use object_store::{ClientConfigKey, ClientOptions};
 
@@ -14,19 +17,40 @@ use object_store::{ClientConfigKey, ClientOptions};
 #[derive(Debug)]
 pub(crate) struct Connector(pub(crate) ProxyRules);
 
-#[derive(Debug)]
 struct Clients {
     rules: ProxyRules,
-    proxied: HttpClient,
+    /// A client for the URL of each valid proxy of the rules.
+    proxied: HashMap<String, HttpClient>,
     direct: HttpClient,
+}
+
+impl std::fmt::Debug for Clients {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // The URLs may contain passwords.
+        formatter.debug_struct("Clients").finish_non_exhaustive()
+    }
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let connector = ReqwestConnector::default();
-        let own_proxy = options.get_config_value(&ClientConfigKey::ProxyUrl);
-        if own_proxy.is_some() || !self.0.has_proxy() {
+        if let Some(own_proxy) = options.get_config_value(&ClientConfigKey::ProxyUrl) {
+            parse_proxy("AWS_PROXY_URL", &own_proxy).map_err(|cause| {
+                object_store::Error::Generic {
+                    store: "S3",
+                    source: cause.into(),
+                }
+            })?;
             return connector.connect(options);
+        }
+        if self.0.proxies().next().is_none() {
+            return connector.connect(options);
+        }
+
+        let mut proxied = HashMap::new();
+        for url in self.0.proxies().flatten() {
+            let client = connector.connect(&options.clone().with_proxy_url(url))?;
+            proxied.insert(url.to_owned(), client);
         }
 
         // Only another proxy turns off that of the environment. This one applies to no host.
@@ -36,7 +60,7 @@ impl HttpConnector for Connector {
             .with_proxy_excludes("*,0.0.0.0/0,::/0");
         Ok(HttpClient::new(Clients {
             rules: self.0.clone(),
-            proxied: connector.connect(options)?,
+            proxied,
             direct: connector.connect(&direct)?,
         }))
     }
@@ -45,9 +69,11 @@ impl HttpConnector for Connector {
 #[async_trait]
 impl HttpService for Clients {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        match self.rules.proxy_for(request.uri()) {
-            Some(_) => self.proxied.execute(request).await,
-            None => self.direct.execute(request).await,
-        }
+        let client = match self.rules.proxy_for(request.uri()) {
+            None => &self.direct,
+            Some(Ok(url)) => &self.proxied[url],
+            Some(Err(cause)) => return Err(HttpError::new(HttpErrorKind::InvalidRequest, cause)),
+        };
+        client.execute(request).await
     }
 }

@@ -5,7 +5,17 @@ use cluster_http::dial::Endpoint;
 use cluster_outbound::ProxyRules;
 use http::{HeaderValue, Uri};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
-use tracing::warn;
+
+/// `HTTP_PROXY` applies to the daemon, but names no proxy that this client can use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "invalid proxy address in HTTP_PROXY; write it as http://HOST:PORT, or add the IPFS daemon's \
+     host to NO_PROXY"
+)]
+pub(super) struct UnusableProxy;
+
+/// The proxy through which the daemon is reached, if there is one.
+pub(super) type ProxyChoice = Option<Result<HttpProxy, UnusableProxy>>;
 
 /// A forward proxy, which receives requests with absolute URLs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,27 +28,23 @@ pub(super) struct HttpProxy {
 impl HttpProxy {
     /// Returns the proxy in `HTTP_PROXY`, unless `NO_PROXY` excludes the daemon. A daemon on a
     /// loopback address or a Unix socket is always contacted directly.
-    pub(super) fn of(daemon: &Endpoint, env: impl Fn(&str) -> Option<String>) -> Option<Self> {
+    pub(super) fn of(daemon: &Endpoint, env: impl Fn(&str) -> Option<String>) -> ProxyChoice {
         if matches!(daemon, Endpoint::Unix(_)) {
             return None;
         }
 
         let target: Uri = format!("http://{}/", daemon.authority()).parse().ok()?;
         let rules = ProxyRules::from_env(&env);
-        let proxy = rules.go_proxy_for(&target)?;
+        let Ok(proxy) = rules.go_proxy_for(&target)? else {
+            return Some(Err(UnusableProxy));
+        };
 
         let found = Matcher::builder()
             .http(proxy)
             .build_lossy()
             .intercept(&target);
         let parsed = found.as_ref().and_then(Self::from_intercept);
-        if parsed.is_none() {
-            warn!(
-                target: "ipfshttp",
-                "HTTP_PROXY is not the URL of an HTTP proxy; the IPFS daemon is asked directly"
-            );
-        }
-        parsed
+        Some(parsed.ok_or(UnusableProxy))
     }
 
     fn from_intercept(found: &Intercept) -> Option<Self> {
@@ -113,7 +119,7 @@ mod tests {
             "no_proxy" => Some("inside".to_owned()),
             _ => None,
         };
-        let proxy = HttpProxy::of(&daemon("kubo"), env).unwrap();
+        let proxy = HttpProxy::of(&daemon("kubo"), env).unwrap().unwrap();
         assert_eq!(proxy.endpoint, Endpoint::Name("proxy".into(), 3128, None));
         assert_eq!(proxy.authorization.unwrap(), "Basic dXNAZXI6cGFzcw==");
         assert_eq!(HttpProxy::of(&daemon("inside"), env), None);
@@ -125,9 +131,11 @@ mod tests {
             })
         };
         assert_eq!(
-            with("proxy:8080").unwrap().endpoint,
+            with("proxy:8080").unwrap().unwrap().endpoint,
             Endpoint::Name("proxy".into(), 8080, None)
         );
-        assert_eq!(with("socks5://proxy:1080"), None);
+        for unusable in ["socks5://proxy:1080", "http://proxy:port"] {
+            assert_eq!(with(unusable), Some(Err(UnusableProxy)));
+        }
     }
 }

@@ -83,7 +83,7 @@ pub use self::durability::{Disconnection, Synced, is_inline_leaf};
 pub use self::frontier::Frontier;
 pub use self::gc_lock::GcLock;
 pub use self::hashing::AnyCid;
-use self::http_proxy::HttpProxy;
+use self::http_proxy::{HttpProxy, ProxyChoice};
 pub use self::in_process::{InProcessBody, InProcessDaemon};
 pub use self::link::Link;
 pub use self::link_fault::LinkFault;
@@ -367,7 +367,7 @@ impl Client {
 
     fn with_endpoint(
         address: Endpoint,
-        proxy: Option<HttpProxy>,
+        proxy: ProxyChoice,
         options: Options,
     ) -> Result<Self, Error> {
         let durability = Durability::new(proxy.is_none().then(|| address.clone()));

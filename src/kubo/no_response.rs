@@ -9,6 +9,7 @@ use std::sync::Arc;
 use cluster_http::client;
 use http::Method;
 
+use super::http_proxy::UnusableProxy;
 use super::request::MAX_REDIRECTS;
 use super::{Cause, Error};
 
@@ -24,6 +25,9 @@ pub(super) enum NoResponse {
     /// The connection to the HTTP proxy could not be made.
     #[error("proxyconnect tcp: {0}")]
     ProxyConnect(client::Error),
+    /// The request was not sent, because it would have bypassed the HTTP proxy.
+    #[error("{0}")]
+    Proxy(UnusableProxy),
     /// Another request could not connect while this one waited for the rate limiter.
     #[error("{0}")]
     OtherRequestFailed(Arc<str>),

@@ -21,7 +21,7 @@ use http::{HeaderValue, Method, Request, Response, Uri};
 use tokio::time::Instant;
 use tracing::{debug, error};
 
-use super::http_proxy::HttpProxy;
+use super::http_proxy::ProxyChoice;
 use super::no_response::{BadRedirect, NoResponse};
 use super::reply::{Body, Reply};
 use super::throttle::{PAUSE, Throttle};
@@ -103,7 +103,7 @@ pub(super) struct Kind {
 pub(super) struct Daemon {
     /// Connections to the daemon, or to the HTTP proxy if there is one.
     server: Client<Outgoing>,
-    proxy: Option<HttpProxy>,
+    proxy: ProxyChoice,
     /// Takes the place of `server` in a simulation.
     pub(super) in_process: OnceLock<Arc<dyn InProcessDaemon>>,
     is_unix: bool,
@@ -167,7 +167,7 @@ impl Target {
 impl Daemon {
     pub(super) fn new(
         address: Endpoint,
-        proxy: Option<HttpProxy>,
+        proxy: ProxyChoice,
         auth: &ApiAuth,
     ) -> Result<Self, Error> {
         let is_unix = matches!(address, Endpoint::Unix(_));
@@ -193,8 +193,8 @@ impl Daemon {
         }
 
         let endpoint = match &proxy {
-            Some(proxy) => proxy.endpoint.clone(),
-            None => address,
+            Some(Ok(proxy)) => proxy.endpoint.clone(),
+            Some(Err(_)) | None => address,
         };
         Ok(Self {
             server: Client::with_bodies(endpoint),
@@ -522,7 +522,7 @@ impl Daemon {
             headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         }
 
-        if is_for_daemon && let Some(proxy) = &self.proxy {
+        if is_for_daemon && let Some(Ok(proxy)) = &self.proxy {
             if let Some(authorization) = &proxy.authorization {
                 headers.insert(PROXY_AUTHORIZATION, authorization.clone());
             }
@@ -539,6 +539,10 @@ impl Daemon {
         target: &Target,
         request: Request<Outgoing>,
     ) -> Result<RawResponse, NoResponse> {
+        if let Some(Err(unusable)) = &self.proxy {
+            return Err(NoResponse::Proxy(*unusable));
+        }
+
         if let Some(other_host) = &target.other_host {
             let server = Client::with_bodies(other_host.clone());
             return server.send_as_is(request).await.map_err(NoResponse::Http);

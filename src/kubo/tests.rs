@@ -268,6 +268,19 @@ async fn redirects_are_followed_ten_times() {
 }
 
 #[tokio::test]
+async fn unusable_http_proxy_is_not_bypassed() {
+    let (daemon, _) = fake().await;
+    let address = endpoint(&parse_multiaddr(daemon.multiaddr()).unwrap()).unwrap();
+    let route = Some(Err(http_proxy::UnusableProxy));
+    let client = Client::with_endpoint(address, route, options(&daemon)).unwrap();
+
+    let failure = client.id().await.unwrap_err().to_string();
+
+    assert!(failure.contains("HTTP_PROXY"), "{failure}");
+    assert!(daemon.requests().is_empty());
+}
+
+#[tokio::test]
 async fn http_proxy_receives_absolute_urls() {
     let (proxy, _) = fake().await;
     let body = format!("{{\"ID\":\"{PEER_ID}\"}}");
@@ -289,7 +302,7 @@ async fn http_proxy_receives_absolute_urls() {
     };
     let client = Client::with_endpoint(
         Endpoint::Name("kubo.example".into(), 5001, None),
-        Some(before),
+        Some(Ok(before)),
         options(&proxy),
     )
     .unwrap();

@@ -1,6 +1,6 @@
 //! Tests which requests go to the proxy in `http_proxy`.
 
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::testing::wait::within;
@@ -9,25 +9,31 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
-/// Runs ctl with `URL` standing for a server at `host`. Returns whether the proxy is contacted.
-async fn uses_proxy(peer: &Peer, arguments: &str, host: &str) -> bool {
-    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{host}:{}", server.local_addr().unwrap().port());
-
+/// Runs ctl with `URL` standing for `url`, and with `proxy` in `http_proxy`.
+async fn run_ctl(peer: &Peer, arguments: &str, url: &str, proxy: &str) -> Output {
     let process = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"))
         .arg(format!("--host=/unix{}", peer.path("rest").display()))
-        .args(arguments.replace("URL", &url).split(' '))
+        .args(arguments.replace("URL", url).split(' '))
         .env_clear()
-        .env("http_proxy", proxy.local_addr().unwrap().to_string())
-        .env("AWS_ENDPOINT_URL", &url)
+        .env("http_proxy", proxy)
+        .env("AWS_ENDPOINT_URL", url)
         .envs([
-            ("AWS_ACCESS_KEY_ID", "id"),
+            ("AWS_ACCESS_KEY_ID", "AKIATEST"),
             ("AWS_SECRET_ACCESS_KEY", "key"),
         ])
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
+    process.await.unwrap()
+}
+
+/// Runs ctl with `URL` standing for a server at `host`. Returns whether the proxy is contacted.
+async fn uses_proxy(peer: &Peer, arguments: &str, host: &str) -> bool {
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{host}:{}", server.local_addr().unwrap().port());
+    let proxy_address = proxy.local_addr().unwrap().to_string();
+    let process = run_ctl(peer, arguments, &url, &proxy_address);
 
     tokio::select! {
         _ = proxy.accept() => true,
@@ -69,6 +75,38 @@ async fn ctl_reaches_its_peer_without_the_proxy() {
 
     // This address leads to this machine, but is not a loopback address.
     assert!(!uses_proxy(&peer, "--host URL id", "0.0.0.0").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_fails_if_its_proxy_is_invalid() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+
+    for arguments in [
+        "add URL/file",
+        "pin import --kubo URL",
+        "archive ls s3://bucket",
+    ] {
+        for proxy in ["http://ann:hunter2#@127.0.0.1:1", "ftp://127.0.0.1:1"] {
+            // The first address leads to this machine, but is not a loopback address.
+            for (host, is_exempt) in [("0.0.0.0", false), ("localhost", true)] {
+                let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+                let url = format!("http://{host}:{}", server.local_addr().unwrap().port());
+
+                tokio::select! {
+                    _ = server.accept() => assert!(is_exempt, "{arguments} bypasses {proxy}"),
+                    output = within(arguments, run_ctl(&peer, arguments, &url, proxy)) => {
+                        let text = [&output.stdout[..], &output.stderr].concat();
+                        let text = String::from_utf8_lossy(&text);
+                        assert!(!is_exempt && !output.status.success(), "{text}");
+                        assert!(text.contains("invalid proxy address in HTTP_PROXY"), "{text}");
+                        assert!(!text.contains("hunter2"), "{text}");
+                    }
+                }
+            }
+        }
+    }
 }
 
 /// Accepts one SOCKS 5 request, plays the web server itself, and returns the requested host name.
