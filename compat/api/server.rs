@@ -2,8 +2,8 @@
 //! listeners.
 //!
 //! ```text
-//!  listeners ─ TLS ─ conn ── log ── hosts ── guard ── cors ── redirects ── routes ── origin ── Site::answer
-//!                                   403      401, 403         307, 301     404, 405  403       configured headers
+//!  listeners ─ TLS ─ conn ── log ── hosts ── wildcard ── guard ── cors ── redirects ── routes ── origin ── Site::answer
+//!                                   403      403         401, 403         307, 301     404, 405  403       configured headers
 //! ```
 //!
 //! The REST API and the pinning service differ only in their routes, handlers and error format,
@@ -26,12 +26,13 @@ use cluster_types::go::query::Query;
 use cluster_types::{Multiaddr, Scope};
 use futures::Stream;
 use futures::future::{BoxFuture, FutureExt, join_all};
+use http::header::ACCESS_CONTROL_REQUEST_METHOD;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::access::{self, Caller, Guard, OwnRoutes, Permission, Reject};
+use super::access::{self, Caller, Guard, OwnRoutes, Permission, Reject, Wildcard};
 use crate::ClusterApi;
 use crate::acknowledgement::{self, Notice};
 
@@ -335,9 +336,11 @@ fn handler<E: Copy + Send + Sync>(
     let first_added = site
         .routes
         .iter()
-        .position(|(_, pattern, _)| *pattern == FIRST_ADDED);
+        .position(|(_, pattern, _)| *pattern == FIRST_ADDED)
+        .unwrap_or(site.routes.len());
+    let added = Arc::new(AddedRoutes::new(site.routes, first_added));
     let router = Router {
-        mux: Mux::new(routes).with_additions_from(first_added.unwrap_or(site.routes.len())),
+        mux: Mux::new(routes).with_additions_from(first_added),
         answer: site.answer,
         document: site.document,
         custom,
@@ -356,19 +359,71 @@ fn handler<E: Copy + Send + Sync>(
         }
     };
 
+    let is_open = guard.is_open();
+    let wildcard_of = {
+        let added = Arc::clone(&added);
+        move |request: &Request| {
+            if added.contains(request) {
+                Wildcard::NoOrigin
+            } else {
+                Wildcard::on_go_route(is_open)
+            }
+        }
+    };
+
+    // PowerShell scripts for Go's routes have a browser's agent, so it counts only on the others.
+    let may_be_rebound = move |request: &Request| {
+        let is_browser = access::has_origin(request)
+            || (access::has_browser_agent(request) && added.contains(request));
+        is_open && is_browser
+    };
+
     // Each layer wraps the ones above it, so a request passes them from the bottom up.
     let handler = crate::admission::layer(
         Arc::new(move |request, _| router.route(request)),
         admission,
         error,
     );
-    let handler = cors.shared_layer(handler);
+    let handler = Arc::clone(&cors).shared_layer(handler);
     let handler = guard.layer(handler, permission_of, Arc::clone(&reject));
+    let handler = access::wildcard_layer(handler, config, cors, wildcard_of, Arc::clone(&reject));
     let handler = match site.front {
         None => handler,
         Some(front) => front(handler),
     };
-    access::host_layer(handler, &config.allowed_hosts, reject)
+    let hosts = &config.allowed_hosts;
+    access::host_layer(handler, config.key, hosts, may_be_rebound, reject)
+}
+
+/// Recognises the requests for the routes that Go lacks, and for the web UI.
+struct AddedRoutes(Mux<bool>);
+
+impl AddedRoutes {
+    fn new<E>(routes: &[(&'static str, &'static str, E)], first_added: usize) -> Self {
+        let routes = routes.iter().enumerate();
+        Self(Mux::new(routes.map(|(at, &(method, pattern, _))| Route {
+            method,
+            pattern,
+            target: at >= first_added,
+        })))
+    }
+
+    /// A preflight counts as the request that it announces.
+    fn contains(&self, request: &Request) -> bool {
+        let path = mux::decoded_path(request.uri());
+        if path.starts_with(b"/ui/") {
+            return true;
+        }
+
+        let mut method = request.method().clone();
+        if method == Method::OPTIONS
+            && let Some(announced) = request.headers().get(ACCESS_CONTROL_REQUEST_METHOD)
+            && let Ok(announced) = Method::from_bytes(announced.as_bytes())
+        {
+            method = announced;
+        }
+        matches!(self.0.find(&method, &path), Found::Route(true, _))
+    }
 }
 
 fn cors_options(config: &HttpApi) -> CorsOptions {

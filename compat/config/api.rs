@@ -79,7 +79,7 @@ pub struct HttpApi {
     /// Whether anonymous callers are refused even without `basic_auth_credentials`. Default false.
     pub require_token: bool,
     /// Host names that requests may use, besides IP addresses and `localhost`. Default empty, which
-    /// allows every name.
+    /// allows every name, except for browsers on an API without credentials.
     pub allowed_hosts: Vec<String>,
 }
 

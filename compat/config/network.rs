@@ -78,11 +78,11 @@ section! {
         /// empty.
         pub denylists: Vec<String> = Vec::new() => "Denylists" IfPresent unless_default;
         /// Origins of the web pages that may read the gateway's responses, or `none`. Default
-        /// empty, which allows all.
+        /// empty, which allows all on a public node, and none on a private one.
         pub gateway_allowed_origins: Vec<String> = Vec::new() => "GatewayAllowedOrigins" IfPresent unless_default;
         /// Host names that requests to the gateway may use, besides IP addresses, `localhost` and
         /// the hosts of `public_gateways`, `dnslinks` and `names.hosts`. Default empty, which
-        /// allows every name.
+        /// allows every name, except for browsers on a private node.
         pub gateway_allowed_hosts: Vec<String> = Vec::new() => "GatewayAllowedHosts" IfPresent unless_default;
         /// Domain suffixes, each with the URL of the DNS-over-HTTPS service for its DNSLink
         /// records, or `system`. The suffix `.` covers all domains. Default empty, which leaves

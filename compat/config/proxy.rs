@@ -65,7 +65,7 @@ section! {
         /// decision to the IPFS daemon.
         pub cors_allowed_origins: Vec<String> = Vec::new() => "CORSAllowedOrigins" Plain omit_empty;
         /// Host names that requests may use, besides IP addresses and `localhost`. Default empty,
-        /// which allows every name.
+        /// which allows every name, except for browsers on a proxy without credentials.
         pub allowed_hosts: Vec<String> = Vec::new() => "AllowedHosts" Plain omit_empty;
         /// `kubo` makes the proxy answer like one Kubo daemon. Default empty, which answers like
         /// the Go implementation.

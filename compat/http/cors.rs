@@ -238,10 +238,11 @@ impl Cors {
 
     /// Returns whether a web page from `origin` is allowed.
     pub fn allows_origin(&self, origin: &HeaderValue) -> bool {
-        if self.all_origins {
-            return true;
-        }
+        self.all_origins || self.names_origin(origin)
+    }
 
+    /// Returns whether an entry other than `*` matches `origin`.
+    pub fn names_origin(&self, origin: &HeaderValue) -> bool {
         let origin = String::from_utf8_lossy(origin.as_bytes()).to_lowercase();
         self.origins.contains(&origin)
             || self.patterns.iter().any(|(before, after)| {

@@ -13,7 +13,7 @@ use cluster_http::respond::Response;
 use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
 use cluster_types::{ContentPath, excerpt, parse_content_path};
-use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ORIGIN};
 use http::{HeaderValue, Method};
 use http_body::Body as _;
 use percent_encoding::percent_decode_str;
@@ -60,6 +60,8 @@ async fn convert(form: Request) -> Result<Request, Failure> {
     head.extensions.remove::<RawTarget>();
     head.headers.remove(CONTENT_LENGTH);
     head.headers.remove(CONTENT_TYPE);
+    // A navigation needs no CORS, and the web UI's referrer policy makes its origin `null`.
+    head.headers.remove(ORIGIN);
 
     if fields.contains("authorization") {
         let value = HeaderValue::try_from(fields.get("authorization"));

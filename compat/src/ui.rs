@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use cluster_http::conn::{Handler, Request};
 use cluster_http::respond::{self, Body, Response};
-use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, LOCATION, VARY};
+use http::header::{
+    ACCEPT, ACCESS_CONTROL_ALLOW_ORIGIN, CACHE_CONTROL, CONTENT_TYPE, LOCATION, VARY,
+};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
 /// URL prefix of the web UI.
@@ -116,10 +118,14 @@ pub(super) fn layer(handler: Handler) -> Handler {
 
         let handler = Arc::clone(&handler);
         Box::pin(async move {
-            match cluster_rest::download::request_of(request).await {
+            let mut response = match cluster_rest::download::request_of(request).await {
                 Ok(request) => handler(request, peer).await,
                 Err(response) => *response,
-            }
+            };
+
+            // Any page can send the form, and a configured header would let it read the file.
+            response.headers_mut().remove(ACCESS_CONTROL_ALLOW_ORIGIN);
+            response
         })
     })
 }

@@ -128,6 +128,8 @@ pub(super) fn handler(core: Arc<Core>, audience: Audience) -> Handler {
         &core.config,
         &core.network,
         core.names.links().published(),
+        // Sites are published for everybody.
+        core.has_swarm_key && audience == Audience::Everything,
     ));
     let router = routing::Router::new(Arc::clone(&core));
 

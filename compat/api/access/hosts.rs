@@ -3,6 +3,9 @@
 //! A web page can point its own domain at this machine, and is then same-origin with the API. Its
 //! requests still carry that domain in the `Host` header. An IP address or `localhost` cannot be
 //! rebound, so these are always allowed.
+//!
+//! If no names are listed, as in Go's configuration, scripts may use any name. Only browsers are
+//! checked then, and only on an API without credentials.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -10,32 +13,53 @@ use std::sync::Arc;
 use super::{Refusal, Reject};
 use cluster_http::conn::{Handler, PeerAddr, Request};
 use cluster_types::go::quote::quote;
-use http::header::HOST;
+use http::header::{HOST, ORIGIN, USER_AGENT};
 use http::uri::Authority;
 
-/// Wraps `handler` to refuse TCP requests whose host is not in `allowed`. An empty list allows
-/// every host.
-pub fn host_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler {
-    if allowed.is_empty() {
-        return handler;
-    }
-
+/// Wraps `handler` to refuse TCP requests whose host is not in `allowed`. With an empty list, only
+/// the requests for which `may_be_rebound` is true are checked. `section` is the API's name in the
+/// configuration.
+pub fn host_layer(
+    handler: Handler,
+    section: &'static str,
+    allowed: &[String],
+    may_be_rebound: impl Fn(&Request) -> bool + Send + Sync + 'static,
+    reject: Reject,
+) -> Handler {
     let allowed: Vec<String> = allowed
         .iter()
         .map(|host| host.to_ascii_lowercase())
         .collect();
+
     Arc::new(move |request, peer| {
+        if allowed.is_empty() && !may_be_rebound(&request) {
+            return handler(request, peer);
+        }
+
         let host = requested_host(&request);
         if !matches!(peer, PeerAddr::Ip(_)) || is_host_allowed(&host, &allowed) {
             return handler(request, peer);
         }
 
         let response = reject(Refusal::Forbidden(format!(
-            "the host {} is not in allowed_hosts",
+            "the host {} is not in allowed_hosts; use an IP address, or add the name to \
+             api.{section}.allowed_hosts",
             quote(&host)
         )));
         Box::pin(async move { response })
     })
+}
+
+/// Returns whether a request has `Origin`. Browsers send it with every write, but not when a page
+/// reads from its own origin.
+pub fn has_origin(request: &Request) -> bool {
+    request.headers().contains_key(ORIGIN)
+}
+
+/// Returns whether a request has a browser's user agent. PowerShell has one too.
+pub fn has_browser_agent(request: &Request) -> bool {
+    let agent = request.headers().get(USER_AGENT);
+    agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
 }
 
 /// Returns the host that a request names in its target or its `Host` header, in lower case.

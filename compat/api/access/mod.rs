@@ -26,6 +26,7 @@ mod hosts;
 mod origins;
 mod own;
 mod refusal;
+mod wildcard;
 
 use std::sync::Arc;
 
@@ -46,11 +47,13 @@ use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
 pub use self::commands::{command_scope, rpc_commands, rpc_permission, rpc_refusal};
-pub use self::hosts::host_layer;
+pub use self::hosts::{has_browser_agent, has_origin, host_layer};
 pub use self::hosts::{is_host_allowed, is_host_well_formed, requested_host};
 pub use self::origins::is_cross_origin;
 pub(crate) use self::origins::refuse_cross_origin_writes;
 pub use self::own::OwnRoutes;
+pub(crate) use self::wildcard::wildcard_layer;
+pub use self::wildcard::{Wildcard, origin_refusal};
 use crate::{ClusterApi, Session};
 
 /// The permission that a route requires.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster_api::ClusterApi;
-use cluster_api::access::{self, Caller, Guard, Permission, Refusal, Reject, Secret};
+use cluster_api::access::{self, Caller, Guard, Permission, Reject, Secret, Wildcard};
 use cluster_api::admission;
 use cluster_api::auth::{self, Credentials};
 use cluster_config as config;
@@ -22,7 +22,6 @@ use cluster_http::conn::{Handler, PeerAddr, Request};
 use cluster_http::cors::{Cors, CorsOptions};
 use cluster_http::respond::{Body, Response};
 use cluster_types::Scope;
-use cluster_types::go::quote::quote;
 use futures::future::BoxFuture;
 use http::header::{
     ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION, CONTENT_LENGTH,
@@ -34,6 +33,9 @@ use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 use tracing::warn;
 
 use super::Daemon;
+
+/// The proxy's name in the configuration.
+const SECTION: &str = "ipfsproxy";
 
 /// The response headers that Kubo lets scripts read.
 const EXPOSED_HEADERS: [&str; 4] = [
@@ -97,8 +99,13 @@ pub(super) fn layer(
 
     let admitted = admission::layer(with_secret, admission, super::error::with_status);
     let handler = guard.layer(admitted, access::rpc_permission, Arc::clone(&reject));
-    let handler = origin_layer(handler, &config.cors_allowed_origins, Arc::clone(&reject));
-    access::host_layer(handler, &config.allowed_hosts, reject)
+    let origins = &config.cors_allowed_origins;
+    let wildcard = Wildcard::on_go_route(!is_guarded);
+    let handler = origin_layer(handler, origins, wildcard, Arc::clone(&reject));
+
+    let hosts = &config.allowed_hosts;
+    let may_be_rebound = move |request: &Request| !is_guarded && access::has_origin(request);
+    access::host_layer(handler, SECTION, hosts, may_be_rebound, reject)
 }
 
 /// Answers a preflight, which is the only request that is admitted without credentials. The daemon
@@ -143,7 +150,12 @@ fn reject(has_passwords: bool) -> Reject {
 
 /// Admits requests from the `allowed` origins and rejects other origins. If the list is empty, the
 /// daemon decides.
-fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler {
+fn origin_layer(
+    handler: Handler,
+    allowed: &[String],
+    wildcard: Wildcard,
+    reject: Reject,
+) -> Handler {
     if allowed.is_empty() {
         return handler;
     }
@@ -152,6 +164,9 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
         allowed_origins: allowed.to_vec(),
         ..CorsOptions::default()
     });
+    let is_allowed = move |origin: &HeaderValue| {
+        origins.names_origin(origin) || (origins.allows_all_origins() && wildcard.admits(origin))
+    };
     let cors = CorsLayer::new()
         .allow_origin(AllowOrigin::mirror_request())
         .allow_methods([Method::POST])
@@ -160,7 +175,7 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
 
     Arc::new(move |request, peer| {
         let origin = request.headers().get(ORIGIN);
-        if origin.is_some_and(|origin| origins.allows_origin(origin)) {
+        if origin.is_some_and(&is_allowed) {
             let handler = Arc::clone(&handler);
             let service = cors.layer(service_fn(move |request| {
                 handle_as_non_browser(request, peer.clone(), Arc::clone(&handler))
@@ -175,12 +190,8 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
             return handler(request, peer);
         }
 
-        let origin = quote(&String::from_utf8_lossy(
-            origin.map_or(b"null", HeaderValue::as_bytes),
-        ));
-        let response = reject(Refusal::Forbidden(format!(
-            "the origin {origin} is not in cors_allowed_origins"
-        )));
+        let origin = origin.cloned().unwrap_or(HeaderValue::from_static("null"));
+        let response = reject(access::origin_refusal(SECTION, &origin));
         Box::pin(async move { response })
     })
 }

@@ -1,6 +1,7 @@
 //! Tests of the three HTTP APIs, against a fake cluster and a fake daemon.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
+mod browsers;
 mod deviations;
 mod events;
 mod hostile;

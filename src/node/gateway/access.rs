@@ -7,13 +7,16 @@
 //! - It points its own domain at the machine (DNS rebinding). Only allowed hosts are served.
 //! - It links to an identity CID that contains its script, which then runs in the gateway's own
 //!   origin. If origins are restricted, such content is sandboxed.
+//!
+//! Empty lists allow everything on a public node, whose content anybody can fetch. On a private
+//! node they allow no origin, and no host name for browsers.
 
 use std::sync::Arc;
 
-use cluster_api::access::{is_host_allowed, requested_host};
+use cluster_api::access::{has_browser_agent, has_origin, is_host_allowed, requested_host};
 use cluster_config::{Embedded, NodeNetwork};
 use cluster_http::conn::{Handler, PeerAddr, Request, boxed};
-use cluster_http::cors::{Cors, CorsOptions};
+use cluster_http::cors::{Cors, CorsOptions, NO_ORIGIN};
 use cluster_http::respond::Response;
 use cluster_types::go::quote::quote;
 use http::StatusCode;
@@ -30,10 +33,19 @@ use crate::names::published::PublishedHosts;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Inlined;
 
+/// The clients that need an allowed host name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HostCheck {
+    Nobody,
+    Browsers,
+    Everybody,
+}
+
 /// The hosts and origins that may use the gateway.
 pub(super) struct Access {
-    /// The allowed host names, in lower case. Empty allows all.
+    /// The allowed host names, in lower case.
     hosts: Vec<String>,
+    host_check: HostCheck,
     /// The hosts of `public_gateways`, which are always allowed.
     gateways: Hosts,
     origins: Cors,
@@ -44,17 +56,29 @@ impl Access {
         config: &Embedded,
         network: &NodeNetwork,
         published: &PublishedHosts,
+        is_private: bool,
     ) -> Self {
+        let host_check = if !network.gateway_allowed_hosts.is_empty() {
+            HostCheck::Everybody
+        } else if is_private {
+            HostCheck::Browsers
+        } else {
+            HostCheck::Nobody
+        };
+
         let mut hosts = network.gateway_allowed_hosts.clone();
-        if !hosts.is_empty() {
-            // Nobody can register a name below `localhost`.
-            hosts.push("*.localhost".to_owned());
-            hosts.extend(config.dnslinks.keys().chain(published.hosts()).cloned());
+        // Nobody can register a name below `localhost`.
+        hosts.push("*.localhost".to_owned());
+        hosts.extend(config.dnslinks.keys().chain(published.hosts()).cloned());
+
+        let mut allowed_origins = network.gateway_allowed_origins.clone();
+        if is_private && allowed_origins.is_empty() {
+            allowed_origins.push(NO_ORIGIN.to_owned());
         }
 
-        let allowed_origins = network.gateway_allowed_origins.clone();
         Self {
             hosts: hosts.iter().map(|host| host.to_ascii_lowercase()).collect(),
+            host_check,
             gateways: Hosts::new(config.known_gateways(), false),
             origins: Cors::new(&CorsOptions {
                 allowed_origins,
@@ -65,7 +89,7 @@ impl Access {
 
     /// Wraps a `handler` whose responses allow every origin.
     pub(super) fn layer(self: Arc<Self>, handler: Handler) -> Handler {
-        if self.hosts.is_empty() && self.origins.allows_all_origins() {
+        if self.host_check == HostCheck::Nobody && self.origins.allows_all_origins() {
             return handler;
         }
 
@@ -91,7 +115,12 @@ impl Access {
     /// Returns a host of the request that is not allowed. `X-Forwarded-Host` cannot replace the
     /// check of `Host`, because a rebound page can set it.
     fn refused_host(&self, request: &Request) -> Option<String> {
-        if self.hosts.is_empty() {
+        let is_checked = match self.host_check {
+            HostCheck::Nobody => false,
+            HostCheck::Browsers => has_origin(request) || has_browser_agent(request),
+            HostCheck::Everybody => true,
+        };
+        if !is_checked {
             return None;
         }
 

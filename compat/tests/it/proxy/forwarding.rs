@@ -66,7 +66,8 @@ async fn other_requests_are_forwarded_with_headers_bodies_and_trailers() {
         "{seen}"
     );
     assert!(
-        seen.contains("\nhost: x\n") && seen.contains("\nx-forwarded-for: 9.9.9.9, 127.0.0.1\n"),
+        seen.contains("\nhost: localhost\n")
+            && seen.contains("\nx-forwarded-for: 9.9.9.9, 127.0.0.1\n"),
         "{seen}"
     );
     assert!(

@@ -69,7 +69,7 @@ pub(crate) async fn send(
         format!("Content-Length: {}\r\n", body.len())
     };
     let head = format!(
-        "{method} {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}{length}\r\n"
+        "{method} {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}{length}\r\n"
     );
     let request = [head.as_bytes(), body].concat();
     let reply = tokio::time::timeout(LIMIT, golden::send(server.addr, &request)).await;

@@ -31,6 +31,30 @@ async fn default_cors_matches_recording() {
     replay("security/cors-default").await;
 }
 
+/// Go treats all origins alike, so its responses to a stranger are right for a page of this machine.
+#[tokio::test]
+async fn loopback_origin_gets_what_go_gives_to_every_origin() {
+    let mut servers = start_servers("security/cors-default").await;
+    let mut recording = Recording::load(&servers.path).unwrap();
+
+    recording
+        .steps
+        .retain(|step| matches!(step.method.as_str(), "GET" | "OPTIONS"));
+    for step in &mut recording.steps {
+        step.ours = None;
+        for (name, value) in &mut step.headers {
+            if name == "Origin" && !value.is_empty() {
+                *value = "http://localhost:3000".to_owned();
+            }
+        }
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    servers.path = dir.path().join("recording.json");
+    recording.save(&servers.path).unwrap();
+    servers.replay().await;
+}
+
 #[tokio::test]
 async fn configured_cors_matches_recording() {
     replay("security/cors-configured").await;

@@ -17,9 +17,6 @@ use crate::daemon::lock::Lock;
 
 const USAGE: &str = "give a value after each key, as in `config set cluster.peername nas`";
 
-const ALL_ORIGINS: &str =
-    "Warning: an empty list allows every origin. Name the ones that you want.";
-
 /// What a successful command tells the user.
 #[derive(Debug, Default)]
 pub(super) struct Report {
@@ -234,16 +231,6 @@ fn advice(setting: &Setting, config: &Config) -> Option<String> {
         ("api.restapi", "ssl_cert_file") if !config.restapi.ssl_cert_file.is_empty() => {
             "Commands on this machine will need --host https://NAME:PORT too. To encrypt only \
              remote access, set api.remote.ssl_cert_file and api.remote.ssl_key_file instead."
-        }
-        ("api.restapi", "cors_allowed_origins")
-            if config.restapi.cors_allowed_origins.is_empty() =>
-        {
-            ALL_ORIGINS
-        }
-        ("api.pinsvcapi", "cors_allowed_origins")
-            if config.pinsvcapi.cors_allowed_origins.is_empty() =>
-        {
-            ALL_ORIGINS
         }
         ("cluster", "replication_factor_min" | "replication_factor_max") => {
             "Run this command on every peer. It applies to new pins; `ipfs-cluster-ctl pin edit \

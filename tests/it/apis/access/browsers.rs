@@ -107,3 +107,68 @@ async fn only_pages_of_the_same_or_an_allowed_origin_can_write() {
     );
     assert_eq!(pins(&peer).await.len(), 2);
 }
+
+/// Returns the text that the page gets from a request, which is empty if the browser hides it.
+fn read(browser: &mut Browser, url: &str, options: &Value) -> String {
+    let script = format!(
+        "fetch({}, {options}).then(r => r.text(), () => '')",
+        json!(url)
+    );
+    browser.eval(&script).as_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn pages_of_strangers_read_no_file_with_the_settings_of_init() {
+    const TEXT: &str = "my tax return";
+
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let [rest, proxy] = [free_port(), free_port()];
+    let mut peer = Peer::init(&daemon, |config| {
+        embed(config);
+        let tcp = |port| format!("/ip4/127.0.0.1/tcp/{port}");
+        let api = &mut config["api"];
+        api["restapi"]["http_listen_multiaddress"] =
+            json!([api["restapi"]["http_listen_multiaddress"], tcp(rest)]);
+        api["ipfsproxy"]["listen_multiaddress"] = tcp(proxy).into();
+    });
+    start(&mut peer).await;
+    let added = upload(&peer, "rest", "/add", "", TEXT.as_bytes()).await;
+    let cid = added.documents()[0]["cid"].as_str().unwrap().to_owned();
+
+    let get = json!({});
+    let post = json!({ "method": "POST" });
+    let form = json!({ "method": "POST", "body": format!("content={cid}") });
+    let requests = [
+        (format!("{rest}/content/{cid}"), &get),
+        (format!("{rest}/ui/download"), &form),
+        (format!("{proxy}/api/v0/cat?arg={cid}"), &get),
+        (format!("{proxy}/api/v0/cat?arg={cid}"), &post),
+    ];
+
+    for (page, host) in [
+        (format!("http://other.test:{proxy}"), "127.0.0.1"),
+        (format!("http://127.0.0.1:{proxy}"), "127.0.0.1"),
+        (format!("http://rebound.test:{rest}"), "rebound.test"),
+        (format!("http://rebound.test:{proxy}"), "rebound.test"),
+    ] {
+        visit(&mut browser, &page);
+        for (target, options) in &requests {
+            let text = read(&mut browser, &format!("http://{host}:{target}"), options);
+            assert!(!text.contains(TEXT), "{page} reads {target}");
+        }
+
+        let url = format!("http://{host}:{rest}/tokens?name=page&scope=admin");
+        read(&mut browser, &url, &post);
+    }
+    let tokens = call(&peer, "rest", "GET /tokens", "").await;
+    assert!(!tokens.text().contains("page"), "{}", tokens.text());
+
+    visit(&mut browser, &format!("http://127.0.0.1:{rest}"));
+    for (target, options) in &requests[..2] {
+        let url = format!("http://127.0.0.1:{target}");
+        assert_eq!(read(&mut browser, &url, options), TEXT);
+    }
+}

@@ -9,7 +9,7 @@ use test_support::{SECRET, free_port};
 use super::machine::{Machine, client, on_loopback, printed};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_peer_is_closed_to_web_pages_and_doctor_tells_how_to_close_an_old_one() {
+async fn private_peer_is_closed_to_web_pages_until_the_operator_names_them() {
     let mut machine = Machine::new();
     machine.up(&[], &[]).await;
     let content = format!("/ipfs/{}", machine.add("confidential").await);
@@ -95,7 +95,7 @@ async fn new_peer_is_closed_to_web_pages_and_doctor_tells_how_to_close_an_old_on
         200
     );
 
-    // An earlier release wrote this configuration, and it keeps its effect.
+    // `init` writes this configuration, and so did `up` in an earlier release.
     let mut config = machine.json("service.json");
     config["ipfs_connector"]
         .as_object_mut()
@@ -105,21 +105,22 @@ async fn new_peer_is_closed_to_web_pages_and_doctor_tells_how_to_close_an_old_on
     std::fs::write(machine.dir.path().join("service.json"), config.to_string()).unwrap();
     machine.up(&[], &[]).await;
     assert_eq!(
-        allowed_origin(gateway, &content, "http://site.test")
-            .await
-            .unwrap(),
-        "*"
+        allowed_origin(gateway, &content, "http://site.test").await,
+        None
     );
-    let report = machine
-        .wait_for_doctor(
-            0,
-            "any web page can read from the REST API, the private gateway",
-        )
-        .await;
+    for (agent, status) in [("Mozilla/5.0", 403), ("curl/8", 200)] {
+        let headers = [("Host", "rebound.test"), ("User-Agent", agent)];
+        assert_eq!(get(gateway, &content, &headers).await.status(), status);
+    }
+    machine.wait_for_doctor(0, "ok    browsers").await;
+
+    config["api"]["restapi"]["cors_allowed_origins"] = json!(["https://*"]);
+    config["ipfs_connector"]["network"] = json!({ "gateway_allowed_origins": ["*"] });
+    std::fs::write(machine.dir.path().join("service.json"), config.to_string()).unwrap();
+    let report = machine.wait_for_doctor(0, "any web page can read").await;
     for key in [
         "api.restapi.cors_allowed_origins",
         "gateway_allowed_origins",
-        "gateway_allowed_hosts",
     ] {
         assert!(report.contains(key), "{report}");
     }
