@@ -279,6 +279,7 @@ fn only_the_listed_files_allow_unsafe() {
         .filter(|path| {
             !path.ends_with("src/store/disk.rs") && !path.ends_with("src/store/disk/space.rs")
         })
+        .filter(|path| !path.ends_with("compat/api/access/accounts.rs"))
         .filter(|path| !path.ends_with("compat/http/progress.rs"))
         .filter(|path| !path.ends_with("src/net/worker/udp_buffers.rs"))
         .filter(|path| !path.ends_with("src/bin/heap.rs") && !path.ends_with("tests/tidy.rs"))

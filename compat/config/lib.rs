@@ -39,6 +39,7 @@ mod informer;
 mod ipfs;
 mod json;
 mod limits;
+mod local;
 mod log;
 mod monitor;
 mod names;
@@ -91,6 +92,7 @@ pub use self::informer::{Disk, DiskMetric, PinQueue, Tags};
 pub use self::ipfs::{ApiAuth, IpfsHttp};
 use self::json::{Json, Writer};
 pub use self::limits::{Limits, TokenLimits};
+pub use self::local::LocalApi;
 pub use self::log::Log;
 pub use self::monitor::Pubsubmon;
 pub use self::names::{Names, is_domain, source_path};
@@ -205,6 +207,8 @@ pub struct Config {
     pub raft: Section<Raft>,
     /// Settings of the REST API (`api.restapi`).
     pub restapi: Section<HttpApi>,
+    /// The users of this machine who need no credentials (`api.local`).
+    pub local: Section<LocalApi>,
     /// Addresses of the REST API for other machines (`api.remote`).
     pub remote: Section<RemoteApi>,
     /// Settings of the pinning service API (`api.pinsvcapi`).
@@ -409,6 +413,7 @@ impl Config {
         config.writes.present = false;
         config.log.present = false;
         config.limits.present = false;
+        config.local.present = false;
         config.remote.present = false;
 
         config.raft.present = consensus == Consensus::Raft;
@@ -545,6 +550,7 @@ impl Config {
             },
             ipfsproxy: Section::default(),
             limits: Section::default(),
+            local: Section::default(),
             remote: Section::default(),
             embedded: Section::default(),
             blockstore: Section::default(),
@@ -604,6 +610,7 @@ impl Config {
             (0, &mut self.raft),
             (1, &mut self.ipfsproxy),
             (1, &mut self.limits),
+            (1, &mut self.local),
             (1, &mut self.pinsvcapi),
             (1, &mut self.remote),
             (1, &mut self.restapi),

@@ -46,7 +46,7 @@ const OBSOLETE_KEYS: [&str; 26] = [
 
 /// Keys that restrict access, and that restrict nothing if they are empty. An empty `trusted_peers`
 /// trusts nobody.
-const ACCESS_KEYS: [&str; 15] = [
+const ACCESS_KEYS: [&str; 16] = [
     "address_filters",
     "allowed_hosts",
     "api_token",
@@ -57,6 +57,7 @@ const ACCESS_KEYS: [&str; 15] = [
     "denylists",
     "gateway_allowed_hosts",
     "gateway_allowed_origins",
+    "group_only",
     "private",
     "require_token",
     "secret",

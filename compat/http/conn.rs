@@ -33,6 +33,7 @@ use super::conn_limit::ConnectionLimiter;
 use super::cutoff::Cutoff;
 use super::exchange::{Exchange, HIDDEN_TRAILER, RENAMED_TRAILER, Rewrite, Shared};
 use super::listen::Listener;
+use super::local_user;
 pub use super::options::{ConnOptions, limit_connections};
 use super::progress::unacknowledged_bytes;
 use super::relay::Relay;
@@ -111,7 +112,14 @@ pub async fn serve_with_tls(
             };
 
             let socket = stream.tcp_descriptor();
+            let is_restricted = listener.is_restricted();
             let serve = move |shared| async move {
+                let handler = if is_restricted {
+                    Box::pin(local_user::identify(handler, options.ends)).await
+                } else {
+                    handler
+                };
+
                 let Some(tls) = tls else {
                     return serve_shared(stream, socket, peer, handler, options, stop, shared)
                         .await;

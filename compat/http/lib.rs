@@ -26,6 +26,7 @@ pub mod file_type;
 pub mod html;
 pub mod inflate;
 pub mod listen;
+pub mod local_user;
 pub mod log;
 pub mod long_query;
 pub mod multipart;

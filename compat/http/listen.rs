@@ -31,6 +31,7 @@ const MAX_UNSENT_BYTES: u32 = 128 << 10;
 pub struct Listener {
     socket: Socket,
     address: Multiaddr,
+    is_restricted: bool,
 }
 
 #[derive(Debug)]
@@ -70,7 +71,22 @@ impl Listener {
             }
         };
 
-        Ok(Self { socket, address })
+        Ok(Self {
+            socket,
+            address,
+            is_restricted: false,
+        })
+    }
+
+    /// Makes a listener on a loopback address [identify](super::local_user) the user behind each
+    /// connection, so that access control refuses strangers. Other listeners are meant for other
+    /// machines, or have a file's permissions, and do not change.
+    pub fn restrict_to_local_users(&mut self) {
+        self.is_restricted = matches!(self.socket, Socket::Tcp(_)) && is_local(&self.address);
+    }
+
+    pub(super) const fn is_restricted(&self) -> bool {
+        self.is_restricted
     }
 
     fn bind_tcp(address: SocketAddr) -> io::Result<(Socket, Multiaddr)> {

@@ -122,7 +122,7 @@ components:
   responses:
     Refused: { description: The request cannot be read, content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
     Unauthorized: { description: Credentials are missing or wrong, content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
-    Forbidden: { description: "The scope of the token, the origin or the host is not allowed", content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
+    Forbidden: { description: "The scope of the token, the origin, the host or the local user is not allowed", content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
     NotFound: { description: There is no such pin, content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
     Failed: { description: The cluster could not do it, content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
   schemas:

@@ -1653,7 +1653,7 @@ components:
     Nothing: { description: Done; there is nothing to say }
     Refused: { description: The request cannot be read, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     Unauthorized: { description: Credentials are missing or wrong, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
-    Forbidden: { description: "The scope of the token, the origin or the host is not allowed", content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+    Forbidden: { description: "The scope of the token, the origin, the host or the local user is not allowed", content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     NotFound: { description: There is no such thing, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     Content:
       description: The bytes of a file, an archive or a block; or one entry a line

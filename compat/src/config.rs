@@ -4,7 +4,7 @@ pub use cluster_config::{
     ApiAuth, Authorizations, Badger, Badger3, Balanced, Batching, BlockDirectory, Blockstore,
     Cluster, Compaction, Config, ConnectionManager, Consensus, Crdt, Datastore, Disk, DiskMetric,
     Embedded, Engine, Env, Error, HttpApi, Identity, Import, IpfsHttp, Leveldb, Limits, Lmdb,
-    Metrics, Names, NodeNetwork, Pebble, PinQueue, ProvideStrategy, Proxy, PublicGateway,
+    LocalApi, Metrics, Names, NodeNetwork, Pebble, PinQueue, ProvideStrategy, Proxy, PublicGateway,
     PublicGateways, Pubsub, Pubsubmon, Raft, RemoteApi, Repair, ResourceManager, Section, Setting,
     SettingKind, Stateless, Tags, TokenLimits, Tracing, Undo, Verify, Writes, display_source,
     go_error, is_domain, make_folder, parse_secret, read_text, suggest_key, with_connector_value,

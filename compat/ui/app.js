@@ -181,8 +181,9 @@ async function introduce() {
     const name = document.getElementById('peername');
     if (name) name.textContent = about.peername || 'IPFS Cluster';
   } catch (error) {
-    // Only a token for publishing may not read this.
-    if (error instanceof Refused && error.code === 403) setPublisher();
+    // Of the tokens, only one for publishing may not read this.
+    const hasToken = Boolean(authorization().Authorization);
+    if (hasToken && error instanceof Refused && error.code === 403) setPublisher();
     else note(errorText(error));
   }
 }

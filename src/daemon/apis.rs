@@ -50,7 +50,7 @@ impl ApiSockets {
             .restapi
             .present
             .then_some(&config.restapi.http_listen_multiaddress);
-        let rest = bind(rest_addrs, "creating REST API component").await?;
+        let mut rest = bind(rest_addrs, "creating REST API component").await?;
         let rest_tunnels = Tunnel::for_rest(config, network, tasks).await;
         let rest_tunnels = rest_tunnels.map_err(Error::step("creating REST API component"))?;
 
@@ -61,7 +61,7 @@ impl ApiSockets {
             .pinsvcapi
             .present
             .then_some(&config.pinsvcapi.http_listen_multiaddress);
-        let pinsvc = bind(pinsvc_addrs, "creating Pinning Service API component").await?;
+        let mut pinsvc = bind(pinsvc_addrs, "creating Pinning Service API component").await?;
         let pinsvc_tunnel = tunnel(
             &config.pinsvcapi,
             "creating Pinning Service API component",
@@ -73,7 +73,13 @@ impl ApiSockets {
             .ipfsproxy
             .present
             .then_some(&config.ipfsproxy.listen_multiaddress);
-        let proxy = bind(proxy_addrs, "creating IPFS Proxy component").await?;
+        let mut proxy = bind(proxy_addrs, "creating IPFS Proxy component").await?;
+
+        if config.local.group_only {
+            for listener in rest.iter_mut().chain(&mut pinsvc).chain(&mut proxy) {
+                listener.restrict_to_local_users();
+            }
+        }
 
         Ok(Self {
             rest,

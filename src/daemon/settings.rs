@@ -81,6 +81,7 @@ pub(super) fn of(config: &Config) -> ClusterSettings {
     );
 
     let switches = [
+        ("local.group_only", config.local.group_only),
         ("restapi.require_token", config.restapi.require_token),
         ("pinsvcapi.require_token", config.pinsvcapi.require_token),
         ("ipfsproxy.require_token", proxy.require_token),

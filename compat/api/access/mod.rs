@@ -11,6 +11,7 @@
 //!   The guard runs before routing, so a request that matches no route is checked too.
 //! - An API without configured credentials gives anonymous callers full access. Even on such an
 //!   API, a request that presents a scoped token is limited to the token's scope.
+//! - On a restricted listener, only the peer's user, its group and root may be anonymous.
 //! - A token that is limited to publishing is refused everywhere but on the REST routes of its
 //!   names.
 //! - A token with the scope `own` is refused everywhere but on a few routes of the REST API and the
@@ -21,8 +22,10 @@
 //! - The guard removes the query parameter `api-auth`, so that no handler can pass it on.
 //! - Secrets are compared by digest and in constant time, to prevent timing attacks.
 
+mod accounts;
 mod commands;
 mod hosts;
+mod local_users;
 mod origins;
 mod own;
 mod refusal;
@@ -49,6 +52,7 @@ use subtle::ConstantTimeEq as _;
 pub use self::commands::{command_scope, rpc_commands, rpc_permission, rpc_refusal};
 pub use self::hosts::{has_browser_agent, has_origin, host_layer};
 pub use self::hosts::{is_host_allowed, is_host_well_formed, requested_host};
+pub use self::local_users::unchecked_local_client;
 pub use self::origins::is_cross_origin;
 pub(crate) use self::origins::refuse_cross_origin_writes;
 pub use self::own::OwnRoutes;
@@ -361,7 +365,9 @@ impl Guard {
         Arc::new(move |mut request, peer| {
             remove_api_auth(&mut request);
 
-            if guard.is_open() && !request.headers().contains_key(AUTHORIZATION) {
+            let local_client = unchecked_local_client(&request);
+            let has_credentials = request.headers().contains_key(AUTHORIZATION);
+            if guard.is_open() && !has_credentials && local_client.is_none() {
                 return handler(request, peer);
             }
             let Permission::Needs(scope) = permission_of(&request) else {
@@ -376,6 +382,13 @@ impl Guard {
                     Ok(caller) => caller,
                     Err(refusal) => return reject(refusal),
                 };
+
+                if matches!(caller, Caller::Anonymous)
+                    && let Some(client) = local_client
+                    && let Err(refusal) = local_users::admit(&client).await
+                {
+                    return reject(refusal);
+                }
 
                 let name = caller.logged_name();
                 let mut response = match guard.authorise(&caller, scope, &request) {

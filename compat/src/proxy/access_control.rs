@@ -78,7 +78,8 @@ pub(super) fn layer(
     let reject = reject(!config.basic_auth_credentials.is_empty());
     let is_guarded = !guard.is_open();
     let with_secret: Handler = Arc::new(move |mut request, peer| {
-        if is_guarded && Caller::of(&request).is_none() {
+        let needs_credentials = is_guarded || access::unchecked_local_client(&request).is_some();
+        if needs_credentials && Caller::of(&request).is_none() {
             return answer_preflight(&handler, request.headers(), peer);
         }
 

@@ -252,6 +252,9 @@ fn recommend(config: &mut Config, hosts: &[String]) {
     "kubo".clone_into(&mut config.ipfsproxy.mode);
     config.ipfsproxy.max_header_bytes = KUBO_MAX_HEADER_BYTES;
 
+    config.local.present = cfg!(target_os = "linux");
+    config.local.group_only = cfg!(target_os = "linux");
+
     config.restapi.allowed_hosts = hosts.to_vec();
     config.pinsvcapi.allowed_hosts = hosts.to_vec();
     config.ipfsproxy.allowed_hosts = hosts.to_vec();

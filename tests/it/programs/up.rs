@@ -1,6 +1,8 @@
 //! Tests `up` and `invite`. No IPFS node knows a server of the public network.
 
 mod doctor;
+#[cfg(target_os = "linux")]
+mod local_users;
 mod machine;
 
 use std::net::TcpListener;

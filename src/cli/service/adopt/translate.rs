@@ -549,13 +549,17 @@ impl Translator<'_> {
     }
 
     fn api(&mut self) {
-        const IS_OPEN: &str =
-            "every user of this machine can use the new peer's APIs, and remove pins";
+        let users = if self.peer.config.local.group_only {
+            "every user in the peer's group"
+        } else {
+            "every user of this machine"
+        };
 
         let name = "Addresses.API";
         let addrs = self.kubo.strings(name);
         if self.peer.is_new && addrs.iter().all(|addr| addr.starts_with("/unix/")) {
-            self.drop(Kind::Restriction, name, IS_OPEN);
+            let effect = format!("{users} can use the new peer's APIs, and remove pins");
+            self.drop(Kind::Restriction, name, &effect);
         } else if addrs != ["/ip4/127.0.0.1/tcp/5001"] {
             self.drop(
                 Kind::Preference,
@@ -585,9 +589,11 @@ impl Translator<'_> {
             secrets.clone(),
         );
         if self.peer.is_new {
-            let effect = "the secrets protect only the proxy, so every user of this machine can \
-                remove pins through the new peer's REST API and pinning service";
-            self.drop(Kind::Restriction, name, effect);
+            let effect = format!(
+                "the secrets protect only the proxy, so {users} can remove pins through the new \
+                 peer's REST API and pinning service"
+            );
+            self.drop(Kind::Restriction, name, &effect);
         }
     }
 
