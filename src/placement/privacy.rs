@@ -239,6 +239,17 @@ impl MemberPrivacy {
         self.count(&self.census_of_pings())
     }
 
+    /// Returns whether the cluster's content is private, or `None` if neither the members nor this
+    /// peer's daemon show that.
+    pub async fn is_content_private(&self) -> Option<bool> {
+        if self.is_cluster_private() {
+            return Some(true);
+        }
+
+        let is_public = self.examine_own().await == Privacy::Public;
+        is_public.then_some(false)
+    }
+
     /// Returns whether a census shows a private cluster, and keeps that result for reuse.
     fn count(&self, census: &Census) -> bool {
         let is_private = self.configured == Privacy::Private || has_private_majority(census);

@@ -44,7 +44,7 @@ impl ArchiveApi for Cluster {
             archives.exchange(None).await?
         };
 
-        state.settings.private = archives.is_private().await;
+        state.settings.private = archives.placement.privacy().is_content_private().await;
 
         let record = archives.merge(Record::default()).await?;
         state.runs = record.runs;

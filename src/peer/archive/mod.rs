@@ -14,7 +14,7 @@ use std::time::Duration;
 use base::task::spawn_blocking;
 use cluster_api::Result;
 use cluster_types::go::time::Time;
-use cluster_types::{ClusterSettings, PeerId, Privacy, parse_cid};
+use cluster_types::{ClusterSettings, PeerId, parse_cid};
 use futures::{StreamExt as _, stream};
 use members::PinsetSync;
 use net::rpc::{self, Call};
@@ -245,17 +245,6 @@ impl Archives {
             Ok(Err(_)) | Err(_) => settings.partial = true,
         }
         settings
-    }
-
-    /// Returns whether the cluster's content is private, or `None` if its daemon does not show that.
-    async fn is_private(&self) -> Option<bool> {
-        let privacy = self.placement.privacy();
-        if privacy.is_cluster_private() {
-            return Some(true);
-        }
-
-        let is_public = privacy.examine_own().await == Privacy::Public;
-        is_public.then_some(false)
     }
 
     async fn state_created_at(&self) -> Result<Option<Time>> {

@@ -31,6 +31,9 @@ impl Cluster {
         refuse_follower(&self.inner.config)?;
         check_request(name, &wanted, upload.as_ref())?;
         folders.coordinators.refuse_old_members()?;
+        for cid in linked_cids(&wanted) {
+            Box::pin(self.check_publishers_source(&cid)).await?;
+        }
 
         let folder = self.folder_to_change(name, &wanted.changes).await?;
         let earlier = folder.latest().map(|latest| &latest.placement);

@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use cluster_api::{Error, FolderUpload, LocalBlocks, NameApi, Publication, Result};
 use cluster_types::go::time::Duration;
 use cluster_types::{
-    ChangedFolder, CreatedToken, FolderMoment, FolderRequest, NameVersion, PathVersion,
-    PublishedName, RemovedPath, Scope, TokenRequest, check_publishable_names, check_published_name,
-    check_token_name,
+    ChangedFolder, Cid, CreatedToken, FolderMoment, FolderRequest, Format, NameVersion,
+    PathVersion, PublishedName, RemovedPath, Scope, TokenRequest, check_publishable_names,
+    check_published_name, check_token_name,
 };
 use futures::{TryStreamExt as _, future};
 use macros::outline_futures;
@@ -42,6 +42,36 @@ impl Cluster {
         } else {
             Ok(())
         }
+    }
+
+    /// Refuses content that a token for publishing names by its CID, unless that is a version of
+    /// one of its names. Otherwise it could put any private file on its site.
+    pub(crate) async fn check_publishers_source(&self, cid: &Cid) -> Result<()> {
+        if self.publishable.is_empty() {
+            return Ok(());
+        }
+
+        let is_own_version = self.inner.reader.get_local(cid)?.is_some_and(|pin| {
+            pin.version_claims()
+                .any(|claim| self.publishable.contains(&claim.name))
+        });
+        if is_own_version {
+            return Ok(());
+        }
+        self.refuse_unless_public(&cid.to_string()).await
+    }
+
+    /// Refuses a source that may lead to content that a token for publishing has not sent itself.
+    async fn refuse_unless_public(&self, source: &str) -> Result<()> {
+        let privacy = self.inner.placement.privacy();
+        if privacy.is_content_private().await == Some(false) {
+            return Ok(());
+        }
+
+        Err(Error::forbidden(format!(
+            "this token cannot publish {source}, because the cluster may be private; upload the \
+             files, or use a token with the scope write"
+        )))
     }
 }
 
@@ -77,6 +107,8 @@ impl NameApi for Cluster {
         let publisher = &self.inner.names;
         let draft = match content {
             Publication::Cid(mut pin) => {
+                Box::pin(self.check_publishers_source(&pin.cid)).await?;
+
                 let draft = Draft::begin(publisher, name, keep, &pin.options).await?;
                 if self.inner.reader.get_local(&pin.cid)?.is_none() {
                     draft.prefer_holders(&mut pin.options);
@@ -101,6 +133,11 @@ impl NameApi for Cluster {
                     ("no-pin", params.no_pin),
                     ("only-hash", options.only_hash),
                 ])?;
+
+                // The blocks of a CAR file can link to any CID.
+                if params.format == Format::Car && !self.publishable.is_empty() {
+                    Box::pin(self.refuse_unless_public("a CAR file")).await?;
+                }
 
                 let draft = Draft::begin(publisher, name, keep, &params.options).await?;
                 draft.prefer_holders(&mut params.options);

@@ -168,6 +168,21 @@ async fn publish_token_can_only_publish_its_names() {
             "{socket} {target}"
         );
     }
+
+    // The daemon may be private, so the token must not reach other content by its CID.
+    fs::write(peer.path("tax.txt"), "my tax return").unwrap();
+    let private = run(peer, "add -Q --no-pin tax.txt");
+    let link = json!([{ "op": "link", "cid": private, "to": "tax.txt" }]);
+    let post = |target: &str| peer.client("rest").post(format!("http://peer{target}"));
+    for request in [
+        post(&format!("/names/docs?cid={private}")),
+        post("/names/docs/changes").body(link.to_string()),
+        with_file(post("/names/docs?format=car"), b"any blocks"),
+    ] {
+        let response = request.bearer_auth(&token).send().await.unwrap();
+        assert!(response.text().await.unwrap().contains("may be private"));
+    }
+
     let adder = run(peer, "token create --name adder --scope add");
     assert_refused(
         peer,
