@@ -28,6 +28,8 @@ section! {
         /// Addresses at which the embedded node serves these hosts and nothing else. Default empty.
         pub listen_multiaddress: Vec<Multiaddr> = Vec::new()
             => "ListenMultiaddress" AddrList("error parsing names.listen_multiaddress") unless_default;
+        /// Whether these addresses list a directory that has no `index.html`. Default false.
+        pub list_directories: bool = false => "ListDirectories" Plain omit_empty;
         /// Published names, each with the key in the IPFS daemon's keystore whose IPNS record
         /// follows it. Default empty.
         pub ipns_keys: BTreeMap<String, String> = BTreeMap::new() => "IPNSKeys" Plain unless_default;

@@ -16,7 +16,8 @@
 //!   an IPNS record.
 //! - Content cannot act on behalf of another web origin: a website's redirect rules and error pages
 //!   apply only on its own subdomain or DNSLink domain.
-//! - A listener for sites serves nothing but the hosts of published names.
+//! - A listener for sites serves nothing but the hosts of published names. By default, it treats a
+//!   directory without `index.html` like a path that does not exist.
 //! - A response reserves its memory in the [`Budget`] before it reads content.
 //! - A request resolves its name once, so its response comes from one version of a website.
 
@@ -168,6 +169,8 @@ struct ContentRequest<'a> {
     is_published: bool,
     /// Whether the request is for the host of a published name.
     is_site: bool,
+    /// Whether a directory without `index.html` is shown.
+    lists_directories: bool,
     budget: &'a Budget,
     reservation: OnceLock<Reservation>,
     format: Option<Format>,
@@ -380,6 +383,7 @@ impl Gateway {
             is_head: head.method == Method::HEAD,
             is_published,
             is_site,
+            lists_directories: self.audience != Audience::Sites || self.core.sites_list_directories,
             budget: &self.core.gateway_budget,
             reservation: OnceLock::new(),
             format,
@@ -492,7 +496,7 @@ async fn resolve_request(
     source.enter(&path)?;
     cluster_only::check_root(source, &path).await?;
 
-    let cause = match source.resolve(&path).await {
+    let cause = match resolve_visible(source, &path, request).await {
         Ok(resolved) => {
             denied::check(source, &path, &resolved, request).await?;
             let name = headers::file_name(&request.text).to_owned();
@@ -519,7 +523,7 @@ async fn resolve_request(
             Some(website::Fallback::Response(response)) => return Ok(Lookup::Response(response)),
             Some(website::Fallback::Path(other)) => {
                 denied::enter_target(source, &other, request)?;
-                let resolved = source.resolve(&other).await;
+                let resolved = resolve_visible(source, &other, request).await;
                 let resolved = resolved
                     .map_err(|cause| GatewayError::unresolved(&other.to_string(), &cause))?;
                 denied::check(source, &other, &resolved, request).await?;
@@ -536,6 +540,26 @@ async fn resolve_request(
     }
 
     Err(failed(&cause))
+}
+
+/// Resolves a path. If directories are not listed, one without an index page gets the same error as
+/// a missing path, so that a visitor cannot tell them apart.
+async fn resolve_visible(
+    source: &Source,
+    path: &Path,
+    request: &ContentRequest<'_>,
+) -> Result<Resolved, Error> {
+    let resolved = source.resolve(path).await;
+    if request.lists_directories {
+        return resolved;
+    }
+
+    let missing = || Error::NoPath("the site has no such page".to_owned());
+    match resolved {
+        Ok(found) if listing::is_needed(source, &found).await? => Err(missing()),
+        Err(Error::NoPath(_)) => Err(missing()),
+        resolved => resolved,
+    }
 }
 
 /// Builds the response for a resolved request, including its caching headers.

@@ -138,6 +138,8 @@ pub struct NodeOptions {
     pub published_hosts: BTreeMap<String, String>,
     /// `ipfs_connector.names.listen_multiaddress`: the listeners that serve only these hosts.
     pub site_listeners: Vec<Multiaddr>,
+    /// `ipfs_connector.names.list_directories`: whether those listeners list directories.
+    pub sites_list_directories: bool,
     /// `cluster.memory_limit`, from which the budgets of the gateway and the RPC follow. 0 selects
     /// the default budget of the gateway.
     pub memory_limit: u64,
@@ -153,6 +155,7 @@ impl From<&Config> for NodeOptions {
             import: config.import.value.clone(),
             published_hosts: config.names.hosts.clone(),
             site_listeners: config.names.listen_multiaddress.clone(),
+            sites_list_directories: config.names.list_directories,
             memory_limit: config.cluster.memory_limit,
             has_collection_check: false,
         }
@@ -192,6 +195,7 @@ struct Core {
     shared_links: OnceLock<conn::Handler>,
     denylist: Option<Arc<Denylist>>,
     gateway_budget: gateway::Budget,
+    sites_list_directories: bool,
     /// Charges the bodies of RPC requests, if there is a `memory_limit`.
     rpc_admission: Option<Arc<cluster_http::admission::Admission>>,
     repo: Repo,
@@ -312,6 +316,7 @@ impl Node {
             import,
             published_hosts,
             site_listeners,
+            sites_list_directories,
             memory_limit,
             has_collection_check,
         } = options;
@@ -433,6 +438,7 @@ impl Node {
             shared_links: OnceLock::new(),
             denylist,
             gateway_budget: gateway::Budget::new(memory_limit),
+            sites_list_directories,
             rpc_admission: rpc::memory::admission(memory_limit),
             repo,
             collection_gate,

@@ -51,6 +51,32 @@ pub(super) fn cache_policy(
     headers::cache_control(max_age, Some(STALE_AGE))
 }
 
+/// Returns whether content is a directory without `index.html`.
+pub(super) async fn is_needed(source: &Source, resolved: &Resolved) -> Result<bool, Error> {
+    if !resolved.remainder.is_empty() || resolved.cid.codec() != ipld::DAG_PB {
+        return Ok(false);
+    }
+    if unixfs::stat(source, resolved.cid).await?.kind != EntryKind::Directory {
+        return Ok(false);
+    }
+
+    match source.resolve(&index_of(resolved.cid)).await {
+        Ok(_) => Ok(false),
+        Err(Error::NoPath(_)) => Ok(true),
+        Err(cause) => Err(cause),
+    }
+}
+
+/// Returns the path of a directory's `index.html`.
+fn index_of(directory: Cid) -> Path {
+    Path::Immutable {
+        namespace: Namespace::Ipfs,
+        root: directory,
+        inlined: None,
+        segments: vec!["index.html".to_owned()],
+    }
+}
+
 /// Serves a directory's `index.html` if it has one, and a listing otherwise.
 pub(super) async fn serve(
     source: &Source,
@@ -62,14 +88,7 @@ pub(super) async fn serve(
         return redirect(StatusCode::MOVED_PERMANENTLY, &request.with_slash());
     }
 
-    let segments = vec!["index.html".to_owned()];
-    let index = Path::Immutable {
-        namespace: Namespace::Ipfs,
-        root: entry.cid,
-        inlined: None,
-        segments,
-    };
-    match source.resolve(&index).await {
+    match source.resolve(&index_of(entry.cid)).await {
         Ok(found) => {
             let index = unixfs::stat(source, found.cid).await?;
             if index.kind != EntryKind::File {

@@ -577,6 +577,42 @@ async fn listener_for_sites_serves_a_site_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn listener_for_sites_lists_directories_only_if_configured() {
+    let gateway = Gateway::new();
+    let sites = Gateway::new();
+    let mut members = start_alone(&gateway, |connector| {
+        connector["names"]["listen_multiaddress"] =
+            json!([format!("/ip4/127.0.0.1/tcp/{}", sites.port)]);
+    })
+    .await;
+    let peer = &mut members.peers[0];
+    std::fs::create_dir_all(peer.path("site/drafts")).unwrap();
+    for (name, text) in [
+        ("index.html", &*page(1)),
+        ("404.html", "lost"),
+        ("drafts/unlinked.html", "draft"),
+        ("_redirects", "/rewritten/ /drafts/ 200"),
+    ] {
+        std::fs::write(peer.path("site").join(name), text).unwrap();
+    }
+    crate::apis::publish::run(peer, "publish docs site");
+    sites.wait_for(1).await;
+
+    for path in ["/drafts", "/drafts/", "/drafts/?format=tar", "/missing/"] {
+        assert_eq!(sites.text(path).await, (404, "lost".to_owned()), "{path}");
+    }
+    assert_eq!(sites.text("/rewritten/").await.0, 404);
+    assert_eq!(sites.text("/drafts/unlinked.html").await.1, "draft");
+    assert!(gateway.text("/drafts/").await.1.contains("unlinked.html"));
+
+    peer.stop().await;
+    peer.reconfigure(|config| config["ipfs_connector"]["names"]["list_directories"] = true.into());
+    peer.start().await;
+    sites.wait_for(1).await;
+    assert!(sites.text("/drafts/").await.1.contains("unlinked.html"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unread_downloads_are_closed_and_keep_nobody_out() {
     let gateway = Gateway::new();
     let members = start_alone(&gateway, |_| {}).await;
