@@ -1308,7 +1308,9 @@ paths:
           schema: { type: string, enum: ["true", "false"] }
       responses:
         "200":
-          description: One document for each pin. It is not safe to stop the peer.
+          description: >-
+            One document for each pin, and for each published IPNS key that only the peer has, whose CID is its IPNS name. It is not safe to
+            stop the peer.
           headers: { X-Stream-Error: { $ref: "#/components/headers/StreamError" } }
           x-newline-separated: true
           content: { application/json: { schema: { $ref: "#/components/schemas/PinAtRisk" } } }

@@ -17,6 +17,7 @@ use wire::replicas::MAX_ASKED;
 
 use super::context::Context;
 use super::inquiry::{Inquiry, Question};
+use super::ipns_keys::{self, LastKey};
 use super::mfs_root::{self, Unprotected};
 use super::view::ClusterView;
 use super::{failed, verification};
@@ -85,7 +86,10 @@ fn list_refused(context: Arc<Context>, peer: PeerId, goal: Goal) -> Items<PinAtR
             Goal::Stop => Box::pin(ignored_pins::of(&context, peer)).await?,
             Goal::Drain | Goal::Remove => Vec::new(),
         };
-        let outside_pinset = ignored.into_iter().map(Ok).chain(mfs_row);
+        let leaving = leaving_with(&context.view(), peer, goal);
+        let keys = Box::pin(ipns_keys::last_keys(&context, peer, &leaving)).await;
+        let key_rows: Vec<PinAtRisk> = keys.iter().map(LastKey::to_row).collect();
+        let outside_pinset = key_rows.into_iter().chain(ignored).map(Ok).chain(mfs_row);
 
         let pages = context.consensus.pinset().pages();
         let pins = survey(context, peer, goal, pages)

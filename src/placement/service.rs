@@ -264,6 +264,7 @@ impl Placement {
                     scanner.run_failures(tick),
                     scanner.run_moves(),
                     exchange::announce_progress(&placement.context, tick.max(MIN_PROGRESS_PAUSE)),
+                    Box::pin(super::ipns_keys::announce(&placement.context)),
                     Box::pin(review_findings(&placement.context)),
                     placement.follow_directives(),
                     placement.run_reports(tick)
@@ -601,6 +602,11 @@ impl Placement {
     /// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all.
     pub async fn own_mfs_root(&self) -> cluster_api::Result<Option<Cid>> {
         super::mfs_root::own(&self.context).await
+    }
+
+    /// Lists the keys of this peer's IPFS daemon.
+    pub fn own_ipns_keys(&self) -> BoxFuture<'_, Result<Vec<super::IpnsKey>, kubo::Error>> {
+        Box::pin(super::ipns_keys::own(&self.context))
     }
 
     /// Lists the pins that would have fewer replicas than their minimum if `peer` stopped.

@@ -1,10 +1,10 @@
 //! What the members remember about a peer for the time when it is silent: whether it has an MFS,
-//! and whether its drain has ended with a clearance.
+//! which IPNS keys it has published, and whether its drain has ended with a clearance.
 //!
 //! Each peer has one last-writer-wins register, which travels with the directives. A peer withdraws
 //! its clearance before it accepts content.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use blake2::digest::consts::U8;
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use store::{Kv, kv, move_requests};
 use tokio::sync::Semaphore;
 use tracing::error;
-use wire::statements::{self as messages, Clearance, Statement, fingerprint};
+use wire::statements::{self as messages, Clearance, MAX_IPNS_NAMES, Statement, fingerprint};
 
 use super::coverage::is_on;
 
@@ -86,7 +86,11 @@ impl Statements {
     pub(super) fn digest(&self) -> String {
         let mut hash = Blake2b::<U8>::new();
         for statement in self.state.lock().by_peer.values() {
-            hash.update(messages::encode(statement));
+            // Older peers drop the IPNS names. The version shows that they have changed.
+            hash.update(messages::encode(&Statement {
+                ipns_names: Vec::new(),
+                ..statement.clone()
+            }));
         }
         hex::encode(hash.finalize())
     }
@@ -109,6 +113,13 @@ impl Statements {
     pub(super) fn has_mfs(&self, peer: &PeerId) -> bool {
         let state = self.state.lock();
         state.by_peer.get(peer).is_some_and(|found| found.has_mfs)
+    }
+
+    /// Returns the published IPNS names whose keys a peer has said that it has.
+    pub(super) fn ipns_names(&self, peer: &PeerId) -> Vec<PeerId> {
+        let state = self.state.lock();
+        let statement = state.by_peer.get(peer);
+        statement.map_or_else(Vec::new, |found| found.ipns_names.clone())
     }
 
     /// Returns what a peer that does not respond possesses of a pin, according to its clearance.
@@ -203,6 +214,17 @@ impl Statements {
         self.save_if(has_changed, self.peer).await
     }
 
+    /// Records the published IPNS names of this peer's keys. Returns whether they have changed.
+    pub(super) async fn set_ipns_names(&self, names: BTreeSet<PeerId>) -> bool {
+        let names: Vec<PeerId> = names.into_iter().take(MAX_IPNS_NAMES).collect();
+        let has_changed = self.ipns_names(&self.peer) != names
+            && self
+                .state
+                .lock()
+                .change(self.peer, |own| own.ipns_names = names);
+        self.save_if(has_changed, self.peer).await
+    }
+
     async fn save_if(&self, has_changed: bool, peer: PeerId) -> bool {
         if has_changed {
             self.save(peer).await;
@@ -237,6 +259,7 @@ impl State {
             peer,
             version: 0,
             has_mfs: false,
+            ipns_names: Vec::new(),
             clearance: None,
         });
         statement.version = statement.version.saturating_add(1);
@@ -254,6 +277,7 @@ impl State {
                 clearance.is_none(),
                 statement.has_mfs,
                 clearance,
+                &statement.ipns_names,
             )
         }
 

@@ -204,6 +204,7 @@ mod tests {
                 peer: PeerId::random(),
                 version: 1,
                 has_mfs: true,
+                ipns_names: Vec::new(),
                 clearance: None,
             }],
             members: vec![MemberRecord {

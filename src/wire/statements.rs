@@ -8,10 +8,13 @@ use sha2::{Digest as _, Sha256};
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-const KEYS: [&str; 6] = ["p", "v", "f", "i", "t", "l"];
+const KEYS: [&str; 7] = ["p", "v", "f", "i", "t", "l", "k"];
 
 /// Maximum number of pins that a [`Clearance`] lists.
 pub const MAX_LACKING: usize = 4096;
+
+/// Maximum number of IPNS names that a [`Statement`] lists.
+pub const MAX_IPNS_NAMES: usize = 256;
 
 /// What is known about the content of one peer: the value of a last-writer-wins register.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +24,8 @@ pub struct Statement {
     pub version: u64,
     /// Whether the peer replicates an MFS that may have files.
     pub has_mfs: bool,
+    /// The published IPNS names whose keys the peer's daemon has, sorted.
+    pub ipns_names: Vec<PeerId>,
     pub clearance: Option<Clearance>,
 }
 
@@ -57,6 +62,9 @@ pub(crate) fn write(out: &mut Writer, statement: &Statement) {
     record.peer("p", Some(&statement.peer));
     record.uint("v", statement.version);
     record.bool("f", statement.has_mfs);
+    if !statement.ipns_names.is_empty() {
+        record.peers("k", Some(&statement.ipns_names));
+    }
 
     if let Some(clearance) = &statement.clearance {
         let lacking = clearance.lacking.iter().flat_map(|hash| hash.to_be_bytes());
@@ -71,6 +79,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Statement, Error> {
     let mut peer = None;
     let mut version = 0;
     let mut has_mfs = false;
+    let mut ipns_names = Vec::new();
     let mut issuer = None;
     let mut at = 0;
     let mut hashes = Vec::new();
@@ -80,6 +89,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Statement, Error> {
             "p" => peer = r.peer()?,
             "v" => version = r.uint()?,
             "f" => has_mfs = r.bool()?,
+            "k" => ipns_names = r.peers()?.unwrap_or_default(),
             "i" => issuer = r.peer()?,
             "t" => at = r.int()?,
             _ => hashes = r.bytes()?,
@@ -92,11 +102,13 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Statement, Error> {
     let hashes = hashes.iter().take(MAX_LACKING).copied();
     let mut lacking: Vec<u64> = hashes.map(u64::from_be_bytes).collect();
     lacking.sort_unstable();
+    ipns_names.truncate(MAX_IPNS_NAMES);
 
     Ok(Statement {
         peer,
         version,
         has_mfs,
+        ipns_names,
         clearance: issuer.map(|issuer| Clearance {
             issuer,
             at,
@@ -121,6 +133,7 @@ mod tests {
                 peer: PeerId::random(),
                 version: 3,
                 has_mfs: true,
+                ipns_names: vec![PeerId::random()],
                 clearance,
             };
 

@@ -127,7 +127,8 @@ pub struct Maintenance {
     pub since: Time,
 }
 
-/// A pin that would fall below its minimum number of replicas if a given peer stopped.
+/// A pin that would fall below its minimum number of replicas if a given peer stopped, or a
+/// published IPNS key that only that peer has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinAtRisk {
     /// CID of the pin.
@@ -143,6 +144,21 @@ pub struct PinAtRisk {
 }
 
 impl PinAtRisk {
+    /// Returns the row of an IPNS key that has no other copy. Its CID is the IPNS name.
+    pub fn of_ipns_key(ipns_name: PeerId, label: &str) -> Self {
+        Self {
+            cid: Cid::new_v1(super::peer::LIBP2P_KEY, ipns_name.into()),
+            name: format!("IPNS key {label}"),
+            min: 1,
+            remaining: 0,
+        }
+    }
+
+    /// Returns whether the row stands for an IPNS key, and not for a pin.
+    pub fn is_ipns_key(&self) -> bool {
+        self.cid.codec() == super::peer::LIBP2P_KEY
+    }
+
     /// Returns whether the pin keeps at least one replica, and lacks at most one to its minimum. An
     /// operator can accept that for a while: otherwise no peer could ever stop if a pin's minimum
     /// equals its maximum.

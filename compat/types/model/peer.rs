@@ -10,7 +10,7 @@ use super::length::check_id_length;
 use super::memo::{Memo, memo, with_text};
 
 /// Multicodec code of a CID that represents a libp2p public key.
-const LIBP2P_KEY: u64 = 0x72;
+pub(super) const LIBP2P_KEY: u64 = 0x72;
 
 /// Parses a peer ID in base58 or CID form. Error messages match go-libp2p's.
 pub fn parse_peer_id(text: &str) -> Result<PeerId, String> {

@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use cluster_compat::config::{Identity, read_text};
 use cluster_compat::file::sync_parent;
 use node::keystore::{KeyFormat, Keystore, MAX_KEY_BYTES, PrivateKey};
 
@@ -83,7 +84,7 @@ pub(super) async fn run(context: &Context, run: &Run, command: &str) -> Result<(
 
     let keystore = Keystore::new(&directory);
     let output = match command {
-        "export" => export(&keystore, run).map_err(failed("exporting the key"))?,
+        "export" => export(&directory, run).map_err(failed("exporting the key"))?,
         "import" => import(&keystore, run).map_err(failed("importing the key"))?,
         _ => {
             let keys = keystore.list().map_err(failed("listing the keys"))?;
@@ -107,21 +108,28 @@ fn key_format(run: &Run) -> Result<KeyFormat, String> {
     })
 }
 
-fn export(keystore: &Keystore, run: &Run) -> Result<String, String> {
+/// Reads a key of the node in `directory`. The key `self` is the node's identity.
+fn read_key(directory: &Path, name: &str) -> Result<PrivateKey, String> {
+    if name != "self" {
+        let key = Keystore::new(directory).get(name);
+        let key = key.map_err(|cause| cause.to_string())?;
+        return key
+            .ok_or_else(|| format!("no key is named {name:?}; \"key list\" shows the names"));
+    }
+
+    let path = directory.join(node::IDENTITY);
+    let identity = Identity::parse(&read_text(&path)?)?;
+    PrivateKey::of(identity.keypair).map_err(|cause| cause.to_string())
+}
+
+fn export(directory: &Path, run: &Run) -> Result<String, String> {
     let [name] = &run.args[..] else {
         return Err("give the name of one key; \"key list\" shows them".into());
     };
     let name = name.to_string_lossy();
     let format = key_format(run)?;
-    if name == "self" {
-        return Err(
-            "the key 'self' is the node's identity; copy ipfs/identity.json instead".into(),
-        );
-    }
 
-    let key = keystore.get(&name).map_err(|cause| cause.to_string())?;
-    let key =
-        key.ok_or_else(|| format!("no key is named {name:?}; \"key list\" shows the names"))?;
+    let key = read_key(directory, &name)?;
     let bytes = key.encode(format).map_err(|cause| cause.to_string())?;
 
     let extension = if format == KeyFormat::Pem {

@@ -79,7 +79,8 @@ pub struct PrivateKey {
 }
 
 impl PrivateKey {
-    pub(in super::super) fn of(keypair: Keypair) -> Result<Self, Error> {
+    /// Returns the private key of a key pair.
+    pub fn of(keypair: Keypair) -> Result<Self, Error> {
         let protobuf = keypair
             .to_protobuf_encoding()
             .map_err(|cause| Error::message(cause.to_string()))?;

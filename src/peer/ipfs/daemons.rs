@@ -16,7 +16,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use ipld::read::BlockSource;
 use net::monitor::Monitor;
 use net::rpc::{self, Call, Failure, Outcomes};
-use placement::{MFS_ROOT_QUERY, PRIVACY_QUERY, Placement};
+use placement::{IPNS_KEYS_QUERY, MFS_ROOT_QUERY, PRIVACY_QUERY, Placement};
 use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tracing::debug;
@@ -278,6 +278,13 @@ impl Daemons {
                     json_output(json.to_string())
                 }
                 Err(cause) => DaemonResponse::Failure(cause.message),
+            });
+        }
+
+        if command == IPNS_KEYS_QUERY {
+            return Ok(match self.placement.own_ipns_keys().await {
+                Ok(keys) => json_output(serde_json::json!(keys).to_string()),
+                Err(cause) => DaemonResponse::Failure(daemon_error(cause).message),
             });
         }
 

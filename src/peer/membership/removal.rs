@@ -163,9 +163,10 @@ impl PeerRemoval {
                 let this = Arc::clone(&this);
                 let staying = Arc::clone(&staying);
                 let cid = row.cid;
+                let is_key = row.is_ipns_key();
                 // Unpinned blocks on the other daemons are no replica.
                 async move {
-                    if this.daemons.may_have_pin(peer, &cid).await {
+                    if is_key || this.daemons.may_have_pin(peer, &cid).await {
                         return true;
                     }
                     let compared = Box::pin(this.is_dispensable(peer, cid, &staying)).await;
@@ -186,7 +187,14 @@ impl PeerRemoval {
             return Ok(());
         }
 
-        let mut pins = self.placement.last_replicas(peer);
+        // Go removes a peer whatever keys it has, so a key refuses nothing.
+        let pins = self.placement.last_replicas(peer).try_filter(move |row| {
+            if row.is_ipns_key() {
+                warn!(target: "cluster", "only {peer} has the published {}; keep its disk", row.name);
+            }
+            future::ready(!row.is_ipns_key())
+        });
+        let mut pins = pins.boxed();
         if last_blocks == LastBlocks::GiveUp || self.placement.is_down(peer).await {
             self.warn_about(peer, pins).await;
             return Ok(());

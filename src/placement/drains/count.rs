@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::coverage::{self, Goal};
 use crate::inquiry::{Explanation, Inquiry};
 use crate::statements::Ticket;
-use crate::{exchange, mfs_root, verification};
+use crate::{exchange, ipns_keys, mfs_root, verification};
 
 /// Maximum number of refused pins that are remembered. With more, all pins are judged again.
 const MAX_REMEMBERED: usize = 10_000;
@@ -236,6 +236,12 @@ impl Counter {
             count
                 .others
                 .add(mfs.explain(&context.membership, &self.peer));
+        }
+
+        for key in Box::pin(ipns_keys::last_keys(context, self.peer, &[self.peer])).await {
+            count
+                .others
+                .add(key.explain(&context.membership, &self.peer));
         }
 
         let is_complete = refused.len() < MAX_REMEMBERED;

@@ -210,11 +210,7 @@ async fn exported_key_publishes_on_another_running_node() {
             .unwrap_err()
             .contains("site.key exists")
     );
-    assert!(
-        key(&one, dir, "export self")
-            .unwrap_err()
-            .contains("identity.json")
-    );
+    assert!(key(&one, dir, "export self").unwrap().contains("self.key"));
     assert!(
         key(&one, dir, "export none")
             .unwrap_err()

@@ -5,6 +5,7 @@ mod gc_races;
 mod gc_waits;
 pub(crate) mod handover;
 mod health;
+mod ipns_keys;
 pub(crate) mod lost_blocks;
 pub(crate) mod moves;
 mod pin_tracker;

@@ -183,6 +183,8 @@ struct LastReplicas {
     cids: Vec<Cid>,
     /// Stands for the latest writes to MFS, which may be lost although this root has replicas.
     mfs_root: Option<Cid>,
+    /// Describes each published IPNS key that only the peer has.
+    ipns_keys: Vec<String>,
 }
 
 impl LastReplicas {
@@ -190,6 +192,7 @@ impl LastReplicas {
         let mut pins = request.client.last_replicas(&peer.to_string());
         loop {
             match pins.try_next().await {
+                Ok(Some(key)) if key.is_ipns_key() => self.ipns_keys.push(key.name),
                 Ok(Some(pin)) => {
                     self.n_pins += 1;
                     if pin.name.starts_with("mfs/") {
@@ -220,6 +223,13 @@ impl LastReplicas {
     }
 
     fn warn(&self, name: &str, is_incomplete: bool, output: &mut Output<'_>) {
+        for key in &self.ipns_keys {
+            output.note(&format!(
+                "Warning: only {name} has the published {}. Keep its IPFS repository until you \
+                 have copied the key with \"key export\" and \"key import\".",
+                one_line(key)
+            ));
+        }
         if self.n_pins == 0 {
             return;
         }

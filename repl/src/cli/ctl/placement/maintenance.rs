@@ -1,6 +1,7 @@
 //! Commands for planned downtime: `peers maintenance` and `peers safe-to-stop`.
 
 use cluster_types::go::time::Time;
+use cluster_types::text::counted;
 use cluster_types::{Maintenance, PinAtRisk};
 use futures::{TryStreamExt as _, future};
 
@@ -38,7 +39,8 @@ Peers can be given by name or id.
             "list the pins that would fall below their minimum if a peer stopped",
             "
 The exit code is 0 if there are none, and 4 if there are some. Replicas on peers that
-are offline or in maintenance do not count.
+are offline or in maintenance do not count. A published IPNS key that no other peer
+has is listed too.
 
 A pin whose minimum equals its maximum has no spare replica. With --allow-shortfall, a
 pin may fall one replica below its minimum, but must keep at least one.
@@ -85,17 +87,33 @@ pub(crate) async fn safe_to_stop(
     let peer = peer(request, 0)?;
     let allows_shortfall = request.flags.bool("allow-shortfall");
     let mut n_pins = 0_u64;
+    let mut n_keys = 0_u64;
     let mut are_all_tolerable = true;
     // The pins are filtered here, because older peers ignore the REST parameter.
     let at_risk = request.client.safe_to_stop(&peer).try_filter(|pin| {
         let is_listed = !(allows_shortfall && pin.is_tolerable_shortfall());
-        n_pins += u64::from(is_listed);
+        if pin.is_ipns_key() {
+            n_keys += 1;
+        } else {
+            n_pins += u64::from(is_listed);
+        }
         are_all_tolerable &= pin.is_tolerable_shortfall();
         future::ready(is_listed)
     });
     output.stream(at_risk).await?;
 
+    if n_keys > 0 {
+        output.note(
+            "To copy an IPNS key to another member, use \"key export\" and \"key import\" of \
+             ipfs-cluster-service, or of ipfs if the peer uses Kubo.",
+        );
+    }
+
     let pins = match n_pins {
+        0 if n_keys > 0 => format!(
+            "it has the only copy of {}",
+            counted(n_keys, "published IPNS key", "published IPNS keys")
+        ),
         0 => {
             caveats::warn(request, &peer, output).await;
             return output.print_summary(&format!("{peer} is safe to stop"));
