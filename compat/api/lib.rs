@@ -527,6 +527,13 @@ pub trait ClusterApi: Send + Sync + 'static {
         ))
     }
 
+    /// Lets the members accept a removed peer again, given its name or ID.
+    async fn admit_peer(&self, _peer: &str) -> Result<()> {
+        Err(Error::internal(
+            "admitting peers is not offered by this peer",
+        ))
+    }
+
     /// Cancels [`ClusterApi::drain`]. The peer keeps its remaining pins and can be allocated new
     /// ones.
     async fn undrain(&self, _peer: &str) -> Result<()> {

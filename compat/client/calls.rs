@@ -447,6 +447,14 @@ impl RestClient {
         .await
     }
 
+    /// Lets the members accept a removed peer again (`POST /peers/{peer}/admit`).
+    pub async fn admit_peer(&self, peer: &str) -> Result<()> {
+        let target = format!("/peers/{}/admit", path_escape(peer));
+        self.optional::<serde_json::Value>(Method::POST, &target, Payload::None)
+            .await
+            .map(|_| ())
+    }
+
     /// Stops moving pins off a peer and lets it receive new pins again
     /// (`DELETE /peers/{peer}/drain`).
     pub async fn undrain(&self, peer: &str) -> Result<()> {

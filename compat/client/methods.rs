@@ -240,6 +240,10 @@ impl ClusterApi for RestClient {
         Ok(RestClient::drain(self, peer, to).await?)
     }
 
+    async fn admit_peer(&self, peer: &str) -> Result<()> {
+        Ok(RestClient::admit_peer(self, peer).await?)
+    }
+
     async fn undrain(&self, peer: &str) -> Result<()> {
         Ok(RestClient::undrain(self, peer).await?)
     }

@@ -8,7 +8,7 @@ use cluster_types::go::size::exact_bytes;
 use cluster_types::go::time::Duration;
 
 use super::declare::{
-    AddrList, Addrs, Bytes, Codec, KeyLocation, NonEmpty, Plain, Subsection, section,
+    AddrList, Addrs, Bytes, Codec, IfSet, KeyLocation, NonEmpty, Plain, Subsection, section,
 };
 use super::section::{Component, default_addr, require};
 
@@ -88,6 +88,9 @@ section! {
         pub memory_limit: u64 = 0 => "MemoryLimit" Bytes unless_default;
         /// Whether this peer refuses requests that change the pinset. Default false.
         pub follower_mode: bool = false => "FollowerMode" Plain omit_empty;
+        /// Whether the members refuse a peer that was removed through this one, until it is admitted
+        /// again. Without a value, they do if `up` has started this peer.
+        pub bar_removed_peers: Option<bool> = None => "BarRemovedPeers" IfSet omit_empty;
         /// Name of the peerstore file in the configuration directory. If empty, the name is
         /// `peerstore`.
         pub peerstore_file: String = String::new() => "PeerstoreFile" NonEmpty omit_empty;

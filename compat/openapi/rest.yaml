@@ -908,6 +908,19 @@ paths:
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
+  /peers/{peer}/admit:
+    parameters:
+      - { $ref: "#/components/parameters/member" }
+    post:
+      operationId: admitPeer
+      tags: [peers]
+      summary: Lets the members accept a removed peer again
+      responses:
+        "204": { $ref: "#/components/responses/Nothing" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
   /peers/{peer}/drain:
     parameters:
       - { $ref: "#/components/parameters/member" }

@@ -209,10 +209,11 @@ enum Endpoint {
     RemovedPaths,
     CreateSignIn,
     SignIn,
+    AdmitPeer,
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 86] = [
+const ROUTES: [(&str, &str, Endpoint); 88] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -318,6 +319,7 @@ const ROUTES: [(&str, &str, Endpoint); 86] = [
     ("POST", "/tokens/{token}/sign-in", Endpoint::CreateSignIn),
     ("POST", "/sign-in", Endpoint::SignIn),
     ("DELETE", "/pins/{hash}/names", Endpoint::RemovePinName),
+    ("POST", "/peers/{peer}/admit", Endpoint::AdmitPeer),
 ];
 
 impl Endpoint {
@@ -328,7 +330,7 @@ impl Endpoint {
         Permission::Needs(match self {
             Health | Ready | SignIn => return Permission::Public,
             Files | File | Capacity | Replicas | Space => Scope::Read,
-            SetQuota | CreateSignIn => Scope::Admin,
+            SetQuota | CreateSignIn | AdmitPeer => Scope::Admin,
             RenameFile | EndClaim | RemovePinName => Scope::Write,
             Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph
             | Alerts | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary
@@ -367,6 +369,7 @@ impl Endpoint {
             Self::Peers => peers::list(call).boxed(),
             Self::PeerAdd => peers::add(call).boxed(),
             Self::PeerRemove => peers::remove(call).boxed(),
+            Self::AdmitPeer => peers::admit(call).boxed(),
             Self::Add => add::add(call).boxed(),
             Self::Allocations => allocations::allocations(call).boxed(),
             Self::Allocation => allocations::allocation(call).boxed(),

@@ -74,6 +74,12 @@ pub(super) async fn remove(call: Call) -> Answer {
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
+/// Handles `POST /peers/{peer}/admit`: lets the members accept a removed peer again.
+pub(super) async fn admit(call: Call) -> Answer {
+    call.api.admit_peer(call.params.get("peer")).await?;
+    Ok(respond::empty_json(StatusCode::NO_CONTENT))
+}
+
 /// The body of `POST /peers`. As with Go's decoder, field names are case-insensitive, the last
 /// duplicate wins, and `null` leaves the previous value unchanged.
 #[derive(Default)]

@@ -524,6 +524,7 @@ fn all_calls(data: &[u8]) {
     let _ = wire::status_page::decode_request(data);
     let _ = wire::status_page::decode(data, from, 16);
     let _ = wire::statements::decode(data);
+    let _ = wire::bars::Message::decode(data);
     let _ = (wire::hub::decode_batch(data), wire::hub::decode_reply(data));
     let _ = wire::custody::Query::parse(&String::from_utf8_lossy(data));
     let _ = (

@@ -10,7 +10,7 @@ use cluster_compat::http::admission::Admission;
 use cluster_compat::http::conn::Layer;
 use cluster_compat::proxy;
 use cluster_compat::types::Multiaddr;
-use members::{Contacts, TrustMonitor};
+use members::{Bars, BarsArgs, Contacts, TrustMonitor};
 use net::{Network, NetworkArgs, rpc};
 use node::Node;
 use peer::informer::{Informer, QueueSize};
@@ -103,7 +103,15 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let layer =
         start_tracing(&args.config, &trace_tasks).map_err(Error::step("setting up Tracing"))?;
 
-    let node = super::embedded::start(&mut args).await?;
+    let bars = Bars::open(BarsArgs {
+        peer: args.identity.id,
+        directory: &args.config.folder,
+        cluster: cluster_domain(&args.config),
+        bars_removed_peers: args.config.cluster.bar_removed_peers == Some(true),
+    })
+    .map_err(Error::step("reading the barred peers"))?;
+
+    let node = super::embedded::start(&mut args, bars.node_gate()).await?;
     let turn = net::ports::Turn::wait(&args.config.cluster.listen_multiaddress).await;
     if args.follows {
         ports::take_free("the follower", &mut args.config.cluster.listen_multiaddress);
@@ -116,16 +124,18 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let known_addrs = peerstore::read(&config.peerstore_path())
         .map_err(|cause| go_error("read", &config.peerstore_path(), &cause))
         .map_err(Error::step("reading the peerstore file"))?;
-    let network = Network::start(NetworkArgs {
+    let network_args = NetworkArgs {
         keypair: identity.keypair.clone(),
         secret: config.cluster.secret,
         config: &config.cluster,
         peerstore: known_addrs.clone(),
         tasks: network_tasks.clone(),
-    })
-    .await
-    .map_err(Error::step("creating libp2p host"))?;
+    };
+    let network = Network::start_behind(bars.peer_gate(), network_args)
+        .await
+        .map_err(Error::step("creating libp2p host"))?;
     drop(turn);
+    bars.watch_refusals(&network, &network_tasks);
 
     let monitor_tasks = Tasks::new();
     let consensus_tasks = Tasks::new();
@@ -168,6 +178,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         consensus,
         raft,
     } = consensus::start(deps, startup).await?;
+    bars.replicate(&network, &consensus, &network_tasks)
+        .map_err(Error::step("sharing the barred peers"))?;
 
     let tracker_tasks = Tasks::new();
     let queue_bytes = config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR;
@@ -208,6 +220,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         bootstrap: args.bootstrap.clone(),
         saved: members_file::read(&members_file::path(config)),
         rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
+        bars: Some(bars),
     };
     let memory = Memory::new(config.cluster.memory_limit - queue_bytes);
     let admission = Admission::new(memory.pool(), config.limits.value.clone())
@@ -256,7 +269,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         network: network.clone(),
         consensus: Arc::clone(&consensus),
         membership: Arc::clone(cluster.membership()),
-        cluster: token_domain(config, &*consensus),
+        cluster: cluster_domain(config),
         knows_peers: args.knows_peers(),
         streams: token_streams,
         tasks: &jobs,
@@ -321,9 +334,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     })
 }
 
-/// Names the cluster for the exchange of API tokens.
-fn token_domain(config: &Config, consensus: &dyn Consensus) -> String {
-    if consensus.kind() == "raft" {
+/// Names the cluster for the exchanges of API tokens and of barred peers.
+fn cluster_domain(config: &Config) -> String {
+    if config.consensus() == Some(cluster_compat::config::Consensus::Raft) {
         "raft".into()
     } else {
         format!("crdt/{}", config.crdt.cluster_name)

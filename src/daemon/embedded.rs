@@ -10,7 +10,7 @@ use super::{Error, RunArgs};
 
 /// Starts the embedded node if it is enabled, and points the IPFS connector and the proxy at its
 /// socket.
-pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
+pub(super) async fn start(args: &mut RunArgs, gate: net::Gate) -> Result<Option<Node>, Error> {
     let RunArgs {
         config,
         folder,
@@ -36,6 +36,7 @@ pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
     };
     let mut options = NodeOptions::from(&*config);
     options.has_collection_check = true;
+    options.gate = gate;
     let node = Node::start_with(node_args, options).await;
     let node = node.map_err(Error::step("starting the embedded IPFS node"))?;
 

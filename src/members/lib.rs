@@ -3,6 +3,7 @@
 //! | Item | Question |
 //! | --- | --- |
 //! | [`Membership`] | Who is a member, in which [state](MemberState), and under which name? |
+//! | [`Bars`] | Which removed peers are refused? |
 //! | [`FailureDetector`] | Who is offline, and since when? |
 //! | [`Roster`] | Whom does a request to all members ask, and whom does it leave out? |
 //! | [`LostDatabases`] | When did the cluster last lose the database of a member? |
@@ -11,6 +12,7 @@
 //!
 //! This crate does not decide which peers hold a pin. The crate `placement` does.
 
+mod bars;
 mod failure_detector;
 mod lost_databases;
 mod majority_time;
@@ -23,6 +25,7 @@ mod roster;
 mod saved;
 mod trust;
 
+pub use self::bars::{Bars, BarsArgs};
 pub use self::failure_detector::{FailureDetector, MassFailure, Uptime};
 pub use self::lost_databases::LostDatabases;
 pub use self::member_state::MemberState;

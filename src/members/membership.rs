@@ -1,5 +1,6 @@
 //! Tracks which peers are members, which of them are online, and their names.
 
+mod barring;
 mod roll;
 mod unmet;
 
@@ -30,7 +31,7 @@ use self::unmet::Unmet;
 use super::failure_detector::FailureDetector;
 use super::lost_databases::LostDatabases;
 use super::registry::{self, CONTACT_PRECISION_NANOS, MemberRegistry};
-use crate::{SavedMember, internal_error, majority_time};
+use crate::{Bars, SavedMember, internal_error, majority_time};
 
 /// Before a peer repairs a pin, it waits this many ping intervals for each peer that ranks before
 /// it.
@@ -99,6 +100,8 @@ pub struct Contacts {
     pub saved: Vec<SavedMember>,
     /// The interval at which Go peers repeat their announcements.
     pub rebroadcast_interval: Duration,
+    /// The removed peers that the network refuses.
+    pub bars: Option<Arc<Bars>>,
 }
 
 /// Dependencies of [`Membership`].
@@ -136,6 +139,7 @@ pub struct Membership {
     /// The members that the log calls offline.
     logged_offline: Mutex<BTreeSet<PeerId>>,
     registry: MemberRegistry,
+    bars: Option<Arc<Bars>>,
     pub databases: LostDatabases,
 }
 
@@ -179,6 +183,7 @@ impl Membership {
             roll: Mutex::default(),
             unmet: Mutex::default(),
             registry,
+            bars: args.contacts.bars.clone(),
             databases: LostDatabases::load(args.db),
         };
         membership.restore(&args.contacts.saved);
@@ -404,6 +409,7 @@ impl Membership {
             .filter(|peer| is_member(peer))
             .filter_map(|peer| self.as_last_seen(peer));
         self.registry.save(seen.collect()).await;
+        self.note_daemons().await;
         self.update_roll();
     }
 
@@ -533,6 +539,8 @@ impl Membership {
     /// Merges the records of another member.
     pub async fn merge(&self, mut records: Vec<MemberRecord>) {
         records.retain(|record| record.is_removed || self.consensus.is_trusted(&record.peer));
+        // An older member takes a barred peer back as soon as it pings.
+        records.retain(|record| record.is_removed || !self.is_barred(&record.peer));
         self.note_verdicts(&records);
         let news = self.registry.merge(records).await;
 

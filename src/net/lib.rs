@@ -41,6 +41,7 @@ mod error;
 mod filter;
 mod foreign;
 mod framing;
+mod gate;
 mod gossip;
 mod hole_punch;
 pub mod host;
@@ -102,6 +103,7 @@ pub use self::dnsaddr::{expand, resolve};
 pub use self::error::Error;
 pub use self::filter::{AddressFilter, Exemptions, Filtered};
 pub use self::foreign::ForeignPeers;
+pub use self::gate::Gate;
 use self::mdns::Mdns;
 use self::peerstore::Peerstore;
 use self::plan::{InitialAddr, Plan};
@@ -286,6 +288,13 @@ impl Network {
     /// the background.
     pub async fn start(args: NetworkArgs<'_>) -> Result<Self, Error> {
         Self::run(Plan::of_cluster(args)).await
+    }
+
+    /// Like [`Network::start`], for a swarm that refuses the peers of `gate`.
+    pub async fn start_behind(gate: Gate, args: NetworkArgs<'_>) -> Result<Self, Error> {
+        let mut plan = Plan::of_cluster(args);
+        plan.settings.options.gate = gate;
+        Self::run(plan).await
     }
 
     /// Starts the embedded node's swarm, which exchanges blocks with other IPFS peers.
@@ -485,8 +494,9 @@ impl Network {
         self.attempt(Contact { peer, addrs }, true).await
     }
 
-    /// Dials a DHT server or a relay. Its addresses are neither stored nor looked up in the DHTs.
-    async fn dial_without_search(&self, contact: Contact) -> Result<(), Error> {
+    /// Dials a peer such as a DHT server or a relay. Its addresses are neither stored nor looked up
+    /// in the DHTs.
+    pub async fn dial_without_search(&self, contact: Contact) -> Result<(), Error> {
         self.attempt(contact, false).await
     }
 

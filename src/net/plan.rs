@@ -14,7 +14,7 @@ use super::bootstrap::MAINTENANCE_EVERY;
 use super::dht::records::{Content, Judge};
 use super::limits::{Resources, Watermarks};
 use super::mdns::Service;
-use super::{AddressFilter, Certificate, NetworkArgs, addrs, peerstore};
+use super::{AddressFilter, Certificate, Gate, NetworkArgs, addrs, peerstore};
 
 /// The identify agent version of a cluster peer. It is informational and not meant to be parsed.
 pub(super) const CLUSTER_AGENT: &str =
@@ -82,6 +82,8 @@ pub struct OpenOptions {
     pub filter: AddressFilter,
     /// The certificate of the secure WebSocket listeners.
     pub certificate: Option<Certificate>,
+    /// The peers whose connections are refused.
+    pub gate: Gate,
 }
 
 /// A peer address that is added to the peerstore at startup.

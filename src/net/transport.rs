@@ -35,6 +35,7 @@ use multistream_select::{
 };
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
+use wire::bars::REFUSAL_PROTOCOL;
 
 use self::frames::SplitFrames;
 use super::bandwidth::{Counted, Traffic};
@@ -43,7 +44,7 @@ use super::dialled_ip::ReachedIps;
 use super::dnsaddr::Expander;
 use super::secret_mismatch::{Greeting, GreetingCheck, SecretMismatchLog};
 use super::websocket::WebSockets;
-use super::{Error, OpenOptions};
+use super::{Error, Gate, OpenOptions};
 
 /// Handshake timeout of an inbound connection of an IPFS node. Go: go-libp2p
 /// `defaultAcceptTimeout`.
@@ -145,6 +146,7 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
         accept_timeout,
         traffic,
         mismatch_explanation: mismatch_explanation(secret.is_some(), is_ipfs_node),
+        gate: options.gate.clone(),
         mismatch_log: (!has_quic).then(Arc::default),
     };
 
@@ -164,9 +166,12 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
     let mut direct = handshake.over(sockets().map(|socket, _| erased(socket)).boxed());
     if has_quic {
         let on_udp = quic::tokio::Transport::new(quic_config(keypair, dial_timeout));
-        let on_udp = on_udp.map(move |(peer, muxer), _| {
-            let counted = Counted::new(muxer, Arc::clone(&traffic));
-            (peer, StreamMuxerBox::new(counted))
+        let gate = options.gate.clone();
+        let on_udp = on_udp.and_then(move |(peer, muxer), _| async move {
+            if gate.refuses(&peer) {
+                return Err(HandshakeError::Refused);
+            }
+            Ok((peer, StreamMuxerBox::new(Counted::new(muxer, traffic))))
         });
         direct = on_udp
             .or_transport(direct)
@@ -229,6 +234,7 @@ struct Handshake {
     dial_timeout: Duration,
     accept_timeout: Duration,
     traffic: Arc<Traffic>,
+    gate: Gate,
     mismatch_explanation: &'static str,
     /// Warns about secret mismatches. `None` on the public IPFS network, where incompatible peers
     /// are normal.
@@ -257,6 +263,8 @@ enum HandshakeError {
     },
     #[error("no stream multiplexer in common")]
     NoMuxer,
+    #[error("one of the two peers was removed from the cluster, and is refused")]
+    Refused,
     #[error("the handshake took too long")]
     TooSlow,
 }
@@ -343,9 +351,23 @@ impl Handshake {
         };
         let (peer, socket) = within(deadline, secured).await??;
 
-        let (protocol, socket) = within(deadline, negotiate(role, socket, &[YAMUX]))
+        let offered: &[&str] = match (self.gate.refuses(&peer), self.gate.has_notices()) {
+            (false, false) => &[YAMUX],
+            (false, true) => &[YAMUX, REFUSAL_PROTOCOL],
+            (true, true) => &[REFUSAL_PROTOCOL],
+            (true, false) => return Err(HandshakeError::Refused),
+        };
+        // A choice of protocols costs the dialer a round trip, which a slow link must have time for.
+        let deadline = deadline + self.dial_timeout;
+        let (protocol, socket) = within(deadline, negotiate(role, socket, offered))
             .await?
             .map_err(|_| HandshakeError::NoMuxer)?;
+        if protocol == REFUSAL_PROTOCOL {
+            // The connection is refused whether or not the notices get through.
+            let _ = within(deadline, self.gate.exchange_notices(peer, socket).boxed()).await;
+            return Err(HandshakeError::Refused);
+        }
+
         let socket = SplitFrames::new(socket);
         let muxer = match role {
             Endpoint::Dialer => self.muxer.upgrade_outbound(socket, protocol).await,

@@ -212,6 +212,7 @@ impl Worker {
         self.bootstrap(FIRST_PEERS, None);
         self.dial_addrs_without_id();
 
+        let mut evictions = self.config.options.gate.evictions();
         let mut silence = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             let overdue_at = self.direct_delivery.deadline();
@@ -223,6 +224,7 @@ impl Worker {
                 biased;
                 () = stop.cancelled() => break,
                 Some(cmd) = self.commands.recv() => self.on_cmd(cmd),
+                Ok(()) = evictions.changed() => self.evict_refused(),
                 event = self.swarm.select_next_some() => self.on_swarm_event(event),
                 Some(probed) = self.probes.next() => {
                     if let Some(dead) = probed {
@@ -447,13 +449,24 @@ impl Worker {
         self.shared.dht.dead.lock().remove(&peer);
         self.end_attempt(peer, &Ok(()));
 
-        if self.is_dial_back(connection, endpoint) || self.ban_of(&peer).is_some() {
+        // The gate may have changed since the handshake.
+        let is_refused = self.config.options.gate.refuses(&peer) || self.ban_of(&peer).is_some();
+        if is_refused || self.is_dial_back(connection, endpoint) {
             self.swarm.close_connection(connection);
         } else if endpoint.is_relayed() && !is_dialer {
             let upgrade = hole_punch::upgrade(self.network.clone(), peer, connection);
             self.shared.tasks.spawn_until_stopped("hole punch", upgrade);
         }
         self.on_dial_ended(connection);
+    }
+
+    fn evict_refused(&mut self) {
+        let mut refused: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
+        refused.retain(|peer| self.config.options.gate.refuses(peer));
+        for peer in refused {
+            // An error only means that the peer is not connected.
+            let _ = self.swarm.disconnect_peer_id(peer);
+        }
     }
 
     fn on_dial_ended(&mut self, dial: ConnectionId) {

@@ -145,6 +145,8 @@ pub struct NodeOptions {
     pub memory_limit: u64,
     /// Whether garbage is collected only with the consent of [`Node::set_collection_gate`].
     pub has_collection_check: bool,
+    /// The IPFS nodes whose connections are refused.
+    pub gate: net::Gate,
 }
 
 impl From<&Config> for NodeOptions {
@@ -158,6 +160,7 @@ impl From<&Config> for NodeOptions {
             sites_list_directories: config.names.list_directories,
             memory_limit: config.cluster.memory_limit,
             has_collection_check: false,
+            gate: net::Gate::default(),
         }
     }
 }
@@ -319,6 +322,7 @@ impl Node {
             sites_list_directories,
             memory_limit,
             has_collection_check,
+            gate,
         } = options;
         let NodeArgs {
             mut config,
@@ -359,7 +363,8 @@ impl Node {
 
         let tasks = Tasks::new();
         let collection_gate = CollectionGate::start(&repo, has_collection_check, &tasks);
-        let options = swarm_options::load(&config, &network, &dir, &tasks).await?;
+        let mut options = swarm_options::load(&config, &network, &dir, &tasks).await?;
+        options.gate = gate;
 
         let turn = net::ports::Turn::wait(&config.swarm_listen_multiaddress).await;
         config.swarm_listen_multiaddress = listen::swarm(&config.swarm_listen_multiaddress);

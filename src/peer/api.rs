@@ -671,6 +671,11 @@ impl ClusterApi for Cluster {
         self.inner.placement.peers().drain(peer, to).await
     }
 
+    async fn admit_peer(&self, peer: &str) -> Result<()> {
+        refuse_follower(&self.inner.config)?;
+        self.membership().admit(peer).await
+    }
+
     async fn undrain(&self, peer: &str) -> Result<()> {
         refuse_follower(&self.inner.config)?;
         self.inner.placement.peers().undrain(peer).await

@@ -13,6 +13,7 @@
 
 pub mod activity;
 pub mod add;
+pub mod bars;
 pub mod bitswap_pb;
 pub mod call;
 pub mod crdt_pb;

@@ -306,7 +306,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
             | ["recover"]
             | [
                 "peers",
-                "rm" | "drain" | "undrain" | "replace" | "maintenance"
+                "rm" | "admit" | "drain" | "undrain" | "replace" | "maintenance"
             ]
             | ["moves", "cancel"]
             | ["token", "create" | "quota" | "revoke"]

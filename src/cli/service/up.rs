@@ -106,6 +106,7 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
         request.invitation.as_ref(),
     ));
 
+    config.cluster.bar_removed_peers.get_or_insert(true);
     let args = RunArgs {
         config,
         identity,
@@ -245,6 +246,7 @@ pub(super) fn create_default(context: &Context) -> Result<(), Failure> {
 
 /// Applies the settings in which `up` differs from `init` to a default configuration.
 fn recommend(config: &mut Config, hosts: &[String]) {
+    config.cluster.bar_removed_peers = Some(true);
     config.log.present = true;
     config.log.quiet = true;
     config.writes.present = true;

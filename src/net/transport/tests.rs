@@ -20,6 +20,7 @@ async fn error_after_reset(role: Endpoint, secret: [u8; 32], sent: &[u8]) -> Han
         dial_timeout: CLUSTER_ACCEPT_TIMEOUT,
         accept_timeout: CLUSTER_ACCEPT_TIMEOUT,
         traffic: Arc::new(Traffic::new(std::time::Instant::now())),
+        gate: Gate::default(),
         mismatch_explanation: mismatch_explanation(true, false),
         mismatch_log: None,
     };

@@ -241,6 +241,11 @@ impl Worker {
             return MessageAcceptance::Ignore;
         };
 
+        // A member that has not heard of the refusal may still relay the peer's messages.
+        if self.config.options.gate.refuses(&source) {
+            return MessageAcceptance::Ignore;
+        }
+
         // Half of the topic's message queue is reserved for messages that trusted peers have
         // signed.
         let is_admitted = if self.shared.streams.has_trusted_quota(&source) {

@@ -71,12 +71,12 @@ impl PeerRemoval {
     /// Removes a member. If the consensus manages membership, as Raft does, the consensus removes
     /// it. Otherwise only an offline member can be removed, and all peers are told to forget it.
     pub(crate) async fn peer_rm(&self, peer: PeerId, last_blocks: LastBlocks) -> Result<()> {
-        if self.consensus.can_remove() || !self.placement.membership().is_absent(&peer) {
+        if self.consensus.can_remove() || !self.is_removable_in_crdt(&peer) {
             return self.remove_local(peer, last_blocks).await;
         }
 
         self.check_last_replicas(peer, last_blocks).await?;
-        self.forget_member(&peer).await;
+        self.forget_member(&peer).await?;
 
         // Notify all connected peers, not only the known members, because a member whose ping is
         // late must also forget the removed peer.
@@ -90,6 +90,14 @@ impl PeerRemoval {
             .collect::<()>()
             .await;
         Ok(())
+    }
+
+    /// Returns whether a peer is offline. One that was removed earlier is removed again, because it
+    /// may not be barred.
+    fn is_removable_in_crdt(&self, peer: &PeerId) -> bool {
+        let membership = self.placement.membership();
+        let needs_bar = membership.bars_removed_peers() && membership.is_removed(peer);
+        membership.is_absent(peer) || needs_bar && *peer != self.peer
     }
 
     /// Tells `other` to forget the member `peer`.
@@ -123,21 +131,24 @@ impl PeerRemoval {
             }
             self.check_last_replicas(peer, last_blocks).await?;
         } else if self.placement.membership().is_absent(&peer) {
-            self.forget_member(&peer).await;
-            return Ok(());
+            return self.forget_member(&peer).await;
         }
 
         self.consensus.rm_peer(peer).await.map_err(internal_error)?;
+        let barred = self.placement.membership().bar(peer).await;
         self.placement.peers().forget(peer).await;
-        Ok(())
+        barred
     }
 
-    async fn forget_member(&self, peer: &PeerId) {
+    async fn forget_member(&self, peer: &PeerId) -> Result<()> {
+        let barred = self.placement.membership().bar(*peer).await;
+
         let name = self.placement.membership().label_of(peer);
         info!(target: "cluster", "{name} is no longer a member");
         self.monitor.forget_peer(peer);
         self.network.forget(peer);
         self.placement.peers().forget(*peer).await;
+        barred
     }
 
     /// Lists the pins of which the member with this name or id may have the last whole copy, for a

@@ -4,6 +4,7 @@ mod doctor;
 #[cfg(target_os = "linux")]
 mod local_users;
 mod machine;
+mod removal;
 
 use std::net::TcpListener;
 

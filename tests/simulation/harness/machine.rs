@@ -163,6 +163,7 @@ impl Process {
             bootstrap: Vec::new(),
             saved: machine.members.clone(),
             rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
+            bars: None,
         };
         let cluster = Cluster::start_with(args, contacts, config.undo.value.clone());
         if config.writes.waits_for_second_machine() {

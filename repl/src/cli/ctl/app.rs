@@ -341,6 +341,19 @@ The other peers should be online, so that all of them learn of the removal.
                 "remove the peer even if it has pinned content that no other peer has",
             )],
         ),
+        command(
+            "admit",
+            "<peer>...",
+            "let a removed peer join the cluster again",
+            "
+In a cluster from \"up\", the members refuse a peer that was removed with \"peers rm\".
+Run this on a member. The changes that the peer has made meanwhile then take effect.
+A Raft peer must also be started with an invitation.
+
+Peers can be given by name or ID.
+",
+            vec![],
+        ),
     ]
 }
 

@@ -237,6 +237,7 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
         ["activity"] => activity::activity(&request, output).await,
         ["orphans", "ls"] => orphans::ls(&request, output).await,
         ["orphans", "rm"] => orphans::rm(&request, output).await,
+        ["peers", "admit"] => peers::admit(&request, output).await,
         ["peers", "drain"] => moves::drain(&request, output).await,
         ["peers", "undrain"] => moves::undrain(&request).await,
         ["peers", "replace"] => moves::replace(&request, output).await,

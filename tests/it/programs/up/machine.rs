@@ -81,6 +81,15 @@ impl Machine {
     /// Runs `up`, and waits until the peer is ready. A peer that is already running is killed
     /// first.
     pub(super) async fn up(&mut self, args: &[&str], env: &[(&str, &str)]) {
+        self.spawn_up(args, env);
+        self.wait_until("the peer is ready", async || {
+            self.read("log").contains("Open the web UI")
+        })
+        .await;
+    }
+
+    /// Like [`Self::up`], but does not wait.
+    pub(super) fn spawn_up(&mut self, args: &[&str], env: &[(&str, &str)]) {
         self.kill();
         let log = std::fs::File::create(self.dir.path().join("log")).unwrap();
         let mut command = self.command(&["up"]);
@@ -90,10 +99,15 @@ impl Machine {
             .stdout(log.try_clone().unwrap())
             .stderr(log);
         self.child = Some(command.spawn().unwrap());
-        self.wait_until("the peer is ready", async || {
-            self.read("log").contains("Open the web UI")
-        })
-        .await;
+    }
+
+    pub(super) async fn wait_for_exit(&mut self) {
+        let child = self.child.as_mut().unwrap();
+        let has_exited = async || child.try_wait().unwrap().is_some();
+        let waited = eventually_within(LIMIT, "the peer stops", has_exited).await;
+        if let Err(missing) = waited {
+            panic!("{missing}\n{}", self.read("log"));
+        }
     }
 
     pub(super) async fn wait_until(&self, what: &str, holds: impl AsyncFnMut() -> bool) {

@@ -2,7 +2,7 @@
 //!
 //! | module | commands |
 //! | --- | --- |
-//! | [`peers`] | `id`, `version`, `peers ls`, `peers rm` |
+//! | [`peers`] | `id`, `version`, `peers ls`, `peers rm`, `peers admit` |
 //! | [`health`], [`graph`], [`summary`] | most `health` commands, `ipfs gc` |
 //! | [`activity`], [`events`] | `activity`, `events` |
 //! | [`mfs`] | `ipfs restore-mfs` |

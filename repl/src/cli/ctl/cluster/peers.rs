@@ -1,5 +1,5 @@
-//! Commands about the contacted peer and the cluster's members: `id`, `version`, `peers ls` and
-//! `peers rm`.
+//! Commands about the contacted peer and the cluster's members: `id`, `version`, `peers ls`,
+//! `peers rm` and `peers admit`.
 
 use std::time::Duration;
 
@@ -139,6 +139,16 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
 
     if output.is_for_person() {
         output.note(&format!("Removed {name} from the cluster."));
+    }
+    Ok(())
+}
+
+/// Runs the `peers admit` command.
+pub(crate) async fn admit(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    for index in 0..request.args.len().max(1) {
+        let peer = moves::peer(request, index)?;
+        request.client.admit_peer(&peer).await?;
+        output.print_summary(&format!("{} may join again", one_line(&peer)))?;
     }
     Ok(())
 }

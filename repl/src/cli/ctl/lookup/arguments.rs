@@ -67,6 +67,7 @@ pub(crate) fn kinds(path: &[&str]) -> &'static [Argument] {
         ["names", _] => &[Published, Text],
         ["token", "quota"] => &[Token, Text],
         ["token", "revoke"] | ["pin", "release"] => &[Token],
+        ["peers", "admit"] => &[Text],
         ["peers", "maintenance"] => &[SWITCH, Peer],
         [
             "peers",
