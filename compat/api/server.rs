@@ -374,7 +374,7 @@ fn handler<E: Copy + Send + Sync>(
     // PowerShell scripts for Go's routes have a browser's agent, so it counts only on the others.
     let may_be_rebound = move |request: &Request| {
         let is_browser = access::has_origin(request)
-            || (access::has_browser_agent(request) && added.contains(request));
+            || (access::resembles_browser(request) && added.contains(request));
         is_open && is_browser
     };
 

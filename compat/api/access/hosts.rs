@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::{Refusal, Reject};
 use cluster_http::conn::{Handler, PeerAddr, Request};
 use cluster_types::go::quote::quote;
-use http::header::{HOST, ORIGIN, USER_AGENT};
+use http::header::{ACCEPT_LANGUAGE, HOST, ORIGIN, USER_AGENT};
 use http::uri::Authority;
 
 /// Wraps `handler` to refuse TCP requests whose host is not in `allowed`. With an empty list, only
@@ -56,10 +56,17 @@ pub fn has_origin(request: &Request) -> bool {
     request.headers().contains_key(ORIGIN)
 }
 
-/// Returns whether a request has a browser's user agent. PowerShell has one too.
-pub fn has_browser_agent(request: &Request) -> bool {
-    let agent = request.headers().get(USER_AGENT);
-    agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
+/// Returns whether a request has a browser's user agent or headers. PowerShell has such an agent.
+pub fn resembles_browser(request: &Request) -> bool {
+    let headers = request.headers();
+    let agent = headers.get(USER_AGENT);
+    if agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/")) {
+        return true;
+    }
+
+    // In Firefox and Safari a page can change the agent, but it cannot remove the language. Node.js
+    // sends one too, together with a fetch mode, which browsers leave out on a rebound name.
+    headers.contains_key(ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode")
 }
 
 /// Returns the host that a request names in its target or its `Host` header, in lower case.

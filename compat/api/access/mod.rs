@@ -50,7 +50,7 @@ use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
 pub use self::commands::{command_scope, rpc_commands, rpc_permission, rpc_refusal};
-pub use self::hosts::{has_browser_agent, has_origin, host_layer};
+pub use self::hosts::{has_origin, host_layer, resembles_browser};
 pub use self::hosts::{is_host_allowed, is_host_well_formed, requested_host};
 pub use self::local_users::unchecked_local_client;
 pub use self::origins::is_cross_origin;

@@ -138,8 +138,13 @@ async fn only_browsers_need_an_allowed_host_name() {
     let rest = Served::rest(&HttpApi::rest()).await;
     let pinsvc = Served::pinsvc(&HttpApi::pinsvc()).await;
     let proxy = proxy(&kubo, &[]).await;
-    let node = [("User-Agent", "node"), ("Sec-Fetch-Mode", "cors")];
+    let node = [
+        ("User-Agent", "node"),
+        ("Accept-Language", "*"),
+        ("Sec-Fetch-Mode", "cors"),
+    ];
     let mozilla = [("User-Agent", POWERSHELL)];
+    let disguised = [("User-Agent", "curl/8"), ("Accept-Language", "en")];
     let page = [("Origin", "http://peer.example")];
 
     for (server, line, is_added) in [
@@ -156,8 +161,10 @@ async fn only_browsers_need_an_allowed_host_name() {
         assert!(admits_dns_name(server, line, &node).await, "{line}");
         assert!(!admits_dns_name(server, line, &page).await, "{line}");
 
-        let admits_mozilla = admits_dns_name(server, line, &mozilla).await;
-        assert_eq!(admits_mozilla, !is_added, "{line}");
+        for headers in [&mozilla[..], &disguised] {
+            let is_admitted = admits_dns_name(server, line, headers).await;
+            assert_eq!(is_admitted, !is_added, "{line} with {headers:?}");
+        }
     }
 }
 

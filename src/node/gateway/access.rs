@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::access::{has_browser_agent, has_origin, is_host_allowed, requested_host};
+use cluster_api::access::{has_origin, is_host_allowed, requested_host, resembles_browser};
 use cluster_config::{Embedded, NodeNetwork};
 use cluster_http::conn::{Handler, PeerAddr, Request, boxed};
 use cluster_http::cors::{Cors, CorsOptions, NO_ORIGIN};
@@ -117,7 +117,7 @@ impl Access {
     fn refused_host(&self, request: &Request) -> Option<String> {
         let is_checked = match self.host_check {
             HostCheck::Nobody => false,
-            HostCheck::Browsers => has_origin(request) || has_browser_agent(request),
+            HostCheck::Browsers => has_origin(request) || resembles_browser(request),
             HostCheck::Everybody => true,
         };
         if !is_checked {
