@@ -272,7 +272,10 @@ impl AccessRequest {
             .headers
             .get(USER_AGENT)
             .is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla"));
-        has_browser_agent || self.headers.contains_key(ORIGIN) || self.headers.contains_key(REFERER)
+
+        // A browser sends `Origin` with every POST, so that agent alone is PowerShell's.
+        let may_hide_origin = has_browser_agent && self.method != Method::POST;
+        may_hide_origin || self.headers.contains_key(ORIGIN) || self.headers.contains_key(REFERER)
     }
 
     fn preflight_headers(&self) -> HeaderMap {

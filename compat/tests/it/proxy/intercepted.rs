@@ -305,14 +305,14 @@ async fn browser_requests_are_rejected_if_the_daemon_rejects_them() {
     )];
     rules.extend(header_rules());
     kubo.set_rules(rules);
-    for line in [
-        "Origin: http://evil.example\r\n",
-        "Referer: http://evil.example/x\r\n",
-        "User-Agent: Mozilla/5.0\r\n",
+    for (method, line) in [
+        ("POST", "Origin: http://evil.example\r\n"),
+        ("POST", "Referer: http://evil.example/x\r\n"),
+        ("GET", "User-Agent: Mozilla/5.0\r\n"),
     ] {
         let response = send(
             &server,
-            "POST",
+            method,
             &format!("/api/v0/pin/add?arg={ALPHA}"),
             line,
             b"",
@@ -327,7 +327,15 @@ async fn browser_requests_are_rejected_if_the_daemon_rejects_them() {
         assert_eq!(header(&response, "Server"), None);
     }
     assert!(server.fake.pins().is_empty());
+
+    // Kubo would refuse PowerShell's agent, so it must not be asked about it.
     kubo.set_rules(header_rules());
+    let powershell = "User-Agent: Mozilla/5.0 (Windows NT 10.0) PowerShell/7.5.0\r\n";
+    let response = send(&server, "POST", "/api/v0/pin/ls", powershell, b"").await;
+    assert_eq!(response.status, 200);
+    let requests = kubo.requests();
+    assert!(!requests.iter().any(|seen| seen.head.contains("PowerShell")));
+
     let response = send(
         &server,
         "POST",
