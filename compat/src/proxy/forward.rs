@@ -3,10 +3,12 @@
 use std::io::Write as _;
 
 use bytes::Bytes;
+use cluster_http::admission::{self, TRANSFER_BYTES};
 use cluster_http::client::{Client, ClientBody, Reply, no_body};
 use cluster_http::conn::{PeerAddr, Request, RequestBody};
 use cluster_http::long_query::MoreArgs;
 use cluster_http::respond::{self, Body, BodyError, Response, UnannouncedTrailers};
+use cluster_types::headers::ROOTS_BOUNDARY;
 use flate2::write::GzDecoder;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -71,6 +73,8 @@ impl ReverseProxy {
         mut request: Request,
         peer: &PeerAddr,
     ) -> Result<Response, String> {
+        admission::hold(relay_bytes(&request)).await;
+
         let on_upgrade = request.extensions_mut().remove::<OnUpgrade>();
         let is_head = request.method() == Method::HEAD;
         let (request, decompresses) = match self.outgoing(request, peer) {
@@ -227,6 +231,23 @@ pub(super) fn add_accept_encoding(method: &Method, headers: &mut HeaderMap) -> b
         headers.append(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
     }
     asks
+}
+
+/// Returns the memory of the buffers that the body of a request fills on its way to the daemon.
+pub(super) fn relay_bytes(request: &Request) -> u64 {
+    // An upper cluster holds the GC lock with an open request while it sends blocks in others. Many
+    // such locks would leave no memory for those.
+    let kind = request.headers().get(CONTENT_TYPE);
+    if kind.is_some_and(|kind| kind.as_bytes().ends_with(ROOTS_BOUNDARY.as_bytes())) {
+        return 0;
+    }
+
+    let body = request.body();
+    match body.size_hint().exact() {
+        _ if body.is_end_stream() => 0,
+        Some(length) => length.min(TRANSFER_BYTES),
+        None => TRANSFER_BYTES,
+    }
 }
 
 /// Converts the client's body for forwarding, and sets `Content-Length` or `Transfer-Encoding` to

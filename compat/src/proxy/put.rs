@@ -11,7 +11,7 @@ use cluster_api::acknowledgement::Notice;
 use cluster_api::held_lines::spool_error;
 use cluster_api::rpc::lines::{lines, parse_line};
 use cluster_api::{self as api, ClusterApi, Items, PinRequest, Requester};
-use cluster_http::admission::Spool;
+use cluster_http::admission::{self, Spool};
 use cluster_http::conn::{PeerAddr, Request};
 use cluster_http::respond::{Body, BodyError, Coalesce, Response, X_STREAM_ERROR, header_safe};
 use cluster_types::go::query::Query;
@@ -364,6 +364,8 @@ pub(super) async fn like_go(
         Ok(pinner) => pinner,
         Err(refusal) => return *refusal,
     };
+
+    admission::hold(forward::relay_bytes(&request)).await;
 
     let (mut head, body) = request.into_parts();
     let target = head

@@ -45,7 +45,7 @@ const COLLECTING: [(&str, &str); 7] = [
     ("node-socket", "POST /api/v0/block/put"),
 ];
 
-/// So many bodies of [`UNFINISHED_BYTES`] exceed [`MAX_HEAP_BYTES`] if nothing holds them back.
+/// So many bodies of [`UNFINISHED_BYTES`] exceed [`LIMIT_BYTES`] if nothing holds them back.
 const N_UNFINISHED: usize = 250;
 const UNFINISHED_BYTES: usize = 1_040_000;
 
@@ -313,13 +313,6 @@ async fn every_route_stays_within_the_memory_limit() {
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn unfinished_bodies_on_every_route_stay_within_the_memory_limit() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
-    let mut peer = protected_peer(&daemon, |config| {
-        config["cluster"]["memory_limit"] = LIMIT_BYTES.to_string().into();
-        embed(config);
-    });
-    start(&mut peer).await;
-    let greedy = bearer(&peer, "name=greedy&scope=admin").await;
-
     let mut routes = Vec::from_iter(COLLECTING.map(|(socket, line)| (socket, line.to_owned())));
     if setting("MEMORY_SECONDS").is_some() {
         for (socket, method, pattern, _) in route_patterns() {
@@ -330,10 +323,17 @@ async fn unfinished_bodies_on_every_route_stay_within_the_memory_limit() {
     }
 
     for (socket, line) in routes {
-        wait_for_freed_pages(&peer).await;
+        // A used peer would still be busy with the requests that waited.
+        let mut peer = protected_peer(&daemon, |config| {
+            config["cluster"]["memory_limit"] = LIMIT_BYTES.to_string().into();
+            embed(config);
+        });
+        start(&mut peer).await;
+        let greedy = bearer(&peer, "name=greedy&scope=admin").await;
+
         let heap = burst(&peer, socket, unfinished(&line, &greedy), N_UNFINISHED).await;
         println!("{:>4} MB {socket} {line}", heap / 1_000_000);
-        assert!(heap <= MAX_HEAP_BYTES, "{socket} {line} takes {heap} bytes");
+        assert!(heap <= LIMIT_BYTES, "{socket} {line} takes {heap} bytes");
     }
 }
 
