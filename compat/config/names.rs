@@ -30,6 +30,8 @@ section! {
             => "ListenMultiaddress" AddrList("error parsing names.listen_multiaddress") unless_default;
         /// Whether these addresses list a directory that has no `index.html`. Default false.
         pub list_directories: bool = false => "ListDirectories" Plain omit_empty;
+        /// Whether sites serve hidden files other than those in `.well-known`. Default false.
+        pub serve_hidden_files: bool = false => "ServeHiddenFiles" Plain omit_empty;
         /// Published names, each with the key in the IPFS daemon's keystore whose IPNS record
         /// follows it. Default empty.
         pub ipns_keys: BTreeMap<String, String> = BTreeMap::new() => "IPNSKeys" Plain unless_default;

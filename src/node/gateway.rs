@@ -171,6 +171,8 @@ struct ContentRequest<'a> {
     is_site: bool,
     /// Whether a directory without `index.html` is shown.
     lists_directories: bool,
+    /// Whether a path with a hidden file or directory is served.
+    serves_hidden_files: bool,
     budget: &'a Budget,
     reservation: OnceLock<Reservation>,
     format: Option<Format>,
@@ -384,6 +386,7 @@ impl Gateway {
             is_published,
             is_site,
             lists_directories: self.audience != Audience::Sites || self.core.sites_list_directories,
+            serves_hidden_files: !is_site || self.core.sites_serve_hidden_files,
             budget: &self.core.gateway_budget,
             reservation: OnceLock::new(),
             format,
@@ -542,24 +545,38 @@ async fn resolve_request(
     Err(failed(&cause))
 }
 
-/// Resolves a path. If directories are not listed, one without an index page gets the same error as
-/// a missing path, so that a visitor cannot tell them apart.
+/// Resolves a path. A hidden file or a listing that is not shown gets the same error as a missing
+/// path, so that a visitor cannot tell them apart.
 async fn resolve_visible(
     source: &Source,
     path: &Path,
     request: &ContentRequest<'_>,
 ) -> Result<Resolved, Error> {
+    let missing = || Error::NoPath("the site has no such page".to_owned());
+    if !request.serves_hidden_files && is_hidden(path) {
+        return Err(missing());
+    }
+
     let resolved = source.resolve(path).await;
     if request.lists_directories {
         return resolved;
     }
 
-    let missing = || Error::NoPath("the site has no such page".to_owned());
     match resolved {
         Ok(found) if listing::is_needed(source, &found).await? => Err(missing()),
         Err(Error::NoPath(_)) => Err(missing()),
         resolved => resolved,
     }
+}
+
+/// Returns whether a path leads through a name such as `.git` or `.env`. Sites need `.well-known`.
+fn is_hidden(path: &Path) -> bool {
+    let Path::Immutable { segments, .. } = path else {
+        return false;
+    };
+    segments
+        .iter()
+        .any(|name| name.starts_with('.') && name != ".well-known")
 }
 
 /// Builds the response for a resolved request, including its caching headers.

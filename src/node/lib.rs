@@ -140,6 +140,8 @@ pub struct NodeOptions {
     pub site_listeners: Vec<Multiaddr>,
     /// `ipfs_connector.names.list_directories`: whether those listeners list directories.
     pub sites_list_directories: bool,
+    /// `ipfs_connector.names.serve_hidden_files`: whether sites serve such files.
+    pub sites_serve_hidden_files: bool,
     /// `cluster.memory_limit`, from which the budgets of the gateway and the RPC follow. 0 selects
     /// the default budget of the gateway.
     pub memory_limit: u64,
@@ -158,6 +160,7 @@ impl From<&Config> for NodeOptions {
             published_hosts: config.names.hosts.clone(),
             site_listeners: config.names.listen_multiaddress.clone(),
             sites_list_directories: config.names.list_directories,
+            sites_serve_hidden_files: config.names.serve_hidden_files,
             memory_limit: config.cluster.memory_limit,
             has_collection_check: false,
             gate: net::Gate::default(),
@@ -199,6 +202,7 @@ struct Core {
     denylist: Option<Arc<Denylist>>,
     gateway_budget: gateway::Budget,
     sites_list_directories: bool,
+    sites_serve_hidden_files: bool,
     /// Charges the bodies of RPC requests, if there is a `memory_limit`.
     rpc_admission: Option<Arc<cluster_http::admission::Admission>>,
     repo: Repo,
@@ -320,6 +324,7 @@ impl Node {
             published_hosts,
             site_listeners,
             sites_list_directories,
+            sites_serve_hidden_files,
             memory_limit,
             has_collection_check,
             gate,
@@ -444,6 +449,7 @@ impl Node {
             denylist,
             gateway_budget: gateway::Budget::new(memory_limit),
             sites_list_directories,
+            sites_serve_hidden_files,
             rpc_admission: rpc::memory::admission(memory_limit),
             repo,
             collection_gate,

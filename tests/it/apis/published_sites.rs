@@ -577,7 +577,7 @@ async fn listener_for_sites_serves_a_site_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn listener_for_sites_lists_directories_only_if_configured() {
+async fn site_shows_listings_and_hidden_files_only_if_configured() {
     let gateway = Gateway::new();
     let sites = Gateway::new();
     let mut members = start_alone(&gateway, |connector| {
@@ -586,29 +586,41 @@ async fn listener_for_sites_lists_directories_only_if_configured() {
     })
     .await;
     let peer = &mut members.peers[0];
-    std::fs::create_dir_all(peer.path("site/drafts")).unwrap();
+    for directory in ["site/drafts", "site/.git", "site/.well-known"] {
+        std::fs::create_dir_all(peer.path(directory)).unwrap();
+    }
     for (name, text) in [
         ("index.html", &*page(1)),
         ("404.html", "lost"),
         ("drafts/unlinked.html", "draft"),
         ("_redirects", "/rewritten/ /drafts/ 200"),
+        (".git/config", "password"),
+        (".well-known/security.txt", "contact"),
     ] {
         std::fs::write(peer.path("site").join(name), text).unwrap();
     }
-    crate::apis::publish::run(peer, "publish docs site");
+    crate::apis::publish::run(peer, "publish --hidden docs site");
     sites.wait_for(1).await;
 
     for path in ["/drafts", "/drafts/", "/drafts/?format=tar", "/missing/"] {
         assert_eq!(sites.text(path).await, (404, "lost".to_owned()), "{path}");
     }
+    for path in ["/.git/config", "/%2Egit/config"] {
+        assert_eq!(sites.text(path).await, (404, "lost".to_owned()), "{path}");
+    }
+    assert_eq!(sites.text("/.well-known/security.txt").await.1, "contact");
     assert_eq!(sites.text("/rewritten/").await.0, 404);
     assert_eq!(sites.text("/drafts/unlinked.html").await.1, "draft");
     assert!(gateway.text("/drafts/").await.1.contains("unlinked.html"));
 
     peer.stop().await;
-    peer.reconfigure(|config| config["ipfs_connector"]["names"]["list_directories"] = true.into());
+    peer.reconfigure(|config| {
+        config["ipfs_connector"]["names"]["list_directories"] = true.into();
+        config["ipfs_connector"]["names"]["serve_hidden_files"] = true.into();
+    });
     peer.start().await;
     sites.wait_for(1).await;
+    assert_eq!(sites.text("/.git/config").await.1, "password");
     assert!(sites.text("/drafts/").await.1.contains("unlinked.html"));
 }
 
