@@ -114,6 +114,11 @@ impl Judge<'_> {
             roots.extend(pinset.into_keys());
         }
 
+        // An empty MFS has no pin.
+        if roots.is_empty() && promise.claim == Claim::NotInMfs {
+            return Ok(());
+        }
+
         let daemons = Inventory::of_all(machines.to_vec()).await?;
         for root in &roots {
             let Some(names) = self.reader.names_in_whole_dag(root, &daemons).await else {
