@@ -217,7 +217,8 @@ mod tests {
                 let mut paths = Vec::new();
                 collect_unsynced(&json!({ "Value": { "mounts": [mount, pins] } }), &mut paths);
 
-                assert_eq!(paths, Vec::from_iter((!sync).then(|| Path::new("blocks"))));
+                let expected: &[&Path] = if sync { &[] } else { &[Path::new("blocks")] };
+                assert_eq!(paths, expected);
             }
         }
     }

@@ -27,7 +27,11 @@ async fn start(n_absent: usize) -> Members {
             )
         };
         daemon.set_rules((0..N_FAILING).map(refuse).collect());
-        Peer::init(daemon, |_| {})
+
+        // Repair would move the pins of the absent peer here.
+        Peer::init(daemon, |config| {
+            config["cluster"]["disable_repinning"] = true.into();
+        })
     })
     .await;
     let peer = &members.peers[0];

@@ -77,10 +77,11 @@ async fn members_with_kubo(
     (members, daemons)
 }
 
-async fn start_pair(program: &Path) -> (Members, Vec<Kubo>) {
+async fn start(program: &Path, n: usize) -> (Members, Vec<Kubo>) {
     let init = |unused: &FakeKubo| Peer::init_member(unused, SECRET, |_| {});
-    let (mut members, daemons) = members_with_kubo(program, 2, init).await;
-    members.start_and_wait_for_metrics(&[0, 1]).await;
+    let (mut members, daemons) = members_with_kubo(program, n, init).await;
+    let all: Vec<usize> = (0..n).collect();
+    members.start_and_wait_for_metrics(&all).await;
     (members, daemons)
 }
 
@@ -100,7 +101,7 @@ async fn uploads_wait_while_all_their_destinations_collect() {
     let Some(program) = kubo::program() else {
         return;
     };
-    let (members, daemons) = start_pair(&program).await;
+    let (members, daemons) = start(&program, 2).await;
     let peer = &members.peers[0];
     let collections = tokio::join!(
         Collection::begin(&daemons[0]),
@@ -149,13 +150,16 @@ async fn upload_continues_without_a_destination_that_collects() {
     let Some(program) = kubo::program() else {
         return;
     };
-    let (members, daemons) = start_pair(&program).await;
+    // With two members, a write would wait for the collecting one as its second machine.
+    let (members, daemons) = start(&program, 3).await;
     let _collection = Collection::begin(&daemons[0]).await;
 
-    for (via, peer) in members.peers.iter().enumerate() {
+    for (via, peer) in members.peers[..2].iter().enumerate() {
         for n_bytes in SIZES.map(|n_bytes| n_bytes + via) {
-            let root = add(peer, "replication=2", &content(n_bytes)).await;
-            assert!(has_file(&daemons[1], &root, n_bytes).await);
+            let root = add(peer, "replication=3", &content(n_bytes)).await;
+            for daemon in &daemons[1..] {
+                assert!(has_file(daemon, &root, n_bytes).await);
+            }
         }
     }
     assert!(!members.logs().contains("takes no more blocks"));

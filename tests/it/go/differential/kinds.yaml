@@ -92,9 +92,9 @@ Go:
     difference: ^state\.daemons
     exception: ^rule\.depth
 
-  - row: "`add` replaces the options of a pin"
-    situation: ^(Ctl|Shell) Add.*; was
-    difference: '^response\.stderr: .* => "Warning: this content was already pinned (for good|with more)'
+  - row: an upload of content that is pinned
+    situation: Add.*; was
+    difference: ^state\.
 
   - row: a peer of `--allocations` does not get the pin
     situation: ^Ctl.*--allocations
