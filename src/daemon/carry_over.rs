@@ -1,9 +1,10 @@
-//! Keeps the file names and the tokens of a peer when its database is replaced. The pinset has
-//! neither, and a peer that runs alone could not get them back.
+//! Keeps the file names, the tokens and the removed pins of a peer when its database is replaced.
+//! The pinset has none of them, and a peer that runs alone could not get them back.
 //!
 //! All functions perform blocking I/O.
 
 use cluster_compat::config::Config;
+use state::removed::Log;
 use store::pages::Scope;
 use store::{Db, Error, KvRead, Salvage, backups, kv, tokens};
 use tracing::warn;
@@ -11,14 +12,15 @@ use wire::tokens::Record;
 
 use super::data;
 
-/// Returns whether the closed database has file names or tokens that can be read.
+/// Returns whether the closed database has file names, tokens or removed pins that can be read.
 pub(super) fn is_needed(config: &Config) -> Result<bool, Error> {
     let Some(old) = open(config)? else {
         return Ok(false);
     };
 
     let has_any = |view: &dyn KvRead| -> Result<bool, Error> {
-        Ok(state::files::has_names(view)? || !tokens::all(view)?.is_empty())
+        let has_removed = !Log::Cluster.page(view, None, 1)?.is_empty();
+        Ok(has_removed || state::files::has_names(view)? || !tokens::all(view)?.is_empty())
     };
     unless_damaged(kv::read(&Salvage::new(old), has_any))
 }
@@ -31,10 +33,13 @@ pub(super) fn copy_from_closed(config: &Config, next: &Db) -> Result<(), Error> 
     }
 }
 
-/// Copies the intact file names and tokens of `old` into the database that replaces it.
+/// Copies the intact file names, tokens and removed pins of `old` into the database that replaces it.
 pub(super) fn copy(config: &Config, old: &Db, next: &Db) -> Result<(), Error> {
     kv::read(&Salvage::new(old.clone()), |view| {
         unless_damaged(copy_tokens(config, view, next))?;
+        for log in unless_damaged(Log::all(view))? {
+            unless_damaged(log.copy(view, next))?;
+        }
         unless_damaged(state::files::copy_all(view, next))
     })
 }
@@ -106,7 +111,7 @@ fn open(config: &Config) -> Result<Option<Db>, Error> {
 fn unless_damaged<T: Default>(read: Result<T, Error>) -> Result<T, Error> {
     match read {
         Err(cause) if cause.is_damage() => {
-            warn!(target: "service", "the old file names and tokens may be lost: {cause}");
+            warn!(target: "service", "old file names, tokens or removed pins may be lost: {cause}");
             Ok(T::default())
         }
         read => read,

@@ -161,7 +161,7 @@ fn is_empty(db: &dyn Kv, pinset: &Pinset) -> Result<bool, state::Error> {
 
 /// Replaces the pinset of a stopped peer with pins read as JSON, and returns the number of pins
 /// read. The replacement is atomic: the new pinset is built separately and installed only when it
-/// is complete. File names and tokens stay, and the old state is kept as a backup.
+/// is complete. What `carry_over` keeps stays, and the old state is kept as a backup.
 pub fn import(
     config: &config::Config,
     peer: PeerId,
@@ -275,8 +275,8 @@ pub(crate) fn import_crdt(
     })
 }
 
-/// Deletes the pinset of a stopped peer and frees its disk space. File names and tokens stay. In
-/// Raft mode the old state is kept as a backup.
+/// Deletes the pinset of a stopped peer and frees its disk space. What `carry_over` keeps stays.
+/// In Raft mode the old state is kept as a backup.
 pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     match config.consensus() {
         Some(Consensus::Raft) if carry_over::is_needed(config)? => {
@@ -320,10 +320,10 @@ fn replace<R>(
     Ok(output)
 }
 
-/// Replaces the database of a CRDT peer with a new one that `job` fills. File names, tokens and the
-/// records of temporary pins are copied over. Old pins that the new pinset lacks are recorded as
+/// Replaces the database of a CRDT peer with a new one that `job` fills. It gets what `carry_over`
+/// keeps, and the records of temporary pins. Old pins that the new pinset lacks are recorded as
 /// possible leftovers on the IPFS daemon (orphans). A corrupt database is moved to a backup, and
-/// only its intact file names and tokens are copied.
+/// only `carry_over` reads it.
 pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
     config: &config::Config,
     old_state: OldState,

@@ -123,7 +123,7 @@ old state is kept as lmdb.old.0, or as raft.old.0 in Raft mode.
 pub(super) const CLEANUP: &str = "
 Removes the pinset and the consensus state of this peer. Its configuration,
 identity and peerstore stay, so it rejoins its cluster at the next start. File
-names and tokens stay too.
+names, tokens and the list of removed pins stay too.
 ";
 
 pub(super) const NODE: &str = "

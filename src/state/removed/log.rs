@@ -7,7 +7,7 @@ use cluster_types::{Cid, Party, RemovedPin};
 use store::meta::{
     GUEST_REMOVED_PIN_PREFIX, GUEST_REMOVED_TIME_PREFIX, REMOVED_PIN_PREFIX, REMOVED_TIME_PREFIX,
 };
-use store::{Error, KvRead, KvWrite, Table};
+use store::{Error, Kv, KvRead, KvWrite, Table, kv};
 use wire::{key, pin_pb};
 
 /// Size of a time in a key or a value.
@@ -16,6 +16,9 @@ const TIME_BYTES: usize = size_of::<i64>();
 /// The first byte of the name of a guest's log. Her party follows.
 const GUEST_TAG: u8 = b'g';
 const REFUSED_TAG: u8 = b'r';
+
+/// Number of records that are copied in one transaction.
+const RECORDS_PER_WRITE: usize = 1024;
 
 /// One list of removed pins. It has at most one record for each CID.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -165,6 +168,39 @@ impl Log {
             }
         })?;
         Ok(page)
+    }
+
+    /// Copies the records into another database. Damaged ones are left out. Performs blocking I/O.
+    pub fn copy(&self, from: &dyn KvRead, to: &dyn Kv) -> Result<(), Error> {
+        let mut before = None;
+        loop {
+            let mut page = self.page(from, before.as_ref(), RECORDS_PER_WRITE)?;
+            if page.is_empty() {
+                return Ok(());
+            }
+
+            kv::write(to, |t| {
+                page.iter()
+                    .try_for_each(|position| self.copy_record(from, t, position))
+            })?;
+            before = page.pop();
+        }
+    }
+
+    fn copy_record(
+        &self,
+        from: &dyn KvRead,
+        t: &mut dyn KvWrite,
+        position: &Position,
+    ) -> Result<(), Error> {
+        let row = match from.get(Table::Meta, &self.pin_row(position.key())) {
+            Err(cause) if cause.is_damage() => None,
+            row => row?,
+        };
+        match row.and_then(|row| row.get(TIME_BYTES..)) {
+            Some(pin) => self.put(t, position.key(), pin, position.time()),
+            None => Ok(()),
+        }
     }
 
     /// Writes the record of an encoded pin, in place of an earlier one.

@@ -1,4 +1,4 @@
-//! Tests that file names and tokens outlive a replaced database.
+//! Tests that file names, tokens and removed pins outlive a replaced database.
 
 use std::fs;
 
@@ -80,4 +80,27 @@ async fn backup_brings_file_names_to_a_new_peer() {
     peer.start().await;
     run_ctl(&peer, &format!("pin import --restore --no-wait {backup}"));
     run_ctl(&peer, "pin ls holiday.jpg");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_pin_can_be_restored_after_a_cleanup_and_an_import() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    for mode in MODES {
+        let mut peer = peer_of(mode, &daemon, |_| {});
+        let saved = peer.path("saved.json").display().to_string();
+        fill(&mut peer).await;
+        run_ctl(&peer, "rm --wait holiday.jpg");
+        assert!(peer.stop().await.success());
+
+        run(&peer, &["state", "export", "-f", &saved]);
+        run(&peer, &["state", "cleanup", "-f"]);
+        run(&peer, &["state", "import", "-f", &saved]);
+
+        peer.start().await;
+        let is_restored = async || ctl(&peer, "pin restore holiday.jpg").status.success();
+        eventually("the pin is restored", is_restored)
+            .await
+            .unwrap();
+        run_ctl(&peer, "pin ls holiday.jpg");
+    }
 }
