@@ -5,9 +5,12 @@
 
 use bytes::Bytes;
 use cluster_types::api::{self, Upload};
-use http_body_util::{BodyExt as _, Limited};
+use futures::StreamExt as _;
+use http_body::Frame;
+use http_body_util::{BodyExt as _, BodyStream, Limited, StreamBody};
 
 use super::client::Client;
+use super::gate::{TRANSFER_BYTES, hold};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -56,6 +59,29 @@ pub async fn read_part(upload: &mut dyn Upload, limit: usize) -> api::Result<Opt
         whole.extend_from_slice(&piece);
     }
     Ok(Some(whole.into()))
+}
+
+/// Passes on a body that may stay open for long while it is short. Once it is long, it waits for
+/// the memory of a transfer. Any task may read the result.
+pub fn charged_when_long<B>(body: B) -> impl http_body::Body<Data = Bytes, Error = B::Error> + Send
+where
+    B: http_body::Body<Data = Bytes, Error: Send> + Send,
+{
+    let mut uncharged = Client::current();
+    let mut n_bytes = 0_usize;
+
+    StreamBody::new(BodyStream::new(body).then(move |frame| {
+        let data = frame.as_ref().ok().and_then(Frame::data_ref);
+        n_bytes = n_bytes.saturating_add(data.map_or(0, Bytes::len));
+        let due = uncharged.take_if(|_| n_bytes > FREE_BYTES);
+
+        async move {
+            if let Some(client) = due {
+                client.scope(hold(TRANSFER_BYTES)).await;
+            }
+            frame
+        }
+    }))
 }
 
 /// Waits until the current request may hold and decode this much of its body.

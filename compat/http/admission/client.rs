@@ -81,6 +81,11 @@ impl Client {
             .await;
     }
 
+    /// Runs work of another task as part of this client's request.
+    pub(super) async fn scope<T>(self, work: impl Future<Output = T>) -> T {
+        CURRENT.scope(self, work).await
+    }
+
     pub(super) fn begin_request(
         &self,
         principal: Principal,

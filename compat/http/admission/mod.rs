@@ -32,7 +32,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 pub(super) use self::bodies::reserve_for;
-pub use self::bodies::{read_part, read_whole};
+pub use self::bodies::{charged_when_long, read_part, read_whole};
 pub(super) use self::client::{Client, ClientState};
 pub(super) use self::gate::Gate;
 pub use self::gate::TRANSFER_BYTES;

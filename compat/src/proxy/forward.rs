@@ -233,18 +233,19 @@ pub(super) fn add_accept_encoding(method: &Method, headers: &mut HeaderMap) -> b
     asks
 }
 
+/// Returns whether an upper cluster may hold the GC lock with a request while it sends blocks in
+/// others. Many such locks would leave no memory for those, so they are charged only once their body
+/// is long.
+fn may_be_gc_lock(headers: &HeaderMap) -> bool {
+    let kind = headers.get(CONTENT_TYPE);
+    kind.is_some_and(|kind| kind.as_bytes().ends_with(ROOTS_BOUNDARY.as_bytes()))
+}
+
 /// Returns the memory of the buffers that the body of a request fills on its way to the daemon.
 pub(super) fn relay_bytes(request: &Request) -> u64 {
-    // An upper cluster holds the GC lock with an open request while it sends blocks in others. Many
-    // such locks would leave no memory for those.
-    let kind = request.headers().get(CONTENT_TYPE);
-    if kind.is_some_and(|kind| kind.as_bytes().ends_with(ROOTS_BOUNDARY.as_bytes())) {
-        return 0;
-    }
-
     let body = request.body();
     match body.size_hint().exact() {
-        _ if body.is_end_stream() => 0,
+        _ if body.is_end_stream() || may_be_gc_lock(request.headers()) => 0,
         Some(length) => length.min(TRANSFER_BYTES),
         None => TRANSFER_BYTES,
     }
@@ -272,7 +273,13 @@ pub(super) fn client_body(
         // The header is set explicitly, because hyper otherwise assumes that a GET has no body.
         None => headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked")),
     };
-    body.map_err(BodyError::from).boxed_unsync()
+
+    let body = body.map_err(BodyError::from);
+    if may_be_gc_lock(headers) {
+        admission::charged_when_long(body).boxed_unsync()
+    } else {
+        body.boxed_unsync()
+    }
 }
 
 /// Validates and normalises the framing headers of a response. If two parsers disagreed on the body

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::proxy::ROOTS_BOUNDARY;
 use cluster_compat::testing::wait::within;
 use test_support::{cid, setting};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -35,15 +36,19 @@ const SHORT_FORM: [(&str, &str, &str); 4] = [
 ];
 
 /// One route for each place that collects a body. The node gets what the proxy passes on.
-const COLLECTING: [(&str, &str); 7] = [
+const COLLECTING: [(&str, &str); 8] = [
     ("rest", "POST /names/nothing/changes"),
     ("rest", "POST /restore"),
     ("pinsvc", "POST /pins"),
     ("proxy", "POST /api/v0/pin/add"),
     ("proxy", "POST /api/v0/refs"),
     ("proxy", "POST /api/v0/dag/import"),
+    ("proxy", FALSE_GC_LOCK),
     ("node-socket", "POST /api/v0/block/put"),
 ];
+
+/// This request gets the marker of an upper cluster's GC lock.
+const FALSE_GC_LOCK: &str = "POST /api/v0/dag/import?stats=false";
 
 /// So many bodies of [`UNFINISHED_BYTES`] exceed [`LIMIT_BYTES`] if nothing holds them back.
 const N_UNFINISHED: usize = 250;
@@ -184,7 +189,11 @@ fn unfinished(line: &str, authorization: &str) -> Vec<u8> {
         ..Form::default()
     };
 
-    let form = form.with_files([("file".to_owned(), content)].into_iter());
+    let mut form = form.with_files([("file".to_owned(), content)].into_iter());
+    if line == FALSE_GC_LOCK {
+        form.headers = MULTIPART.replace("\r\n", &format!("; note={ROOTS_BOUNDARY}\r\n"));
+    }
+
     let mut bytes = form.to_bytes(authorization);
     bytes.truncate(bytes.len() - 100);
     bytes
