@@ -286,6 +286,19 @@ async fn removal_keeps_the_pins_of_a_silent_member() {
 
     insert_pin(&cluster, "bafkqaale", ["pin_error", "pinning"]);
     let line = "pins where status!=pinned | each pin rm --ns";
-    assert_eq!(session.run(line).await, Some(0));
-    assert_eq!(cluster.pins().len(), 3);
+
+    // Neither a Go peer nor the list tells of a member that has long been offline.
+    for (is_online, n_left) in [(None, 4), (Some(false), 4), (Some(true), 3)] {
+        if let Some(is_online) = is_online {
+            let id = cluster_types::PeerId::random().to_string();
+            let summary = serde_json::json!({
+                "state": "degraded",
+                "peers": [{ "id": id, "online": is_online }],
+            });
+            cluster.set_health_summary(serde_json::from_value(summary).unwrap());
+        }
+
+        assert_eq!(session.run(line).await, Some(0));
+        assert_eq!(cluster.pins().len(), n_left, "{is_online:?}");
+    }
 }

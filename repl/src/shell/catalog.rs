@@ -182,7 +182,7 @@ peer, it is compared with the contacted peer. Give peers by name or ID.
             "Connect to another peer",
             "
 The address is a multiaddress or a URL: /ip4/10.0.0.2/tcp/9094, https://peer:9094.
-The credentials of this program apply only to its --host. Give others in the URL, as
+The shell's credentials apply only to its --host. Give others in the URL, as
 in https://user:password@peer:9094, or with --token-file.
 ",
             vec![Flag::string(

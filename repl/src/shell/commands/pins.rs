@@ -25,6 +25,10 @@ use crate::shell::pipe::{Format, Pipe};
 use crate::shell::screen::Screen;
 use crate::shell::{guard, health};
 
+/// The number of offline members that is assumed if the peer cannot tell. It exceeds every usual
+/// replication factor.
+const UNKNOWN_N_OFFLINE: usize = 100;
+
 /// Time without a new item after which buffered rows are printed.
 const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 
@@ -203,6 +207,12 @@ async fn print_by_status(
     } else {
         status_filter(filter.statuses())
     };
+    let n_offline = if feeds_removal {
+        count_offline(client).await
+    } else {
+        0
+    };
+
     let needs_pin = filter.needs_pin() || filter.needs_file();
     let shows_pins = !filter.tests_peer_status() && matches!(pipe.format(), Format::Table);
     let items = match filter.query(now) {
@@ -263,7 +273,7 @@ async fn print_by_status(
         };
         let is_match = filter.matches(&subject);
         if feeds_removal {
-            let responses = Responses::of(&info, client.omissions().n_offline);
+            let responses = Responses::of(&info, n_offline.max(client.omissions().n_offline));
             if responses.has_silent_member() {
                 pipe.note_silent_member();
             }
@@ -304,6 +314,15 @@ async fn print_by_status(
         ));
     }
     Ok(())
+}
+
+/// Returns how many members may be offline. The omissions of a list leave out those that are long
+/// gone, and a Go peer knows of none.
+async fn count_offline(client: &RestClient) -> usize {
+    match client.health_summary().await {
+        Ok(health) => health.peers.iter().filter(|peer| !peer.online).count(),
+        Err(_) => UNKNOWN_N_OFFLINE,
+    }
 }
 
 /// Waits for the next item, flushing the pipeline while the stream is idle. Fails if the output is
