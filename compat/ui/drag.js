@@ -34,12 +34,11 @@ export function mayUpload(place) {
 }
 
 /**
- * Returns whether an upload into a directory includes hidden files. As with `put`, it does if no stranger can read them.
+ * Returns whether an upload includes hidden files. As with `put`, it does if no stranger can read them.
  * @param {Item | null | undefined} place
  */
 export function takesHidden(place) {
-  if (!place || !isPrivate()) return false;
-  return siteHosts().every(({ name }) => name !== place.top.id);
+  return isPrivate() && siteHosts().every(({ name }) => name !== place?.top.id);
 }
 
 /**

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::drivers::browser::Browser;
 use crate::web_ui::basics::served;
 use crate::web_ui::files::check_view;
-use crate::web_ui::session::Session;
+use crate::web_ui::session::{ROW_NAMES, Session};
 
 const UNKNOWN: &str = "Assume public";
 
@@ -82,30 +82,37 @@ async fn content_is_not_called_private_unless_the_peer_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn upload_into_a_folder_has_hidden_files_only_in_a_private_cluster() {
+async fn upload_has_hidden_files_only_in_a_private_cluster() {
     let Some(mut session) = Session::start().await else {
         return;
     };
     session.ctl(&["mkdir", "home/empty"]);
-    session.browser.go("#/files/home");
-    session.wait_for_rows(&["empty"]);
 
     for (privacy, badge) in [("public", "Public"), ("private", "Private")] {
         let about = format!("{{ ...await (await realFetch(url)).json(), privacy: '{privacy}' }}");
         replace_about(&mut session.browser, &format!("Response.json({about})"));
         wait_for_badge(&mut session.browser, badge);
 
-        session.write(&format!("{privacy}/main.c"), "int main;");
-        let hidden = session.write(&format!("{privacy}/.env"), "secret");
-        let directory = hidden.parent().unwrap().to_owned();
-        session
-            .browser
-            .choose("input[webkitdirectory]", &[directory]);
-        session.browser.wait_for("Uploaded.");
-        session.browser.press("Dismiss");
+        for (place, row) in [("", "home"), ("/home", "empty")] {
+            session.browser.go(&format!("#/files{place}"));
+            session
+                .browser
+                .wait(&format!("{ROW_NAMES}.includes('{row}')"));
 
-        let listed = session.ctl(&["ls", &format!("home/{privacy}")]);
-        assert_eq!(listed.contains(".env"), privacy == "private", "{listed}");
+            let name = format!("{privacy}{}", place.len());
+            session.write(&format!("{name}/main.c"), &name);
+            let hidden = session.write(&format!("{name}/.env"), "secret");
+            let directory = hidden.parent().unwrap().to_owned();
+            session
+                .browser
+                .choose("input[webkitdirectory]", &[directory]);
+            session.browser.wait_for("Uploaded.");
+            session.browser.press("Dismiss");
+
+            let path = format!("{place}/{name}/");
+            let listed = session.ctl(&["ls", &path[1..]]);
+            assert_eq!(listed.contains(".env"), privacy == "private", "{listed}");
+        }
     }
     session.stop().await;
 }
