@@ -235,8 +235,10 @@ impl Cluster {
             .filter_map(|id| id.parse().ok())
             .collect();
         holders.retain(|peer| staged.is_none_or(|staged| staged.holders.contains(peer)));
+        let mut receivers = staged.map_or_else(Vec::new, |staged| staged.receivers.clone());
         if !linked_cids(wanted).is_empty() {
             holders.clear();
+            receivers.clear();
         }
         if staged.is_some_and(|staged| staged.holders.is_empty()) {
             holders = acknowledger.wait_for_first_replica(&pin).await?;
@@ -244,6 +246,7 @@ impl Cluster {
 
         let content = Content {
             earlier: outcome.parent.as_ref().map(|parent| parent.cid),
+            receivers,
             ..Content::new(&pin, holders, Brought::AnyBlock)
         };
         let write = Write {

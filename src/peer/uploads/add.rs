@@ -787,7 +787,7 @@ impl Host for UploadHost {
 
     async fn pin(&self, mut pin: Pin) -> Result<Pin, Error> {
         if let Some(staging) = &self.staging {
-            staging.on_root(pin.cid, self.holders.get());
+            staging.on_root(pin.cid, &self.holders, &self.receivers);
             return Ok(pin);
         }
 

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{Client, Uploads};
+use crate::uploads::holders::Holders;
 use crate::writes::Options;
 
 /// Number of blocks that are sent together.
@@ -22,6 +23,8 @@ pub(crate) struct Staged {
     pub(crate) root: Cid,
     /// The peers that protect the blocks.
     pub(crate) holders: Vec<PeerId>,
+    /// The peers that have taken the blocks, whether or not they protect them.
+    pub(crate) receivers: Vec<PeerId>,
     guard: Option<Box<dyn Guard>>,
 }
 
@@ -46,10 +49,11 @@ impl Staging {
         self.result.lock().guard = Some(guard);
     }
 
-    pub(super) fn on_root(&self, root: Cid, holders: Option<Vec<PeerId>>) {
+    pub(super) fn on_root(&self, root: Cid, holders: &Holders, receivers: &Holders) {
         let mut result = self.result.lock();
         result.root = root;
-        result.holders = holders.unwrap_or_default();
+        result.holders = holders.get().unwrap_or_default();
+        result.receivers = receivers.get().unwrap_or_default();
     }
 }
 
