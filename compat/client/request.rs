@@ -10,7 +10,7 @@ use cluster_http::client::{Link, Reply};
 use cluster_http::log::CONSOLE_HEADER;
 use cluster_http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
 use cluster_http::respond::{X_FILTERED, X_NEXT_CURSOR};
-use cluster_types::headers::{ONE_MACHINE, PREFERS_OMISSIONS};
+use cluster_types::headers::{ONE_MACHINE, PREFERS_OMISSIONS, UPLOAD_SIZE};
 use cluster_types::{Omissions, Page};
 use futures::stream::{self, Stream, StreamExt};
 use http::header::{
@@ -417,6 +417,10 @@ impl RestClient {
                     .boxed_unsync(),
             ),
             Payload::Files(upload) => {
+                if let Some(n_bytes) = upload.size_hint() {
+                    request = request.header(UPLOAD_SIZE, n_bytes);
+                }
+
                 let boundary = boundary();
                 request
                     .header(

@@ -15,7 +15,8 @@ use bytes::{Bytes, BytesMut};
 use cluster_types::FileMetadata;
 use cluster_types::api::{Entry, EntryKind, Error, Result, Upload};
 use cluster_types::go::query::{Query, try_unescape};
-use http::header::{CONTENT_TYPE, HeaderMap};
+use cluster_types::headers::UPLOAD_SIZE;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
 use http_body::Body;
 use http_body_util::BodyExt;
 use memchr::memmem::Finder;
@@ -57,6 +58,11 @@ fn multipart_type(headers: &HeaderMap) -> Option<media_type::MediaType> {
     is_multipart.then_some(parsed)
 }
 
+fn announced_size(headers: &HeaderMap) -> Option<u64> {
+    let size = headers.get(CONTENT_LENGTH).or(headers.get(UPLOAD_SIZE))?;
+    size.to_str().ok()?.parse().ok()
+}
+
 /// The error message for a body that ends before its closing boundary.
 const TRUNCATED: &str = "multipart: NextPart: EOF";
 
@@ -81,6 +87,7 @@ pub struct Multipart<B> {
     form_name: Vec<u8>,
     /// How much has been read, if the body is charged as it is read.
     n_charged: Option<usize>,
+    n_announced_bytes: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -122,6 +129,7 @@ where
             started: Some(started),
             form_name: Vec::new(),
             n_charged: None,
+            n_announced_bytes: announced_size(headers),
         };
         Ok((multipart, when_started))
     }
@@ -608,6 +616,10 @@ where
 
     fn metadata(&self) -> FileMetadata {
         metadata_of(&self.form_name)
+    }
+
+    fn size_hint(&self) -> Option<u64> {
+        self.n_announced_bytes
     }
 }
 

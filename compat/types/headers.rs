@@ -20,6 +20,9 @@ pub const CLUSTER_ID: HeaderName = HeaderName::from_static("x-cluster-id");
 /// The response header of a write that has waited for a second machine in vain.
 pub const ONE_MACHINE: HeaderName = HeaderName::from_static("x-cluster-one-machine");
 
+/// The request header with the approximate size in bytes of an upload that has no `Content-Length`.
+pub const UPLOAD_SIZE: HeaderName = HeaderName::from_static("x-cluster-upload-size");
+
 /// The end of the multipart boundary with which a peer of ipfs-cluster-rs imports and pins the
 /// roots of an upload.
 pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";

@@ -51,6 +51,10 @@ const MAX_NAMED_PINS: usize = 20;
 /// Says whether a DAG is pinned only until its upload ends. It may perform blocking I/O.
 pub type IsProvisional = Box<dyn Fn(&Cid) -> bool + Send + Sync>;
 
+/// Estimates how many more bytes the running uploads will store, from those that they have stored.
+/// It returns `None` if their size is unknown.
+pub type Forecast = Box<dyn Fn(u64) -> Option<u64> + Send + Sync>;
+
 /// The settings and counters of garbage collection.
 pub struct Collector {
     policy: Option<auto::Policy>,
@@ -59,6 +63,7 @@ pub struct Collector {
     gate: gate::Gate,
     trash: OnceLock<TrashList>,
     is_provisional: OnceLock<IsProvisional>,
+    forecast: OnceLock<Forecast>,
     survey: survey::Survey,
     has_kept_garbage: AtomicBool,
     /// How often missing blocks have turned out to be leaves, which restrict no collection.
@@ -75,6 +80,7 @@ impl Collector {
             gate: gate::Gate::default(),
             trash: OnceLock::new(),
             is_provisional: OnceLock::new(),
+            forecast: OnceLock::new(),
             survey: survey::Survey::default(),
             has_kept_garbage: AtomicBool::new(false),
             n_leaf_records: AtomicU64::new(0),
@@ -97,6 +103,12 @@ impl Collector {
     /// Names the pins for which no trash is given up. Only the first call has an effect.
     pub fn set_provisional(&self, is_provisional: IsProvisional) {
         let _ = self.is_provisional.set(is_provisional);
+    }
+
+    /// Keeps the trash from uploads that will not fit on the disks. Only the first call has an
+    /// effect.
+    pub fn set_forecast(&self, forecast: Forecast) {
+        let _ = self.forecast.set(forecast);
     }
 
     /// Returns whether the last collection has met a missing DAG node.

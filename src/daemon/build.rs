@@ -372,6 +372,8 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), E
     node.store().set_trash(super::embedded::trash(cluster));
     let is_provisional = peer::provisional_pins_of(cluster);
     node.store().set_provisional(Box::new(is_provisional));
+    let forecast = peer::upload_forecast_of(cluster);
+    node.store().set_forecast(Box::new(forecast));
     node.set_collection_gate(Box::new(cluster.collection_gate()));
     super::links::serve_on_gateway(cluster, node);
     Ok(())

@@ -98,7 +98,7 @@ use tokio::sync::mpsc;
 use tracker::Tracker;
 
 pub use self::health::diagnosis::problem_codes;
-pub use self::jobs::undo::{TrashedDag, provisional_pins_of, trash_of};
+pub use self::jobs::undo::{TrashedDag, provisional_pins_of, trash_of, upload_forecast_of};
 pub use self::links::LinkAddresses;
 pub use self::names::PublishedNames;
 pub use self::parts::Parts;

@@ -42,4 +42,9 @@ pub trait Upload: Send {
     fn metadata(&self) -> FileMetadata {
         FileMetadata::default()
     }
+    /// Returns about how many bytes the whole upload has, if that is known before it is read. A
+    /// peer with a full disk gives up its trash only for an upload that will fit.
+    fn size_hint(&self) -> Option<u64> {
+        None
+    }
 }

@@ -7,6 +7,7 @@
 //!
 //! No trash goes for a running upload, which may still fail. The upload gets an *overdraft* instead:
 //! it may exceed the limit by the size of the trash. The trash goes once the upload is pinned.
+//! A full disk has no overdraft. There the trash goes at once, but only for an upload that will fit.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -17,7 +18,7 @@ use tracing::{info, warn};
 
 use super::marking::Tally;
 use super::rank::Kind;
-use super::{Collection, WASTE_DIVISOR, compact_packs};
+use super::{Collection, Forecast, WASTE_DIVISOR, compact_packs};
 use crate::lease::stamp_before;
 use crate::{Error, Repo};
 
@@ -31,6 +32,9 @@ const URGENT_WASTE_DIVISOR: u64 = 50;
 const MIN_BACKOFF: Duration = Duration::from_secs(60);
 /// A collection that is not urgent waits this many times the duration of the last one.
 const BACKOFF_FACTOR: u32 = 10;
+/// Trash up to the capacity divided by this number never goes for an upload of unknown size. It
+/// would rarely be enough to let that fit.
+const SMALL_TRASH_DIVISOR: u64 = 10;
 
 pub(super) struct Policy {
     watermark_percent: u64,
@@ -146,6 +150,16 @@ impl Usage {
         n_wanted_bytes.saturating_sub(self.free)
     }
 
+    /// Returns how much of the `n_removable_bytes` may go for the running uploads, which will store
+    /// `n_expected_bytes` more if that is known.
+    fn allowance(self, n_removable_bytes: u64, n_expected_bytes: Option<u64>) -> u64 {
+        match n_expected_bytes {
+            Some(n_bytes) if self.lack_of(n_bytes) > n_removable_bytes => 0,
+            Some(_) => n_removable_bytes,
+            None => n_removable_bytes.saturating_sub(self.capacity() / SMALL_TRASH_DIVISOR),
+        }
+    }
+
     /// Returns the free space below which the repository counts as full. It is left for pins that
     /// are in progress.
     fn headroom(self) -> u64 {
@@ -168,6 +182,8 @@ struct Goal {
     watermark_percent: u64,
     /// The free space for which it gives up even recent garbage. It is zero unless it is urgent.
     min_free_bytes: u64,
+    /// Whether a write waits for the space. Otherwise the uploads may have failed already.
+    is_awaited: bool,
 }
 
 impl Goal {
@@ -181,7 +197,13 @@ impl Goal {
 
     /// Takes the lowest ranks out of a tally until the goal is exceeded by `slack_bytes`. Returns
     /// the last of them.
-    fn take_ranks(self, tally: &mut Tally, usage: Usage, slack_bytes: u64) -> Option<u64> {
+    fn take_ranks(
+        self,
+        tally: &mut Tally,
+        usage: Usage,
+        slack_bytes: u64,
+        forecast: Option<&Forecast>,
+    ) -> Option<u64> {
         let with_slack = |n_bytes: u64| match n_bytes {
             0 => 0,
             n_bytes => n_bytes.saturating_add(slack_bytes),
@@ -190,10 +212,21 @@ impl Goal {
         let n_urgent_bytes = with_slack(usage.lack_of(self.min_free_bytes));
         let n_excess_bytes = with_slack(settled.excess_over(self.watermark_percent));
 
+        let n_uploaded_bytes = usage.used - settled.used;
+        let n_expected_bytes = forecast.and_then(|forecast| forecast(n_uploaded_bytes));
+        let n_allowed_bytes = if n_uploaded_bytes == 0 && n_expected_bytes.is_none() {
+            u64::MAX
+        } else if self.is_awaited {
+            usage.allowance(tally.n_removable_bytes(), n_expected_bytes)
+        } else {
+            0
+        };
+
         // A disk has no overdraft, so there the trash must make way at once.
-        let n_lacking_on_disk = self.min_free_bytes.saturating_sub(usage.free_on_disk);
+        let n_lacking_on_disk = with_slack(self.min_free_bytes.saturating_sub(usage.free_on_disk));
         let n_lacking_in_limit = settled.lack_of(self.min_free_bytes.min(usage.headroom()));
-        let n_trash_bytes = with_slack(n_lacking_on_disk.max(n_lacking_in_limit));
+        let n_for_disk_bytes = n_lacking_on_disk.min(n_allowed_bytes);
+        let n_trash_bytes = with_slack(n_lacking_in_limit).max(n_for_disk_bytes);
 
         let mut n_freed_bytes = 0;
         let mut last = None;
@@ -289,6 +322,7 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
         } else {
             0
         },
+        is_awaited: needed_bytes > 0,
     };
     let mut overdraft_bytes = 0;
     let collected = collect(repo, goal, started_at, &mut overdraft_bytes);
@@ -353,7 +387,8 @@ fn collect(
     // One sweep is enough, unless a disk gets back less than the size of the blocks.
     loop {
         let usage = Usage::of(repo);
-        let max_rank = goal.take_ranks(&mut tally, usage, slack_bytes);
+        let forecast = repo.collector().forecast.get();
+        let max_rank = goal.take_ranks(&mut tally, usage, slack_bytes, forecast);
         if let Some(max_rank) = max_rank {
             collection.sweep(max_rank, &mut |_| {})?;
         }

@@ -150,6 +150,13 @@ impl StoreMonitor {
         }
     }
 
+    /// Tells the node how much more the running uploads will store.
+    pub fn set_forecast(&self, forecast: gc::Forecast) {
+        if let Some(repo) = self.repo.upgrade() {
+            repo.collector().set_forecast(forecast);
+        }
+    }
+
     /// Subscribes to the roots of the node's pins that lack blocks. The node fetches the missing
     /// blocks itself, and then publishes a shorter list.
     pub fn damaged_pins(&self) -> watch::Receiver<Arc<[Cid]>> {

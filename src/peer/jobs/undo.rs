@@ -27,7 +27,7 @@ use state::consensus::{Consensus, operation};
 use state::removed::{Log, Position, can_be_restored, holds_pack};
 use store::{Kv, KvRead, KvWrite, kv};
 
-pub use self::for_node::{provisional_pins_of, trash_of};
+pub use self::for_node::{provisional_pins_of, trash_of, upload_forecast_of};
 pub use self::trash::TrashedDag;
 pub(crate) use self::trash::trim_to_quotas;
 use self::trim::Class;

@@ -33,6 +33,7 @@ use tracker::Tracker;
 use self::quota::UploadQuota;
 pub(crate) use self::staged::Staged;
 use self::staged::Staging;
+use super::announced::AnnouncedUploads;
 use super::blocks::BlockSender;
 use super::charge::UploadCharge;
 use super::holders::Holders;
@@ -70,6 +71,7 @@ pub(crate) struct Uploads {
     daemons: Arc<Daemons>,
     quotas: Arc<Quotas>,
     pub(crate) running: Arc<RunningUploads>,
+    pub(crate) announced: Arc<AnnouncedUploads>,
 }
 
 impl Uploads {
@@ -99,6 +101,7 @@ impl Uploads {
             daemons: Arc::clone(daemons),
             quotas: Arc::clone(&handles.quotas),
             running: Arc::new(RunningUploads::new(handles.peer)),
+            announced: Arc::default(),
         })
     }
 
@@ -157,8 +160,13 @@ impl Uploads {
         mut params: AddParams,
         options: ImportOptions,
         mut host: UploadHost,
-        upload: Box<dyn Upload>,
+        mut upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
+        // A guest's word must not decide about the operator's trash.
+        if !host.client.is_own_only && !options.only_hash {
+            upload = self.announced.track(upload);
+        }
+
         let memory = self.memory.clone();
         let quotas = Arc::clone(&self.quotas);
         let events = async move {

@@ -1,6 +1,7 @@
 //! Uploads: importing content, and sending its blocks to the IPFS daemons.
 
 pub(super) mod add;
+pub(super) mod announced;
 pub(super) mod blocks;
 mod charge;
 mod holders;

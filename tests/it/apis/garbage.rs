@@ -4,15 +4,21 @@
 use std::fs;
 
 use cluster_compat::testing::kubo::FakeKubo;
+use cluster_compat::testing::skip;
 use serde_json::{Value, json};
 use test_support::kubo::{self, Kubo};
-use test_support::{Peer, eventually, free_port};
+use test_support::{Peer, eventually, free_port, write_script};
 
 use super::publish::{assert_refused, run};
 use super::quotas::random_bytes;
+use crate::drivers::raw_http::{Body, exchange};
 use crate::node::cluster::{call_node, start_with};
+use crate::uploads::multipart_attacks::{form, named, part};
 
 const MB: usize = 1_000_000;
+
+/// The embedded node leaves this much of its disk free.
+const DISK_RESERVE_BYTES: usize = 64 << 20;
 
 fn write_file(peer: &Peer, name: &str, n_megabytes: usize) {
     fs::write(peer.path(name), random_bytes(n_megabytes * MB)).unwrap();
@@ -101,6 +107,66 @@ async fn sharded_upload_that_cannot_fit_leaves_the_trash() {
     run(&peer, "pin restore thesis");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn trash_on_a_full_disk_goes_only_for_an_upload_that_will_fit() {
+    let unused_daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&unused_daemon, |config| {
+        embed(config);
+        config["ipfs_connector"]["blockstore"] = json!({ "auto_gc": true });
+    });
+    if !give_small_disk(&mut peer, 70 * MB) {
+        return skip("this user cannot mount a file system in a namespace");
+    }
+    peer.start().await;
+    let thesis = trash_thesis(&peer);
+
+    // A request without `Content-Length` announces no size.
+    let film = part(&named("film"), random_bytes(80 * MB));
+    let body = Body::Chunks(form(&[film]), MB);
+    let content_type = "multipart/form-data; boundary=b";
+    let response = exchange(&peer.path("proxy"), "/api/v0/add", content_type, &body).await;
+    assert!(response.failure().is_some(), "{response:?}");
+    assert!(has_whole(&peer, &thesis).await);
+
+    write_file(&peer, "backup", 35);
+    let backup = run(&peer, "add -Q --wait backup");
+    run(&peer, "rm --wait backup");
+    write_file(&peer, "film", 80);
+    assert_refused(&peer, "add film", "no space left");
+    assert!(has_whole(&peer, &thesis).await && has_whole(&peer, &backup).await);
+
+    write_file(&peer, "film", 45);
+    run(&peer, "add film");
+    assert!(!has_whole(&peer, &backup).await);
+}
+
+/// Puts the repository of a peer's node on a disk with room for `n_bytes`, which only the peer sees.
+/// Returns `false` if that cannot be mounted.
+fn give_small_disk(peer: &mut Peer, n_bytes: usize) -> bool {
+    let repository = peer.path("ipfs");
+    fs::create_dir(&repository).unwrap();
+
+    let options = format!("mode=700,size={}", DISK_RESERVE_BYTES + n_bytes);
+    let mount = format!("mount -t tmpfs -o {options} disk {}", repository.display());
+    let service = env!("CARGO_BIN_EXE_ipfs-cluster-service");
+    let in_namespace = format!(r#"'{mount} && exec "$@"' sh {service} "$@""#);
+    let program = peer.path("on-small-disk");
+    write_script(
+        &program,
+        &format!("exec unshare --map-root-user --mount sh -c {in_namespace}"),
+    );
+
+    peer.set_program(program.into());
+    peer.service(&["version"]).status.success()
+}
+
+async fn has_whole(peer: &Peer, cid: &str) -> bool {
+    let url = format!("http://node/api/v0/files/stat?arg=/ipfs/{cid}&with-local=true&offline=true");
+    let reply = peer.client("node-socket").post(url).send().await;
+    let stat: Value = serde_json::from_slice(&reply.unwrap().bytes().await.unwrap()).unwrap();
+    stat["Local"] == true
+}
+
 fn embed(config: &mut Value) {
     config["ipfs_connector"]["embedded"] =
         json!({ "swarm_listen_multiaddress": [], "bootstrap": [], "mdns": false });
@@ -163,4 +229,31 @@ async fn guests_garbage_in_a_node_without_auto_gc_stays_within_her_quota() {
     peer.start().await;
 
     assert_garbage_is_bounded(&peer, embedded_size).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guests_garbage_is_counted_across_restarts() {
+    let unused_daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&unused_daemon, embed);
+    peer.start().await;
+    let eva = create_guest(&peer);
+
+    // Each upload alone is within her quota.
+    let upload = |peer: &Peer| {
+        write_file(peer, "part", 2);
+        run(peer, &format!("{eva} add --no-pin part"));
+    };
+    upload(&peer);
+
+    let is_saved = async || {
+        let database = fs::read(peer.path("lmdb/data.mdb")).unwrap();
+        String::from_utf8_lossy(&database).contains("\"elsewhere\":")
+    };
+    eventually("the count is saved", is_saved).await.unwrap();
+    assert!(peer.stop().await.success());
+    peer.start().await;
+    upload(&peer);
+
+    let is_bounded = async || embedded_size(&peer).await < 3 * MB;
+    eventually("her garbage goes", is_bounded).await.unwrap();
 }

@@ -1,5 +1,5 @@
-//! Tells the embedded node which of its unpinned DAGs can be restored, and which of its pins may
-//! still turn out to be garbage.
+//! Tells the embedded node which of its unpinned DAGs can be restored, which of its pins may still
+//! turn out to be garbage, and how much the running uploads will bring.
 
 use std::sync::Arc;
 
@@ -30,6 +30,13 @@ pub fn trash_of(
 pub fn provisional_pins_of(cluster: &Cluster) -> impl Fn(&Cid) -> bool + Send + Sync + use<> {
     let undo = Arc::downgrade(&cluster.inner.undo);
     move |root| undo.upgrade().is_some_and(|undo| undo.is_provisional(root))
+}
+
+/// Returns a function that estimates how many more bytes the running uploads will store, from those
+/// that they have stored.
+pub fn upload_forecast_of(cluster: &Cluster) -> impl Fn(u64) -> Option<u64> + Send + Sync + use<> {
+    let uploads = Arc::clone(&cluster.inner.uploads.announced);
+    move |n_stored_bytes| uploads.forecast(n_stored_bytes)
 }
 
 impl Undo {

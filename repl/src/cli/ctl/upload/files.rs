@@ -46,8 +46,7 @@ const WELL_KNOWN: &str = ".well-known";
 /// Size of the buffer for reading a file.
 pub(crate) const READ_BYTES: usize = 256 * 1024;
 
-/// Maximum number of files and directories that are scanned to compute the total for the progress
-/// bar.
+/// Maximum number of files and directories that are scanned to compute the size of an upload.
 const MAX_SCANNED: usize = 100_000;
 
 /// Progress bar template for the time after the last byte is sent, while the peer still writes
@@ -471,6 +470,13 @@ impl Upload for Files {
 
     fn metadata(&self) -> FileMetadata {
         self.current_metadata
+    }
+
+    fn size_hint(&self) -> Option<u64> {
+        match &self.progress {
+            Some(bar) => bar.length(),
+            None => self.local_bytes(),
+        }
     }
 }
 
