@@ -129,11 +129,15 @@ async fn second_machine_syncs_before_its_receipt_and_before_it_reports_a_replica
 
     let second = &members.peers[1];
     let target = format!("/pins/{}", cid(0));
-    assert_eq!(second.rest("POST", &target).await.status, 200);
     let is_pinned = async || {
         let status = second.rest("GET", &format!("{target}?local=true")).await;
         status.text().contains("\"pinned\"")
     };
-    let pinned = async { eventually("the pin is stored", is_pinned).await.unwrap() };
+
+    // The request itself may wait for the sync, if it pins the content in the daemon.
+    let pinned = async {
+        assert_eq!(second.rest("POST", &target).await.status, 200);
+        eventually("the pin is stored", is_pinned).await.unwrap();
+    };
     repository.check_wait("the status", pinned).await;
 }
