@@ -482,6 +482,12 @@ impl Shared {
 
         let (replica, status) = match status {
             TrackerStatus::PINNED => {
+                // The worker may not have synced the blocks yet.
+                let is_new = question == Question::Unconfirmed(depth);
+                if is_new && self.needs_sync(&cid) && !self.awaits_reconfirmation(&cid) {
+                    Box::pin(self.ipfs.sync_blocks()).await?;
+                }
+
                 return Ok(Evidence {
                     is_direct: depth == 0,
                     ..Evidence::new(Replica::Confirmed, status)

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_types::Pin;
 use cluster_types::go::time::Time;
+use cluster_types::{Cid, Pin};
 use kubo::{Disconnection, Progress, Synced, Verified};
 use parking_lot::Mutex;
 use store::kv;
@@ -155,7 +155,7 @@ impl Shared {
         progress: &Progress,
         is_repaired: bool,
     ) -> Result<(), kubo::Error> {
-        if kubo::is_inline_leaf(&pin.cid) || !self.has_kubo() {
+        if !self.needs_sync(&pin.cid) {
             return Ok(());
         }
 
@@ -183,6 +183,11 @@ impl Shared {
             late_downloads::record(t, &cid, now)
         })
         .await
+    }
+
+    /// Returns whether the daemon may keep the blocks of a pin only in memory.
+    pub(super) fn needs_sync(&self, cid: &Cid) -> bool {
+        self.has_kubo() && !kubo::is_inline_leaf(cid)
     }
 
     fn has_kubo(&self) -> bool {
