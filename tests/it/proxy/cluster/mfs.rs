@@ -139,9 +139,12 @@ async fn mfs_is_restored_on_another_peer_and_after_the_loss_of_the_repository() 
         super::wait_for_replica(&members, at, &root).await;
     }
 
+    // A collection makes the peer check its MFS. Until then, the write would explain any change.
+    let peer = &members.peers[0];
+    assert_eq!(peer.rest("POST", "/ipfs/gc?local=true").await.status, 200);
+
     // Emptying MFS directly on the daemon looks like the loss of its repository. A later write must
     // not replace the pin.
-    let peer = &members.peers[0];
     assert_eq!(
         command(
             peer,
