@@ -275,6 +275,8 @@ async fn raft_cluster_migrates_from_go_and_back() {
     run_ok(&first, &["state", "export", "-f", &file]);
     first.set_program(go.clone());
     second.set_program(go);
+    // Go's import would make the peers of this file voters, and then wait for them.
+    std::fs::remove_file(first.path("peerstore")).unwrap();
     run_go_state_command(&first, &["state", "import", "-f", &file]);
     first.start().await;
     second.start_with(&["--bootstrap", &first.addr()]).await;
