@@ -24,7 +24,8 @@ def run(*command: str | Path, env: dict[str, str] | None = None, text: str = "")
 
 
 def curl(*args: str | Path) -> str:
-    return run("curl", "-fsS", "--noproxy", "*", *args)
+    # A Go peer that was built with Go 1.27 drops an upload that waits for "100 Continue".
+    return run("curl", "-fsS", "--noproxy", "*", "-H", "Expect:", *args)
 
 
 def send_all(requests: Sequence[str], n_parallel: int) -> None:
@@ -166,6 +167,11 @@ class Peer(Process):
 
     def start(self, *args: str) -> "Peer":
         super().__init__(self.lab, self.directory, [*self.service, "daemon", *args], {})
+
+        # A Go peer crashes if it is queried before it is ready.
+        if self.lab.service == Path(os.environ.get("IPFS_CLUSTER_GO", "")).resolve():
+            wait_for(lambda: "IPFS Cluster is READY" in self.directory.with_suffix(".log").read_text())
+
         wait_for(lambda: curl(f"{self.rest}/id"))
         return self
 
