@@ -47,8 +47,6 @@ pub(super) struct Sources {
     pub(super) store: Option<StoreMonitor>,
     /// The embedded IPFS node's connection to the public DHT, if the peer has such a node.
     pub(super) connectivity: Option<ConnectivityMonitor>,
-    /// Whether tracing is enabled, which adds metrics for HTTP requests and RPC calls.
-    pub(super) is_traced: bool,
 }
 
 /// Serves the metrics endpoint until `stop` is cancelled.
@@ -237,10 +235,7 @@ fn page(
         add_dht_metrics(&mut page, &connectivity.status());
     }
 
-    page.counted();
-    if sources.is_traced {
-        page.traced(&rpc::method_names());
-    }
+    page.add_process_wide();
     add_swarm_metrics(&mut page, &sources.network);
     add_process_metrics(&mut page, &process::read());
     Ok(page.into_text())
@@ -559,7 +554,7 @@ fn add_process_metrics(page: &mut Page, process: &process::Process) {
         name: &str,
         kind: Kind,
         help: &str,
-        value: Option<impl std::fmt::Display>,
+        value: Option<impl num_traits::AsPrimitive<f64>>,
     ) {
         if let Some(value) = value {
             page.single(name, kind, help, value);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use base::observe::metrics::HTTP_SERVER;
-use base::observe::trace::{self, Context, Kind, Span, TRACEPARENT, Value};
+use base::observe::trace::{self, Kind, Span};
+use base::observe::traced::{self, Exchange};
 use cluster_compat::http::conn::{Handler, Request};
 use http::header::CONTENT_LENGTH;
 
@@ -12,34 +12,28 @@ use http::header::CONTENT_LENGTH;
 /// outgoing calls.
 pub fn layer(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
-        HTTP_SERVER.begin(request.method().as_str());
+        traced::request_started(request.method().as_str());
         let header = |name: &str| request.headers().get(name)?.to_str().ok();
         let mut in_flight = InFlightRequest {
             began: Instant::now(),
             request_bytes: header(CONTENT_LENGTH.as_str())
                 .and_then(|n| n.parse().ok())
                 .unwrap_or(0),
-            status: 0,
+            status: None,
             response_bytes: 0,
-            span: trace::span(
-                Kind::Server,
-                name(&request),
-                header(TRACEPARENT).and_then(Context::parse),
-            ),
+            span: trace::span(Kind::Server, name(&request), Some(request.headers())),
         };
-        in_flight.span.set("http.request.method", || {
-            Value::Text(request.method().to_string())
-        });
-        in_flight.span.set("url.path", || {
-            Value::Text(cluster_compat::access::redact(request.uri().path()).into_owned())
-        });
         in_flight
             .span
-            .set("client.address", || Value::Text(peer.to_string()));
+            .set("http.request.method", || request.method().to_string());
+        in_flight.span.set("url.path", || {
+            cluster_compat::access::redact(request.uri().path()).into_owned()
+        });
+        in_flight.span.set("client.address", || peer.to_string());
         let pending_response = handler(request, peer);
         Box::pin(async move {
             let response = in_flight.span.scope(pending_response).await;
-            in_flight.status = response.status().as_u16();
+            in_flight.status = Some(response.status().as_u16());
             response.map(|body| {
                 body.on_finish(move |n_bytes| {
                     in_flight.response_bytes = n_bytes;
@@ -66,32 +60,30 @@ fn name(request: &Request) -> String {
 struct InFlightRequest {
     began: Instant,
     request_bytes: u64,
-    status: u16,
+    status: Option<u16>,
     response_bytes: u64,
     span: Span,
 }
 
 impl Drop for InFlightRequest {
     fn drop(&mut self) {
-        let Self {
-            status,
-            request_bytes,
-            response_bytes,
-            ..
-        } = *self;
-        HTTP_SERVER.end(status, request_bytes, response_bytes, self.began.elapsed());
+        let exchange = Exchange {
+            n_received: self.request_bytes,
+            n_sent: self.response_bytes,
+            took: self.began.elapsed(),
+        };
+        traced::request_served(self.status, exchange);
+
+        let Some(status) = self.status else {
+            self.span.fail(|| "no answer".to_owned());
+            return;
+        };
         self.span
-            .set("http.response.status_code", || Value::Number(status.into()));
+            .set("http.response.status_code", || i64::from(status));
         self.span
-            .set("http.response.body.size", || Value::Number(response_bytes));
-        if status >= 500 || status == 0 {
-            self.span.fail(|| {
-                if status == 0 {
-                    "no answer".to_owned()
-                } else {
-                    format!("status {status}")
-                }
-            });
+            .set("http.response.body.size", || exchange.n_sent.cast_signed());
+        if status >= 500 {
+            self.span.fail(|| format!("status {status}"));
         }
     }
 }

@@ -237,7 +237,7 @@ impl Client {
             // the block.
             block.cid = Cid::new_v1(RAW, *block.cid.hash());
             metrics::BLOCKS_ADDED.inc();
-            metrics::BLOCKS_ADDED_SIZE.add(block.data.len() as u64);
+            metrics::BLOCKS_ADDED_SIZE.inc_by(block.data.len() as u64);
         }
         content.extend_from_slice(nodes);
 

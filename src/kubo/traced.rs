@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use base::observe::trace::{Kind, Span, Value};
-use base::observe::{metrics, trace};
+use base::observe::trace::{self, Kind, Span};
+use base::observe::traced::{self, Exchange};
 use http::HeaderValue;
 
 /// The status code that is recorded for a request without a response, as in the Go implementation.
@@ -32,9 +32,9 @@ impl Traced {
 
         let (endpoint, query) = path.split_once('?').unwrap_or((path, ""));
         let mut span = trace::span(Kind::Client, format!("POST /api/v0/{endpoint}"), None);
-        span.set("http.request.method", || Value::Text("POST".to_owned()));
-        span.set("url.path", || Value::Text(format!("/api/v0/{endpoint}")));
-        span.set("url.query", || Value::Text(query.to_owned()));
+        span.set("http.request.method", || "POST");
+        span.set("url.path", || format!("/api/v0/{endpoint}"));
+        span.set("url.query", || query.to_owned());
 
         Some(Box::new(Self {
             began: Instant::now(),
@@ -47,14 +47,14 @@ impl Traced {
 
     /// Returns the `traceparent` header, which links the daemon's spans to this trace.
     pub(super) fn traceparent(&self) -> Option<HeaderValue> {
-        HeaderValue::try_from(self.span.context()?.to_traceparent()).ok()
+        self.span.traceparent()
     }
 
     /// Records the status code of the response.
     pub(super) fn on_response(&mut self, status: u16) {
         self.status = status;
         self.span
-            .set("http.response.status_code", || Value::Number(status.into()));
+            .set("http.response.status_code", || i64::from(status));
     }
 
     /// Adds the size of a chunk to the response's byte count.
@@ -74,7 +74,12 @@ impl Drop for Traced {
             .sent
             .as_ref()
             .map_or(0, |sent| sent.load(Ordering::Relaxed));
-        metrics::daemon_request(self.status, sent, self.received, self.began.elapsed());
+        let exchange = Exchange {
+            n_received: self.received,
+            n_sent: sent,
+            took: self.began.elapsed(),
+        };
+        traced::daemon_request(self.status, exchange);
 
         if self.status >= 400 {
             let status = self.status;

@@ -180,7 +180,7 @@ impl Upload {
             let n_bytes = block.data.len() as u64;
             self.n_bytes.fetch_add(n_bytes, Ordering::Relaxed);
             metrics::BLOCKS_ADDED.inc();
-            metrics::BLOCKS_ADDED_SIZE.add(n_bytes);
+            metrics::BLOCKS_ADDED_SIZE.inc_by(n_bytes);
 
             if block.data.len() <= MAX_COPIED_BYTES {
                 self.buffer.extend_from_slice(&block.data);

@@ -7,10 +7,9 @@
 
 pub mod log;
 pub mod metrics;
-mod otlp;
 pub mod prometheus;
-mod span;
 pub mod trace;
+pub mod traced;
 
 /// An error in setting up logging.
 #[derive(Debug, thiserror::Error)]

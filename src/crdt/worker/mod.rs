@@ -455,8 +455,8 @@ impl Worker {
         self.has_deferred
             .send_if_modified(|had| std::mem::replace(had, has_deferred) != has_deferred);
 
-        metrics::CRDT_NODES_MADE.add(done.made.len() as u64);
-        metrics::CRDT_NODES_MERGED.add(done.stored.len().saturating_sub(done.made.len()) as u64);
+        metrics::CRDT_NODES_MADE.inc_by(done.made.len() as u64);
+        metrics::CRDT_NODES_MERGED.inc_by(done.stored.len().saturating_sub(done.made.len()) as u64);
         metrics::CRDT_BATCH_ITEMS.set(to_gauge(self.state.n_pending()));
         metrics::CRDT_UNFINISHED.set(to_gauge(self.state.n_unfinished()));
         metrics::CRDT_STALLED.set(to_gauge(self.state.n_stalled()));

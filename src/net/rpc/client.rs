@@ -113,7 +113,7 @@ impl Client {
         let network = self.network.clone();
         let method = self.method_for(&peer, call);
         let mut span = traced::span(Kind::Client, call.method(), &peer);
-        let is_traced = span.context().is_some();
+        let is_traced = base::observe::trace::is_on();
 
         // Only a stream that is open in both directions can be reset, which cancels the call. Go
         // peers need the end of the arguments, and do not speak the token protocol.

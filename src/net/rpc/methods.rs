@@ -346,11 +346,6 @@ pub(super) fn find(service: &str, name: &str) -> Lookup {
     }
 }
 
-/// Returns the full names of all methods, in the order of [`Call`].
-pub fn method_names() -> Vec<String> {
-    METHODS.iter().map(Method::full_name).collect()
-}
-
 impl Method {
     /// Returns a copy of the method whose size limit is at most `max_bytes`.
     pub(super) fn limited_to(&self, max_bytes: usize) -> Self {

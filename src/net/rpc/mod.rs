@@ -30,7 +30,7 @@ mod traced;
 use std::time::Duration;
 
 pub use self::client::{Client, Replies, RpcStream};
-pub use self::methods::{Call, closed_calls, method_names};
+pub use self::methods::{Call, closed_calls};
 pub use self::server::{Arguments, Failure, Handler, Outcome, Outcomes, Server};
 
 /// Protocol id of the cluster's RPC. Go: `version/version.go`.

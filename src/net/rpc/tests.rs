@@ -495,6 +495,7 @@ async fn network(tasks: &Tasks) -> crate::Network {
         secret: None,
         config: &config,
         peerstore: vec![],
+        gate: crate::Gate::default(),
         tasks: tasks.clone(),
     };
     crate::Network::start(args).await.unwrap()

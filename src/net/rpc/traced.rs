@@ -4,9 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use base::observe::metrics::RPC;
-use base::observe::trace;
-use base::observe::trace::{Kind, Span, Value};
+use base::observe::trace::{self, Kind, Span};
+use base::observe::traced::{self, Exchange};
 use cluster_types::PeerId;
 
 use super::methods::Method;
@@ -18,16 +17,16 @@ pub(super) fn span(kind: Kind, method: &Method, peer: &PeerId) -> Span {
     }
 
     let mut span = trace::span(kind, method.full_name(), None);
-    span.set("rpc.system", || Value::Text("gorpc".to_owned()));
-    span.set("rpc.service", || Value::Text(method.service.to_owned()));
-    span.set("rpc.method", || Value::Text(method.name.to_owned()));
-    span.set("network.peer.id", || Value::Text(peer.to_string()));
+    span.set("rpc.system", || "gorpc");
+    span.set("rpc.service", || method.service);
+    span.set("rpc.method", || method.name);
+    span.set("network.peer.id", || peer.to_string());
     span
 }
 
 /// Statistics of an inbound call, which are added to the metrics on drop.
 pub(super) struct Served {
-    place: usize,
+    method: String,
     began: Instant,
     received: AtomicU64,
     sent: AtomicU64,
@@ -43,7 +42,7 @@ impl Served {
         }
 
         Some(Arc::new(Self {
-            place: method.call as usize,
+            method: method.full_name(),
             began: Instant::now(),
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
@@ -71,13 +70,12 @@ impl Served {
 
 impl Drop for Served {
     fn drop(&mut self) {
-        if let Some(counts) = RPC.get(self.place) {
-            counts
-                .received
-                .observe(self.received.load(Ordering::Relaxed));
-            counts.sent.observe(self.sent.load(Ordering::Relaxed));
-            counts.latency.observe(self.began.elapsed());
-        }
+        let exchange = Exchange {
+            n_received: *self.received.get_mut(),
+            n_sent: *self.sent.get_mut(),
+            took: self.began.elapsed(),
+        };
+        traced::call_served(&self.method, exchange);
 
         if let Some(why) = self.failure.take() {
             self.span.fail(|| why);

@@ -296,7 +296,8 @@ impl BlockSender {
         if is_only_here && let Some(hold) = &hold {
             hold.on_only_replica();
         }
-        metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - tally.stored_by.len()) as u64);
+        metrics::ADD_FAILED_DESTINATIONS
+            .inc_by((destinations.len() - tally.stored_by.len()) as u64);
         Ok(Delivery {
             stored_by: tally.stored_by,
             protected_by: tally.protected_by,
