@@ -85,9 +85,6 @@ jobs:
       - name: Replay the transcript
         if: ${{ !cancelled() && steps.tests.outcome != 'skipped' }}
         run: sudo tests/transcript/replay "$RUNNER_TEMP/release/bin" target/debug
-      - name: List the Rust items that a release would add
-        if: ${{ !cancelled() && steps.tests.outcome != 'skipped' }}
-        run: sudo -E env "PATH=$PATH" "HOME=$HOME" tests/released_api/additions
       # The disks of the machines need the space of /mnt. Naming the shell turns on pipefail.
       - name: Run the chaos test for an hour, or the year for 400 days
         if: matrix.suite != 'all'

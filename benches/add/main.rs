@@ -156,7 +156,12 @@ fn add(params: AddParams, files: Files) -> usize {
     let runtime = tokio::runtime::Builder::new_multi_thread().build().unwrap();
     let peer = sample_peer_id();
     runtime.block_on(async {
-        let outputs = import(params, Box::new(files), Arc::new(NullHost(peer)));
+        let outputs = import(
+            params,
+            Default::default(),
+            Box::new(files),
+            Arc::new(NullHost(peer)),
+        );
         outputs.map(|output| output.unwrap()).count().await
     })
 }

@@ -490,7 +490,7 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn diagnose(&self) -> Result<cluster_types::HealthReport> {
         let mut report = cluster_types::HealthReport::default();
         report.health = self.health_summary().await?;
-        report.headlines = report.health.headlines();
+        report.headlines = report.health.problems.iter().map(Into::into).collect();
         Ok(report)
     }
 

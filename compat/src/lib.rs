@@ -68,7 +68,6 @@ pub mod http;
 pub mod pinsvc;
 #[cfg(feature = "servers")]
 pub mod proxy;
-mod released;
 #[cfg(feature = "servers")]
 pub mod rest;
 pub mod rpc;

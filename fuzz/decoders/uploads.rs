@@ -175,7 +175,7 @@ fn import_car(file: VecDeque<Bytes>) -> (Vec<String>, Vec<Cid>) {
         ..AddParams::default()
     };
     let upload = Box::new(OneFile(Some(file), VecDeque::new()));
-    let events = adder::import(params, upload, host.clone());
+    let events = adder::import(params, Default::default(), upload, host.clone());
     let lines = events.map(|event| format!("{event:?}")).collect();
     let lines = RUNTIME.with(|runtime| runtime.block_on(lines));
     let pins = host.pins.blocking_lock().clone();

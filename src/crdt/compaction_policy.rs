@@ -490,6 +490,7 @@ mod tests {
             ..cluster_config::Cluster::default()
         };
         let args = NetworkArgs {
+            gate: net::Gate::default(),
             keypair: Keypair::generate_ed25519(),
             secret: Some([7; 32]),
             config: &config,

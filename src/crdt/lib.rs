@@ -43,7 +43,6 @@ mod lag;
 mod node_stream;
 pub mod offline;
 pub mod protocol;
-mod released;
 mod replication;
 mod snapshot;
 pub mod takeover;

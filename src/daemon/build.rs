@@ -129,9 +129,10 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         secret: config.cluster.secret,
         config: &config.cluster,
         peerstore: known_addrs.clone(),
+        gate: bars.peer_gate(),
         tasks: network_tasks.clone(),
     };
-    let network = Network::start_behind(bars.peer_gate(), network_args)
+    let network = Network::start(network_args)
         .await
         .map_err(Error::step("creating libp2p host"))?;
     drop(turn);
@@ -230,6 +231,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         .spilling_to(store::Storage::scratch_directory(&db));
     let peer_args = PeerArgs {
         config: config.cluster.clone(),
+        undo: config.undo.value.clone(),
+        contacts,
         allocate_by: config.balanced.allocate_by.clone(),
         connect_swarms_delay: config.ipfshttp.connect_swarms_delay.to_std(),
         db: Arc::new(db.clone()),
@@ -247,7 +250,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         closed: rpc::closed_calls(args.follows, config.cluster.follower_mode),
         tasks: jobs.clone(),
     };
-    let cluster = Cluster::start_with(peer_args, contacts, config.undo.value.clone());
+    let cluster = Cluster::start(peer_args);
     if config.writes.waits_for_second_machine() {
         cluster.wait_for_second_machine();
     }
@@ -260,7 +263,6 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         consensus: Arc::clone(&consensus),
         store: node.as_ref().map(Node::store),
         connectivity: node.as_ref().map(Node::connectivity),
-        is_traced: config.tracing.enable_tracing,
     };
 
     let tokens = Tokens::start(TokensArgs {

@@ -149,7 +149,7 @@ fn start_monitor(
     Monitor::start(MonitorArgs {
         config: deps.args.config.pubsubmon.value.clone(),
         peer,
-        network: Some(deps.network.clone()),
+        network: Some(Arc::new(deps.network.clone())),
         alerts: deps.alerts.clone(),
         members,
         tasks: deps.monitor_tasks.clone(),

@@ -37,7 +37,7 @@ pub(super) async fn start(args: &mut RunArgs, gate: net::Gate) -> Result<Option<
     let mut options = NodeOptions::from(&*config);
     options.has_collection_check = true;
     options.gate = gate;
-    let node = Node::start_with(node_args, options).await;
+    let node = Node::start(node_args, options).await;
     let node = node.map_err(Error::step("starting the embedded IPFS node"))?;
 
     if node.has_swarm_key() {

@@ -177,12 +177,7 @@ async fn database_failure() -> Error {
 
 /// Runs an IPFS node without a cluster peer, until a signal or a shutdown request on its RPC API
 /// stops it.
-pub async fn run_node(args: NodeArgs, announce: impl FnOnce(&Node)) -> Result<(), Error> {
-    run_node_with(args, NodeOptions::default(), announce).await
-}
-
-/// Like [`run_node`], with the other sections of the configuration.
-pub(crate) async fn run_node_with(
+pub(crate) async fn run_node(
     args: NodeArgs,
     options: NodeOptions,
     announce: impl FnOnce(&Node),
@@ -190,7 +185,7 @@ pub(crate) async fn run_node_with(
     allow_open_files();
     let mut signals = signals::Signals::listen().map_err(Error::step("listening for signals"))?;
 
-    let node = Node::start_with(args, options)
+    let node = Node::start(args, options)
         .await
         .map_err(Error::step("starting the IPFS node"))?;
     announce(&node);

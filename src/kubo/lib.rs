@@ -51,7 +51,6 @@ mod names;
 mod no_response;
 mod pin;
 mod probe;
-mod released;
 mod reply;
 mod repo;
 mod repo_verify;

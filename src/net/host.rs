@@ -38,7 +38,7 @@ use super::plan::CLUSTER_AGENT;
 use super::ports::check_free;
 use super::streams::{self, NegotiationError, Stream, Streams};
 use super::worker::reason;
-use super::{Error, OpenOptions, addrs, transport};
+use super::{Error, SwarmOptions, addrs, transport};
 
 /// Protocol id of HTTP over libp2p. Go: go-libp2p-http, `DefaultP2PProtocol`.
 pub const HTTP: &str = "/libp2p-http";
@@ -268,7 +268,7 @@ fn swarm(
         traffic,
         relayed: libp2p::Transport::boxed(relayed),
         reached: crate::dialled_ip::ReachedIps::default(),
-        options: &OpenOptions::default(),
+        options: &SwarmOptions::default(),
     })?;
 
     let limits = ConnectionLimits::default()

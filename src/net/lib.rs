@@ -56,7 +56,6 @@ mod ping;
 mod plan;
 mod port_mapping;
 pub mod ports;
-mod released;
 pub mod rpc;
 mod secret_mismatch;
 mod stagger;
@@ -107,7 +106,7 @@ pub use self::gate::Gate;
 use self::mdns::Mdns;
 use self::peerstore::Peerstore;
 use self::plan::{InitialAddr, Plan};
-pub use self::plan::{OpenArgs, OpenOptions};
+pub use self::plan::{OpenArgs, SwarmOptions};
 pub use self::stats::{Limits, Opened, Stats};
 use self::streams::Streams;
 pub use self::streams::{PeerEvent, Stream};
@@ -160,6 +159,8 @@ pub struct NetworkArgs<'a> {
     pub config: &'a config::Cluster,
     /// The addresses from the peerstore file, in file order.
     pub peerstore: Vec<Multiaddr>,
+    /// The peers whose connections are refused.
+    pub gate: Gate,
     /// The task group that runs the swarm's tasks.
     pub tasks: Tasks,
 }
@@ -290,36 +291,9 @@ impl Network {
         Self::run(Plan::of_cluster(args)).await
     }
 
-    /// Like [`Network::start`], for a swarm that refuses the peers of `gate`.
-    pub async fn start_behind(gate: Gate, args: NetworkArgs<'_>) -> Result<Self, Error> {
-        let mut plan = Plan::of_cluster(args);
-        plan.settings.options.gate = gate;
-        Self::run(plan).await
-    }
-
     /// Starts the embedded node's swarm, which exchanges blocks with other IPFS peers.
     pub async fn start_open(args: OpenArgs) -> Result<Self, Error> {
-        Self::start_open_announcing(args, Vec::new()).await
-    }
-
-    /// Like [`Network::start_open`]. If `announce` is not empty, it replaces the addresses that the
-    /// swarm detects.
-    pub async fn start_open_announcing(
-        args: OpenArgs,
-        announce: Vec<Multiaddr>,
-    ) -> Result<Self, Error> {
-        let options = OpenOptions {
-            announce,
-            ..OpenOptions::default()
-        };
-        Self::start_open_with(args, options).await
-    }
-
-    /// Like [`Network::start_open`], with further settings.
-    pub async fn start_open_with(args: OpenArgs, options: OpenOptions) -> Result<Self, Error> {
-        let mut plan = Plan::of_node(args);
-        plan.settings.options = options;
-        Self::run(plan).await
+        Self::run(Plan::of_node(args)).await
     }
 
     fn run(plan: Plan) -> BoxFuture<'static, Result<Self, Error>> {

@@ -62,14 +62,16 @@ pub struct OpenArgs {
     pub blocks: Arc<dyn Blocks>,
     /// The hash function that verifies received blocks.
     pub digest: Digest,
+    /// What the swarm announces, and whom it connects to.
+    pub options: SwarmOptions,
     /// The task group that runs the swarm's tasks.
     pub tasks: base::task::Tasks,
 }
 
-/// Further settings of the embedded node's swarm, for [`super::Network::start_open_with`].
+/// The addresses and peers of a swarm. The default announces all detected addresses, and refuses
+/// nothing.
 #[derive(Clone, Default)]
-#[non_exhaustive]
-pub struct OpenOptions {
+pub struct SwarmOptions {
     /// Addresses that replace the detected ones, unless the list is empty.
     pub announce: Vec<Multiaddr>,
     /// Addresses that are announced in addition.
@@ -130,7 +132,7 @@ pub(super) struct Settings {
     pub(super) has_quic: bool,
     /// Whether the swarm is that of an IPFS node, and not that of a cluster peer.
     pub(super) is_ipfs_node: bool,
-    pub(super) options: OpenOptions,
+    pub(super) options: SwarmOptions,
     pub(super) marks: Watermarks,
     /// Interval between checks of the number of connections.
     pub(super) maintenance_every: Duration,
@@ -163,6 +165,9 @@ impl Plan {
         // reach it.
         let discovers = config.mdns_interval.0 != 0 && !is_local(&config.listen_multiaddress);
 
+        let mut settings = Settings::from(config);
+        settings.options.gate = args.gate;
+
         Self {
             keypair: args.keypair,
             secret: args.secret,
@@ -172,7 +177,7 @@ impl Plan {
             content: None,
             bitswap: bitswap::Options::default(),
             query_timeout: SHORT_QUERY,
-            settings: Settings::from(config),
+            settings,
             resources: Resources::new(&config.resource_manager),
             relays: config.enable_relay_hop,
             dial_timeout: config.dial_peer_timeout.to_std(),
@@ -198,7 +203,7 @@ impl Plan {
             listen: args.listen,
             has_quic: args.secret.is_none(),
             is_ipfs_node: true,
-            options: OpenOptions::default(),
+            options: args.options,
             marks: NODE_MARKS,
             maintenance_every: MAINTENANCE_EVERY,
             has_peer_addresses: !args.bootstrap.is_empty(),
@@ -273,10 +278,10 @@ impl From<&config::Cluster> for Settings {
             is_loopback_only: false,
             has_quic: false,
             is_ipfs_node: false,
-            options: OpenOptions {
+            options: SwarmOptions {
                 announce: config.announce_multiaddress.clone(),
                 no_announce: config.no_announce_multiaddress.clone(),
-                ..OpenOptions::default()
+                ..SwarmOptions::default()
             },
             marks: Watermarks {
                 high: usize::try_from(manager.high_water).unwrap_or(usize::MAX),

@@ -49,6 +49,7 @@ impl TestPeer {
             secret: None,
             config: &config,
             peerstore: vec![],
+            gate: crate::Gate::default(),
             tasks: tasks.clone(),
         };
         Self {

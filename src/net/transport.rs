@@ -44,7 +44,7 @@ use super::dialled_ip::ReachedIps;
 use super::dnsaddr::Expander;
 use super::secret_mismatch::{Greeting, GreetingCheck, SecretMismatchLog};
 use super::websocket::WebSockets;
-use super::{Error, Gate, OpenOptions};
+use super::{Error, Gate, SwarmOptions};
 
 /// Handshake timeout of an inbound connection of an IPFS node. Go: go-libp2p
 /// `defaultAcceptTimeout`.
@@ -105,7 +105,7 @@ pub(super) struct Args<'a> {
     pub(super) traffic: Arc<Traffic>,
     pub(super) relayed: Boxed<relay::client::Connection>,
     pub(super) reached: ReachedIps,
-    pub(super) options: &'a OpenOptions,
+    pub(super) options: &'a SwarmOptions,
 }
 
 /// A transport that yields authenticated, multiplexed connections.

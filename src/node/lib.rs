@@ -39,7 +39,6 @@ pub mod error;
 mod gateway;
 mod names;
 mod network;
-mod released;
 mod rpc;
 #[cfg(test)]
 mod testing;
@@ -75,6 +74,7 @@ use self::content::heal;
 use self::content::mfs::Mfs;
 pub use self::content::monitor::{StoreMonitor, StoreStatus, rebuild_index};
 use self::content::source::{Source, StoredBlocks};
+pub use self::error::Error;
 use self::names::dnslink::DnsLinks;
 pub use self::names::ipns::adopt_record;
 pub use self::names::keystore;
@@ -92,7 +92,6 @@ use self::network::peering::Peering;
 use self::network::swarm::{Swarm, SwarmArgs};
 pub use self::network::swarm_key;
 use self::network::{connectivity, listen, provide_strategy, swarm_options};
-pub use self::released::Error;
 pub use self::rpc::PeerKeys;
 pub use self::rpc::rpc_signatures;
 use self::rpc::{Access, ImportSettings};
@@ -174,8 +173,8 @@ pub fn check_settings(config: &Config) -> Result<(), Error> {
     let dir = &config.folder;
     let network = &config.network;
 
-    ImportSettings::new(&config.import).map_err(error::Error::Start)?;
-    config.embedded.router_urls().map_err(error::Error::Start)?;
+    ImportSettings::new(&config.import).map_err(Error::Start)?;
+    config.embedded.router_urls().map_err(Error::Start)?;
     swarm_key::read(&[&config.embedded.path(dir), dir], network.private)?;
     if !network.denylists.is_empty() {
         Denylist::load(dir, &network.denylists)?;
@@ -184,7 +183,7 @@ pub fn check_settings(config: &Config) -> Result<(), Error> {
     if let Some((chain, key)) = network.tls_paths(dir) {
         swarm_options::check_secure_listener(&config.embedded)?;
         cluster_http::tls::Server::load(&chain, &key)
-            .map_err(|cause| error::Error::Start(format!("network.ssl_cert_file: {cause}")))?;
+            .map_err(|cause| Error::Start(format!("network.ssl_cert_file: {cause}")))?;
     }
     Ok(())
 }
@@ -279,9 +278,9 @@ impl Core {
         self.swarm.stored(cids);
     }
 
-    fn request_stop(&self) -> Result<(), error::Error> {
+    fn request_stop(&self) -> Result<(), Error> {
         if !self.is_alone {
-            return Err(error::Error::message(
+            return Err(Error::message(
                 "this node stops with the cluster peer it belongs to",
             ));
         }
@@ -303,20 +302,12 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts the node like [`Self::start_with`], with the default options.
-    pub async fn start(args: NodeArgs) -> Result<Self, Error> {
-        Self::start_with(args, NodeOptions::default()).await
-    }
-
     /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
-    pub fn start_with(
-        args: NodeArgs,
-        options: NodeOptions,
-    ) -> BoxFuture<'static, Result<Self, Error>> {
-        Box::pin(async move { Ok(Self::assemble(args, options).await?) })
+    pub fn start(args: NodeArgs, options: NodeOptions) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::assemble(args, options))
     }
 
-    async fn assemble(args: NodeArgs, options: NodeOptions) -> Result<Self, error::Error> {
+    async fn assemble(args: NodeArgs, options: NodeOptions) -> Result<Self, Error> {
         let NodeOptions {
             blockstore,
             network,
@@ -336,10 +327,10 @@ impl Node {
             is_alone,
         } = args;
 
-        let import = ImportSettings::new(&import).map_err(error::Error::Start)?;
+        let import = ImportSettings::new(&import).map_err(Error::Start)?;
 
         let node_dir = config.path(&dir);
-        cluster_config::make_folder(&node_dir).map_err(error::Error::Start)?;
+        cluster_config::make_folder(&node_dir).map_err(Error::Start)?;
         check_adoption_finished(&node_dir)?;
 
         let keypair = match keypair {
@@ -394,20 +385,18 @@ impl Node {
         };
         let swarm = Swarm::start(swarm_args)
             .await
-            .map_err(|cause| error::Error::Start(cause.to_string()))?;
+            .map_err(|cause| Error::Start(cause.to_string()))?;
         drop(turn);
 
         let effective = Embedded {
             bootstrap: peer_lists.get().bootstrap,
             ..config.clone()
         };
-        let searcher = Searcher::new(swarm.clone(), &effective, secret.is_some())
-            .map_err(error::Error::Start)?;
+        let searcher =
+            Searcher::new(swarm.clone(), &effective, secret.is_some()).map_err(Error::Start)?;
         let fetcher = Fetcher::start(swarm.clone(), searcher, &repo, &tasks);
 
-        let mut resolver_urls = network
-            .resolver_urls(&effective)
-            .map_err(error::Error::Start)?;
+        let mut resolver_urls = network.resolver_urls(&effective).map_err(Error::Start)?;
         if secret.is_some() && resolver_urls.values().any(Option::is_some) {
             resolver_urls.clear();
             if !network.dns_resolvers.is_empty() {
@@ -739,10 +728,10 @@ fn start_upkeep(core: &Arc<Core>, scrub_interval: std::time::Duration) -> StoreM
 }
 
 /// Fails if `ipfs-cluster-service adopt` was interrupted in the node's directory.
-fn check_adoption_finished(node_dir: &Path) -> Result<(), error::Error> {
+fn check_adoption_finished(node_dir: &Path) -> Result<(), Error> {
     let marker = node_dir.join(UNFINISHED_ADOPTION);
     if marker.exists() {
-        return Err(error::Error::Start(format!(
+        return Err(Error::Start(format!(
             "the adoption of a Kubo repository is unfinished; repeat `ipfs-cluster-service \
              adopt`. To give it up, and to lose the blocks that --delete-blocks has moved, \
              delete {}",
@@ -753,7 +742,7 @@ fn check_adoption_finished(node_dir: &Path) -> Result<(), error::Error> {
 }
 
 /// Opens the repository. Like Kubo, it stores and pins the empty directory in a new repository.
-fn open(args: &RepoArgs) -> Result<Repo, error::Error> {
+fn open(args: &RepoArgs) -> Result<Repo, Error> {
     let repo = Repo::open(args)?;
     repo.blocks()
         .health
@@ -788,9 +777,9 @@ fn empty_directory_block() -> Block {
 }
 
 /// Loads the key pair from the node's directory, generating it on first use.
-fn identity(dir: &Path) -> Result<Keypair, error::Error> {
+fn identity(dir: &Path) -> Result<Keypair, Error> {
     let path = dir.join(IDENTITY);
-    let failed = |cause: cluster_config::Error| error::Error::Start(cause.to_string());
+    let failed = |cause: cluster_config::Error| Error::Start(cause.to_string());
 
     if !path.exists() {
         Identity::generate()
@@ -814,16 +803,16 @@ pub fn socket_address(dir: &Path) -> Option<Multiaddr> {
 }
 
 /// Binds the RPC socket and restricts it to this user.
-async fn bind_socket(dir: &Path) -> Result<(Multiaddr, Listener), error::Error> {
+async fn bind_socket(dir: &Path) -> Result<(Multiaddr, Listener), Error> {
     let path = dir.join(SOCKET);
     let addr = socket_address(dir)
-        .ok_or_else(|| error::Error::Start(format!("{} is not UTF-8", path.display())))?;
+        .ok_or_else(|| Error::Start(format!("{} is not UTF-8", path.display())))?;
     let listener = Listener::bind(&addr)
         .await
-        .map_err(|cause| error::Error::Start(cause.to_string()))?;
+        .map_err(|cause| Error::Start(cause.to_string()))?;
 
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))
-        .map_err(|cause| error::Error::Start(format!("{}: {cause}", path.display())))?;
+        .map_err(|cause| Error::Start(format!("{}: {cause}", path.display())))?;
     Ok((addr, listener))
 }
 
@@ -844,9 +833,9 @@ fn origins(addr: &Multiaddr) -> Vec<String> {
 
 /// Runs a job on Tokio's blocking thread pool.
 async fn blocking<R: Send + 'static>(
-    job: impl FnOnce() -> Result<R, error::Error> + Send + 'static,
-) -> Result<R, error::Error> {
+    job: impl FnOnce() -> Result<R, Error> + Send + 'static,
+) -> Result<R, Error> {
     base::task::spawn_blocking(job)
         .await
-        .map_err(|_| error::Error::Stopped)?
+        .map_err(|_| Error::Stopped)?
 }

@@ -70,7 +70,6 @@ mod parts;
 mod pins;
 mod quotas;
 mod readiness;
-mod released;
 mod reports;
 mod rpc_handler;
 mod storage_probe;
@@ -90,10 +89,10 @@ use cluster_types::{Alert, Cid, Multiaddr, Party, PeerId, Pin, Privacy, Token};
 use members::Contacts;
 use net::monitor::Monitor;
 use net::rpc::RpcStream;
-use net::{Network, SharedNetwork, rpc};
+use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
 use state::consensus::{Consensus, PinsetEvent};
-use store::{Db, Storage};
+use store::Storage;
 use tokio::sync::mpsc;
 use tracker::Tracker;
 
@@ -141,27 +140,27 @@ pub enum Stage {
     Ready,
 }
 
-/// The arguments of a peer with any kind of database and network, whose RPC streams have the type
-/// `S`.
-pub type PeerArgs<S> = ClusterArgs<Arc<dyn Storage>, SharedNetwork, S>;
-
-/// The configuration and dependencies of a peer.
-pub struct ClusterArgs<D = Db, N = Network, S = net::Stream> {
+/// The configuration and dependencies of a peer, whose RPC streams have the type `S`.
+pub struct PeerArgs<S> {
     /// The `cluster` section of the configuration.
     pub config: config::Cluster,
+    /// The settings for undoing removals.
+    pub undo: config::Undo,
+    /// The peers that the configuration and the peerstore file name.
+    pub contacts: Contacts,
     /// Names of the metrics used for allocation, from `allocator.balanced.allocate_by`.
     pub allocate_by: Vec<String>,
     /// Delay after startup before the IPFS daemon is connected to the members' daemons. Zero
     /// disables this.
     pub connect_swarms_delay: std::time::Duration,
     /// The peer's database, which stores the known members and the event log.
-    pub db: D,
+    pub db: Arc<dyn Storage>,
     /// The consensus that replicates the pinset.
     pub consensus: Arc<dyn Consensus>,
     /// Changes of the pinset, in the order they were applied.
     pub events: mpsc::Receiver<PinsetEvent>,
     /// The libp2p network that connects the cluster peers.
-    pub network: N,
+    pub network: SharedNetwork,
     /// The client of this peer's IPFS daemon.
     pub ipfs: kubo::Client,
     /// The tracker that applies the pinset to this peer's IPFS daemon.
@@ -234,36 +233,8 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts a peer. It serves calls immediately and becomes ready in the background.
-    pub fn start(args: ClusterArgs) -> Self {
-        let args = PeerArgs {
-            db: Arc::new(args.db),
-            network: Arc::new(args.network),
-            config: args.config,
-            allocate_by: args.allocate_by,
-            connect_swarms_delay: args.connect_swarms_delay,
-            consensus: args.consensus,
-            events: args.events,
-            ipfs: args.ipfs,
-            tracker: args.tracker,
-            monitor: args.monitor,
-            alerts: args.alerts,
-            informers: args.informers,
-            daemon_seen: args.daemon_seen,
-            memory: args.memory,
-            calls: args.calls,
-            closed: args.closed,
-            tasks: args.tasks,
-        };
-        Self::start_with(args, Contacts::default(), config::Undo::default())
-    }
-
-    /// Like [`Cluster::start`], with any kind of database and network.
-    pub fn start_with<S: Into<Box<dyn RpcStream>> + Send + 'static>(
-        args: PeerArgs<S>,
-        contacts: Contacts,
-        undo: config::Undo,
-    ) -> Self {
-        Self::of(Arc::new(Components::start(args, contacts, undo)))
+    pub fn start<S: Into<Box<dyn RpcStream>> + Send + 'static>(args: PeerArgs<S>) -> Self {
+        Self::of(Arc::new(Components::start(args)))
     }
 
     /// Returns a handle that acts for the cluster's users.

@@ -1,7 +1,4 @@
-//! What a program gives to a peer that it has started.
-//!
-//! Every public method of [`Cluster`] is released, and [`Parts`] is not. So a new part is a field
-//! here, and not a setter there.
+//! What a program gives to a peer that it has started. Some parts need the running peer themselves.
 
 use std::sync::{Arc, OnceLock};
 

@@ -61,7 +61,7 @@ use super::uploads::add::Uploads;
 use super::uploads::blocks::BlockSender;
 use super::writes::PinWriter;
 use super::writes::fetch::PinFetcher;
-use super::{Contacts, DEFAULT_LIST_MEMORY_BYTES, PeerArgs};
+use super::{DEFAULT_LIST_MEMORY_BYTES, PeerArgs};
 use crate::acknowledgement::Acknowledger;
 use crate::folders::{ClusterHost, Folders};
 use crate::links::Links;
@@ -129,11 +129,7 @@ pub(super) struct Components {
 }
 
 impl Components {
-    pub(super) fn start<S: Into<Box<dyn RpcStream>> + Send + 'static>(
-        args: PeerArgs<S>,
-        contacts: Contacts,
-        undo: config::Undo,
-    ) -> Self {
+    pub(super) fn start<S: Into<Box<dyn RpcStream>> + Send + 'static>(args: PeerArgs<S>) -> Self {
         let peer = args.network.local_peer();
         args.ipfs.identify_as(peer);
         let feed = Feed::start(args.db.clone(), &args.tasks);
@@ -143,7 +139,7 @@ impl Components {
 
         let membership = Membership::new(MembershipArgs {
             config: &args.config,
-            contacts: &contacts,
+            contacts: &args.contacts,
             db: args.db.clone(),
             consensus: Arc::clone(&args.consensus),
             network: args.network.clone(),
@@ -152,7 +148,7 @@ impl Components {
         });
         let sync = PinsetSync::new(
             &args.config,
-            &contacts,
+            &args.contacts,
             Arc::clone(&membership),
             Arc::clone(&args.consensus),
             Arc::clone(&args.network),
@@ -242,7 +238,7 @@ impl Components {
         let links = Links::start(&handles, &writer, &name_directory, &content);
         let undo = Undo::start(
             &handles,
-            undo,
+            args.undo,
             args.db.clone(),
             &members,
             &daemons,

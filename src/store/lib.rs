@@ -32,7 +32,6 @@ pub mod outbox;
 pub mod pages;
 pub mod pin_ownership;
 pub mod probe;
-pub mod released;
 mod rows;
 #[cfg(test)]
 pub(crate) mod suite;

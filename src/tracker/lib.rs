@@ -72,7 +72,6 @@ mod queue;
 mod reconcile;
 mod reconfirm;
 mod recover;
-mod released;
 mod remotes;
 mod replicas;
 mod retry;

@@ -38,8 +38,6 @@ pub use self::wire::{parse, send};
 /// Aliases of [`Api`] and [`Apis`], kept for code that uses the former names.
 #[doc(hidden)]
 pub use self::{Api as Face, replay::Faces};
-#[allow(deprecated, reason = "keeps the released path of the alias")]
-pub use crate::released::Asked;
 
 /// A recorded scenario, stored as one JSON file in `fixtures/`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

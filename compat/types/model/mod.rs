@@ -53,7 +53,6 @@ mod pin_names;
 mod privacy;
 pub(crate) mod query;
 mod raft;
-mod released;
 mod removed;
 mod replica;
 mod replica_count;

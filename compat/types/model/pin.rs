@@ -52,17 +52,6 @@ impl PinType {
         }
     }
 
-    /// Returns the type with the given bit, or [`PinType::Bad`] for any other number.
-    pub const fn from_bit(bit: u64) -> Self {
-        match bit {
-            2 => Self::Data,
-            4 => Self::Meta,
-            8 => Self::ClusterDag,
-            16 => Self::Shard,
-            _ => Self::Bad,
-        }
-    }
-
     /// Parses a type name. Unknown names yield [`PinType::Bad`].
     pub fn parse(text: &str) -> Self {
         match text {

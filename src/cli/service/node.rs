@@ -5,7 +5,7 @@ use node::{Node, NodeArgs, NodeOptions};
 
 use super::{Context, release_lock};
 use crate::cli::exit::{Failure, failed, print};
-use crate::daemon::run_node_with;
+use crate::daemon;
 
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let lock = context.lock()?;
@@ -23,7 +23,7 @@ async fn run_node(context: &Context) -> Result<(), Failure> {
         is_alone: true,
     };
 
-    let ended = run_node_with(args, options, announce).await;
+    let ended = daemon::run_node(args, options, announce).await;
     ended.map_err(|cause| Failure {
         line: cause.to_string(),
         code: 1,

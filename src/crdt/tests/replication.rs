@@ -45,6 +45,7 @@ async fn network(keypair: Keypair, peer_addresses: Vec<Multiaddr>) -> (Network, 
     config.pubsub.heartbeat_interval = GoDuration::from_secs(1);
     let tasks = Tasks::new();
     let args = NetworkArgs {
+        gate: net::Gate::default(),
         keypair,
         secret: Some([7; 32]),
         config: &config,

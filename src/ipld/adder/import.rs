@@ -20,7 +20,7 @@ use super::describe::Describer;
 use super::directory::{DirectoryNodes, Step as DirectoryStep};
 use super::event_stream::Import;
 use super::extras::{self, Extras};
-use super::layout::{Balanced, Layout, MAX_LINKS, Trickle};
+use super::layout::{Balanced, Layout, Trickle};
 use super::meter::Meter;
 use super::omission::{self, Reason};
 use super::paths::{self, Step, Walk};
@@ -72,51 +72,8 @@ pub fn memory_of(params: &AddParams) -> u64 {
 ///
 /// The stream yields an event for each file, symlink and directory, plus progress events if
 /// requested. An error is always the last item. Dropping the stream cancels the import and rolls
-/// back the shard pins that it made.
+/// back the shard pins that it made. With `only_hash`, `host` only limits the memory.
 pub fn import(
-    params: AddParams,
-    upload: Box<dyn Upload>,
-    host: Arc<dyn Host>,
-) -> BoxStream<'static, Result<AddedOutput, Error>> {
-    import_shaped(params, Shape::default(), upload, host)
-}
-
-/// DAG options that Kubo's `add` command has but the cluster's add parameters lack.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Shape {
-    /// Blocks up to this size are inlined into identity CIDs.
-    pub inline_limit: Option<usize>,
-    /// Maximum number of links in a file node. Values below 2 are treated as 2.
-    pub max_file_links: usize,
-}
-
-impl Default for Shape {
-    fn default() -> Self {
-        Self {
-            inline_limit: None,
-            max_file_links: MAX_LINKS,
-        }
-    }
-}
-
-/// Like [`import`], but with a custom DAG shape.
-pub fn import_shaped(
-    params: AddParams,
-    shape: Shape,
-    upload: Box<dyn Upload>,
-    host: Arc<dyn Host>,
-) -> BoxStream<'static, Result<AddedOutput, Error>> {
-    let mut options = ImportOptions::default();
-    options.inline_limit = shape.inline_limit;
-    options.max_file_links = shape.max_file_links;
-    import_with(params, options, upload, host)
-        .map(|event| Ok(event?.output))
-        .boxed()
-}
-
-/// Like [`import`], with all options of Kubo's `add`. With `only_hash`, `host` only limits the
-/// memory.
-pub fn import_with(
     params: AddParams,
     options: ImportOptions,
     upload: Box<dyn Upload>,

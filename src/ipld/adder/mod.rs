@@ -61,7 +61,7 @@ pub use self::chunker::check_chunker;
 pub use self::completeness::Completeness;
 pub use self::directory::{DirectoryEntry, directory_of};
 pub use self::host::{Batch, Guard, Hold, Host, MemoryUse};
-pub use self::import::{Shape, import, import_shaped, import_with, memory_of};
+pub use self::import::{import, memory_of};
 pub use self::root_finder::RootFinder;
 pub use self::shard_dag::{MAX_INDEX_LINKS, index_nodes, leaf_pin, shard_links};
 pub use self::temp_pin::TempPinBuilder;

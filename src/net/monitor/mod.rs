@@ -75,7 +75,7 @@ pub struct MonitorArgs {
     /// The id of this peer.
     pub peer: PeerId,
     /// The swarm for gossiping metrics. If `None`, metrics stay local.
-    pub network: Option<crate::Network>,
+    pub network: Option<SharedNetwork>,
     /// The alert channel, of capacity [`ALERTS_CAPACITY`]. If it is full, the next check retries
     /// the alert.
     pub alerts: mpsc::Sender<Alert>,
@@ -134,19 +134,10 @@ impl State {
 
 impl Monitor {
     /// Subscribes to the metrics topic and starts the periodic expiry checks.
-    pub fn start(mut args: MonitorArgs) -> Result<Self, Error> {
-        let network = args
-            .network
-            .take()
-            .map(|network| Arc::new(network) as SharedNetwork);
-        Self::start_on(network, args)
-    }
-
-    /// Like [`Monitor::start`], but gossips on `network` in place of the swarm in `args`.
-    pub fn start_on(network: Option<SharedNetwork>, args: MonitorArgs) -> Result<Self, Error> {
+    pub fn start(args: MonitorArgs) -> Result<Self, Error> {
         let shared = Arc::new(Shared {
             peer: args.peer,
-            network,
+            network: args.network,
             alerts: args.alerts,
             members: args.members,
             outbox: Outbox::default(),

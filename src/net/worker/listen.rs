@@ -13,7 +13,7 @@ use tracing::{debug, error, info, warn};
 use super::{Worker, udp_buffers};
 use crate::peerstore::RECENT_TTL;
 use crate::ports::{check_free, port};
-use crate::{Error, OpenOptions, addrs};
+use crate::{Error, SwarmOptions, addrs};
 
 /// Timeout for all listeners to report their first address.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -198,7 +198,7 @@ impl Worker {
             .chain(&self.reach.tested)
             .chain(self.reach.relayed_addrs())
             .chain(self.observed.keys());
-        let OpenOptions {
+        let SwarmOptions {
             announce,
             append_announce,
             no_announce,

@@ -28,6 +28,7 @@ async fn start(change: impl FnOnce(&mut Worker)) -> TestPeer {
         ..Cluster::default()
     };
     let args = NetworkArgs {
+        gate: crate::Gate::default(),
         keypair: Keypair::generate_ed25519(),
         secret: Some([7; 32]),
         config: &config,
@@ -383,6 +384,7 @@ async fn start_open(change: impl FnOnce(&mut Worker)) -> TestPeer {
         mdns: false,
         blocks: Arc::new(Everything),
         digest: |_, _, _| None,
+        options: crate::SwarmOptions::default(),
         tasks: Tasks::new(),
     };
     start_as(Plan::of_node(args), change).await

@@ -8,7 +8,7 @@ use base::task::Tasks;
 use cluster_types::{Bandwidths, Cid, Multiaddr, PeerId};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::identity::Keypair;
-use net::{AddressFilter, Blocks, Connection, Contact, Fetched, Network, OpenArgs, OpenOptions};
+use net::{AddressFilter, Blocks, Connection, Contact, Fetched, Network, OpenArgs, SwarmOptions};
 use rand::Rng as _;
 use tokio::sync::{Notify, mpsc};
 
@@ -60,7 +60,7 @@ pub(crate) struct SwarmArgs {
     /// Addresses on which the swarm listens.
     pub(crate) listen: Vec<Multiaddr>,
     /// The addresses to announce, the address filter and the certificate.
-    pub(crate) options: OpenOptions,
+    pub(crate) options: SwarmOptions,
     /// The bootstrap peers, and the peers to stay connected to.
     pub(crate) peer_lists: Arc<PeerLists>,
     /// Whether the node runs without a cluster peer, and so never has members.
@@ -123,9 +123,10 @@ impl Swarm {
             mdns,
             blocks,
             digest: ipld::hash::digest,
+            options,
             tasks: tasks.clone(),
         };
-        let network = Network::start_open_with(args, options).await?;
+        let network = Network::start_open(args).await?;
         if is_alone {
             net::usage::start(&network, &tasks);
         }

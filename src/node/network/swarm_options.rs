@@ -6,7 +6,7 @@ use base::task::Tasks;
 use cluster_config::{Embedded, NodeNetwork};
 use cluster_types::Multiaddr;
 use libp2p::multiaddr::Protocol;
-use net::{AddressFilter, Certificate, OpenOptions};
+use net::{AddressFilter, Certificate, SwarmOptions};
 
 use crate::error::Error;
 
@@ -17,23 +17,22 @@ pub(crate) async fn load(
     network: &NodeNetwork,
     dir: &Path,
     tasks: &Tasks,
-) -> Result<OpenOptions, Error> {
-    let mut options = OpenOptions::default();
-    options.announce.clone_from(&config.announce_multiaddress);
-    options
-        .append_announce
-        .clone_from(&network.append_announce_multiaddress);
+) -> Result<SwarmOptions, Error> {
+    let ranges = network.filtered_ranges().map_err(Error::Start)?;
+    let mut options = SwarmOptions {
+        announce: config.announce_multiaddress.clone(),
+        append_announce: network.append_announce_multiaddress.clone(),
+        no_announce: network.no_announce_multiaddress.clone(),
+        skips_port_mapping: !network.port_mapping,
+        filter: AddressFilter::new(ranges),
+        ..SwarmOptions::default()
+    };
     for addr in &mut options.append_announce {
         // Operators copy addresses from `ipfs id`, which ends them with the peer ID.
         if matches!(addr.iter().last(), Some(Protocol::P2p(_))) {
             addr.pop();
         }
     }
-    options
-        .no_announce
-        .clone_from(&network.no_announce_multiaddress);
-    options.skips_port_mapping = !network.port_mapping;
-    options.filter = AddressFilter::new(network.filtered_ranges().map_err(Error::Start)?);
 
     if let Some((chain, key)) = network.tls_paths(dir) {
         check_secure_listener(config)?;

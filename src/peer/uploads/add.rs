@@ -20,7 +20,7 @@ use cluster_types::{
 use custody::Intent;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::adder;
-use ipld::adder::{Batch, Error, Host, MemoryUse, import_with};
+use ipld::adder::{Batch, Error, Host, MemoryUse, import};
 use kubo::AwaitedPins;
 use macros::outline_futures;
 use parking_lot::Mutex;
@@ -181,7 +181,7 @@ impl Uploads {
             }
 
             host.charge = UploadCharge::admit(&memory, &params, party).await;
-            let events = import_with(params, options, upload, Arc::new(host));
+            let events = import(params, options, upload, Arc::new(host));
             Ok::<_, api::Error>(events.map_err(api::Error::from))
         };
         stream::once(events).try_flatten().boxed()

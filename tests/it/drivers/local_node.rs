@@ -3,7 +3,7 @@
 use cluster_compat::config::Embedded;
 pub(crate) use cluster_compat::testing::wait::within;
 use cluster_compat::types::Multiaddr;
-use node::{Node, NodeArgs};
+use node::{Node, NodeArgs, NodeOptions};
 use test_support::kubo::Rpc;
 
 /// An embedded node that listens on loopback only.
@@ -54,7 +54,9 @@ impl LocalNode {
             keypair: None,
             is_alone: true,
         };
-        let node = Node::start(args).await.map_err(|cause| cause.to_string())?;
+        let node = Node::start(args, NodeOptions::default())
+            .await
+            .map_err(|cause| cause.to_string())?;
         let rpc = Rpc::new(&node.apis()[0]);
         Ok(Self { node, rpc, dir })
     }

@@ -46,6 +46,7 @@ async fn start(listen: &str, has_secret: bool) -> RustSwarm {
         secret: has_secret.then_some(secret),
         config: &config,
         peerstore: vec![],
+        gate: net::Gate::default(),
         tasks: tasks.clone(),
     })
     .await

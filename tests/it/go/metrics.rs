@@ -138,6 +138,7 @@ async fn check_gossip(go_dials: bool) {
         secret: Some(SECRET),
         config: &config,
         peerstore: vec![],
+        gate: net::Gate::default(),
         tasks: tasks.clone(),
     })
     .await

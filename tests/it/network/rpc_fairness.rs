@@ -34,6 +34,7 @@ async fn caller(addr: &Multiaddr, peer: PeerId, tasks: &Tasks) -> Client {
         secret: Some(SECRET),
         config: &config,
         peerstore: vec![],
+        gate: net::Gate::default(),
         tasks: tasks.clone(),
     };
     let network = Network::start(args).await.unwrap();

@@ -53,6 +53,7 @@ pub(crate) async fn try_start(
         secret,
         config,
         peerstore,
+        gate: net::Gate::default(),
         tasks: tasks.clone(),
     })
     .await?;

@@ -33,7 +33,7 @@ async fn start_in(dir: tempfile::TempDir, links: &[(&str, String)]) -> Result<Lo
         keypair: None,
         is_alone: true,
     };
-    let node = Node::start_with(args, options)
+    let node = Node::start(args, options)
         .await
         .map_err(|cause| cause.to_string())?;
     Ok(LocalNode {

@@ -18,7 +18,7 @@ use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use futures::StreamExt as _;
 use multihash_codetable::{Code, MultihashDigest as _};
 use net::{Blocks, Network};
-use node::{Node, NodeArgs};
+use node::{Node, NodeArgs, NodeOptions};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
@@ -63,7 +63,7 @@ impl EmbeddedNode {
             keypair: None,
             is_alone: true,
         };
-        let node = Node::start(args).await.unwrap();
+        let node = Node::start(args, NodeOptions::default()).await.unwrap();
         let rpc = Rpc::new(&node.apis()[0]);
         Self {
             node,

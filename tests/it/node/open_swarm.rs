@@ -56,6 +56,7 @@ pub(crate) async fn start_open(
         mdns: false,
         blocks,
         digest: ipld::adder::digest,
+        options: net::SwarmOptions::default(),
         tasks: tasks.clone(),
     });
     network.await.unwrap()

@@ -566,7 +566,7 @@ async fn node_without_a_cluster_serves_its_own_pins() {
         keypair: None,
         is_alone: true,
     };
-    let node = Node::start_with(args, options).await.unwrap();
+    let node = Node::start(args, options).await.unwrap();
     let gateway = Gateway(
         node.gateways()[0]
             .to_string()

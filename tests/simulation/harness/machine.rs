@@ -74,12 +74,12 @@ impl Process {
         let monitor_args = MonitorArgs {
             config: config.pubsubmon.value.clone(),
             peer,
-            network: None,
+            network: Some(Arc::clone(&network)),
             alerts: alerts_tx,
             members: None,
             tasks: tasks.clone(),
         };
-        let monitor = Monitor::start_on(Some(Arc::clone(&network)), monitor_args).unwrap();
+        let monitor = Monitor::start(monitor_args).unwrap();
         let pings = monitor.clone();
         let pinging = Box::new(move || {
             pings
@@ -141,6 +141,8 @@ impl Process {
         let queue = tracker.clone();
         let queue_size: QueueSize = Arc::new(move || queue.pin_queue_size());
         let args = PeerArgs {
+            undo: config.undo.value.clone(),
+            contacts,
             config: config.cluster.clone(),
             allocate_by: config.balanced.allocate_by.clone(),
             connect_swarms_delay: config.ipfshttp.connect_swarms_delay.to_std(),
@@ -165,7 +167,7 @@ impl Process {
             rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
             bars: None,
         };
-        let cluster = Cluster::start_with(args, contacts, config.undo.value.clone());
+        let cluster = Cluster::start(args);
         if config.writes.waits_for_second_machine() {
             cluster.wait_for_second_machine();
         }

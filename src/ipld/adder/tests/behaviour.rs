@@ -392,7 +392,8 @@ async fn stalled_destination_applies_backpressure_until_the_import_is_dropped() 
         }
     }
     let upload = Box::new(Differing(Endless(0, n_bytes.clone())));
-    let mut stream = import(params(), upload, host.clone());
+    let mut stream = import(params(), Default::default(), upload, host.clone())
+        .map(|event| event.map(|event| event.output));
     // Poll until backpressure stops the import from reading the upload.
     let mut seen = usize::MAX;
     let started = std::time::Instant::now();

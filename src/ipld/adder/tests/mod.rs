@@ -102,7 +102,8 @@ async fn add(
     host: &Arc<FakeHost>,
 ) -> (Vec<AddedOutput>, Option<Error>) {
     let mut events = Vec::new();
-    let mut stream = import(params, Box::new(upload), host.clone());
+    let mut stream = import(params, Default::default(), Box::new(upload), host.clone())
+        .map(|event| event.map(|event| event.output));
     while let Some(item) = stream.next().await {
         match item {
             Ok(event) => events.push(event),

@@ -296,7 +296,8 @@ async fn cancelled_sharded_add_rolls_back_its_shard_pins() {
     };
     let mut upload = MemoryUpload::of(&[file("big", recorded_content("big", 20_000))]);
     upload.end = Some(api::Error::internal("not reached"));
-    let mut stream = import(params, Box::new(upload), host.clone());
+    let mut stream = import(params, Default::default(), Box::new(upload), host.clone())
+        .map(|event| event.map(|event| event.output));
     let first = tokio::time::timeout(Duration::from_secs(20), stream.next())
         .await
         .unwrap();

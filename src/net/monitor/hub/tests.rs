@@ -26,7 +26,7 @@ impl Pair {
         let monitor = Monitor::start(MonitorArgs {
             config: Pubsubmon::default(),
             peer: hub.id(),
-            network: Some(hub.network.clone()),
+            network: Some(std::sync::Arc::new(hub.network.clone())),
             alerts: mpsc::channel(1).0,
             members: None,
             tasks: hub.tasks.clone(),

@@ -11,7 +11,7 @@ use base::task::Tasks;
 use cluster_types::{Cid, Multiaddr, PeerId};
 use futures::future::join_all;
 use libp2p::identity::Keypair;
-use net::{AddressFilter, Contact, Network, OpenArgs, OpenOptions, Scope};
+use net::{AddressFilter, Contact, Network, OpenArgs, Scope, SwarmOptions};
 use tokio::time::{sleep, timeout};
 
 use super::super::fetch::{DownloadError, download_once, is_http};
@@ -123,12 +123,14 @@ impl Visitor {
             mdns: false,
             blocks: Arc::new(NoBlocks),
             digest: ipld::hash::digest,
+            options: SwarmOptions {
+                filter: filter.clone(),
+                ..SwarmOptions::default()
+            },
             tasks: tasks.clone(),
         };
 
-        let mut options = OpenOptions::default();
-        options.filter = filter.clone();
-        let network = Network::start_open_with(args, options).await?;
+        let network = Network::start_open(args).await?;
         Ok(Self {
             network,
             filter,
