@@ -1,6 +1,6 @@
 //! Finds out which IP address a dial of a DNS name has reached.
 //!
-//! libp2p reports only the name, and its DNS and WebSocket transports hide the socket. They open it
+//! libp2p reports only the name, and the DNS and WebSocket transports hide the socket. They open it
 //! while their dial is polled, so the lowest layer leaves the address in a task-local variable.
 
 use std::cell::Cell;

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -15,8 +16,6 @@ use cluster_types::{Multiaddr, PeerId};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use hickory_resolver::TokioResolver;
-use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::rr::RData;
 use libp2p::core::Transport;
 use libp2p::core::transport::{Boxed, DialOpts, ListenerId, TransportError, TransportEvent};
@@ -26,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use super::dialled_ip::ReachedIps;
-use super::name_source::NameSource;
+use super::lookup::{HostNames, txt_resolver};
 use super::peerstore::RECENT_TTL;
 use super::{Cmd, Error, Network, addrs};
 
@@ -124,31 +123,22 @@ impl Network {
 /// Resolves the DNS names in an address, except the host name of a WebSocket. Returns the addresses
 /// that were found before the timeout.
 pub async fn resolve(name: &Multiaddr) -> Vec<Multiaddr> {
+    let names = HostNames::new();
+
     let expanded = expand(name).await;
-    let resolved = futures::future::join_all(expanded.into_iter().map(resolve_host)).await;
+    let resolved =
+        futures::future::join_all(expanded.into_iter().map(|addr| resolve_host(&names, addr)))
+            .await;
     resolved.into_iter().flatten().take(MAX_ADDRS).collect()
 }
 
-async fn resolve_host(addr: Multiaddr) -> Vec<Multiaddr> {
+async fn resolve_host(names: &HostNames, addr: Multiaddr) -> Vec<Multiaddr> {
     if addrs::is_websocket(&addr) {
         return vec![addr];
     }
-    let (host, wants_v4, wants_v6) = match addr.iter().next() {
-        Some(Protocol::Dns(host)) => (host.into_owned(), true, true),
-        Some(Protocol::Dns4(host)) => (host.into_owned(), true, false),
-        Some(Protocol::Dns6(host)) => (host.into_owned(), false, true),
-        _ => return vec![addr],
-    };
 
-    let Ok(Ok(found)) = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, 0))).await
-    else {
-        return Vec::new();
-    };
-
-    let wanted = found.filter(|socket| if socket.is_ipv4() { wants_v4 } else { wants_v6 });
-    wanted
-        .filter_map(|socket| addr.replace(0, |_| Some(socket.ip().into())))
-        .collect()
+    let found = tokio::time::timeout(TIMEOUT, names.resolve(addr)).await;
+    found.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Replaces a `/dnsaddr` address with those that its TXT records list. Any other address is
@@ -164,9 +154,7 @@ async fn expand_with_system_resolver(name: &Multiaddr) -> Vec<Multiaddr> {
         return vec![name.clone()];
     }
 
-    let (config, options) = NameSource::NameServers.resolver_config();
-    let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
-    let Ok(resolver) = builder.with_options(options).build() else {
+    let Ok(resolver) = txt_resolver() else {
         return Vec::new();
     };
 
@@ -254,36 +242,17 @@ pub(super) struct Expander<T> {
     reached: ReachedIps,
 }
 
-impl<T> Expander<T> {
+impl<T: Send + 'static> Expander<T> {
     pub(super) fn new(inner: Boxed<(PeerId, T)>, reached: ReachedIps) -> Self {
         let inner = Arc::new(Mutex::new(inner));
         Self { inner, reached }
     }
-}
 
-impl<T: Send + 'static> Transport for Expander<T> {
-    type Output = (PeerId, T);
-    type Error = io::Error;
-    type ListenerUpgrade = <Boxed<(PeerId, T)> as Transport>::ListenerUpgrade;
-    type Dial = BoxFuture<'static, io::Result<(PeerId, T)>>;
-
-    fn listen_on(
-        &mut self,
-        id: ListenerId,
-        addr: Multiaddr,
-    ) -> Result<(), TransportError<io::Error>> {
-        self.inner.lock().listen_on(id, addr)
-    }
-
-    fn remove_listener(&mut self, id: ListenerId) -> bool {
-        self.inner.lock().remove_listener(id)
-    }
-
-    fn dial(
-        &mut self,
+    fn start_dial(
+        &self,
         addr: Multiaddr,
         options: DialOpts,
-    ) -> Result<Self::Dial, TransportError<io::Error>> {
+    ) -> Result<<Self as Transport>::Dial, TransportError<io::Error>> {
         // The relay client dials its relay through the swarm, and so comes back here with the
         // relay's own address.
         if !addrs::is_dns(&addr) || addrs::is_relayed(&addr) {
@@ -320,6 +289,38 @@ impl<T: Send + 'static> Transport for Expander<T> {
             }
         }))
     }
+}
+
+impl<T: Send + 'static> Transport for Expander<T> {
+    type Output = (PeerId, T);
+    type Error = io::Error;
+    type ListenerUpgrade = <Boxed<(PeerId, T)> as Transport>::ListenerUpgrade;
+    type Dial = BoxFuture<'static, io::Result<(PeerId, T)>>;
+
+    fn listen_on(
+        &mut self,
+        id: ListenerId,
+        addr: Multiaddr,
+    ) -> Result<(), TransportError<io::Error>> {
+        self.inner.lock().listen_on(id, addr)
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        self.inner.lock().remove_listener(id)
+    }
+
+    fn dial(
+        &mut self,
+        addr: Multiaddr,
+        options: DialOpts,
+    ) -> Result<Self::Dial, TransportError<io::Error>> {
+        // The swarm would wait for ever for a dial that has panicked, and not dial that peer again.
+        let dial = AssertUnwindSafe(self.start_dial(addr, options)?).catch_unwind();
+        let panicked = |_| Err(io::Error::other("the dial has panicked"));
+        Ok(dial
+            .map(move |ended| ended.unwrap_or_else(panicked))
+            .boxed())
+    }
 
     fn poll(
         self: Pin<&mut Self>,
@@ -331,6 +332,9 @@ impl<T: Send + 'static> Transport for Expander<T> {
 
 #[cfg(test)]
 mod tests {
+    use libp2p::core::Endpoint;
+    use libp2p::core::transport::{MemoryTransport, PortUse};
+
     use super::*;
 
     #[tokio::test]
@@ -358,6 +362,25 @@ mod tests {
             .collect();
         let expected = ["/ip4/11.0.0.2/tcp/1", "/dns4/host.test/tcp/443/wss"];
         assert_eq!(found, expected.map(|addr| format!("{addr}/p2p/{wanted}")));
+    }
+
+    #[tokio::test]
+    async fn panic_in_a_dial_is_its_error() {
+        let mut listener = MemoryTransport::default();
+        let addr = Multiaddr::from(Protocol::Memory(rand::random::<u64>().max(1)));
+        listener
+            .listen_on(ListenerId::next(), addr.clone())
+            .unwrap();
+        let inner =
+            MemoryTransport::default().map(|_, _| -> (PeerId, ()) { panic!("a library's bug") });
+        let mut expander = Expander::new(inner.boxed(), ReachedIps::default());
+
+        let options = DialOpts {
+            role: Endpoint::Dialer,
+            port_use: PortUse::New,
+        };
+        let failure = expander.dial(addr, options).unwrap().await.unwrap_err();
+        assert_eq!(failure.to_string(), "the dial has panicked");
     }
 
     #[tokio::test]

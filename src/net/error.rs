@@ -39,13 +39,6 @@ pub enum Error {
         /// The configured listen addresses, separated by commas.
         addrs: String,
     },
-    /// The system's resolver configuration cannot be read. This no longer keeps a swarm from
-    /// starting.
-    #[error("cannot set up name resolution: {source}")]
-    Dns {
-        /// The underlying I/O error.
-        source: io::Error,
-    },
     /// The identity key cannot be used for the Noise or TLS handshake.
     #[error("cannot use the identity's key: {reason}")]
     Keypair {

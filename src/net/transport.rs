@@ -179,7 +179,7 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
             .boxed();
     }
 
-    // The DNS transport must come last, because it claims every address that contains a host name.
+    // The dialer must come last, because it claims every address.
     let direct = Dialer::new(direct, options.filter.clone());
     let direct = TransportTimeout::with_outgoing_timeout(direct, 2 * dial_timeout);
     let all = unresolved

@@ -93,7 +93,7 @@ impl Client {
         let earlier = self.inbound_addrs(server);
         let outcome = self.test_with(server, addr, &REQUESTS[1..]).await;
 
-        // Plain rust-libp2p servers, which include our older releases, leave their dial-backs open.
+        // Plain rust-libp2p servers leave their dial-backs open.
         // They would reach their own limit of connections, and then report failures.
         if outcome == Outcome::Reached {
             sleep(DIAL_BACK_DELAY).await;

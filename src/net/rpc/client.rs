@@ -82,7 +82,7 @@ impl Client {
                 return unary(stream, &method, None, &argument).await;
             }
 
-            // An older peer ignores the topic. Its own may become known during the call.
+            // The peer's own topic may become known during the call.
             self.refuse_foreign(&peer)?;
             let topic = self.network.foreign_peers().own_topic();
             let reply = unary(stream, &method, topic, &argument).await;

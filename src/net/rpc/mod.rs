@@ -114,7 +114,7 @@ impl Error {
         matches!(self, Self::Authorization(_))
     }
 
-    /// Whether the remote peer lacks the method, because it is a Go peer or an older Rust peer.
+    /// Whether the remote peer lacks the method, because it is a Go peer or a peer of 0.4.0.
     pub fn is_unknown_method(&self) -> bool {
         matches!(self, Self::Server(text) if text.starts_with("rpc: can't find"))
     }

@@ -208,7 +208,6 @@ pub enum DialFailure {
 impl Error {
     /// Returns why a dial failed, or `None` if this is not an [`Error::Dial`].
     pub fn dial_failure(&self) -> Option<DialFailure> {
-        // The released variant cannot get another field, so this reads the text of `reason`.
         let Self::Dial { reason, .. } = self else {
             return None;
         };

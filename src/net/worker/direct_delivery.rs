@@ -3,7 +3,7 @@
 //! Gossip delivers each message once for every mesh neighbour, and announces it to many other
 //! peers. That is most of the traffic of a cluster. But a peer with a few dozen subscribers sends
 //! its own messages to each of them. It then adds a digest of those peers and itself, which Go peers
-//! and older peers ignore. A receiver with the same digest knows that all of its neighbours have
+//! ignore. A receiver with the same digest knows that all of its neighbours have
 //! the message.
 //!
 //! A link can fail without closing. So a peer that hears nothing from a subscriber stops adding

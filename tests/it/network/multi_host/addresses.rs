@@ -141,6 +141,25 @@ async fn peer_joins_by_a_name_in_the_hosts_file_while_the_name_server_is_down() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn large_hosts_file_costs_no_memory() {
+    let Some(lab) = lab_with_lan() else { return };
+    let blocked: Vec<String> = (0..50_000).map(|n| format!("ad{n}.example")).collect();
+    let mut names: Vec<_> = blocked.iter().map(|name| (&name[..], "0.0.0.0")).collect();
+    names.push(("nas", "10.1.0.1"));
+    lab.set_names(&names);
+    let mut peers = [1, 2].map(|n| Peer::init_on(&lan_host(&lab, n), "crdt"));
+
+    let first = format!("/dns/nas/tcp/9096/p2p/{}", peers[0].id());
+    start_cluster(&mut peers, &first).await;
+    wait_until_connected(&peers).await;
+
+    let status = std::fs::read_to_string(format!("/proc/{}/status", peers[1].pid())).unwrap();
+    let (_, rest) = status.split_once("RssAnon:").unwrap();
+    let n_kib: u64 = rest.split_whitespace().next().unwrap().parse().unwrap();
+    assert!(n_kib < 100 << 10, "the peer takes {n_kib} KiB");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn peers_use_the_same_port_on_two_addresses_of_one_machine() {
     let Some(lab) = lab_with_lan() else { return };
     let host = lan_host(&lab, 1);
