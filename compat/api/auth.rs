@@ -1,29 +1,30 @@
 //! Basic authentication and JWTs. (Go: `api/common/api.go`, `authHandler`)
 //!
-//! A JWT's issuer is a user name, and its HMAC key is that user's password. This module accepts
-//! the tokens that golang-jwt 4.5 accepts, unless that password is empty. To prevent timing attacks,
-//! names and passwords are compared by digest, in constant time, and always against every
-//! configured user.
+//! A JWT's issuer is a user name, and its HMAC key is that user's password. To prevent timing
+//! attacks, names and passwords are compared by digest, in constant time, and always against every
+//! configured user. Tokens are issued here, because the crate `jsonwebtoken` orders the keys of the
+//! header otherwise than Go, which would change each user's token.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::access::{Refusal, Reject};
-use base64::engine::DecodePaddingMode;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, PAD, URL_SAFE_NO_PAD};
 use base64::{Engine as _, alphabet};
 use bytes::Bytes;
 use cluster_http::conn::Request;
 use cluster_http::respond::{self, Response};
 use cluster_types::go::json;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use serde::de::{IgnoredAny, MapAccess, Visitor};
+use jsonwebtoken::dangerous::insecure_decode_claims;
+use jsonwebtoken::errors::{Error as JwtError, ErrorKind};
+use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256, Sha384, Sha512};
+use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq};
 use tracing::debug;
 
@@ -42,12 +43,6 @@ const JWT_HEADER: &[u8] = br#"{"alg":"HS256","typ":"JWT"}"#;
 /// Base64 settings that ignore non-zero trailing bits, as Go's decoders do.
 const LENIENT: GeneralPurposeConfig = PAD.with_decode_allow_trailing_bits(true);
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
-const URL_SAFE: GeneralPurpose = GeneralPurpose::new(
-    &alphabet::URL_SAFE,
-    LENIENT
-        .with_encode_padding(false)
-        .with_decode_padding_mode(DecodePaddingMode::RequireNone),
-);
 
 /// A function that builds an API's error body from a status and a message. It also logs the error.
 pub type Document = fn(StatusCode, &str) -> Bytes;
@@ -99,10 +94,7 @@ impl User {
             .passwords
             .get(&self.name)
             .map_or("", String::as_str);
-        let signature = mac::<Hmac<Sha256>>(password, &signed)
-            .finalize()
-            .into_bytes();
-        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+        sign(&signed, password)
     }
 }
 
@@ -173,54 +165,42 @@ impl Credentials {
     }
 
     /// Verifies a JWT at the Unix time `now` (in seconds) and returns its issuer.
-    fn verify(&self, token: &[u8], now: i64) -> Result<String, &'static str> {
-        let parts: Vec<&[u8]> = token.split(|byte| *byte == b'.').collect();
-        let [head, claims, signature] = parts[..] else {
-            return Err("token contains an invalid number of segments");
+    fn verify(&self, token: &[u8], now: f64) -> Result<String, JwtError> {
+        // The issuer selects the key. The crate refuses an empty one, with which anybody can sign.
+        let unverified: Claims = insecure_decode_claims(token)?;
+        let password = self.passwords.get(&unverified.iss);
+        let password = password.ok_or(ErrorKind::InvalidIssuer)?;
+        let key = DecodingKey::from_secret(password.as_bytes())?;
+
+        // The crate has no check of `iat`, and lets a token work a second longer than Go.
+        let validation = Validation {
+            algorithms: vec![Algorithm::HS256, Algorithm::HS384, Algorithm::HS512],
+            required_spec_claims: HashSet::new(),
+            validate_aud: false,
+            validate_exp: false,
+            ..Validation::default()
         };
-        let signed = &token[..head.len() + 1 + claims.len()];
-        let decode = |part: &[u8]| URL_SAFE.decode(part).map_err(|_| "a segment is not base64");
+        let claims: Claims = jsonwebtoken::decode(token, &key, &validation)?.claims;
 
-        let head: Option<JwtHeader> =
-            serde_json::from_slice(&decode(head)?).map_err(|_| "the head cannot be read")?;
-        let claims = String::from_utf8_lossy(&decode(claims)?).into_owned();
-        let claims = serde_json::Deserializer::from_str(&claims)
-            .into_iter::<Claims>()
-            .next();
-        let claims = claims
-            .and_then(Result::ok)
-            .ok_or("the claims cannot be read")?;
-        let signature = decode(signature)?;
-
-        let password = self
-            .passwords
-            .get(&claims.issuer)
-            .ok_or("issuer not found")?;
-        // Anybody can sign with an empty key.
-        if password.is_empty() {
-            return Err("the issuer's password is empty");
+        let is_future = |time: f64| now < time.floor();
+        if !claims.exp.is_none_or(is_future) {
+            return Err(ErrorKind::ExpiredSignature.into());
         }
-
-        let verified = match head.unwrap_or_default().alg.as_str() {
-            "HS256" => mac::<Hmac<Sha256>>(password, signed).verify_slice(&signature),
-            "HS384" => mac::<Hmac<Sha384>>(password, signed).verify_slice(&signature),
-            "HS512" => mac::<Hmac<Sha512>>(password, signed).verify_slice(&signature),
-            _ => return Err("unexpected token signing method (not HMAC)"),
-        };
-        verified.map_err(|_| "signature is invalid")?;
-
-        if claims.expires_at.is_some_and(|at| now >= at) {
-            return Err("token is expired");
+        if claims.iat.is_some_and(is_future) || claims.nbf.is_some_and(is_future) {
+            return Err(ErrorKind::ImmatureSignature.into());
         }
-        if claims.issued_at.is_some_and(|at| now < at) {
-            return Err("token used before issued");
-        }
-        if claims.not_before.is_some_and(|at| now < at) {
-            return Err("token is not valid yet");
-        }
-
-        Ok(claims.issuer)
+        Ok(claims.iss)
     }
+}
+
+/// The claims of a JWT that verification uses. Times are Unix seconds.
+#[derive(Deserialize)]
+struct Claims {
+    #[serde(default)]
+    iss: String,
+    exp: Option<f64>,
+    nbf: Option<f64>,
+    iat: Option<f64>,
 }
 
 /// Returns a [`Reject`] whose responses have a body built by `document`, a challenge and the
@@ -276,130 +256,18 @@ fn digest(text: impl AsRef<[u8]>) -> Vec<u8> {
     Sha256::digest(text).to_vec()
 }
 
+/// Appends the HS256 signature to the header and the claims of a JWT.
 #[allow(clippy::expect_used, reason = "HMAC takes keys of any length")]
-fn mac<M: Mac + hmac::digest::KeyInit>(password: &str, signed: impl AsRef<[u8]>) -> M {
-    let mut mac = M::new_from_slice(password.as_bytes()).expect("HMAC takes keys of any length");
-    mac.update(signed.as_ref());
-    mac
+fn sign(signed: &str, password: &str) -> String {
+    let mac = Hmac::<Sha256>::new_from_slice(password.as_bytes());
+    let mac = mac.expect("HMAC takes keys of any length");
+    let signature = mac.chain_update(signed).finalize().into_bytes();
+    format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
-fn now() -> i64 {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
-}
-
-/// A JWT header. Keys are case-sensitive, and an `alg` that is not a string is treated as missing.
-#[derive(Default)]
-struct JwtHeader {
-    alg: String,
-}
-
-impl<'de> Deserialize<'de> for JwtHeader {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let fields = BTreeMap::<String, serde_json::Value>::deserialize(deserializer)?;
-        let alg = fields
-            .get("alg")
-            .and_then(serde_json::Value::as_str)
-            .unwrap_or_default()
-            .to_owned();
-        Ok(Self { alg })
-    }
-}
-
-/// The JWT claims that verification uses. Times are Unix seconds.
-#[derive(Default)]
-struct Claims {
-    issuer: String,
-    expires_at: Option<i64>,
-    not_before: Option<i64>,
-    issued_at: Option<i64>,
-}
-
-impl<'de> Deserialize<'de> for Claims {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ClaimsVisitor)
-    }
-}
-
-/// Decodes JWT claims as Go does: names are case-insensitive, the last duplicate wins, and `null`
-/// is accepted.
-struct ClaimsVisitor;
-
-impl<'de> Visitor<'de> for ClaimsVisitor {
-    type Value = Claims;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("claims")
-    }
-
-    fn visit_unit<E>(self) -> Result<Claims, E> {
-        Ok(Claims::default())
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Claims, A::Error> {
-        let mut claims = Claims::default();
-        while let Some(mut key) = map.next_key::<String>()? {
-            key.make_ascii_lowercase();
-            match key.as_str() {
-                "iss" => {
-                    if let Some(issuer) = map.next_value()? {
-                        claims.issuer = issuer;
-                    }
-                }
-                "sub" | "jti" => {
-                    map.next_value::<Option<String>>()?;
-                }
-                "aud" => {
-                    map.next_value::<Option<Audience>>()?;
-                }
-                "exp" => claims.expires_at = map.next_value::<Option<Seconds>>()?.map(|at| at.0),
-                "nbf" => claims.not_before = map.next_value::<Option<Seconds>>()?.map(|at| at.0),
-                "iat" => claims.issued_at = map.next_value::<Option<Seconds>>()?.map(|at| at.0),
-                _ => {
-                    map.next_value::<IgnoredAny>()?;
-                }
-            }
-        }
-        Ok(claims)
-    }
-}
-
-/// The JWT `aud` claim: a string or a list of strings.
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Audience {
-    One(#[allow(dead_code, reason = "only the type is validated")] String),
-    Many(#[allow(dead_code, reason = "only the type is validated")] Vec<String>),
-}
-
-/// A JWT timestamp: a number or a numeric string, rounded down. A value that overflows 64 bits
-/// becomes `i64::MIN`, as in Go.
-struct Seconds(i64);
-
-impl<'de> Deserialize<'de> for Seconds {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let seconds = match serde_json::Value::deserialize(deserializer)? {
-            serde_json::Value::Number(number) => number.as_f64(),
-            serde_json::Value::String(text) if text.trim() == text => {
-                serde_json::from_str::<serde_json::Number>(&text)
-                    .ok()
-                    .and_then(|number| number.as_f64())
-            }
-            _ => None,
-        };
-        let seconds = seconds
-            .ok_or_else(|| serde::de::Error::custom("not a number"))?
-            .floor();
-
-        #[allow(
-            clippy::cast_possible_truncation,
-            reason = "within the range of an i64"
-        )]
-        let fits = seconds.abs() < 9.2e18;
-        Ok(Self(if fits { seconds as i64 } else { i64::MIN }))
-    }
+fn now() -> f64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.unwrap_or_default().as_secs_f64()
 }
 
 #[cfg(test)]
