@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use pem::Pem as Block;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
@@ -16,18 +15,11 @@ pub const LOAD_ERROR: &str = "error loading TLS certificate/key";
 
 const CERTIFICATE: &str = "CERTIFICATE";
 
-/// One block of a PEM file.
-struct Block {
-    label: String,
-    is_encrypted: bool,
-    bytes: Vec<u8>,
-}
-
 /// Parses a PEM certificate chain and its PEM private key. Errors use Go's message if there is an
 /// equivalent.
 pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, String> {
-    let chain = chain(blocks(certificate))?;
-    let key = signing_key(blocks(key))?;
+    let chain = chain(blocks(certificate, "certificate")?)?;
+    let key = signing_key(blocks(key, "key")?)?;
 
     let pair = CertifiedKey::new(chain, key);
     match pair.keys_match() {
@@ -39,25 +31,20 @@ pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, String> 
     }
 }
 
-/// Returns every certificate in PEM data.
-pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    let found = blocks(pem)
-        .into_iter()
-        .filter(|block| block.label == CERTIFICATE);
-    found.map(|block| block.bytes.into()).collect()
-}
-
 fn chain(blocks: Vec<Block>) -> Result<Vec<CertificateDer<'static>>, String> {
     let (found, others): (Vec<Block>, Vec<Block>) = blocks
         .into_iter()
-        .partition(|block| block.label == CERTIFICATE);
+        .partition(|block| block.tag() == CERTIFICATE);
     if !found.is_empty() {
-        return Ok(found.into_iter().map(|block| block.bytes.into()).collect());
+        return Ok(found
+            .into_iter()
+            .map(|block| block.into_contents().into())
+            .collect());
     }
 
     Err(match &others[..] {
         [] => "tls: failed to find any PEM data in certificate input".into(),
-        [one] if one.label.ends_with("PRIVATE KEY") => {
+        [one] if one.tag().ends_with("PRIVATE KEY") => {
             "tls: failed to find certificate PEM data in certificate input, but did find a \
              private key; PEM inputs may have been switched"
                 .into()
@@ -72,14 +59,14 @@ fn chain(blocks: Vec<Block>) -> Result<Vec<CertificateDer<'static>>, String> {
 
 fn signing_key(mut blocks: Vec<Block>) -> Result<Arc<dyn SigningKey>, String> {
     let is_key =
-        |block: &Block| block.label == "PRIVATE KEY" || block.label.ends_with(" PRIVATE KEY");
+        |block: &Block| block.tag() == "PRIVATE KEY" || block.tag().ends_with(" PRIVATE KEY");
     if let Some(at) = blocks.iter().position(is_key) {
         return parse(&blocks.swap_remove(at));
     }
 
     Err(match &blocks[..] {
         [] => "tls: failed to find any PEM data in key input".into(),
-        [one] if one.label == CERTIFICATE => {
+        [one] if one.tag() == CERTIFICATE => {
             "tls: found a certificate rather than a key in the PEM for the private key".into()
         }
         others => format!(
@@ -92,7 +79,7 @@ fn signing_key(mut blocks: Vec<Block>) -> Result<Arc<dyn SigningKey>, String> {
 
 /// Parses a private key. PEM labels are unreliable, so PKCS #1, PKCS #8 and SEC 1 are all tried.
 fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, String> {
-    let der = || block.bytes.clone();
+    let der = || block.contents().to_vec();
     let forms: [PrivateKeyDer<'static>; 3] = [
         PrivatePkcs1KeyDer::from(der()).into(),
         PrivatePkcs8KeyDer::from(der()).into(),
@@ -106,7 +93,7 @@ fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, String> {
         return Ok(key);
     }
 
-    let why = if block.is_encrypted || block.label.starts_with("ENCRYPTED") {
+    let why = if block.headers().get("DEK-Info").is_some() || block.tag().starts_with("ENCRYPTED") {
         "it is encrypted; store it without a passphrase"
     } else {
         "it is no RSA key of 2048 to 8192 bits, no ECDSA key on P-256, P-384 or P-521, and no \
@@ -118,48 +105,24 @@ fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, String> {
 fn labels(blocks: &[Block]) -> String {
     blocks
         .iter()
-        .map(|block| block.label.as_str())
+        .map(|block| block.tag())
         .collect::<Vec<_>>()
         .join(" ")
 }
 
-/// Splits PEM data into blocks. Malformed blocks and text between blocks are skipped.
-fn blocks(pem: &[u8]) -> Vec<Block> {
-    let text = String::from_utf8_lossy(pem);
-    let mut blocks = Vec::new();
-    let mut open: Option<(Block, String)> = None;
-
-    for line in text.split(['\n', '\r']).map(str::trim_end) {
-        let framed = |start| {
-            line.strip_prefix(start)
-                .and_then(|rest: &str| rest.strip_suffix("-----"))
-        };
-
-        if let Some(label) = framed("-----BEGIN ") {
-            let block = Block {
-                label: label.to_owned(),
-                is_encrypted: false,
-                bytes: Vec::new(),
-            };
-            open = Some((block, String::new()));
-        } else if let Some(label) = framed("-----END ") {
-            if let Some((mut block, body)) = open.take()
-                && block.label == label
-                && let Ok(bytes) = BASE64_STANDARD.decode(body)
-            {
-                block.bytes = bytes;
-                blocks.push(block);
-            }
-        } else if let Some((block, body)) = &mut open {
-            match line.split_once(':') {
-                Some((name, value)) => {
-                    block.is_encrypted |= name == "Proc-Type" && value.contains("ENCRYPTED");
-                }
-                None => body.push_str(line.trim()),
-            }
+/// Splits the PEM data of an input into blocks. Text between blocks is skipped.
+fn blocks(data: &[u8], input: &str) -> Result<Vec<Block>, String> {
+    // Go allows blank lines in a block. The crate takes each for the end of the block's headers.
+    let mut lines: Vec<&[u8]> = Vec::new();
+    for line in data.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
+        let follows_header = lines.last().is_some_and(|last| last.contains(&b':'));
+        if !line.is_empty() || follows_header {
+            lines.push(line);
         }
     }
-    blocks
+
+    pem::parse_many(lines.join(&b'\n'))
+        .map_err(|cause| format!("tls: malformed PEM block in {input} input: {cause}"))
 }
 
 #[cfg(test)]
@@ -222,19 +185,25 @@ mod tests {
     }
 
     #[test]
-    fn blocks_are_found_among_other_text() {
-        let text = "bag attributes: x\r\n-----BEGIN A-----\r\nProc-Type: 4,ENCRYPTED\r\n\r\nAAAA\r\nAA==\r\n-----END A-----\r\n\
-                    -----BEGIN B-----\n!\n-----END B-----\n-----BEGIN C-----\nAAAA\n-----END D-----\n-----BEGIN E-----\nAAAA";
-        let found = blocks(text.as_bytes());
-        assert_eq!(found.len(), 1);
-        assert_eq!(
-            (
-                found[0].label.as_str(),
-                found[0].is_encrypted,
-                found[0].bytes.len()
-            ),
-            ("A", true, 4)
-        );
-        assert!(blocks(b"\xff\xfe-----BEGIN").is_empty());
+    fn blocks_are_found_among_other_text_and_blank_lines() {
+        let text =
+            b"bag attributes: \xfc\r\n-----BEGIN A-----\r\nDEK-Info: x\r\n\r\nAAAA\r\nAA==\r\n\
+            -----END A-----\r\n-----BEGIN B----- \n\nAAAA\n\nAAAA\n\n-----END B-----";
+        let found = blocks(text, "key").unwrap();
+
+        let found = found
+            .iter()
+            .map(|block| (block.tag(), block.contents().len()));
+        assert_eq!(Vec::from_iter(found), [("A", 4), ("B", 6)]);
+    }
+
+    #[test]
+    fn malformed_block_is_an_error() {
+        let chain = [
+            pem(CERTIFICATE),
+            b"-----BEGIN B-----\n!\n-----END B-----".to_vec(),
+        ];
+        let refusal = refused(&chain.concat(), b"");
+        assert!(refusal.starts_with("tls: malformed PEM block in certificate input"));
     }
 }

@@ -61,7 +61,7 @@ impl Client {
     #[cfg(test)]
     pub(crate) fn trusting_pem(pem: &[u8]) -> Self {
         Self::trusting(
-            cluster_config::pem::certificates(pem).remove(0),
+            rustls::pki_types::pem::PemObject::from_pem_slice(pem).unwrap(),
             aws_lc_rs::default_provider(),
         )
     }

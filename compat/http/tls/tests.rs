@@ -23,7 +23,8 @@ fn load(certificate: &str, key: &str) -> Result<Server, Error> {
 /// Returns a client that trusts one certificate. `change` can modify its cryptographic provider.
 fn client(certificate: &str, change: impl FnOnce(&mut CryptoProvider)) -> Client {
     let pem = std::fs::read(file(certificate)).unwrap();
-    let certificate: CertificateDer<'static> = cluster_config::pem::certificates(&pem).remove(0);
+    let certificate: CertificateDer<'static> =
+        rustls::pki_types::pem::PemObject::from_pem_slice(&pem).unwrap();
     let mut provider = aws_lc_rs::default_provider();
     change(&mut provider);
     Client::trusting(certificate, provider)
