@@ -1,6 +1,6 @@
 //! Tells a client that no second machine has confirmed its write.
 //!
-//! The results of [`ClusterApi`](crate::ClusterApi) are released types without a field for that.
+//! The results of [`ClusterApi`](crate::ClusterApi) have no field for that.
 //! So a server runs each handler with a [`Notice`], which the peer sets.
 
 use std::sync::Arc;

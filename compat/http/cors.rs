@@ -15,8 +15,7 @@ use super::conn::Handler;
 use super::respond::{self, Response};
 
 /// The entry of a list of origins that matches no origin. An empty list cannot say that, because it
-/// allows them all. No browser sends this origin, so Go peers and earlier releases treat the entry
-/// in the same way.
+/// allows them all. No browser sends this origin, so Go peers treat the entry in the same way.
 pub const NO_ORIGIN: &str = "none";
 
 /// The `cors_*` keys of a configuration section. An empty list selects the default of rs/cors.

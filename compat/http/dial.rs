@@ -1,4 +1,7 @@
 //! Outgoing connections for all HTTP clients: name resolution and Happy Eyeballs (RFC 8305).
+//!
+//! The connector of `hyper-util` does not serve here. Its errors do not give the address that has
+//! failed, which Go's messages name. It also cannot restrict one name to IPv4 or IPv6.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;

@@ -212,22 +212,16 @@ pub fn method_not_allowed() -> Response {
     respond::empty(StatusCode::METHOD_NOT_ALLOWED)
 }
 
-/// Returns a 307 redirect that removes a trailing slash from the path. Returns `None` for `/` and
-/// for paths without one.
-pub fn slash_redirect(method: &Method, uri: &Uri) -> Option<Response> {
-    slash_redirect_to(method, uri, query(uri).as_bytes())
-}
-
-/// Returns the [`slash_redirect`] or [`clean_redirect`] that a request needs, if any. The query is
-/// kept as it was sent.
+/// Returns the redirect that a request needs for an unclean path or a trailing slash, if any. The
+/// query is kept as it was sent.
 pub fn redirect_of<B>(request: &http::Request<B>) -> Option<Response> {
     let query = sent_query(request);
     slash_redirect_to(request.method(), request.uri(), &query)
         .or_else(|| clean_redirect_to(request.uri(), &query))
 }
 
-/// Returns a 301 redirect to the cleaned path, like [`clean_redirect`], but keeps the query exactly
-/// as the client sent it.
+/// Returns a 301 redirect to the cleaned path if the path has repeated slashes or dot segments. The
+/// query is kept as it was sent.
 pub fn clean_redirect_of<B>(request: &http::Request<B>) -> Option<Response> {
     clean_redirect_to(request.uri(), &sent_query(request))
 }
@@ -243,6 +237,7 @@ fn sent_query<B>(request: &http::Request<B>) -> Vec<u8> {
     }
 }
 
+/// Returns a 307 redirect that removes a trailing slash from a path other than `/`.
 fn slash_redirect_to(method: &Method, uri: &Uri, query: &[u8]) -> Option<Response> {
     let path = decoded_path(uri);
     let shorter = path.strip_suffix(b"/")?;
@@ -287,11 +282,6 @@ fn escape_beyond_ascii(byte: u8) -> Vec<u8> {
     } else {
         format!("%{byte:02x}").into_bytes()
     }
-}
-
-/// Returns a 301 redirect to the cleaned path if the path has repeated slashes or dot segments.
-pub fn clean_redirect(uri: &Uri) -> Option<Response> {
-    clean_redirect_to(uri, query(uri).as_bytes())
 }
 
 fn clean_redirect_to(uri: &Uri, query: &[u8]) -> Option<Response> {
@@ -452,7 +442,14 @@ mod tests {
 
     #[test]
     fn trailing_slash_redirects_as_in_go() {
-        let to = |target: &str| location(slash_redirect(&Method::GET, &target.parse().unwrap()));
+        let to = |target: &str| {
+            let uri = target.parse().unwrap();
+            location(slash_redirect_to(
+                &Method::GET,
+                &uri,
+                query(&uri).as_bytes(),
+            ))
+        };
         assert_eq!(to("/id/?a=b%20c").as_deref(), Some("/id?a=b%20c"));
         assert_eq!(to("///id///").as_deref(), Some("/id/"));
         assert_eq!(to("//evil.com/").as_deref(), Some("//evil.com"));
@@ -466,7 +463,10 @@ mod tests {
 
     #[test]
     fn unclean_path_redirects_permanently() {
-        let to = |target: &str| location(clean_redirect(&target.parse().unwrap()));
+        let to = |target: &str| {
+            let uri = target.parse().unwrap();
+            location(clean_redirect_to(&uri, query(&uri).as_bytes()))
+        };
         assert_eq!(to("/pins//a?x=1").as_deref(), Some("/pins/a?x=1"));
         assert_eq!(to("/a/../id").as_deref(), Some("/id"));
         assert_eq!(to("/id/.").as_deref(), Some("/id"));

@@ -5,6 +5,10 @@
 //! piece. Dropping a request or its response closes the connection, which tells the server to
 //! cancel. Idle connections are not polled, so a closed one is only detected when it is taken from
 //! the pool.
+//!
+//! The pool of `hyper-util` does not serve here. It keeps its connections to itself, so a request
+//! cannot ask whether the first byte of its response has arrived. That byte ends a timeout of the
+//! client of Kubo, and decides whether a closed connection is reported as Go's `EOF`.
 
 use std::fmt;
 use std::future::Future;
