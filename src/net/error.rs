@@ -1,6 +1,5 @@
 //! The errors of network operations.
 
-use std::io;
 use std::time::Duration;
 
 use cluster_types::{Cid, Multiaddr, PeerId};

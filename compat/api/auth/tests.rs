@@ -204,6 +204,7 @@ fn times_of_tokens_are_checked_to_the_second() {
         r#""exp":-1"#,
         r#""exp":1e999"#,
         r#""exp":"soon""#,
+        r#""exp":"1000000001""#,
         r#""exp":1,"exp":1000000001"#,
         r#""exp":"""#,
         r#""exp":" 1000000001""#,
@@ -223,6 +224,7 @@ fn times_of_tokens_are_checked_to_the_second() {
         "not json",
         "",
         r#"{"iss":"user""#,
+        r#"{"ISS":"user"}"#,
         "\u{feff}{}",
     ] {
         assert!(verified(claims).is_err(), "{claims}");
