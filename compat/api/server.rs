@@ -105,40 +105,11 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates a server for `site` that does not accept scoped tokens. Relative paths in `config`
-    /// start at `config_dir`.
+    /// Creates a server for `site`. Relative paths in `config` start at `config_dir`.
+    ///
+    /// It accepts the scoped tokens of `cluster` for the routes that their scopes permit. `links`
+    /// serves the requests for links, which carry their own credentials.
     pub fn new<E: Copy + Send + Sync>(
-        config: &HttpApi,
-        config_dir: &Path,
-        site: Site<E>,
-    ) -> Result<Self, Error> {
-        let permissions = site.routes.iter().map(|&(method, pattern, _)| {
-            let permission = match (method, pattern) {
-                ("GET", "/health") => Permission::Public,
-                _ => Permission::Needs(Scope::Admin),
-            };
-            (method, pattern, permission)
-        });
-        Self::with_permissions(config, config_dir, site, None, permissions)
-    }
-
-    /// As [`Server::new`], but accepts the scoped tokens of `cluster` for the routes that their
-    /// scopes permit.
-    #[doc(hidden)]
-    pub fn with_permissions<E: Copy + Send + Sync>(
-        config: &HttpApi,
-        config_dir: &Path,
-        site: Site<E>,
-        cluster: Option<Arc<dyn ClusterApi>>,
-        permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>,
-    ) -> Result<Self, Error> {
-        Self::with_links(config, config_dir, site, cluster, permissions, None)
-    }
-
-    /// As [`Server::with_permissions`]. `links` serves the requests for links, which carry their own
-    /// credentials.
-    #[doc(hidden)]
-    pub fn with_links<E: Copy + Send + Sync>(
         config: &HttpApi,
         config_dir: &Path,
         site: Site<E>,
@@ -284,12 +255,6 @@ impl Server {
         }
     }
 
-    /// Alias of [`Self::log_listening`], kept for code that uses the former name.
-    #[doc(hidden)]
-    pub fn tell(&self, how: &str) {
-        self.log_listening(how);
-    }
-
     /// Logs that the API is listening. `how` describes the transport and the address.
     pub fn log_listening(&self, how: &str) {
         match self.facility {
@@ -384,7 +349,7 @@ fn handler<E: Copy + Send + Sync>(
         admission,
         error,
     );
-    let handler = Arc::clone(&cors).shared_layer(handler);
+    let handler = Arc::clone(&cors).layer(handler);
     let handler = guard.layer(handler, permission_of, Arc::clone(&reject));
     let handler = access::wildcard_layer(handler, config, cors, wildcard_of, Arc::clone(&reject));
     let handler = match site.front {

@@ -115,13 +115,7 @@ impl Cors {
     }
 
     /// Wraps `handler` to respond to preflights and to add CORS headers to all other responses.
-    pub fn layer(self, handler: Handler) -> Handler {
-        Arc::new(self).shared_layer(handler)
-    }
-
-    /// Like [`Cors::layer`], for a policy that is shared with other code.
-    #[doc(hidden)]
-    pub fn shared_layer(self: Arc<Self>, handler: Handler) -> Handler {
+    pub fn layer(self: Arc<Self>, handler: Handler) -> Handler {
         let cors = self;
         Arc::new(move |request, peer| {
             if is_preflight(request.method(), request.headers()) {

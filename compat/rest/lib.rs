@@ -484,7 +484,7 @@ pub fn server(
         front,
     };
 
-    Server::with_links(config, base_dir, site, cluster, permissions(), links)
+    Server::new(config, base_dir, site, cluster, permissions(), links)
 }
 
 /// Runs the handler of `endpoint` with the view of the cluster that the caller is allowed.

@@ -46,15 +46,5 @@ pub mod respond {
 
 /// TLS for the HTTP server and client.
 pub mod tls {
-    pub use cluster_http::tls::{Client, Error, Rewound, Server, error_text, key_pair, words};
+    pub use cluster_http::tls::{Client, Error, Rewound, Server, error_text, key_pair};
 }
-
-/// Alias of the [`server`] module, kept for code that uses the former name.
-#[doc(hidden)]
-pub mod face {
-    pub use super::server::{Answer, Call, Error, ReplacesConfigured, Server as Face, Site};
-}
-
-/// Alias of `go::system::error_text`, kept for code that uses the former name.
-#[doc(hidden)]
-pub use cluster_types::go::system::error_text as system_words;

@@ -27,12 +27,6 @@ macro_rules! server_methods {
                 &self.0
             }
 
-            /// Alias of [`Self::server`], kept for code that uses the former name.
-            #[doc(hidden)]
-            pub fn face(&self) -> &$crate::http::server::Server {
-                self.server()
-            }
-
             /// Serves all `listeners` until `stop` is cancelled, then shuts down the open
             /// connections.
             pub async fn serve(

@@ -24,9 +24,6 @@ use std::time::Duration;
 /// The end of the error of a TLS handshake with a port that serves plain HTTP.
 pub const PLAIN_PORT: &str = "server gave HTTP response to HTTPS client";
 
-/// Alias of [`error_text`], kept for code that uses the former name.
-#[doc(hidden)]
-pub use client::error_text as words;
 pub use client::{Client, error_text};
 pub use cluster_config::pem::key_pair;
 pub(crate) use dial::dial;

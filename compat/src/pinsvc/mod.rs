@@ -155,8 +155,7 @@ impl PinSvc {
             front: None,
         };
 
-        let server =
-            Server::with_permissions(config, base_dir, site, cluster, Self::permissions())?;
+        let server = Server::new(config, base_dir, site, cluster, Self::permissions(), None)?;
         Ok(Self(server))
     }
 }

@@ -35,9 +35,6 @@ use sha2::{Digest, Sha256};
 pub use self::compare::{Difference, comparable, difference};
 pub use self::replay::{Apis, Outcome, Replay, exchange};
 pub use self::wire::{parse, send};
-/// Aliases of [`Api`] and [`Apis`], kept for code that uses the former names.
-#[doc(hidden)]
-pub use self::{Api as Face, replay::Faces};
 
 /// A recorded scenario, stored as one JSON file in `fixtures/`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

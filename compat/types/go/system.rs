@@ -3,10 +3,6 @@
 use std::io;
 use std::path::Path;
 
-/// Alias of [`error_text`], kept for code that uses the former name.
-#[doc(hidden)]
-pub use self::error_text as words;
-
 /// The errors of files and sockets that musl words in its own way, with the words of Go and glibc.
 const MUSL_WORDINGS: [(&str, &str); 16] = [
     ("Address in use", "address already in use"),

@@ -143,16 +143,7 @@ impl Server {
     }
 
     /// Serves inbound streams until `stop` is cancelled, then waits briefly for running calls.
-    pub async fn run(
-        self,
-        streams: mpsc::Receiver<(PeerId, crate::Stream)>,
-        stop: CancellationToken,
-    ) {
-        self.run_on(streams, stop).await;
-    }
-
-    /// Like [`Server::run`], for the streams of any kind of network.
-    pub async fn run_on<T: Into<Box<dyn RpcStream>>>(
+    pub async fn run<T: Into<Box<dyn RpcStream>>>(
         self,
         streams: mpsc::Receiver<(PeerId, T)>,
         stop: CancellationToken,

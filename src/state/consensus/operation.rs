@@ -22,7 +22,7 @@ const MIN_STEP_DIVISOR: u32 = 3;
 
 /// What has become of a write that failed.
 ///
-/// The released [`Error`] has no variant for this, so the outcome is the end of its message. Put
+/// [`Error`] has no variant for this, so the outcome is the end of its message. Put
 /// context in front of such a message. Text behind it would turn the outcome into `NotApplied`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteOutcome {

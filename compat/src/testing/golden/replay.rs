@@ -24,10 +24,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Listen address of each HTTP API of the server under test.
 pub type Apis = BTreeMap<Api, SocketAddr>;
 
-/// Alias of [`Apis`], kept for code that uses the former name.
-#[doc(hidden)]
-pub type Faces = Apis;
-
 /// A recording together with the server that it will be replayed against.
 #[derive(Debug)]
 pub struct Replay {
