@@ -19,7 +19,7 @@ use cluster_compat::go::json;
 use cluster_compat::types::{Document, NameMatch, PeerId, Pin, PinQuery, PinSort};
 use crdt::core::Row;
 use crdt::offline::Overrides;
-use crdt::{Crdt, CrdtArgs, SetReads, offline};
+use crdt::{Crdt, CrdtArgs, MemberTraits, SetReads, offline};
 use divan::Bencher;
 use divan::counter::ItemsCount;
 use futures::StreamExt;
@@ -86,6 +86,7 @@ impl Peer {
                 events,
                 tasks: tasks.clone(),
                 trusted: Vec::new(),
+                traits: MemberTraits::default(),
             })
             .unwrap()
         };

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use cluster_types::{Cid, PeerId};
 use crdt::core;
 use crdt::core::{Event, State, keys};
-use crdt::protocol::{context_pb, set_pb};
+use crdt::protocol::{context_pb, nodes_pb, set_pb};
 use serde_json::Value;
 use store::{Mem, Table, kv, wal};
 use wire::bitswap_pb::{Builder, Message, Part};
@@ -71,6 +71,12 @@ pub const TARGETS: &[Target] = &[
         name: "crdt-set",
         run: crdt_set,
         seeds: sets,
+        max_growth: 160,
+    },
+    Target {
+        name: "crdt-node-request",
+        run: crdt_node_request,
+        seeds: node_requests,
         max_growth: 160,
     },
     Target {
@@ -309,8 +315,8 @@ fn crdt_heads(data: &[u8]) {
 
 /// Checks that the frames and requests of CRDT snapshot transfer survive a round trip.
 fn crdt_set(data: &[u8]) {
-    if let Ok(frame) = set_pb::Frame::decode(data) {
-        assert_eq!(set_pb::Frame::decode(&frame.encode()), Ok(frame));
+    if let Ok(frame) = set_pb::Frame::decode(&Bytes::copy_from_slice(data)) {
+        assert_eq!(set_pb::Frame::decode(&frame.encode().into()), Ok(frame));
     }
     if let Ok(request) = set_pb::Request::decode(data) {
         assert_eq!(set_pb::Request::decode(&request.encode()), Ok(request));
@@ -319,23 +325,13 @@ fn crdt_set(data: &[u8]) {
 
 fn sets() -> Vec<Vec<u8>> {
     let cid = crdt_pb::node_cid(b"node");
-    let node = cid.hash().to_bytes();
     let add = set_pb::Add {
-        node: node.clone(),
+        node: cid.hash().to_bytes(),
         priority: 7,
         value: vec![1; 80],
         stands_for: Some("/ID".into()),
     };
-    let rows = vec![(b"key".to_vec(), b"row".to_vec())];
-    let extent = set_pb::SnapshotHeader {
-        heads: vec![(cid, 3)],
-        unfinished: rows.clone(),
-        roots: rows,
-        n_keys: 5,
-    };
     let frames = [
-        set_pb::Frame::Extent(extent),
-        set_pb::Frame::Nodes(vec![node.clone(), node]),
         set_pb::Frame::Digests(vec![set_pb::Digest {
             range: "/CIQAAA".into(),
             digest: [7; 16],
@@ -353,7 +349,26 @@ fn sets() -> Vec<Vec<u8>> {
         .iter()
         .map(set_pb::Frame::encode)
         .chain([request.encode()])
+        // An entry with many empty adds, and many entries with one empty add.
+        .chain([flood(0x22, &[0x12, 0]), [0x22, 2, 0x12, 0].repeat(2000)])
         .collect()
+}
+
+/// Checks that a request for DAG nodes survives a round trip.
+fn crdt_node_request(data: &[u8]) {
+    if let Ok(request) = nodes_pb::Request::decode(data) {
+        assert_eq!(nodes_pb::Request::decode(&request.encode()), Ok(request));
+    }
+}
+
+fn node_requests() -> Vec<Vec<u8>> {
+    let request = nodes_pb::Request {
+        want: crdt_pb::node_cid(b"tip"),
+        have: vec![crdt_pb::node_cid(b"node")],
+        max_bytes: 1000,
+        min_height: 7,
+    };
+    vec![request.encode(), [0x12, 0].repeat(4000)]
 }
 
 fn crdt_context(data: &[u8]) {
@@ -371,11 +386,13 @@ fn contexts() -> Vec<Vec<u8>> {
     let cids = field(1, &cid.to_bytes());
     let floor = field(2, &[7; 24]);
     let node = field(1, &cid.hash().to_bytes());
+    let row = [field(1, b"key"), field(2, b"row")].concat();
+    let header = [field(1, &cids), field(2, &row), field(4, &row)].concat();
 
     vec![
         field(2, &[field(1, &cids), field(3, &floor)].concat()),
         field(4, &field(1, b"/CIQ")),
-        field(4, &field(3, &floor)),
+        field(4, &[field(1, &header), field(3, &floor)].concat()),
         field(5, &field(1, &node)),
         field(8, &field(1, &field(3, &[7; 16]))),
     ]

@@ -1,9 +1,9 @@
 //! Decides when to compact the history, based on whether all cluster members are Rust peers.
 //!
-//! Go peers, and Rust releases without snapshot transfer, can only synchronize from DAG nodes. No
-//! node is deleted while such a peer is a member. If nodes have already been deleted, one Rust peer
-//! writes a checkpoint that contains the whole set. An offline member that was never identified as
-//! a Rust peer counts as a Go peer until it is removed or long gone.
+//! Go peers can only synchronize from DAG nodes, so no node is deleted while one is a member. If
+//! nodes have already been deleted, one Rust peer writes a checkpoint that contains the whole set.
+//! An offline member that was never identified as a Rust peer counts as a Go peer until it is
+//! removed or long gone.
 //!
 //! A follower considers only the trusted members, because they keep the history for the others.
 //!
@@ -11,7 +11,7 @@
 //! correct the outdated pins of Go peers that were offline during a compaction.
 
 use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
@@ -61,6 +61,15 @@ pub struct MemberTraits {
     pub takes_snapshots: Box<dyn Fn(&PeerId) -> bool + Send + Sync>,
 }
 
+impl Default for MemberTraits {
+    fn default() -> Self {
+        Self {
+            is_follower: false,
+            takes_snapshots: Box::new(|_| false),
+        }
+    }
+}
+
 /// The periodic task that decides, from the kinds of peers in the cluster, whether old DAG history
 /// may be deleted.
 pub(super) struct CompactionPolicy {
@@ -69,7 +78,7 @@ pub(super) struct CompactionPolicy {
     pub(super) db: Db,
     /// Returns the online cluster members: the peers whose last ping has not expired.
     pub(super) members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
-    pub(super) traits: Arc<OnceLock<MemberTraits>>,
+    pub(super) traits: MemberTraits,
     pub(super) long_gone: watch::Receiver<Vec<PeerId>>,
     /// Whether this peer has addresses and has met nobody. They may be Go peers.
     pub(super) is_isolated: watch::Receiver<bool>,
@@ -212,7 +221,7 @@ impl CompactionPolicy {
         let rust_only_since = *round.rust_only_since.get_or_insert_with(Instant::now);
         if !is_compacted {
             if rust_only_since.elapsed() >= self.config.delay.to_std() && self.is_history_long()? {
-                let which = if self.is_follower() {
+                let which = if self.traits.is_follower {
                     "trusted members"
                 } else {
                     "members"
@@ -234,7 +243,7 @@ impl CompactionPolicy {
         self.release_free_space().await;
 
         // A follower may have ignored a Go peer, and the trusted peers prune for it anyway.
-        if self.is_follower() {
+        if self.traits.is_follower {
             return Ok(());
         }
 
@@ -279,18 +288,13 @@ impl CompactionPolicy {
         })
     }
 
-    fn is_follower(&self) -> bool {
-        self.traits.get().is_some_and(|traits| traits.is_follower)
-    }
-
     /// Returns whether this peer must keep the history for a member that needs it.
     fn counts(&self, peer: &PeerId) -> bool {
-        !self.is_follower() || self.trust.is_trusted(peer)
+        !self.traits.is_follower || self.trust.is_trusted(peer)
     }
 
     fn takes_snapshots(&self, peer: &PeerId) -> bool {
-        let traits = self.traits.get();
-        self.network.speaks(peer, PROTOCOL) || traits.is_some_and(|it| (it.takes_snapshots)(peer))
+        self.network.speaks(peer, PROTOCOL) || (self.traits.takes_snapshots)(peer)
     }
 
     fn is_long_gone(&self, peer: &PeerId) -> bool {
@@ -515,7 +519,7 @@ mod tests {
             network,
             db,
             members: Arc::new(move || vec![other]),
-            traits: Arc::new(traits.into()),
+            traits,
             long_gone: watch::channel(Vec::new()).1,
             is_isolated: watch::channel(false).1,
             commands,

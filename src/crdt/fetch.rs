@@ -37,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 use wire::crdt_pb::node_cid;
 
-use crate::protocol::nodes_pb::{BoundedRequest, Request};
+use crate::protocol::nodes_pb::Request;
 use crate::transfer_error::{BadResponse, TransferError};
 
 /// Timeout for fetching one DAG node. Go: `dagSyncerTimeout` of ipfs-cluster, 2 minutes.
@@ -57,8 +57,8 @@ const MAX_PREFETCHED_BYTES: usize = 16 << 20;
 const PREFETCH_TTL: Duration = Duration::from_secs(5);
 
 /// Initial byte limit when a peer is asked for a DAG node and its ancestors. It is small because
-/// an older release only stops at the heads that the request lists as known. If its traversal
-/// misses those heads, it sends already merged history up to this limit.
+/// the minimum height of a request is a guess. If that is too low, the peer can send already merged
+/// history up to this limit.
 const MIN_STREAM_BYTES: u64 = 64 << 10;
 
 /// Largest byte limit when a peer is asked for a DAG node and its ancestors in one response.
@@ -142,14 +142,11 @@ pub(super) trait Exchange: Send + Sync + 'static {
     /// ancestors. Considers all connected peers if none in `likely` is connected.
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId>;
 
-    /// Returns whether `peer` leaves out the ancestors below the minimum height of a request.
-    fn obeys_min_height(&self, peer: &PeerId) -> bool;
-
     /// Opens a stream of DAG nodes from `peer`.
     async fn stream(
         &self,
         peer: PeerId,
-        request: BoundedRequest,
+        request: Request,
     ) -> Result<Box<dyn NodeStream>, TransferError>;
 }
 
@@ -513,18 +510,11 @@ impl<'a> Streaming<'a> {
         } else {
             self.fetcher.lock().stream_bytes
         };
-        let heights = if exchange.obeys_min_height(&peer) {
-            want.heights.clone()
-        } else {
-            0..u64::MAX
-        };
-        let request = BoundedRequest {
-            min_height: heights.start,
-            request: Request {
-                want: want.cid,
-                have: local_dag.have(heights),
-                max_bytes,
-            },
+        let request = Request {
+            want: want.cid,
+            have: local_dag.have(want.heights.clone()),
+            max_bytes,
+            min_height: want.heights.start,
         };
 
         let timed_out = |_| TransferError::Timeout(idle_timeout);

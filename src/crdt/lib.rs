@@ -56,7 +56,7 @@ mod unfetched;
 mod view;
 mod worker;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -95,7 +95,7 @@ use self::unannounced::UnannouncedNodes;
 use self::unfetched::UnfetchedHeads;
 pub use self::view::SetReads;
 use self::worker::{Batching, OnStored, SHUTTING_DOWN, Worker, WorkerArgs};
-use crate::protocol::set_pb;
+use crate::protocol::context_pb;
 
 /// Maximum number of fetched DAG nodes (normally up to 4 MiB each) that wait to be merged. A full
 /// queue applies backpressure to fetches.
@@ -138,6 +138,8 @@ pub struct CrdtArgs {
     pub tasks: Tasks,
     /// Peers to trust in addition to those in the configuration.
     pub trusted: Vec<PeerId>,
+    /// What the members say about themselves, which compaction considers.
+    pub traits: MemberTraits,
 }
 
 /// The CRDT consensus component of a running peer.
@@ -148,7 +150,6 @@ pub struct Crdt {
     is_batching: bool,
     heads: watch::Receiver<Vec<Cid>>,
     members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
-    traits: Arc<OnceLock<MemberTraits>>,
     long_gone: watch::Sender<Vec<PeerId>>,
     is_isolated: watch::Sender<bool>,
     trust: Arc<Trust>,
@@ -199,6 +200,7 @@ impl Crdt {
             events,
             tasks,
             trusted,
+            traits,
         } = args;
 
         store::sync_state::init(&db)?;
@@ -251,7 +253,6 @@ impl Crdt {
             is_batching: batching.is_some(),
             heads: worker.heads(),
             members,
-            traits: Arc::default(),
             long_gone: watch::Sender::default(),
             is_isolated: watch::Sender::default(),
             trust,
@@ -288,7 +289,7 @@ impl Crdt {
 
         if let Some(network) = network {
             crdt.protect_members(&network);
-            crdt.start_replication(network, &config, handles, &tasks)?;
+            crdt.start_replication(network, &config, traits, handles, &tasks)?;
         }
         Ok(Arc::new(crdt))
     }
@@ -314,6 +315,7 @@ impl Crdt {
         &mut self,
         network: Network,
         config: &config::Crdt,
+        traits: MemberTraits,
         handles: WorkerHandles,
         tasks: &Tasks,
     ) -> Result<(), Error> {
@@ -356,7 +358,7 @@ impl Crdt {
             network: network.clone(),
             db: self.db.clone(),
             members: Arc::clone(&self.members),
-            traits: Arc::clone(&self.traits),
+            traits,
             long_gone: self.long_gone.subscribe(),
             is_isolated: self.is_isolated.subscribe(),
             commands: self.commands.clone(),
@@ -429,21 +431,6 @@ impl Crdt {
     /// Returns the current heads, sorted by the bytes of their CIDs.
     pub fn heads(&self) -> Vec<Cid> {
         self.heads.borrow().clone()
-    }
-
-    /// Lets compaction use what the members say about themselves. Only the first call has an effect.
-    pub fn set_member_traits(&self, traits: MemberTraits) {
-        self.traits.get_or_init(|| traits);
-    }
-
-    /// Accepts the writes of `peer` from now on. The change is not persisted.
-    pub fn trust(&self, peer: PeerId) {
-        self.trust.add(peer);
-    }
-
-    /// Removes `peer` from the list of trusted peers. The change is not persisted.
-    pub fn distrust(&self, peer: &PeerId) {
-        self.trust.remove(peer);
     }
 
     async fn write(&self, key: String, value: Option<Vec<u8>>) -> Result<(), Error> {
@@ -639,7 +626,7 @@ impl Consensus for Crdt {
         let Some(network) = self
             .network
             .as_ref()
-            .filter(|network| network.speaks(&peer, set_pb::PROTOCOL))
+            .filter(|network| network.speaks(&peer, context_pb::PROTOCOL))
         else {
             return Ok(None);
         };

@@ -21,8 +21,7 @@ use wire::crdt_pb;
 use super::fetch::{Exchange, NodeStream};
 use super::unannounced::UnannouncedNodes;
 use super::unfetched::UnfetchedHeads;
-use crate::protocol::context_pb;
-use crate::protocol::nodes_pb::{BoundedRequest, MAX_REQUEST_BYTES, PROTOCOL};
+use crate::protocol::nodes_pb::{MAX_REQUEST_BYTES, PROTOCOL, Request};
 use crate::protocol::set_pb::MAX_ITEM_BYTES;
 use crate::transfer_error::TransferError;
 
@@ -121,9 +120,9 @@ async fn respond(
     stored: BlockServer,
 ) -> io::Result<()> {
     let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
-    let request = BoundedRequest::decode(&message).map_err(io::Error::other)?;
+    let request = Request::decode(&message).map_err(io::Error::other)?;
 
-    let want = request.request.want;
+    let want = request.want;
     let mut ancestry = Ancestry::new(&request, Arc::clone(&stored.unannounced));
     loop {
         let db = stored.db.clone();
@@ -157,15 +156,14 @@ struct Ancestry {
 }
 
 impl Ancestry {
-    fn new(bounded: &BoundedRequest, unannounced: Arc<UnannouncedNodes>) -> Self {
-        let request = &bounded.request;
+    fn new(request: &Request, unannounced: Arc<UnannouncedNodes>) -> Self {
         let mut seen: HashSet<Cid> = request.have.iter().copied().collect();
         seen.insert(request.want);
         Self {
             queue: [request.want].into(),
             seen,
             bytes_left: request.max_bytes,
-            min_height: bounded.min_height,
+            min_height: request.min_height,
             unannounced,
             is_first: true,
         }
@@ -229,14 +227,10 @@ impl Exchange for Network {
         candidates.iter().filter(is_streamer).copied().collect()
     }
 
-    fn obeys_min_height(&self, peer: &PeerId) -> bool {
-        self.speaks(peer, context_pb::PROTOCOL)
-    }
-
     async fn stream(
         &self,
         peer: PeerId,
-        request: BoundedRequest,
+        request: Request,
     ) -> Result<Box<dyn NodeStream>, TransferError> {
         let (mut stream, _) = self.open(peer, &[PROTOCOL]).await?;
         stream.write_all(&request.encode()).await?;
@@ -329,7 +323,6 @@ mod tests {
     use wire::crdt_pb::{Delta, Element, encode_node, node_cid};
 
     use super::*;
-    use crate::protocol::nodes_pb::Request;
 
     /// Returns a store with a chain of `n` DAG nodes, and their CIDs, oldest first.
     fn chain(n: usize) -> (Mem, Vec<Cid>) {
@@ -363,7 +356,7 @@ mod tests {
     }
 
     /// Encodes and decodes the response to `request`, and returns the CIDs of its blocks.
-    async fn respond(store: &Mem, request: &BoundedRequest) -> Vec<Cid> {
+    async fn respond(store: &Mem, request: &Request) -> Vec<Cid> {
         read_all(store, Ancestry::new(request, Arc::default())).await
     }
 
@@ -389,20 +382,18 @@ mod tests {
     async fn response_runs_from_wanted_node_to_known_ancestors() {
         let (store, mut cids) = chain(5000);
         cids.reverse();
-        let request = |want: Cid, have: &[Cid], max_bytes| BoundedRequest {
-            request: Request {
-                want,
-                have: have.to_vec(),
-                max_bytes,
-            },
+        let request = |want: Cid, have: &[Cid], max_bytes| Request {
+            want,
+            have: have.to_vec(),
+            max_bytes,
             min_height: 0,
         };
         for (min_height, n_sent) in [(4998, 3), (6000, 1)] {
-            let bounded = BoundedRequest {
+            let above = Request {
                 min_height,
                 ..request(cids[0], &[], u64::MAX)
             };
-            assert_eq!(respond(&store, &bounded).await, cids[..n_sent]);
+            assert_eq!(respond(&store, &above).await, cids[..n_sent]);
         }
         assert_eq!(
             respond(&store, &request(cids[0], &[], u64::MAX)).await,
@@ -432,12 +423,10 @@ mod tests {
         let unannounced = Arc::new(UnannouncedNodes::default());
         unannounced.on_made(&cids);
         unannounced.on_announced(&[cids[6], cids[9]]);
-        let request = BoundedRequest {
-            request: Request {
-                want: cids[9],
-                have: Vec::new(),
-                max_bytes: u64::MAX,
-            },
+        let request = Request {
+            want: cids[9],
+            have: Vec::new(),
+            max_bytes: u64::MAX,
             min_height: 100,
         };
 

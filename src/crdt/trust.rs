@@ -5,17 +5,17 @@ use std::time::{Duration, Instant};
 
 use cluster_types::{Cid, PeerId};
 use net::ForeignPeers;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tracing::warn;
 
 /// The trusted peers: either all peers, or this peer and an allowlist. A peer of another cluster is
-/// never trusted. Changes are not persisted.
+/// never trusted.
 pub(super) struct Trust {
     me: PeerId,
     foreign: ForeignPeers,
     trusts_all: bool,
-    /// The allowlist. Locked for one lookup or update; never held across an await.
-    peers: RwLock<HashSet<PeerId>>,
+    /// The allowlist.
+    peers: HashSet<PeerId>,
     /// Peers whose updates were rejected. Locked while an update is checked; never held across an
     /// await.
     untrusted: Mutex<HashMap<PeerId, Untrusted>>,
@@ -51,7 +51,7 @@ impl Trust {
             me,
             foreign: ForeignPeers::default(),
             trusts_all,
-            peers: RwLock::new(peers.into_iter().collect()),
+            peers: peers.into_iter().collect(),
             untrusted: Mutex::default(),
         }
     }
@@ -67,7 +67,7 @@ impl Trust {
 
     /// Returns whether the configuration trusts a peer.
     pub(super) fn is_allowed(&self, peer: &PeerId) -> bool {
-        self.trusts_all || *peer == self.me || self.peers.read().contains(peer)
+        self.trusts_all || *peer == self.me || self.peers.contains(peer)
     }
 
     /// Returns whether to accept an announcement from `peer`. An untrusted peer that writes is
@@ -117,15 +117,7 @@ impl Trust {
         if self.trusts_all {
             return None;
         }
-        Some(self.peers.read().iter().copied().collect())
-    }
-
-    pub(super) fn add(&self, peer: PeerId) {
-        self.peers.write().insert(peer);
-    }
-
-    pub(super) fn remove(&self, peer: &PeerId) {
-        self.peers.write().remove(peer);
+        Some(self.peers.iter().copied().collect())
     }
 }
 

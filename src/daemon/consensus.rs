@@ -126,10 +126,10 @@ pub(super) async fn start(
         events: deps.events.clone(),
         tasks: deps.consensus_tasks.clone(),
         trusted: trusted(deps.args),
+        traits: member_traits(deps.args, &monitor),
     })
     .map_err(Error::step("setting up Consensus"))?;
 
-    crdt.set_member_traits(member_traits(deps.args, &monitor));
     if !config.crdt.trust_all {
         start_hub(&deps, &monitor, &crdt)?;
     }

@@ -13,8 +13,6 @@
 //! A replica that has [deferred](super::deferred) old history lacks the hashes of some nodes that
 //! it has merged. The functions here treat those nodes as unmerged.
 
-use std::ops::ControlFlow;
-
 use store::{KvRead, Table, blocks};
 
 use super::{Effects, heights};
@@ -29,8 +27,8 @@ const INCOMING_SNAPSHOT_KEY: &[u8] = store::meta::CRDT_SNAPSHOT_IN_PROGRESS;
 /// Encoded size in bytes of a snapshot's sequence number.
 const NUMBER: usize = size_of::<u32>();
 
-/// Flags in the highest bits of a row's second number. Older releases take such a number for that
-/// of an aborted snapshot, and reset it.
+/// Flags in the highest bits of a row's second number. Both are clear in rows that releases before
+/// 0.4.0 have stored.
 const HAS_HEIGHT: u32 = 1 << 31;
 const IS_UNSHARED: u32 = 1 << 30;
 
@@ -131,12 +129,6 @@ pub(super) fn merged_node(
     Ok(view.get(Table::Merged, node)?.and_then(MergedNode::parse))
 }
 
-/// Returns whether a [`Table::Merged`] row marks its node as merged, given the number of the last
-/// complete snapshot.
-pub(super) fn is_merged_row(row: &[u8], last_snapshot: u32) -> bool {
-    MergedNode::parse(row).is_some_and(|node| node.merged_in <= last_snapshot)
-}
-
 /// Returns whether the DAG node with this multihash has been merged.
 pub fn is_merged(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     if blocks::get(view, node)?.is_some_and(|block| block.is_processed) {
@@ -158,37 +150,4 @@ pub(super) fn listing(node: &[u8], view: &dyn KvRead) -> Result<Option<bool>, st
 
     let is_current = Some(merged.listed_in) == incoming_snapshot(view)?;
     Ok(is_current.then_some(!merged.is_unshared))
-}
-
-/// Visits the multihashes of all merged DAG nodes: first those with a stored block, then the
-/// others.
-pub(super) fn scan(
-    view: &dyn KvRead,
-    visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,
-) -> Result<(), store::Error> {
-    let mut flow = ControlFlow::Continue(());
-    view.scan(Table::Blocks, b"", None, &mut |node, row| {
-        if blocks::is_processed(row) {
-            flow = visit(node);
-        }
-        flow
-    })?;
-    if flow.is_break() {
-        return Ok(());
-    }
-
-    let last_snapshot = last_snapshot(view)?;
-    let mut failure = None;
-    view.scan(Table::Merged, b"", None, &mut |node, row| {
-        let is_merged = is_merged_row(row, last_snapshot);
-        match view.has(Table::Blocks, node) {
-            Ok(false) if is_merged => visit(node),
-            Ok(_) => ControlFlow::Continue(()),
-            Err(cause) => {
-                failure = Some(cause);
-                ControlFlow::Break(())
-            }
-        }
-    })?;
-    failure.map_or(Ok(()), Err)
 }

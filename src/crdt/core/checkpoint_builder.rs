@@ -90,7 +90,7 @@ impl State {
 
         let mut writer = ChunkWriter::new(&builder.name, CHUNK_HEIGHTS[0]);
         let mut last = None;
-        snapshot_export::each_ref(view, "", &builder.after, &mut |entry| {
+        snapshot_export::each(view, "", &builder.after, &mut |entry| {
             writer.add(&entry.key, Vec::new(), &entry.adds, effects);
             last = Some(entry.key);
             continue_if(!writer.is_full())

@@ -75,7 +75,8 @@ impl Entry {
         };
         if self.claim.as_ref().is_none_or(keeps_less) {
             self.claim = Some(later.clone());
-            // Earlier releases compare only the versions, and must agree with the correction.
+            // The correction must win wherever the versions are compared. A 0.4.0 peer stores the
+            // same number.
             self.version = self.version.saturating_add(1);
         }
     }

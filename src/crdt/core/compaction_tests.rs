@@ -59,7 +59,9 @@ fn with_many_adds(n_adds: u64, value: &[u8]) -> Replica {
         to: None,
         rows: &rows,
     };
-    for step in [Step::Begin, Step::Nodes(&nodes), rows, Step::End(&header)] {
+    replica.feed(Event::Take(Step::Begin));
+    replica.feed_all_nodes(nodes, n_adds + 1);
+    for step in [rows, Step::End(&header)] {
         replica.feed(Event::Take(step));
     }
     replica

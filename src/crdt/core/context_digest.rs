@@ -85,7 +85,8 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    /// Reads the summary. Reads the whole table instead if an older release has changed it.
+    /// Reads the summary. Reads the whole table instead if the summary is missing or outdated, as
+    /// in a database that a release before 0.4.0 has written to.
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, Error> {
         let n_rows = view.len(Table::Merged)?;
         if let Some(stored) = view.get(Table::Meta, CRDT_CONTEXT_DIGEST)?

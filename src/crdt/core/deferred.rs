@@ -93,8 +93,8 @@ pub(crate) fn request(view: &dyn KvRead) -> Result<Option<HistoryRequest>, Error
 /// Reads the pages of one response to a [`HistoryRequest`], all from the same view.
 pub(crate) struct HistoryReader {
     part: Part,
-    /// The indexed nodes from the common floor up. After a rollback to an older release, they may
-    /// also appear among the nodes without a height.
+    /// The indexed nodes from the common floor up. If a release before 0.4.0 has rewritten their
+    /// rows, they also appear among the nodes without a height.
     above: HashSet<Vec<u8>>,
 }
 

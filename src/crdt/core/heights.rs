@@ -3,8 +3,8 @@
 //! A merged DAG node is in one of three places:
 //! - It has a block and no row in [`Table::Merged`]. The block states its height.
 //! - It has a row, and an entry in the index of heights. An entry without a row means nothing.
-//! - It has a row and no entry, because an older release has written the row. Such a node counts
-//!   as lower than any height.
+//! - It has a row and no entry, because a release before 0.4.0 has stored the row, or a snapshot
+//!   has listed such a row. The node counts as lower than any height.
 
 use std::ops::{ControlFlow, Range};
 

@@ -20,8 +20,7 @@ use super::{Effects, Error, State, Write};
 /// snapshot, and come in this order after `Step::Begin`.
 #[derive(Debug)]
 pub(crate) enum ContextStep {
-    /// Sets the terms. Without this step, the sender lists all nodes. Check
-    /// [`State::accepts`] first.
+    /// Sets the terms. Check [`State::accepts`] first.
     Agree(Terms),
     /// Nodes that the sender has merged.
     Listed(Vec<ListedNode>),
@@ -34,8 +33,7 @@ pub(crate) enum ContextStep {
 /// The in-memory knowledge about the sender of the incoming snapshot.
 #[derive(Debug, Default)]
 pub(super) struct SenderContext {
-    /// `None` if the sender is an older release.
-    terms: Option<Terms>,
+    terms: Terms,
     /// The height of each node that this replica has written since the snapshot began.
     made: HashMap<Vec<u8>, u64>,
     /// Both replicas have merged every unknown node below this height, as far as any add tells.
@@ -45,10 +43,6 @@ pub(super) struct SenderContext {
 }
 
 impl SenderContext {
-    fn scope(&self) -> Scope {
-        self.terms.unwrap_or_default().scope
-    }
-
     /// Notes the nodes that a local write has created.
     pub(super) fn note_made(&mut self, effects: &Effects) {
         for write in &effects.writes {
@@ -65,7 +59,7 @@ impl SenderContext {
         if let Some(is_merged) = causal_context::listing(node, view)? {
             return Ok(is_merged);
         }
-        if self.scope() == Scope::All || self.made.contains_key(node) {
+        if self.terms.scope == Scope::All || self.made.contains_key(node) {
             return Ok(false);
         }
         causal_context::is_merged(node, view)
@@ -86,7 +80,7 @@ impl SenderContext {
     /// Returns whether this replica has merged every node of this height that the sender had when
     /// the snapshot began, although it may lack their hashes.
     pub(super) fn is_deferred_on_both(&self, height: u64) -> bool {
-        matches!(self.scope(), Scope::AboveCommon(_)) && height < self.assumed_below
+        matches!(self.terms.scope, Scope::AboveCommon(_)) && height < self.assumed_below
     }
 }
 
@@ -134,7 +128,7 @@ impl State {
     }
 
     fn on_agree(&mut self, terms: Terms) {
-        self.sender.terms = Some(terms);
+        self.sender.terms = terms;
         match terms.scope {
             Scope::All => {}
             Scope::AboveCommon(floor) => {
@@ -147,7 +141,7 @@ impl State {
     }
 
     /// Records whether the sender has merged a node.
-    pub(super) fn list_node(
+    fn list_node(
         &mut self,
         node: &[u8],
         height: Option<u64>,
@@ -181,37 +175,16 @@ impl State {
         Ok(())
     }
 
-    /// Returns whether the listed nodes can be joined with the local ones. An older release lists
-    /// all its nodes, and those must include the deferred ones.
-    pub(super) fn covers_deferred(&self, view: &dyn KvRead) -> Result<bool, Error> {
-        if self.deferred_floor == 0 {
-            return Ok(true);
-        }
-
-        let tips = self.walk.tips().into_iter().map(|(tip, ..)| tip);
-        for top in self.heads.list().into_iter().chain(tips) {
-            if !self.sender.has(&store::blocks::key(&top), view)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// Completes the causal context at the end of a snapshot. `top` is the greatest height of the
-    /// sender's nodes.
+    /// Completes the causal context at the end of a snapshot.
     pub(super) fn finish_context(
         &mut self,
-        top: u64,
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
         let sender = std::mem::take(&mut self.sender);
-        let mut unknown_below = match sender.terms {
-            Some(terms) => terms.unknown_below,
-            None => top.saturating_add(1),
-        };
+        let mut unknown_below = sender.terms.unknown_below;
 
-        match sender.scope() {
+        match sender.terms.scope {
             Scope::All => self.end_deferral(effects),
             Scope::AboveCommon(_) if self.deferred_floor == 0 => {}
             Scope::AboveCommon(floor) => {

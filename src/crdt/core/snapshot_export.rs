@@ -52,14 +52,6 @@ pub fn header(view: &dyn KvRead) -> Result<Option<SnapshotHeader>, Error> {
     }))
 }
 
-/// Visits the multihashes of all merged DAG nodes, except the deferred ones.
-pub fn nodes(
-    view: &dyn KvRead,
-    visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,
-) -> Result<(), store::Error> {
-    causal_context::scan(view, visit)
-}
-
 /// Visits the tombstones that refer to unmerged DAG nodes, each as its database key (set key and
 /// add id).
 pub fn deletes_ahead(
@@ -90,7 +82,7 @@ pub struct EntryRef<'a> {
 
 impl EntryRef<'_> {
     /// Returns an upper bound on the encoded size of this entry in a snapshot frame.
-    pub fn size(&self) -> usize {
+    fn size(&self) -> usize {
         16 + self.key.len() + self.adds.iter().map(AddRef::size).sum::<usize>()
     }
 
@@ -100,7 +92,7 @@ impl EntryRef<'_> {
     }
 
     /// Converts this borrowed snapshot entry to an owned one by copying its values.
-    pub fn to_entry(&self) -> Entry {
+    fn to_entry(&self) -> Entry {
         Entry {
             key: self.key.clone(),
             adds: self.adds.iter().map(AddRef::to_add).collect(),
@@ -147,7 +139,7 @@ pub fn page<'a>(
     let mut found = Vec::new();
     let mut large = None;
     let mut n_bytes = 0;
-    each_ref(view, range, after, &mut |entry| {
+    each(view, range, after, &mut |entry| {
         n_bytes += entry.size();
         if n_bytes <= max_bytes {
             found.push(entry.to_entry());
@@ -163,32 +155,8 @@ pub fn page<'a>(
     Ok(large.map_or(Page::Entries(found), Page::Large))
 }
 
-/// Like [`page`], but copies an oversized entry completely. An empty result marks the end of the
-/// key range.
-pub fn rows(
-    view: &dyn KvRead,
-    range: &str,
-    after: &str,
-    max_bytes: usize,
-) -> Result<Vec<Entry>, Error> {
-    Ok(match page(view, range, after, max_bytes)? {
-        Page::Entries(entries) => entries,
-        Page::Large(entry) => vec![entry.to_entry()],
-    })
-}
-
-/// Visits the set's entries in a key range like [`each_ref`], but passes owned copies.
-pub fn each(
-    view: &dyn KvRead,
-    range: &str,
-    after: &str,
-    visit: &mut dyn FnMut(Entry) -> ControlFlow<()>,
-) -> Result<(), Error> {
-    each_ref(view, range, after, &mut |entry| visit(entry.to_entry()))
-}
-
 /// Visits the entries whose keys start with `range` and are greater than `after`.
-pub fn each_ref<'a>(
+pub fn each<'a>(
     view: &'a dyn KvRead,
     range: &str,
     after: &str,

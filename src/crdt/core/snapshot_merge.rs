@@ -6,8 +6,8 @@
 //! no write is lost and no delete is undone.
 //!
 //! ```text
-//!   Begin ─▶ Nodes (causal context) ─▶ Deletes (for unmerged nodes) ─▶ Rows (key by key) ─▶ End
-//!                                                                                     └──▶ Abort
+//!   Begin ─▶ causal context ─▶ Deletes (for unmerged nodes) ─▶ Rows (key by key) ─▶ End
+//!                                                                             └──▶ Abort
 //! ```
 //!
 //! The sender usually lists only a part of its causal context (see `sender_context`).
@@ -35,10 +35,6 @@ use crate::protocol::set_pb::{Entry, SnapshotHeader};
 /// Maximum number of local keys that one snapshot step examines.
 const MAX_KEYS: usize = 8192;
 
-/// A snapshot is only merged if at least 1/N of its DAG nodes are new to this replica, where N is
-/// this constant. The rule is waived if fetching node by node has already taken too long.
-pub(crate) const MIN_NEW_DIVISOR: u64 = 4;
-
 /// Maximum number of rows examined in one step of the cleanup after an aborted snapshot.
 const SWEEP_STEP_ROWS: usize = 4096;
 
@@ -47,9 +43,6 @@ const SWEEP_STEP_ROWS: usize = 4096;
 pub enum Step<'a> {
     /// Starts merging a snapshot.
     Begin,
-    /// Multihashes of DAG nodes that the sender has merged. All of these hashes must arrive before
-    /// the first keys and values of the snapshot.
-    Nodes(&'a [Vec<u8>]),
     /// The sender's tombstones for DAG nodes that it has not merged, as database keys (set key and
     /// add id).
     Deletes(&'a [Vec<u8>]),
@@ -114,49 +107,6 @@ impl State {
         self.snapshot == SnapshotState::Merging
     }
 
-    /// Returns whether the incoming snapshot is worth merging; call this after all [`Step::Nodes`].
-    /// The snapshot must cover a DAG node that this replica is waiting for. Unless `is_overdue` is
-    /// set, enough of its DAG nodes must also be new, because fetching a few DAG nodes individually
-    /// is faster.
-    pub fn is_snapshot_useful(&self, is_overdue: bool, view: &dyn KvRead) -> Result<bool, Error> {
-        if !self.snapshot_covers_claim(view)? || !self.covers_deferred(view)? {
-            return Ok(false);
-        }
-        if is_overdue {
-            return Ok(true);
-        }
-
-        let mut n_listed = 0_u64;
-        let mut n_new = 0_u64;
-        let last_snapshot = causal_context::last_snapshot(view)?;
-        let mut failure = None;
-        view.scan(Table::Merged, b"", None, &mut |node, row| {
-            n_listed += 1;
-            if !causal_context::is_merged_row(row, last_snapshot) {
-                match view.has(Table::Blocks, node) {
-                    Ok(is_local) => n_new += u64::from(!is_local),
-                    Err(cause) => failure = Some(cause),
-                }
-            }
-            ControlFlow::Continue(())
-        })?;
-
-        match failure {
-            Some(cause) => Err(cause.into()),
-            None => Ok(n_new.saturating_mul(MIN_NEW_DIVISOR) >= n_listed),
-        }
-    }
-
-    /// Returns whether the incoming snapshot lists a DAG node that this replica is waiting for.
-    fn snapshot_covers_claim(&self, view: &dyn KvRead) -> Result<bool, Error> {
-        for (claim, _) in self.walk.sorted_claims() {
-            if self.sender.has(&blocks::key(&claim), view)? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
     /// Returns whether the replica is ready for [`Step::Begin`].
     pub fn can_merge_snapshot(&self) -> bool {
         self.snapshot == SnapshotState::Idle
@@ -185,12 +135,6 @@ impl State {
             }
             _ if !self.is_merging_snapshot() => Err(Error::Damaged("no set is being taken".into())),
             Step::Begin | Step::Abort => Ok(()),
-            Step::Nodes(nodes) => {
-                for node in *nodes {
-                    self.list_node(node, None, false, view, effects)?;
-                }
-                Ok(())
-            }
             Step::Deletes(pairs) => {
                 let texts: Vec<_> = pairs
                     .iter()
@@ -278,9 +222,7 @@ impl State {
         let remote = Walk::of_rows(&header.unfinished)?;
         self.adopt_heads(header, &remote, view, effects)?;
         self.adopt_walks(&remote, view, effects)?;
-
-        let heights = header.heads.iter().map(|(_, height)| *height);
-        self.finish_context(heights.fold(remote.max_height(), u64::max), view, effects)?;
+        self.finish_context(view, effects)?;
 
         for (key, row) in &header.roots {
             if key.starts_with(checkpoint::ROWS) {

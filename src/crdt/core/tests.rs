@@ -8,6 +8,9 @@ use serde_json::Value;
 use store::{Kv, Mem, kv};
 use wire::key::encode_key;
 
+use super::heights::ListedNode;
+use super::negotiation::{Scope, Terms};
+use super::sender_context::ContextStep;
 use super::*;
 
 /// A replica without a network. It can only fetch the blocks in `known`.
@@ -76,7 +79,7 @@ impl Replica {
     }
 
     /// Handles a step that adds to the causal context.
-    pub(super) fn feed_context(&mut self, step: &sender_context::ContextStep) {
+    pub(super) fn feed_context(&mut self, step: &ContextStep) {
         let state = &mut self.state;
         let handled = kv::write(&self.kv, |transaction| {
             let effects = state.handle_context(step, transaction.as_read())?;
@@ -84,6 +87,20 @@ impl Replica {
             Ok::<_, Error>(())
         });
         handled.unwrap();
+    }
+
+    /// Handles the causal context of a snapshot that lists all nodes of its sender without heights.
+    /// They are below `unknown_below`.
+    pub(super) fn feed_all_nodes(&mut self, nodes: Vec<Vec<u8>>, unknown_below: u64) {
+        let terms = Terms {
+            scope: Scope::All,
+            unknown_below,
+        };
+        self.feed_context(&ContextStep::Agree(terms));
+
+        let listed = |hash| ListedNode { hash, height: None };
+        let nodes = nodes.into_iter().map(listed).collect();
+        self.feed_context(&ContextStep::Listed(nodes));
     }
 
     pub(super) fn read<T>(&self, read: impl FnOnce(&dyn KvRead) -> Result<T, Error>) -> T {
@@ -155,16 +172,15 @@ impl Replica {
 
     /// Returns the sorted multihashes of all merged DAG nodes.
     pub(super) fn merged(&self) -> Vec<Vec<u8>> {
-        let mut names = Vec::new();
-        kv::read(&self.kv, |view| {
-            snapshot_export::nodes(view, &mut |name| {
-                names.push(name.to_vec());
-                ControlFlow::Continue(())
-            })
-        })
-        .unwrap();
-        names.sort();
-        names
+        let rows = [Table::Blocks, Table::Merged].map(|table| self.rows(table));
+        let mut nodes: Vec<_> = rows.into_iter().flatten().map(|(node, _)| node).collect();
+        self.read(|view| {
+            nodes.retain(|node| is_merged(node, view).unwrap());
+            Ok(())
+        });
+        nodes.sort();
+        nodes.dedup();
+        nodes
     }
 
     /// Returns the priority and current value of every key.
@@ -668,7 +684,7 @@ fn interrupted_snapshot_does_not_affect_next_snapshot() {
     let mut nodes = from.merged();
     nodes.extend(to.merged());
     to.feed(Event::Take(Step::Begin));
-    to.feed(Event::Take(Step::Nodes(&nodes)));
+    to.feed_all_nodes(nodes, 2);
     to.restart();
     assert!(!to.state.can_merge_snapshot() && !to.state.is_merging_snapshot());
     to.feed(Event::Continue);

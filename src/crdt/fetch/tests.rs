@@ -46,16 +46,11 @@ impl Exchange for FakeExchange {
         self.chain.iter().map(|(peer, ..)| *peer).collect()
     }
 
-    fn obeys_min_height(&self, _peer: &PeerId) -> bool {
-        false
-    }
-
     async fn stream(
         &self,
         _peer: PeerId,
-        bounded: BoundedRequest,
+        request: Request,
     ) -> Result<Box<dyn NodeStream>, TransferError> {
-        let request = bounded.request;
         let (_, chain, n) = self
             .chain
             .as_ref()

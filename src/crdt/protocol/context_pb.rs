@@ -10,9 +10,9 @@ use cluster_types::Cid;
 use prost::Message as _;
 use wire::Error;
 use wire::pb::malformed;
-use wire::pin_pb::parse_cid;
 
 use self::schema::{FrameKind, RequestKind, ScopeKind};
+use super::decode_cid;
 use super::set_pb::{self, SnapshotHeader};
 use crate::core::context_digest::{ContextDigest, Floor};
 use crate::core::deferred::{HistoryPage, HistoryRequest};
@@ -53,7 +53,8 @@ pub(crate) enum Frame {
     Impossible,
     Terms(Terms, SnapshotHeader),
     Nodes(Vec<ListedNode>),
-    /// As [`set_pb::Frame::Deletes`].
+    /// Tombstones for DAG nodes that the sender has not merged, as database keys (set key and add
+    /// id).
     Deletes(Vec<Vec<u8>>),
     History(HistoryPage),
     Branches(Vec<Branch>),
@@ -228,10 +229,7 @@ fn encode_cids(cids: &[Cid]) -> schema::List {
 }
 
 fn decode_cids(list: &schema::List) -> Result<Vec<Cid>, Error> {
-    let decode = |bytes: &Vec<u8>| {
-        parse_cid(bytes).ok_or_else(|| malformed(format!("invalid CID {}", hex::encode(bytes))))
-    };
-    list.items.iter().map(decode).collect()
+    list.items.iter().map(|cid| decode_cid(cid)).collect()
 }
 
 fn encode_floor(floor: &Floor) -> schema::Floor {
@@ -295,7 +293,7 @@ fn encode_nodes(nodes: &[ListedNode]) -> schema::Nodes {
 
 fn decode_nodes(nodes: schema::Nodes) -> Result<Vec<ListedNode>, Error> {
     let decode = |schema::Node { hash, height }| {
-        set_pb::node(&hash)?;
+        set_pb::check_node(&hash)?;
         Ok(ListedNode { hash, height })
     };
     nodes.nodes.into_iter().map(decode).collect()

@@ -7,9 +7,11 @@
 //! varint. The client identifies blocks by hashing them. Schema: `docs/protocols/crdt_nodes.proto`.
 
 use cluster_types::Cid;
+use prost::Message as _;
 use wire::Error;
-use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
-use wire::pin_pb::parse_cid;
+use wire::pb::malformed;
+
+use super::decode_cid;
 
 /// The libp2p protocol id for streaming a DAG node and its ancestors.
 pub const PROTOCOL: &str = "/ipfs-cluster-rs/nodes/1.0.0";
@@ -29,77 +31,45 @@ pub struct Request {
     pub have: Vec<Cid>,
     /// Maximum total size of the blocks to send. The first block is sent regardless of its size.
     pub max_bytes: u64,
+    /// Ancestors below this height are not sent.
+    pub min_height: u64,
+}
+
+/// A [`Request`] as it is encoded.
+#[derive(prost::Message)]
+struct Schema {
+    #[prost(bytes = "vec", tag = "1")]
+    want: Vec<u8>,
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    have: Vec<Vec<u8>>,
+    #[prost(uint64, tag = "3")]
+    max_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    min_height: u64,
 }
 
 impl Request {
     /// Encodes the request. Entries of `have` beyond [`MAX_HAVE`] are omitted.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        put_bytes(&mut out, 1, &self.want.to_bytes());
-        for cid in self.have.iter().take(MAX_HAVE) {
-            put_bytes(&mut out, 2, &cid.to_bytes());
-        }
-        put_number_if_any(&mut out, 3, self.max_bytes);
-        out
-    }
-
-    /// Decodes a request for a DAG node and its ancestors.
-    pub fn decode(message: &[u8]) -> Result<Self, Error> {
-        let cid = |bytes: &[u8]| {
-            parse_cid(bytes).ok_or_else(|| {
-                malformed(format!("invalid CID {} in a request", hex::encode(bytes)))
-            })
+        let request = Schema {
+            want: self.want.to_bytes(),
+            have: self.have.iter().take(MAX_HAVE).map(Cid::to_bytes).collect(),
+            max_bytes: self.max_bytes,
+            min_height: self.min_height,
         };
-
-        let mut want = None;
-        let mut have = Vec::new();
-        let mut max_bytes = 0;
-        let mut fields = Fields::new(message);
-        while let Some(field) = fields.next()? {
-            match field {
-                (1, Value::Bytes(bytes)) => want = Some(cid(bytes)?),
-                (2, Value::Bytes(bytes)) if have.len() < MAX_HAVE => have.push(cid(bytes)?),
-                (3, Value::Varint(number)) => max_bytes = number,
-                _ => {}
-            }
-        }
-
-        let want = want.ok_or_else(|| malformed("a request for no node".into()))?;
-        Ok(Self {
-            want,
-            have,
-            max_bytes,
-        })
-    }
-}
-
-/// A [`Request`] with a field that older releases ignore.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct BoundedRequest {
-    pub(crate) request: Request,
-    /// Ancestors below this height are not sent.
-    pub(crate) min_height: u64,
-}
-
-impl BoundedRequest {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = self.request.encode();
-        put_number_if_any(&mut out, 4, self.min_height);
-        out
+        request.encode_to_vec()
     }
 
-    pub(crate) fn decode(message: &[u8]) -> Result<Self, Error> {
-        let mut min_height = 0;
-        let mut fields = Fields::new(message);
-        while let Some(field) = fields.next()? {
-            if let (4, Value::Varint(number)) = field {
-                min_height = number;
-            }
-        }
+    /// Decodes a request. Entries of `have` beyond [`MAX_HAVE`] are ignored.
+    pub fn decode(message: &[u8]) -> Result<Self, Error> {
+        let request = Schema::decode(message).map_err(|e| malformed(e.to_string()))?;
+        let have = request.have.iter().take(MAX_HAVE);
 
         Ok(Self {
-            request: Request::decode(message)?,
-            min_height,
+            want: decode_cid(&request.want)?,
+            have: have.map(|cid| decode_cid(cid)).collect::<Result<_, _>>()?,
+            max_bytes: request.max_bytes,
+            min_height: request.min_height,
         })
     }
 }
@@ -111,22 +81,33 @@ mod tests {
     use super::*;
 
     #[test]
+    fn request_has_its_recorded_bytes() {
+        let request = Request {
+            want: decode_cid(&[1, 0x70, 0, 1, 0xab]).unwrap(),
+            have: vec![decode_cid(&[1, 0x70, 0, 1, 0xcd]).unwrap()],
+            max_bytes: 1000,
+            min_height: 300,
+        };
+        let recorded = hex::decode("0a0501700001ab120501700001cd18e80720ac02").unwrap();
+
+        assert_eq!(request.encode(), recorded);
+        assert_eq!(Request::decode(&recorded), Ok(request));
+    }
+
+    #[test]
     fn requests_round_trip() {
         for n_have in [0, 1, MAX_HAVE] {
-            let have = (0..n_have).map(|n| node_cid(&n.to_be_bytes())).collect();
             let request = Request {
                 want: node_cid(b"tip"),
-                have,
+                have: (0..n_have).map(|n| node_cid(&n.to_be_bytes())).collect(),
                 max_bytes: 1 << 20,
+                min_height: 0,
             };
-            let bounded = BoundedRequest {
-                request,
-                min_height: 300,
-            };
-            let message = bounded.encode();
+
+            let message = request.encode();
+
             assert!(message.len() <= MAX_REQUEST_BYTES);
-            assert_eq!(Request::decode(&message).unwrap(), bounded.request);
-            assert_eq!(BoundedRequest::decode(&message).unwrap(), bounded);
+            assert_eq!(Request::decode(&message), Ok(request));
         }
     }
 

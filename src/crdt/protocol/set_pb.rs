@@ -1,21 +1,26 @@
 //! The snapshot protocol, with which a Rust peer sends its pinset to another Rust peer. Go peers do
 //! not support it.
 //!
-//! A request asks for the snapshot header, for range digests or for entries. The response is a
-//! sequence of frames, each prefixed with its length as an unsigned varint. Schema:
-//! `docs/protocols/crdt_set.proto`.
+//! A request asks for range digests or for entries. The response is a sequence of frames, each
+//! prefixed with its length as an unsigned varint. Schema: `docs/protocols/crdt_set.proto`.
 //!
-//! A client sets a flag in its request ([`set_flag`]) if it can read split responses. Older servers
-//! ignore the flag, and older clients get unsplit frames. In a split response:
+//! A response can be split in two ways, and both use a flag ([`set_flag`]):
 //! - A flagged frame of rows holds some adds of one key. The key's last adds follow in a frame
 //!   without the flag.
 //! - A frame that is still too long, for example because of one large value, is sent as fragments
 //!   ([`fragments`]).
+//!
+//! `prost` encodes the entries. It would save no lines in requests and headers, and cannot write
+//! their fields in the order that they have on the wire. Frames are read field by field, so that
+//! each entry is checked before the next one takes memory.
 
 use cluster_types::Cid;
+use prost::Message as _;
+use prost::bytes::Bytes;
 use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_bytes_if_any, put_number_if_any, text};
-use wire::pin_pb::parse_cid;
+
+use super::decode_cid;
 
 /// The libp2p protocol id of snapshot transfers.
 pub const PROTOCOL: &str = wire::crdt_pb::SNAPSHOT_PROTOCOL;
@@ -29,23 +34,21 @@ pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 /// heads, or none if it cannot confirm.
 pub const CONFIRM_PROTOCOL: &str = "/ipfs-cluster-rs/confirm/1.0.0";
 
-/// Maximum size of a frame, one message of a snapshot response. Older releases, which cannot split
-/// a large frame into fragments, have the same limit.
+/// Maximum size of a frame, one message of a snapshot response.
 pub const MAX_FRAME_BYTES: usize = 8 << 20;
 
 /// Maximum size of a frame from an untrusted peer, after its fragments have been reassembled.
 pub const MAX_UNTRUSTED_FRAME_BYTES: usize = MAX_FRAME_BYTES;
 
 /// Maximum size of one DAG node, or one reassembled snapshot message, that is accepted from a
-/// trusted peer. It exceeds the 4 MiB limit on values because earlier releases could write larger
-/// ones.
+/// trusted peer. It exceeds the 4 MiB limit on values because stored data can hold larger ones.
 pub const MAX_ITEM_BYTES: usize = 64 << 20;
 
 /// Maximum payload of one fragment, when a snapshot message is too large and is sent in fragments.
 pub const FRAGMENT_BYTES: usize = 1 << 20;
 
-/// The encoded flag that requests or marks a split snapshot response: protobuf field 15 with the
-/// value 1. It must be at the start of a message.
+/// The encoded flag: protobuf field 15 with the value 1, at the start of a message. Every request
+/// has it, because a 0.4.0 server splits no response without it.
 const FLAG: [u8; 2] = [15 << 3, 1];
 
 /// Number of the protobuf field that holds a fragment of an oversized frame.
@@ -58,9 +61,6 @@ const MAX_NODE_BYTES: usize = 96;
 /// A request of the snapshot protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// Requests [`Frame::Extent`], [`Frame::Nodes`] and [`Frame::Deletes`], all from one read
-    /// transaction.
-    Extent,
     /// Requests [`Frame::Digests`] for all key ranges.
     Digests,
     /// Requests [`Frame::Rows`] for some key ranges. An empty frame marks the end of each range.
@@ -82,24 +82,30 @@ pub struct Digest {
 }
 
 /// One add of a key: the value that one DAG node wrote.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Add {
     /// Multihash of the DAG node that added the key.
+    #[prost(bytes = "vec", tag = "1")]
     pub node: Vec<u8>,
     /// Height of the DAG node that added the key.
+    #[prost(uint64, tag = "2")]
     pub priority: u64,
     /// The value that the DAG node wrote.
+    #[prost(bytes = "vec", tag = "3")]
     pub value: Vec<u8>,
     /// If a repair or an edit wrote this add, the id of the earlier add that it replaces.
+    #[prost(string, optional, tag = "4")]
     pub stands_for: Option<String>,
 }
 
 /// A key and its live adds: the writes of the key that have not been deleted.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Entry {
     /// The key in the CRDT set.
+    #[prost(string, tag = "1")]
     pub key: String,
     /// The writes of the key that have not been deleted; never empty.
+    #[prost(message, repeated, tag = "2")]
     pub adds: Vec<Add>,
 }
 
@@ -119,13 +125,6 @@ pub struct SnapshotHeader {
 /// One message of a snapshot response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
-    /// The snapshot header. It is the first frame of the response to [`Request::Extent`].
-    Extent(SnapshotHeader),
-    /// Multihashes of DAG nodes that the sender has merged.
-    Nodes(Vec<Vec<u8>>),
-    /// Tombstones for DAG nodes that the sender has not merged, as database keys (set key and add
-    /// id).
-    Deletes(Vec<Vec<u8>>),
     /// Digests of key ranges, sorted by range.
     Digests(Vec<Digest>),
     /// Keys of the pinset with their values, sorted by key.
@@ -136,14 +135,12 @@ pub enum Frame {
     Refused(String),
 }
 
-/// Returns a copy of an encoded request or frame with the split flag set. In a request, the flag
-/// says that the client accepts split responses. In a frame, it says that further parts follow.
+/// Returns a copy of an encoded frame with the flag that says that further parts follow.
 pub fn set_flag(message: &[u8]) -> Vec<u8> {
     [&FLAG, message].concat()
 }
 
-/// Returns whether an encoded request or frame has the flag that requests or marks a split
-/// response.
+/// Returns whether an encoded request or frame has the flag.
 pub fn has_flag(message: &[u8]) -> bool {
     message.starts_with(&FLAG)
 }
@@ -175,11 +172,10 @@ pub fn as_fragment(message: &[u8]) -> Option<&[u8]> {
 }
 
 impl Request {
-    /// Encodes the request, without the flag that asks for split responses.
+    /// Encodes the request, with the flag.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
+        let mut out = FLAG.to_vec();
         match self {
-            Self::Extent => {}
             Self::Digests => put_number_if_any(&mut out, 1, 2),
             Self::Rows { ranges, after } => {
                 put_number_if_any(&mut out, 1, 1);
@@ -192,8 +188,13 @@ impl Request {
         out
     }
 
-    /// Decodes a snapshot request.
+    /// Decodes a snapshot request. One without the flag is an error, because its sender would take
+    /// a part of an entry for the whole.
     pub fn decode(message: &[u8]) -> Result<Self, Error> {
+        if !has_flag(message) {
+            return Err(malformed("a request for an unsplit response".into()));
+        }
+
         let mut kind = 0;
         let mut after = "";
         let mut ranges = Vec::new();
@@ -208,7 +209,6 @@ impl Request {
         }
 
         match kind {
-            0 => Ok(Self::Extent),
             1 => Ok(Self::Rows {
                 ranges,
                 after: after.to_owned(),
@@ -224,17 +224,6 @@ impl Frame {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
-            Self::Extent(header) => put_bytes(&mut out, 1, &header.encode()),
-            Self::Nodes(nodes) => {
-                for node in nodes {
-                    put_bytes(&mut out, 2, node);
-                }
-            }
-            Self::Deletes(pairs) => {
-                for pair in pairs {
-                    put_bytes(&mut out, 3, pair);
-                }
-            }
             Self::Digests(digests) => {
                 for Digest { range, digest } in digests {
                     put_bytes(&mut out, 7, &[digest, range.as_bytes()].concat());
@@ -242,7 +231,7 @@ impl Frame {
             }
             Self::Rows(rows) => {
                 for row in rows {
-                    put_bytes(&mut out, 4, &row.encode());
+                    put_bytes(&mut out, 4, &row.encode_to_vec());
                 }
             }
             Self::End => put_number_if_any(&mut out, 5, 1),
@@ -251,20 +240,16 @@ impl Frame {
         out
     }
 
-    /// Decodes a frame whose length prefix has been removed.
-    pub fn decode(message: &[u8]) -> Result<Self, Error> {
-        let mut nodes = Vec::new();
-        let mut deletes = Vec::new();
+    /// Decodes a frame whose length prefix has been removed. `prost` copies each value once from
+    /// `Bytes`, but twice from a slice.
+    pub fn decode(message: &Bytes) -> Result<Self, Error> {
         let mut rows = Vec::new();
         let mut digests = Vec::new();
 
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
             match field {
-                (1, Value::Bytes(bytes)) => return SnapshotHeader::decode(bytes).map(Self::Extent),
-                (2, Value::Bytes(bytes)) => nodes.push(node(bytes)?.to_vec()),
-                (3, Value::Bytes(bytes)) => deletes.push(bytes.to_vec()),
-                (4, Value::Bytes(bytes)) => rows.push(Entry::decode(bytes)?),
+                (4, Value::Bytes(bytes)) => rows.push(decode_entry(message.slice_ref(bytes))?),
                 (5, Value::Varint(_)) => return Ok(Self::End),
                 (7, Value::Bytes(bytes)) => {
                     let (digest, range) = bytes
@@ -282,37 +267,42 @@ impl Frame {
             }
         }
 
-        let counts = [nodes.len(), deletes.len(), digests.len(), rows.len()];
-        let n_kinds = counts.iter().filter(|count| **count > 0).count();
-        if n_kinds > 1 {
+        if digests.is_empty() {
+            // An empty frame counts as one of rows, where it marks the end of a range.
+            return Ok(Self::Rows(rows));
+        }
+        if !rows.is_empty() {
             return Err(malformed("a frame of several kinds".into()));
         }
-
-        if !nodes.is_empty() {
-            return Ok(Self::Nodes(nodes));
-        }
-        if !deletes.is_empty() {
-            return Ok(Self::Deletes(deletes));
-        }
-        if !digests.is_empty() {
-            return Ok(Self::Digests(digests));
-        }
-
-        // An empty frame counts as one of rows, where it marks the end of a range.
-        Ok(Self::Rows(rows))
+        Ok(Self::Digests(digests))
     }
 }
 
-pub(super) fn node(bytes: &[u8]) -> Result<&[u8], Error> {
-    let is_name = bytes.len() <= MAX_NODE_BYTES && wire::crdt_pb::cid_of_multihash(bytes).is_some();
-    if is_name {
-        Ok(bytes)
-    } else {
-        Err(malformed(format!(
-            "{} is the name of no node",
-            hex::encode(bytes)
-        )))
+fn decode_entry(message: Bytes) -> Result<Entry, Error> {
+    let entry = Entry::decode(message).map_err(|e| malformed(e.to_string()))?;
+    if entry.key.is_empty() || entry.adds.is_empty() {
+        return Err(malformed(format!(
+            "a row of key {:?} with {} adds",
+            entry.key,
+            entry.adds.len()
+        )));
     }
+
+    for add in &entry.adds {
+        check_node(&add.node)?;
+    }
+    Ok(entry)
+}
+
+/// Fails unless `hash` can be the multihash of a DAG node.
+pub(super) fn check_node(hash: &[u8]) -> Result<(), Error> {
+    if hash.len() > MAX_NODE_BYTES || wire::crdt_pb::cid_of_multihash(hash).is_none() {
+        return Err(malformed(format!(
+            "{} is the name of no node",
+            hex::encode(hash)
+        )));
+    }
+    Ok(())
 }
 
 impl SnapshotHeader {
@@ -344,11 +334,8 @@ impl SnapshotHeader {
         while let Some(field) = fields.next()? {
             match field {
                 (1, Value::Bytes(bytes)) => {
-                    let (first, _, height) = decode_pair(bytes)?;
-                    let head = parse_cid(first).ok_or_else(|| {
-                        malformed(format!("invalid CID {} of a head", hex::encode(first)))
-                    })?;
-                    header.heads.push((head, height));
+                    let (head, _, height) = decode_pair(bytes)?;
+                    header.heads.push((decode_cid(head)?, height));
                 }
                 (number @ (2 | 4), Value::Bytes(bytes)) => {
                     let (key, row, _) = decode_pair(bytes)?;
@@ -386,160 +373,108 @@ fn decode_pair(message: &[u8]) -> Result<(&[u8], &[u8], u64), Error> {
     Ok((first, second, number))
 }
 
-impl Entry {
-    fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.size());
-        put_bytes(&mut out, 1, self.key.as_bytes());
-        for add in &self.adds {
-            let mut message = Vec::with_capacity(add.size());
-            put_bytes(&mut message, 1, &add.node);
-            put_number_if_any(&mut message, 2, add.priority);
-            put_bytes_if_any(&mut message, 3, &add.value);
-            put_bytes_if_any(
-                &mut message,
-                4,
-                add.stands_for.as_deref().unwrap_or_default().as_bytes(),
-            );
-            put_bytes(&mut out, 2, &message);
-        }
-        out
-    }
-
-    fn decode(message: &[u8]) -> Result<Self, Error> {
-        let mut entry = Self {
-            key: String::new(),
-            adds: Vec::new(),
-        };
-
-        let mut fields = Fields::new(message);
-        while let Some(field) = fields.next()? {
-            match field {
-                (1, Value::Bytes(bytes)) => entry.key = text(bytes, "key")?.to_owned(),
-                (2, Value::Bytes(bytes)) => entry.adds.push(Add::decode(bytes)?),
-                _ => {}
-            }
-        }
-
-        if entry.key.is_empty() || entry.adds.is_empty() {
-            Err(malformed(format!(
-                "a row of key {:?} with {} adds",
-                entry.key,
-                entry.adds.len()
-            )))
-        } else {
-            Ok(entry)
-        }
-    }
-
-    /// Returns the approximate encoded size of the entry.
-    pub fn size(&self) -> usize {
-        8 + self.key.len() + self.adds.iter().map(Add::size).sum::<usize>()
-    }
-}
-
-impl Add {
-    fn size(&self) -> usize {
-        24 + self.node.len() + self.value.len()
-    }
-
-    fn decode(message: &[u8]) -> Result<Self, Error> {
-        let mut add = Self {
-            node: Vec::new(),
-            priority: 0,
-            value: Vec::new(),
-            stands_for: None,
-        };
-
-        let mut fields = Fields::new(message);
-        while let Some(field) = fields.next()? {
-            match field {
-                (1, Value::Bytes(bytes)) => add.node = node(bytes)?.to_vec(),
-                (2, Value::Varint(number)) => add.priority = number,
-                (3, Value::Bytes(bytes)) => add.value = bytes.to_vec(),
-                (4, Value::Bytes(bytes)) => add.stands_for = Some(text(bytes, "id")?.to_owned()),
-                _ => {}
-            }
-        }
-
-        node(&add.node)?;
-        Ok(add)
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use wire::crdt_pb::node_cid;
-
     use super::*;
 
+    fn bytes(text: &str) -> Bytes {
+        hex::decode(text.replace(' ', "")).unwrap().into()
+    }
+
     #[test]
-    fn requests_and_frames_round_trip() {
-        for request in [
-            Request::Extent,
-            Request::Digests,
-            Request::Rows {
-                ranges: vec![String::new()],
-                after: String::new(),
-            },
-            Request::Rows {
-                ranges: vec!["/A".into(), "/B".into()],
-                after: "/AB".into(),
-            },
-        ] {
-            assert_eq!(Request::decode(&request.encode()).unwrap(), request);
-        }
-        let node = node_cid(b"node").hash().to_bytes();
-        let add = |stands_for| Add {
-            node: node.clone(),
-            priority: 7,
-            value: b"v".to_vec(),
-            stands_for,
+    fn requests_have_their_recorded_bytes() {
+        let rows = |ranges: &[&str], after: &str| Request::Rows {
+            ranges: ranges.iter().map(|range| (*range).to_owned()).collect(),
+            after: after.into(),
         };
-        let header = SnapshotHeader {
-            heads: vec![(node_cid(b"a"), 3), (node_cid(b"b"), 0)],
-            unfinished: vec![
-                (b"key".to_vec(), vec![]),
-                (b"other".to_vec(), b"row".to_vec()),
-            ],
-            roots: vec![(b"root".to_vec(), b"place".to_vec())],
-            n_keys: 5,
-        };
-        for frame in [
-            Frame::Extent(header),
-            Frame::Extent(SnapshotHeader::default()),
-            Frame::Nodes(vec![node.clone(), node.clone()]),
-            Frame::Deletes(vec![b"pair".to_vec()]),
-            Frame::Digests(vec![Digest {
-                range: "/A".into(),
-                digest: [7; 16],
-            }]),
-            Frame::Rows(vec![]),
-            Frame::Rows(vec![Entry {
-                key: "/K".into(),
-                adds: vec![add(None), add(Some("/ID".into()))],
-            }]),
-            Frame::End,
-            Frame::Refused("not now".into()),
-        ] {
-            assert_eq!(Frame::decode(&frame.encode()).unwrap(), frame);
+        let cases = [
+            (Request::Digests, "7801 0802"),
+            (rows(&[""], ""), "7801 0801 1a00"),
+            (
+                rows(&["/A", "/B"], "/AB"),
+                "7801 0801 12032f4142 1a022f41 1a022f42",
+            ),
+        ];
+
+        for (request, recorded) in cases {
+            assert_eq!(request.encode(), bytes(recorded));
+            assert_eq!(Request::decode(&bytes(recorded)), Ok(request));
         }
     }
 
     #[test]
-    fn bad_frames_are_errors() {
-        // Each of these frames must be rejected: an invalid node hash, an entry without adds, an
-        // add without a node, an invalid head, fields of different frame types, and a digest that
-        // is too short.
-        for bad in [
-            "120161",
-            "22030a014b",
-            "22070a014b12021001",
-            "0a050a030a0161",
-            "1a0161220161",
-            "3a0161",
-        ] {
-            assert!(Frame::decode(&hex::decode(bad).unwrap()).is_err(), "{bad}");
+    fn frames_have_their_recorded_bytes() {
+        let plain = Add {
+            node: vec![0, 1, 0xab],
+            priority: 7,
+            value: b"v".to_vec(),
+            stands_for: None,
+        };
+        let conditional = Add {
+            node: vec![0, 1, 0xcd],
+            stands_for: Some("/ID".into()),
+            ..Add::default()
+        };
+        let entry = Entry {
+            key: "/K".into(),
+            adds: vec![plain, conditional],
+        };
+        let digest = Digest {
+            range: "/A".into(),
+            digest: [7; 16],
+        };
+        let cases = [
+            (
+                Frame::Rows(vec![entry]),
+                "221c 0a022f4b 120a 0a030001ab 1007 1a0176 120a 0a030001cd 22032f4944",
+            ),
+            (Frame::Rows(Vec::new()), ""),
+            (
+                Frame::Digests(vec![digest]),
+                "3a12 07070707070707070707070707070707 2f41",
+            ),
+            (Frame::End, "2801"),
+            (Frame::Refused("no".into()), "32026e6f"),
+        ];
+
+        for (frame, recorded) in cases {
+            assert_eq!(frame.encode(), bytes(recorded));
+            assert_eq!(Frame::decode(&bytes(recorded)), Ok(frame));
         }
-        assert!(Request::decode(&[8, 9]).is_err());
+    }
+
+    #[test]
+    fn header_has_its_recorded_bytes() {
+        let header = SnapshotHeader {
+            heads: vec![(decode_cid(&bytes("01700001ab")).unwrap(), 3)],
+            unfinished: vec![(b"k".to_vec(), Vec::new())],
+            roots: vec![(b"r".to_vec(), b"p".to_vec())],
+            n_keys: 5,
+        };
+        let recorded = bytes("0a09 0a0501700001ab 1003 1203 0a016b 2206 0a0172 120170 1805");
+
+        assert_eq!(header.encode(), recorded);
+        assert_eq!(SnapshotHeader::decode(&recorded), Ok(header));
+    }
+
+    #[test]
+    fn bad_messages_are_errors() {
+        let frames = [
+            ("an entry without adds", "2203 0a014b"),
+            ("an entry without a key", "2207 1205 0a030001ab"),
+            ("an add without a node", "2207 0a014b 12021001"),
+            ("an invalid node", "2208 0a014b 1203 0a0161"),
+            ("a short digest", "3a0161"),
+            (
+                "two kinds",
+                "220a 0a014b 1205 0a030001ab 3a10 07070707070707070707070707070707",
+            ),
+        ];
+        for (fault, frame) in frames {
+            assert!(Frame::decode(&bytes(frame)).is_err(), "{fault}");
+        }
+
+        assert!(SnapshotHeader::decode(&bytes("0a03 0a0161")).is_err());
+        assert!(Request::decode(&bytes("7801 0809")).is_err());
     }
 }

@@ -15,14 +15,14 @@ use std::time::Duration;
 use cluster_types::PeerId;
 use cluster_types::backoff::Policy;
 use net::Network;
+use rand::seq::SliceRandom as _;
 use store::{Db, KvRead, Table, kv};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::core;
-use crate::protocol::set_pb::SnapshotHeader;
-use crate::protocol::{context_pb, set_pb};
+use crate::protocol::context_pb;
 use crate::snapshot::digests::Digests;
 use crate::snapshot::install::{Declined, InstallStep, Installer};
 use crate::transfer_error::{BadResponse, TransferError};
@@ -34,9 +34,6 @@ pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The pauses between attempts while DAG nodes remain missing.
 const ATTEMPTS: Policy = Policy::new(INITIAL_BACKOFF, Duration::from_secs(60));
-
-/// The same if a source is an older release, which sends all its hashes for each attempt.
-const COSTLY_ATTEMPTS: Policy = Policy::new(INITIAL_BACKOFF, Duration::from_secs(3600));
 
 /// If DAG nodes have been missing for this long, a snapshot is installed even if most of its nodes
 /// are already merged.
@@ -98,9 +95,10 @@ enum Attempt {
 ///
 /// A peer serves no snapshot while it takes one. Two peers that need each other's snapshot can
 /// therefore refuse each other, and with equal pauses they would do so for ever.
-fn random_pause(policy: Policy, n_attempts: u32) -> Duration {
+fn random_pause(n_attempts: u32) -> Duration {
     let share = rand::random_range(0.5..=1.0);
-    policy.delay(n_attempts).mul_f64(share).max(policy.first())
+    let pause = ATTEMPTS.delay(n_attempts).mul_f64(share);
+    pause.max(ATTEMPTS.first())
 }
 
 impl SnapshotClient {
@@ -120,13 +118,10 @@ impl SnapshotClient {
         let mut n_failures = 0;
 
         for n_attempts in 0.. {
-            let sources = self.snapshot_sources();
-            let is_costly = sources.iter().any(|peer| self.is_older_release(peer));
-            let policy = if is_costly { COSTLY_ATTEMPTS } else { ATTEMPTS };
             let walk_ended = async { walking.wait_for(|now| *now != walk).await.is_ok() };
             tokio::select! {
                 _ = walk_ended => return,
-                () = sleep(random_pause(policy, n_attempts)) => {}
+                () = sleep(random_pause(n_attempts)) => {}
             }
 
             match self.attempt(started_at.elapsed() >= OVERDUE_AFTER).await {
@@ -168,48 +163,33 @@ impl SnapshotClient {
         attempt
     }
 
-    /// Returns the connected, trusted peers that serve snapshots, in random order but with the
-    /// older releases last.
+    /// Returns the connected, trusted peers that serve snapshots, in random order.
     pub(crate) fn snapshot_sources(&self) -> Vec<PeerId> {
         let mut peers = self.network.connected_peers();
         peers.retain(|peer| {
-            self.network.speaks(peer, set_pb::PROTOCOL) && self.trust.is_trusted(peer)
+            self.network.speaks(peer, context_pb::PROTOCOL) && self.trust.is_trusted(peer)
         });
-        peers.sort_by_cached_key(|peer| (self.is_older_release(peer), rand::random::<u32>()));
+        peers.shuffle(&mut rand::rng());
         peers
-    }
-
-    pub(super) fn is_older_release(&self, peer: &PeerId) -> bool {
-        !self.network.speaks(peer, context_pb::PROTOCOL)
     }
 
     async fn transfer(&self, peer: PeerId, is_overdue: bool) -> Result<(), Failure> {
         let missing = self.installer.missing().await?;
         let is_overdue = is_overdue || missing.is_stuck;
-        let is_older_release = self.is_older_release(&peer);
-        if !is_older_release {
-            self.check_offer(peer, missing.nodes, is_overdue).await?;
-        }
+        self.check_offer(peer, missing.nodes, is_overdue).await?;
 
         self.installer.submit(InstallStep::Begin).await?;
-        let install = async {
-            let header = if is_older_release {
-                self.download_whole_context(peer, is_overdue).await?
-            } else {
-                self.download_context(peer).await?
-            };
-            self.install(peer, header).await
-        };
-
-        let outcome = install.await;
+        let outcome = self.install(peer).await;
         if outcome.is_err() {
             let _ = self.installer.submit(InstallStep::Abort).await;
         }
         outcome
     }
 
-    /// Downloads the entries of a snapshot, and completes it.
-    async fn install(&self, peer: PeerId, header: SnapshotHeader) -> Result<(), Failure> {
+    /// Downloads the causal context and the entries of a snapshot, and completes it.
+    async fn install(&self, peer: PeerId) -> Result<(), Failure> {
+        let header = self.download_context(peer).await?;
+
         info!(
             target: "crdt",
             "downloading a snapshot of the pinset from {peer}: {} pins",

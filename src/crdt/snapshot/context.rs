@@ -8,19 +8,20 @@ use super::install::InstallStep;
 use super::progress::Progress;
 use super::response::Response;
 use crate::core::context_digest;
-use crate::core::deferred::DeferredHistory;
 use crate::core::heights::{self, Part};
 use crate::core::negotiation::{self, Scope, Terms};
 use crate::core::sender_context::ContextStep;
-use crate::core::snapshot_merge::MIN_NEW_DIVISOR;
 use crate::protocol::context_pb::{Frame, Request};
-use crate::protocol::set_pb::{self, SnapshotHeader};
+use crate::protocol::set_pb::SnapshotHeader;
 use crate::transfer_error::{BadResponse, TransferError};
 
 /// Number of DAG nodes in one frame, and in one transaction of the worker.
 pub(super) const PAGE_NODES: usize = 4096;
 
-/// A snapshot is worthwhile if the local set lacks at least this many keys, and 1/N of the server's.
+/// A snapshot is worthwhile if at least 1/N of its DAG nodes are new to this replica.
+const MIN_NEW_DIVISOR: u64 = 4;
+
+/// It is also worthwhile if the local set lacks at least this many keys, and 1/N of the server's.
 const MIN_MISSING_KEYS: u64 = 1000;
 const MISSING_DIVISOR: u64 = 4;
 
@@ -123,45 +124,5 @@ impl SnapshotClient {
 
     pub(super) async fn submit_context(&self, step: ContextStep) -> Result<(), Failure> {
         Ok(self.installer.submit(InstallStep::Context(step)).await?)
-    }
-
-    /// Installs all hashes of an older release. Fails unless its snapshot is worth installing.
-    pub(super) async fn download_whole_context(
-        &self,
-        peer: PeerId,
-        is_overdue: bool,
-    ) -> Result<SnapshotHeader, Failure> {
-        use set_pb::Frame;
-
-        let mut response = Response::of(&self.network, peer, &set_pb::Request::Extent).await?;
-        let header = match response.next().await? {
-            Frame::Extent(header) => header,
-            Frame::Refused(reason) => return Err(TransferError::Refused(reason).into()),
-            other => return Err(BadResponse::unexpected(other, "an extent").into()),
-        };
-
-        // The sender must have all deferred nodes, which its heads show only if it lacks nothing.
-        if !header.unfinished.is_empty() && self.read(DeferredHistory::load).await?.is_some() {
-            return Err(Failure::Unwanted);
-        }
-
-        let mut progress = Progress::new(peer, HASHES, None);
-        loop {
-            let step = match response.next().await? {
-                Frame::Nodes(nodes) => {
-                    progress.add(nodes.len());
-                    InstallStep::Nodes(nodes)
-                }
-                Frame::Deletes(pairs) => InstallStep::Deletes(pairs),
-                Frame::End => break,
-                other => return Err(BadResponse::unexpected(other, "names").into()),
-            };
-            self.installer.submit(step).await?;
-        }
-
-        let is_overdue = is_overdue || self.lacks_many_keys(header.n_keys)?;
-        let check = InstallStep::CheckUseful { is_overdue };
-        self.installer.submit(check).await?;
-        Ok(header)
     }
 }

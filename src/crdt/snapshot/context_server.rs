@@ -8,7 +8,7 @@ use store::{KvRead, kv};
 
 use super::context::PAGE_NODES;
 use super::key_tree;
-use super::server::{FrameSink, NOT_WHOLE, SnapshotServer};
+use super::server::{FrameSink, PAGE_BYTES, SnapshotServer};
 use crate::core::deferred::{HistoryReader, HistoryRequest};
 use crate::core::negotiation::{self, Decision, Deferral, Proposal};
 use crate::core::{self, heights, snapshot_export};
@@ -33,7 +33,7 @@ impl SnapshotServer {
         &self,
         peer: PeerId,
         message: &[u8],
-        out: &mut FrameSink,
+        out: &FrameSink,
     ) -> io::Result<()> {
         let request = Request::decode(message).map_err(io::Error::other)?;
 
@@ -60,7 +60,7 @@ impl SnapshotServer {
         out: &FrameSink,
     ) -> Result<(), Interrupted> {
         let Some(header) = snapshot_export::header(view)? else {
-            return send(&Frame::Refused(NOT_WHOLE.into()), out);
+            return send(&Frame::Refused("its own pinset is not whole".into()), out);
         };
         let terms = match negotiation::decide(proposal, Deferral::default(), view)? {
             Decision::Send(terms) => terms,
@@ -68,7 +68,9 @@ impl SnapshotServer {
             Decision::Impossible => return send(&Frame::Impossible, out),
         };
 
-        self.grant_lease(peer, &header);
+        let heights = header.heads.iter().map(|(_, height)| *height);
+        self.leases.grant(peer, heights.max().unwrap_or(0));
+
         let named = negotiation::named_nodes(proposal, terms, &header, view)?;
         send(&Frame::Terms(terms, header), out)?;
 
@@ -80,8 +82,7 @@ impl SnapshotServer {
         }
         send(&Frame::Nodes(named), out)?;
 
-        let encode = |pairs| Frame::Deletes(pairs).encode();
-        check(out.send_all(encode, |visit| snapshot_export::deletes_ahead(view, visit))?)?;
+        send_deletes(view, out)?;
         send(&Frame::End, out)
     }
 
@@ -91,6 +92,28 @@ impl SnapshotServer {
         }
         Ok(())
     }
+}
+
+/// Sends the tombstones for unmerged nodes, in as many frames as they need.
+fn send_deletes(view: &dyn KvRead, out: &FrameSink) -> Result<(), Interrupted> {
+    let mut pairs = Vec::new();
+    let mut n_bytes = 0;
+    let mut flow = ControlFlow::Continue(());
+
+    snapshot_export::deletes_ahead(view, &mut |pair| {
+        pairs.push(pair.to_vec());
+        n_bytes += pair.len();
+        if n_bytes >= PAGE_BYTES {
+            n_bytes = 0;
+            flow = out.send_encoded(&Frame::Deletes(std::mem::take(&mut pairs)).encode());
+        }
+        flow
+    })?;
+
+    if pairs.is_empty() {
+        return check(flow);
+    }
+    send(&Frame::Deletes(pairs), out)
 }
 
 fn send_history(

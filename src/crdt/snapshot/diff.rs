@@ -76,7 +76,7 @@ pub(crate) async fn keys(
 async fn next_rows(response: &mut Response) -> Result<Option<Vec<Row>>, TransferError> {
     let mut nodes = Vec::new();
     while nodes.len() <= MAX_ADDS {
-        let (Frame::Rows(rows), is_partial) = response.next_flagged().await? else {
+        let (Frame::Rows(rows), is_partial) = response.next().await? else {
             return Err(BadResponse::MissingRows.into());
         };
         if is_partial && rows.is_empty() {
@@ -111,7 +111,7 @@ async fn local_rows(
     let read = tokio::task::spawn_blocking(move || {
         let mut found = Vec::new();
         kv::read(&db, |view| {
-            snapshot_export::each_ref(view, &range, &after, &mut |entry| {
+            snapshot_export::each(view, &range, &after, &mut |entry| {
                 if last.as_ref().is_some_and(|last| entry.key > *last) || found.len() > MAX_KEYS {
                     return ControlFlow::Break(());
                 }

@@ -188,7 +188,7 @@ fn next_range(view: &dyn KvRead, after: &str) -> Result<Option<String>, store::E
 /// Computes the digest of a range as the wrapping sum of the digests of its keys.
 fn digest_of(view: &dyn KvRead, range: &str) -> Result<KeysDigest, core::Error> {
     let mut digest = KeysDigest::default();
-    snapshot_export::each_ref(view, range, "", &mut |entry| {
+    snapshot_export::each(view, range, "", &mut |entry| {
         let sum = digest_of_entry(&entry.key, entry.nodes());
         digest += KeysDigest { n_keys: 1, sum };
         ControlFlow::Continue(())

@@ -70,8 +70,7 @@ impl HistoryDownload {
     }
 
     async fn request_from_any(&self) -> Outcome {
-        let sources = self.client.snapshot_sources().into_iter();
-        for peer in sources.filter(|peer| !self.client.is_older_release(peer)) {
+        for peer in self.client.snapshot_sources() {
             match self.request(peer).await {
                 Ok(outcome) => return outcome,
                 Err(cause) => debug!(target: "crdt", %peer, "cannot take old hashes: {cause}"),

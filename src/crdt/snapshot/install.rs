@@ -67,15 +67,7 @@ impl Installer {
 pub(crate) enum InstallStep {
     Begin,
     Context(ContextStep),
-    /// Hashes from an older release, which lists its whole causal context.
-    Nodes(Vec<Vec<u8>>),
     Deletes(Vec<Vec<u8>>),
-    /// Asks whether the snapshot of an older release is worth installing, once all its hashes have
-    /// arrived. If fetching DAG nodes individually has taken too long (`is_overdue`), any snapshot
-    /// that covers a missing DAG node is accepted.
-    CheckUseful {
-        is_overdue: bool,
-    },
     Rows {
         range: String,
         after: String,
@@ -102,9 +94,8 @@ impl InstallStep {
     pub(crate) fn step<'a>(&'a self, joined: Option<&'a str>) -> Option<Step<'a>> {
         Some(match self {
             Self::Begin => Step::Begin,
-            Self::Nodes(nodes) => Step::Nodes(nodes),
             Self::Deletes(pairs) => Step::Deletes(pairs),
-            Self::Context(_) | Self::CheckUseful { .. } => return None,
+            Self::Context(_) => return None,
             Self::Rows {
                 range,
                 after,

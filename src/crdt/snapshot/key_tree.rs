@@ -158,7 +158,7 @@ fn read_branches(prefix: &str, db: &Db) -> Result<Branches, core::Error> {
     while let Some(after) = next.take() {
         let mut n_read = 0;
         kv::read(db, |view| {
-            snapshot_export::each_ref(view, prefix, &after, &mut |entry| {
+            snapshot_export::each(view, prefix, &after, &mut |entry| {
                 let sum = digest_of_entry(&entry.key, entry.nodes());
                 branches.add(&entry.key[prefix.len()..], KeysDigest { n_keys: 1, sum });
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cluster_types::PeerId;
 use futures::io::{AsyncWriteExt as _, BufReader};
 use net::{Network, Stream};
+use prost::bytes::Bytes;
 use tokio::time::timeout;
 
 use crate::node_stream::{IO_TIMEOUT, read_length_prefixed};
@@ -28,7 +29,7 @@ pub(crate) async fn fetch_digests(
     let mut response = Response::of(network, peer, &Request::Digests).await?;
     let mut digests = Vec::new();
     loop {
-        match response.next().await? {
+        match response.next().await?.0 {
             Frame::Digests(more) if digests.len() < MAX_DIGESTS => digests.extend(more),
             Frame::Digests(_) => {
                 return Err(BadResponse::TooManyDigests { max: MAX_DIGESTS }.into());
@@ -55,8 +56,7 @@ impl Response {
         peer: PeerId,
         request: &Request,
     ) -> Result<Self, TransferError> {
-        let request = set_pb::set_flag(&request.encode());
-        Self::open(network, peer, set_pb::PROTOCOL, &request).await
+        Self::open(network, peer, set_pb::PROTOCOL, &request.encode()).await
     }
 
     /// Sends a request of the context protocol.
@@ -93,14 +93,10 @@ impl Response {
         })
     }
 
-    pub(crate) async fn next(&mut self) -> Result<Frame, TransferError> {
-        Ok(self.next_flagged().await?.0)
-    }
-
     /// Reads the next frame of the snapshot protocol. Also returns whether further versions of the
     /// same key follow in the next frame.
-    pub(crate) async fn next_flagged(&mut self) -> Result<(Frame, bool), TransferError> {
-        let message = self.next_message().await?;
+    pub(crate) async fn next(&mut self) -> Result<(Frame, bool), TransferError> {
+        let message = Bytes::from(self.next_message().await?);
         let frame = Frame::decode(&message).map_err(BadResponse::Malformed)?;
         Ok((frame, set_pb::has_flag(&message)))
     }

@@ -2,25 +2,22 @@
 //! last key.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use cluster_types::PeerId;
 use tokio::time::sleep;
 use tracing::warn;
 
 use super::client::{Failure, INITIAL_BACKOFF, SnapshotClient};
-use super::digests::differing_ranges;
 use super::install::InstallStep;
 use super::progress::Progress;
-use super::response::{Response, fetch_digests};
+use super::response::Response;
 use crate::protocol::set_pb::{Entry, Frame, Request};
 use crate::transfer_error::{BadResponse, TransferError};
 
 /// The whole set is downloaded if the local one has fewer keys than this, or than 1/N of the
-/// server's. With an older release, a comparison costs more, and so must save more.
+/// server's.
 const MIN_KEYS: u64 = 1000;
 const FEW_KEYS_DIVISOR: u64 = 64;
-const OLDER_FEW_KEYS_DIVISOR: u64 = 4;
 
 /// Maximum number of key ranges in one request.
 pub(super) const MAX_RANGES: usize = 4096;
@@ -37,23 +34,11 @@ impl SnapshotClient {
         n_remote_keys: u64,
     ) -> Result<Vec<String>, TransferError> {
         let n_keys = self.n_keys()?;
-        let all_keys = vec![String::new()];
-        if !self.is_older_release(&peer) {
-            let has_few = n_keys < MIN_KEYS.max(n_remote_keys / FEW_KEYS_DIVISOR);
-            if has_few && n_keys <= n_remote_keys / 2 {
-                return Ok(all_keys);
-            }
-            return self.differing_prefixes(peer).await;
+        let has_few = n_keys < MIN_KEYS.max(n_remote_keys / FEW_KEYS_DIVISOR);
+        if has_few && n_keys <= n_remote_keys / 2 {
+            return Ok(vec![String::new()]);
         }
-
-        if n_keys < MIN_KEYS.max(n_remote_keys / OLDER_FEW_KEYS_DIVISOR) {
-            return Ok(all_keys);
-        }
-        let remote = fetch_digests(&self.network, peer).await?;
-        let db = self.db.clone();
-        let digests = Arc::clone(&self.digests);
-        let local = tokio::task::spawn_blocking(move || digests.list(&db)).await??;
-        Ok(differing_ranges(&local, &remote))
+        self.differing_prefixes(peer).await
     }
 
     /// Transfers the entries of all differing ranges, and resumes after connection failures.
@@ -104,7 +89,7 @@ impl SnapshotClient {
             };
             let mut response = Response::of(&self.network, peer, &request).await?;
 
-            let mut frame = response.next_flagged().await;
+            let mut frame = response.next().await;
             loop {
                 let (rows, is_partial) = match frame? {
                     (Frame::Rows(rows), is_partial) => (rows, is_partial),
@@ -118,7 +103,7 @@ impl SnapshotClient {
 
                 // The next snapshot message is downloaded while the current one is written to the
                 // database.
-                let next = async { Ok(response.next_flagged().await) };
+                let next = async { Ok(response.next().await) };
                 ((), frame) = tokio::try_join!(self.submit_page(rows, is_partial, rest), next)?;
             }
         }

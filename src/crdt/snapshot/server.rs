@@ -9,23 +9,17 @@ use base::task::Tasks;
 use cluster_types::PeerId;
 use futures::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use net::{Admission, Network, Quota};
-use store::{Db, KvRead, kv};
+use store::{Db, kv};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::core::deferred::DeferredHistory;
 use crate::core::snapshot_export::Page;
 use crate::core::{self, snapshot_export};
 use crate::node_stream::{IO_TIMEOUT, answer_each, read_request};
-use crate::protocol::set_pb::{
-    FRAGMENT_BYTES, Frame, MAX_FRAME_BYTES, MAX_REQUEST_BYTES, PROTOCOL, Request, SnapshotHeader,
-};
+use crate::protocol::set_pb::{FRAGMENT_BYTES, Frame, MAX_REQUEST_BYTES, PROTOCOL, Request};
 use crate::protocol::{context_pb, set_pb};
 use crate::snapshot::digests::Digests;
 use crate::snapshot::lease::Leases;
-
-/// Why a peer that is catching up itself serves no snapshot.
-pub(super) const NOT_WHOLE: &str = "its own pinset is not whole";
 
 /// Number of bytes after which a response renews its client's lease.
 const WRITE_BYTES: usize = 64 * 1024;
@@ -50,7 +44,7 @@ const UNTRUSTED_REQUESTS: Quota = Quota {
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Target payload size of one snapshot frame.
-const PAGE_BYTES: usize = 512 * 1024;
+pub(super) const PAGE_BYTES: usize = 512 * 1024;
 
 /// Maximum number of range digests in one frame.
 const DIGESTS_PER_FRAME: usize = 8192;
@@ -68,7 +62,7 @@ pub(crate) struct SnapshotServer {
 }
 
 /// Decodes a request, and sends the frames of its response. Performs blocking I/O.
-type Handler = fn(&SnapshotServer, PeerId, &[u8], &mut FrameSink) -> io::Result<()>;
+type Handler = fn(&SnapshotServer, PeerId, &[u8], &FrameSink) -> io::Result<()>;
 
 impl SnapshotServer {
     /// Starts serving the snapshot protocol and the context protocol.
@@ -121,12 +115,9 @@ impl SnapshotServer {
         let message = read_request(&mut stream, max_request_bytes).await?;
 
         let (out, mut frames) = mpsc::channel(MAX_BUFFERED_FRAMES);
-        let mut out = FrameSink {
-            frames: out,
-            can_split: true,
-        };
+        let out = FrameSink { frames: out };
         let leases = Arc::clone(&self.leases);
-        let reading = tokio::task::spawn_blocking(move || handler(&self, peer, &message, &mut out));
+        let reading = tokio::task::spawn_blocking(move || handler(&self, peer, &message, &out));
 
         while let Some(frame) = frames.recv().await {
             for part in frame.chunks(WRITE_BYTES) {
@@ -139,12 +130,17 @@ impl SnapshotServer {
         timeout(IO_TIMEOUT, stream.close()).await?
     }
 
-    fn on_set_request(&self, peer: PeerId, message: &[u8], out: &mut FrameSink) -> io::Result<()> {
-        let request = Request::decode(message).map_err(io::Error::other)?;
-        out.can_split = set_pb::has_flag(message);
+    fn on_set_request(&self, _peer: PeerId, message: &[u8], out: &FrameSink) -> io::Result<()> {
+        let request = match Request::decode(message) {
+            Ok(request) => request,
+            Err(cause) => {
+                let reason = format!("it serves only peers of 0.4.0 or newer: {cause}");
+                let _ = out.send(&Frame::Refused(reason));
+                return Ok(());
+            }
+        };
 
         let sent = match request {
-            Request::Extent => kv::read(&self.db, |view| self.send_header(peer, view, out)),
             Request::Digests => self.send_digests(out),
             Request::Rows { ranges, after } => send_rows(&self.db, &ranges, after, out),
         };
@@ -160,53 +156,12 @@ impl SnapshotServer {
         let _ = out.send(&Frame::End);
         Ok(())
     }
-
-    /// Sends an older release the snapshot header, the hashes of all merged DAG nodes, and the
-    /// tombstones for unmerged ones. Stops early if the client is gone.
-    fn send_header(
-        &self,
-        peer: PeerId,
-        view: &dyn KvRead,
-        out: &FrameSink,
-    ) -> Result<(), core::Error> {
-        let has_deferred = DeferredHistory::load(view)?.is_some();
-        let Some(header) = snapshot_export::header(view)?.filter(|_| !has_deferred) else {
-            let _ = out.send(&Frame::Refused(NOT_WHOLE.into()));
-            return Ok(());
-        };
-        self.grant_lease(peer, &header);
-        if out.send(&Frame::Extent(header)).is_break() {
-            return Ok(());
-        }
-
-        let encode = |nodes| Frame::Nodes(nodes).encode();
-        let flow = out.send_all(encode, |visit| snapshot_export::nodes(view, visit))?;
-        if flow.is_break() {
-            return Ok(());
-        }
-
-        let encode = |pairs| Frame::Deletes(pairs).encode();
-        let flow = out.send_all(encode, |visit| snapshot_export::deletes_ahead(view, visit))?;
-        if flow.is_continue() {
-            let _ = out.send(&Frame::End);
-        }
-        Ok(())
-    }
-
-    /// Keeps the blocks that `peer` will need after a snapshot with this header.
-    pub(super) fn grant_lease(&self, peer: PeerId, header: &SnapshotHeader) {
-        let heights = header.heads.iter().map(|(_, height)| *height);
-        self.leases.grant(peer, heights.max().unwrap_or(0));
-    }
 }
 
 /// Passes encoded frames from the database reader to the network task. Sending returns `Break` once
 /// the client is gone.
 pub(super) struct FrameSink {
     frames: mpsc::Sender<Vec<u8>>,
-    /// Whether the client accepts entries that are split across frames, and frames that are split
-    /// into fragments.
-    can_split: bool,
 }
 
 impl FrameSink {
@@ -215,7 +170,7 @@ impl FrameSink {
     }
 
     pub(super) fn send_encoded(&self, message: &[u8]) -> ControlFlow<()> {
-        if self.can_split && message.len() > FRAGMENT_BYTES {
+        if message.len() > FRAGMENT_BYTES {
             return set_pb::fragments(message).try_for_each(|fragment| self.write(&fragment));
         }
         self.write(message)
@@ -230,32 +185,6 @@ impl FrameSink {
         }
     }
 
-    /// Sends the hashes or tombstones that `scan` visits, in as many frames as they need.
-    pub(super) fn send_all(
-        &self,
-        encode: impl Fn(Vec<Vec<u8>>) -> Vec<u8>,
-        scan: impl FnOnce(&mut dyn FnMut(&[u8]) -> ControlFlow<()>) -> Result<(), store::Error>,
-    ) -> Result<ControlFlow<()>, store::Error> {
-        let mut items = Vec::new();
-        let mut n_bytes = 0;
-        let mut flow = ControlFlow::Continue(());
-
-        scan(&mut |item| {
-            items.push(item.to_vec());
-            n_bytes += item.len();
-            if n_bytes >= PAGE_BYTES {
-                n_bytes = 0;
-                flow = self.send_encoded(&encode(std::mem::take(&mut items)));
-            }
-            flow
-        })?;
-
-        if items.is_empty() {
-            return Ok(flow);
-        }
-        Ok(self.send_encoded(&encode(items)))
-    }
-
     /// Sends a page of entries. Returns the last key of the page, or `None` if the page is empty.
     fn send_page(&self, page: Page<'_>) -> ControlFlow<(), Option<String>> {
         let entry = match page {
@@ -268,29 +197,15 @@ impl FrameSink {
         };
 
         let key = entry.key.clone();
-        let n_bytes = entry.size();
-        if self.can_split {
-            let mut parts = entry.into_parts(PAGE_BYTES).peekable();
-            while let Some(part) = parts.next() {
-                let message = Frame::Rows(vec![part]).encode();
-                let is_last = parts.peek().is_none();
-                if is_last {
-                    self.send_encoded(&message)?;
-                } else {
-                    self.send_encoded(&set_pb::set_flag(&message))?;
-                }
+        let mut parts = entry.into_parts(PAGE_BYTES).peekable();
+        while let Some(part) = parts.next() {
+            let message = Frame::Rows(vec![part]).encode();
+            let is_last = parts.peek().is_none();
+            if is_last {
+                self.send_encoded(&message)?;
+            } else {
+                self.send_encoded(&set_pb::set_flag(&message))?;
             }
-        } else if n_bytes <= 2 * MAX_FRAME_BYTES {
-            // The entry may be too large for this client, which cannot read split messages. Send it
-            // anyway, because the computed size is only an upper bound. The client rejects the
-            // message if it really is too large.
-            self.send(&Frame::Rows(vec![entry.to_entry()]))?;
-        } else {
-            self.send(&Frame::Refused(format!(
-                "the versions of {key} take {n_bytes} bytes, and this peer reads at most \
-                 {MAX_FRAME_BYTES}: upgrade it"
-            )))?;
-            return ControlFlow::Break(());
         }
         ControlFlow::Continue(Some(key))
     }

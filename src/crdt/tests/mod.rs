@@ -47,6 +47,7 @@ impl Peer {
             events: events_tx,
             tasks: tasks.clone(),
             trusted: Vec::new(),
+            traits: MemberTraits::default(),
         })
         .unwrap();
         Self {
@@ -285,7 +286,7 @@ async fn stopping_the_tasks_alone_flushes_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trust_follows_configuration_and_runtime_changes() {
+async fn trust_follows_the_configuration() {
     let friend = PeerId::random();
     let untrusted = PeerId::random();
     let dir = TempDir::new().unwrap();
@@ -296,10 +297,6 @@ async fn trust_follows_configuration_and_runtime_changes() {
     };
     let peer = Peer::start(dir.path(), config);
     assert!(peer.crdt.is_trusted(&friend) && peer.crdt.is_trusted(&peer.crdt.peer));
-    assert!(!peer.crdt.is_trusted(&untrusted));
-    peer.crdt.trust(untrusted);
-    assert!(peer.crdt.is_trusted(&untrusted));
-    peer.crdt.distrust(&untrusted);
     assert!(!peer.crdt.is_trusted(&untrusted));
     assert_eq!(peer.crdt.peers().await.unwrap(), [peer.crdt.peer]);
     peer.stop().await;

@@ -10,6 +10,7 @@ use super::replication::{Member, TIMEOUT, trusting, wait_for_convergence};
 use super::slow_link::SlowLink;
 use crate::commands::HistoryCmd;
 use crate::core::{Event, State};
+use crate::protocol::set_pb;
 use crate::snapshot::{diff, response};
 use crate::transaction::apply_effects;
 use crate::*;
@@ -254,7 +255,11 @@ async fn new_peer_installs_large_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
     use futures::AsyncWriteExt as _;
-    let server = Member::start(trusting(&[PeerId::random()]), &[]).await;
+    let trusted = Member::start(config::Crdt::default(), &[]).await;
+    let server = Member::start(trusting(&[trusted.network.local_peer()]), &[&trusted]).await;
+    server.pin(1).await;
+    wait_for_convergence(&[&server, &trusted]).await;
+
     let id = server.network.local_peer();
     let mut held = Vec::new();
     for _ in 0..5 {
@@ -273,14 +278,13 @@ async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
         }
         held.push((stranger, streams));
     }
-    let trusted = Member::start(config::Crdt::default(), &[&server]).await;
-    server.peer.crdt.trust(trusted.network.local_peer());
+
     assert_eq!(
         response::fetch_digests(&trusted.network, id)
             .await
             .unwrap()
             .len(),
-        0
+        1
     );
 }
 
@@ -381,7 +385,7 @@ async fn many_versions_and_large_values_travel_in_small_frames() {
         second.peer.crdt.differing(id).await.unwrap(),
         Some(Vec::new())
     );
-    let split = frames(&second, &first, &set_pb::set_flag(&all_rows())).await;
+    let split = frames(&second, &first, &all_rows()).await;
     assert!(
         split
             .iter()
@@ -402,18 +406,20 @@ async fn many_versions_and_large_values_travel_in_small_frames() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn older_release_gets_unsplit_entries_or_refusal() {
-    for (n_versions, fits) in [(100, true), (300, false)] {
-        let server = member_with((0..n_versions).map(|round| (1, format!("{round:060000}")))).await;
-        let requester = Member::start(trusting(&[PeerId::random()]), &[&server]).await;
-        let frames = frames(&requester, &server, &all_rows()).await;
-        match set_pb::Frame::decode(&frames[0]).unwrap() {
-            set_pb::Frame::Rows(rows) => assert!(fits && rows[0].adds.len() == n_versions),
-            set_pb::Frame::Refused(cause) => {
-                assert!(!fits && cause.ends_with("upgrade it"), "{cause}");
-            }
-            other => panic!("{other:?}"),
-        }
+async fn request_for_a_header_or_for_unsplit_frames_is_refused() {
+    let server = member_with([(1, String::new())]).await;
+    let requester = Member::start(trusting(&[PeerId::random()]), &[&server]).await;
+
+    // The header with and without the flag, and then rows and digests without it.
+    for request in ["7801", "", "08011a00", "0802"] {
+        let mut frames = frames(&requester, &server, &hex::decode(request).unwrap()).await;
+
+        assert_eq!(frames.len(), 1, "{request}");
+        let frame = set_pb::Frame::decode(&frames.remove(0).into()).unwrap();
+        assert!(
+            matches!(&frame, set_pb::Frame::Refused(reason) if reason.contains("0.4.0 or newer")),
+            "{request}: {frame:?}"
+        );
     }
 }
 
@@ -438,9 +444,11 @@ async fn member_confirms_only_merged_heads_to_trusted_peers_and_commits_its_batc
         .await
         .unwrap();
     assert!(theirs != heads && theirs == second.peer.crdt.heads());
-    second.peer.crdt.distrust(&first.network.local_peer());
+
+    let untrusted = Member::start(config::Crdt::default(), &[&second]).await;
+    wait_for_convergence(&[&second, &untrusted]).await;
     assert!(
-        confirm::request_confirmation(&first.network, id, &heads)
+        confirm::request_confirmation(&untrusted.network, id, &heads)
             .await
             .is_err()
     );

@@ -58,14 +58,13 @@ impl Worker {
     /// Performs one installation step, and returns whether to continue. A failure is logged and
     /// rolled back.
     fn install_or_reload(&mut self, step: &InstallStep) -> bool {
-        match self.install(step) {
-            Ok(should_continue) => should_continue,
-            Err(cause) => {
-                error!(target: "crdt", "error installing a snapshot from another peer: {cause}");
-                self.reload();
-                false
-            }
-        }
+        let Err(cause) = self.install(step) else {
+            return true;
+        };
+
+        error!(target: "crdt", "error installing a snapshot from another peer: {cause}");
+        self.reload();
+        false
     }
 
     fn send(&self, event: Option<PinsetEvent>) {
@@ -75,18 +74,12 @@ impl Worker {
         }
     }
 
-    fn install(&mut self, part: &InstallStep) -> Result<bool, core::Error> {
+    fn install(&mut self, part: &InstallStep) -> Result<(), core::Error> {
         match part {
-            InstallStep::CheckUseful { is_overdue } => {
-                return kv::read(&*self.kv, |view| {
-                    self.state.is_snapshot_useful(*is_overdue, view)
-                });
-            }
-            InstallStep::Context(step) => self.install_context(step)?,
-            InstallStep::End { from, .. } => self.complete(part, *from)?,
-            _ => self.merge_step(part)?,
+            InstallStep::Context(step) => self.install_context(step),
+            InstallStep::End { from, .. } => self.complete(part, *from),
+            _ => self.merge_step(part),
         }
-        Ok(true)
     }
 
     fn install_context(&mut self, step: &ContextStep) -> Result<(), core::Error> {

@@ -3,22 +3,18 @@
 
 use std::ops::ControlFlow;
 
-use store::KvRead;
-
 use super::super::deferred::{self, HistoryReader};
 use super::super::heights::{self, ListedNode, Part};
 use super::super::negotiation::{self, Decision, Proposal, Scope, Terms};
 use super::super::sender_context::ContextStep;
 use super::super::snapshot_merge::Step;
+use super::super::walk::Walk;
 use super::super::{Error, Event, snapshot_export};
 use super::World;
 use crate::protocol::set_pb::SnapshotHeader;
 
 /// Number of nodes in a page. It is small, so that most listings have several pages.
 const PAGE_NODES: usize = 3;
-
-/// A scan of [`snapshot_export`].
-type Scan = fn(&dyn KvRead, &mut dyn FnMut(&[u8]) -> ControlFlow<()>) -> Result<(), store::Error>;
 
 impl World {
     /// Negotiates a snapshot and transfers its hashes. Returns its header if it can continue.
@@ -29,7 +25,7 @@ impl World {
         let mut listed = self.list(from, terms.scope.part());
         listed
             .extend(sender.read(|view| negotiation::named_nodes(&proposal, terms, &header, view)));
-        let deletes = self.collect(from, snapshot_export::deletes_ahead);
+        let deletes = self.deletes_ahead(from);
 
         self.write_meanwhile(at);
         if !self.replicas[at].state.accepts(terms) {
@@ -72,26 +68,27 @@ impl World {
         }
     }
 
-    /// Transfers all hashes, as an older release does.
-    pub(super) fn transfer_whole_context(
+    /// Transfers all hashes without their heights. The receiver then has rows like those that
+    /// releases before 0.4.0 have stored.
+    pub(super) fn transfer_without_heights(
         &mut self,
         at: usize,
         from: usize,
     ) -> Option<SnapshotHeader> {
-        let header = self.replicas[from].read(snapshot_export::header)?;
-        let is_incomplete = self.replicas[at].state.has_deferred() && !header.unfinished.is_empty();
-        if is_incomplete || self.replicas[from].state.has_deferred() {
+        let sender = &self.replicas[from];
+        let header = sender.read(snapshot_export::header)?;
+        if sender.state.has_deferred() || self.replicas[at].state.has_deferred() {
             return None;
         }
 
-        let nodes = self.collect(from, snapshot_export::nodes);
-        let deletes = self.collect(from, snapshot_export::deletes_ahead);
-        self.feed(at, Event::Take(Step::Nodes(&nodes)));
-        self.feed(at, Event::Take(Step::Deletes(&deletes)));
+        let walk = Walk::of_rows(&header.unfinished).unwrap();
+        let top = sender.state.heads().max_height().max(walk.max_height());
+        let nodes = sender.merged();
+        let deletes = self.deletes_ahead(from);
 
-        let receiver = &self.replicas[at];
-        let is_covered = receiver.read(|view| receiver.state.covers_deferred(view));
-        is_covered.then_some(header)
+        self.replicas[at].feed_all_nodes(nodes, top + 1);
+        self.feed(at, Event::Take(Step::Deletes(&deletes)));
+        Some(header)
     }
 
     /// Downloads up to `max_pages` pages of deferred hashes, if `from` can serve them.
@@ -128,10 +125,10 @@ impl World {
         listed
     }
 
-    fn collect(&self, at: usize, scan: Scan) -> Vec<Vec<u8>> {
+    fn deletes_ahead(&self, at: usize) -> Vec<Vec<u8>> {
         let mut items = Vec::new();
         self.replicas[at].read(|view| {
-            let scanned = scan(view, &mut |item| {
+            let scanned = snapshot_export::deletes_ahead(view, &mut |item| {
                 items.push(item.to_vec());
                 ControlFlow::Continue(())
             });

@@ -34,7 +34,7 @@ impl World {
 
         self.feed(at, Event::Take(Step::Begin));
         let header = if !self.is_healing && self.chance.one_in(5) {
-            self.transfer_whole_context(at, from)
+            self.transfer_without_heights(at, from)
         } else {
             self.transfer_context(at, from)
         };
