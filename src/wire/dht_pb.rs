@@ -3,6 +3,9 @@
 //!
 //! Requests are written with their length prefix. The decoder skips a peer ID or an address that it
 //! cannot parse, because other implementations may know further transports.
+//!
+//! `prost` would allocate all peers and addresses of a response before our limits could apply. Any
+//! server could then make a message of 4 MiB take about 100 MiB.
 
 use base::protobuf::put_number;
 use cluster_types::{Multiaddr, PeerId};
