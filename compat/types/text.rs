@@ -1,13 +1,14 @@
 //! Decoding of user-edited text files, which may be UTF-16, and escaping of untrusted text for
 //! terminals.
 //!
-//! A byte-order mark selects the encoding and is removed. Without one, a file is UTF-16 if exactly
-//! one of its first two bytes is zero. Anything else is passed through unchanged, whether it is
-//! UTF-8 or binary.
+//! A byte-order mark selects the encoding and is removed. A file without one is passed through
+//! unchanged, whether it is UTF-8 or binary.
 
 use std::borrow::Cow;
 use std::io::{self, Read};
 use std::path::Path;
+
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
 use crate::go::system::go_error;
 
@@ -15,24 +16,92 @@ use crate::go::system::go_error;
 /// 10 kB.
 pub const MAX_FILE_BYTES: u64 = 16 << 20;
 
-/// Number of leading bytes needed to detect the encoding.
-const MARK_BYTES: usize = 3;
+/// A reader that converts UTF-16 to UTF-8 and removes a byte-order mark. Unpaired surrogates become
+/// U+FFFD.
+#[derive(Debug)]
+pub struct Utf8Reader<R>(DecodeReaderBytes<R, Vec<u8>>);
 
-/// Number of UTF-16 bytes read at a time.
-const CHUNK_BYTES: usize = 64 << 10;
+impl<R: Read> Utf8Reader<R> {
+    /// Creates a reader that converts the text of `reader` to UTF-8.
+    pub fn new(reader: R) -> Self {
+        let decoder = DecodeReaderBytesBuilder::new()
+            .utf8_passthru(true)
+            .strip_bom(true)
+            .build(reader);
+        Self(decoder)
+    }
+}
 
-/// Converts UTF-16 to UTF-8 and removes a byte-order mark. Unpaired surrogates become U+FFFD.
-pub fn to_utf8(mut bytes: Vec<u8>) -> Vec<u8> {
-    let (encoding, mark) = detect(&bytes);
-    let Some(mut utf16) = encoding else {
-        bytes.drain(..mark);
-        return bytes;
-    };
+impl<R: Read> Read for Utf8Reader<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        self.0.read(out)
+    }
+}
 
+/// Converts a whole file as [`Utf8Reader`] does.
+#[expect(
+    clippy::expect_used,
+    reason = "the decoder fails only if its input does"
+)]
+pub fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
     let mut text = Vec::with_capacity(bytes.len());
-    utf16.push(&bytes[mark..], &mut text);
-    utf16.finish(&mut text);
+    Utf8Reader::new(io::Cursor::new(bytes))
+        .read_to_end(&mut text)
+        .expect("reading from memory cannot fail");
     text
+}
+
+/// Fails if converted text starts like UTF-16 without a byte-order mark. That is often valid UTF-8,
+/// so a parser would report something other than the cause.
+pub fn check_start(text: &[u8]) -> Result<(), &'static str> {
+    match text {
+        [0, 1..=0x7f, ..] | [1..=0x7f, 0, ..] => {
+            Err("the text looks like UTF-16 without a byte-order mark; save the file as UTF-8")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the number of the first line that is not UTF-8, counted from 1.
+pub fn first_invalid_line(text: &[u8]) -> Option<usize> {
+    let before = &text[..str::from_utf8(text).err()?.valid_up_to()];
+    Some(1 + memchr::memchr_iter(b'\n', before).count())
+}
+
+/// Decodes the content of a text file. Invalid UTF-8 becomes U+FFFD, as in Go's JSON decoder, and a
+/// warning with `file` and the first affected line is logged.
+pub fn decode(bytes: Vec<u8>, file: &str) -> String {
+    let text = to_utf8(bytes);
+    if let Err(cause) = check_start(&text) {
+        tracing::warn!(target: "config", "{file}, line 1: {cause}");
+    } else if let Some(line) = first_invalid_line(&text) {
+        tracing::warn!(
+            target: "config",
+            "{file}, line {line}: a character that is not UTF-8 is lost; save the file as UTF-8"
+        );
+    }
+
+    String::from_utf8_lossy_owned(text)
+}
+
+/// Reads a user-edited file of at most [`MAX_FILE_BYTES`] and converts it with [`to_utf8`].
+pub fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+    let file = std::fs::File::open(path).map_err(|reason| go_error("open", path, &reason))?;
+    let mut bytes = Vec::new();
+    file.take(MAX_FILE_BYTES + 1)
+        .read_to_end(&mut bytes)
+        .map_err(|reason| go_error("read", path, &reason))?;
+
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        return Err(format!(
+            "read {}: more than {MAX_FILE_BYTES} bytes",
+            path.display()
+        ));
+    }
+
+    let text = to_utf8(bytes);
+    check_start(&text).map_err(|cause| format!("{}, line 1: {cause}", path.display()))?;
+    Ok(text)
 }
 
 /// Returns whether a character can control a terminal, end a line or change the writing direction:
@@ -90,178 +159,6 @@ pub fn escaped(text: &str, is_harmful: fn(char) -> bool) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// Decodes the content of a text file. Invalid UTF-8 becomes U+FFFD, as in Go's JSON decoder, and a
-/// warning with `file` and the first affected line is logged.
-pub fn decode(bytes: Vec<u8>, file: &str) -> String {
-    String::from_utf8(to_utf8(bytes)).unwrap_or_else(|cause| {
-        let before = &cause.as_bytes()[..cause.utf8_error().valid_up_to()];
-        let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-        tracing::warn!(
-            target: "config",
-            "{file}, line {line}: a character that is not UTF-8 is lost; save the file as UTF-8"
-        );
-        String::from_utf8_lossy(cause.as_bytes()).into_owned()
-    })
-}
-
-/// Detects the encoding from the first bytes. Returns a decoder if it is UTF-16, and the length of
-/// the byte-order mark.
-fn detect(start: &[u8]) -> (Option<Utf16>, usize) {
-    match start {
-        [0xef, 0xbb, 0xbf, ..] => (None, 3),
-        [0xff, 0xfe, ..] => (Some(Utf16::new(u16::from_le_bytes)), 2),
-        [0xfe, 0xff, ..] => (Some(Utf16::new(u16::from_be_bytes)), 2),
-        [first, 0, ..] if *first != 0 => (Some(Utf16::new(u16::from_le_bytes)), 0),
-        [0, second, ..] if *second != 0 => (Some(Utf16::new(u16::from_be_bytes)), 0),
-        _ => (None, 0),
-    }
-}
-
-/// Incremental converter from UTF-16 to UTF-8.
-#[derive(Debug)]
-struct Utf16 {
-    unit: fn([u8; 2]) -> u16,
-    /// The first byte of an incomplete code unit.
-    byte: Option<u8>,
-    /// A high surrogate whose low surrogate has not arrived yet.
-    high: Option<u16>,
-}
-
-impl Utf16 {
-    fn new(unit: fn([u8; 2]) -> u16) -> Self {
-        Self {
-            unit,
-            byte: None,
-            high: None,
-        }
-    }
-
-    fn push(&mut self, bytes: &[u8], text: &mut Vec<u8>) {
-        for byte in bytes {
-            let Some(first) = self.byte.take() else {
-                self.byte = Some(*byte);
-                continue;
-            };
-
-            let unit = (self.unit)([first, *byte]);
-            if let Some(high) = self.high.take() {
-                if let Some(Ok(character)) = char::decode_utf16([high, unit]).next() {
-                    write(character, text);
-                    continue;
-                }
-                write(char::REPLACEMENT_CHARACTER, text);
-            }
-
-            match char::from_u32(unit.into()) {
-                Some(character) => write(character, text),
-                None if (0xd800..0xdc00).contains(&unit) => self.high = Some(unit),
-                None => write(char::REPLACEMENT_CHARACTER, text),
-            }
-        }
-    }
-
-    fn finish(&mut self, text: &mut Vec<u8>) {
-        if self.byte.take().is_some() || self.high.take().is_some() {
-            write(char::REPLACEMENT_CHARACTER, text);
-        }
-    }
-}
-
-fn write(character: char, text: &mut Vec<u8>) {
-    text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
-}
-
-/// A reader that applies [`to_utf8`] incrementally, for input of any size.
-#[derive(Debug)]
-pub struct Utf8Reader<R> {
-    reader: R,
-    encoding: Option<Utf16>,
-    has_begun: bool,
-    /// Converted text. The bytes from `at` onwards have not been returned yet.
-    ready: Vec<u8>,
-    at: usize,
-}
-
-impl<R: Read> Utf8Reader<R> {
-    /// Creates a reader that converts the text of `reader` to UTF-8.
-    pub fn new(reader: R) -> Self {
-        Self {
-            reader,
-            encoding: None,
-            has_begun: false,
-            ready: Vec::new(),
-            at: 0,
-        }
-    }
-
-    /// Reads the first bytes and detects the encoding.
-    fn begin(&mut self) -> io::Result<()> {
-        let mut start = Vec::with_capacity(MARK_BYTES);
-        self.reader
-            .by_ref()
-            .take(MARK_BYTES as u64)
-            .read_to_end(&mut start)?;
-        self.has_begun = true;
-
-        let (encoding, mark) = detect(&start);
-        self.encoding = encoding;
-        match &mut self.encoding {
-            Some(utf16) => utf16.push(&start[mark..], &mut self.ready),
-            None => self.ready.extend_from_slice(&start[mark..]),
-        }
-        Ok(())
-    }
-}
-
-impl<R: Read> Read for Utf8Reader<R> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if !self.has_begun {
-            self.begin()?;
-        }
-
-        while self.at == self.ready.len() {
-            let Some(utf16) = &mut self.encoding else {
-                return self.reader.read(out);
-            };
-
-            self.ready.clear();
-            self.at = 0;
-
-            let mut chunk = Vec::new();
-            let mut limited = self.reader.by_ref().take(CHUNK_BYTES as u64);
-            if limited.read_to_end(&mut chunk)? == 0 {
-                utf16.finish(&mut self.ready);
-                if self.ready.is_empty() {
-                    return Ok(0);
-                }
-            }
-            utf16.push(&chunk, &mut self.ready);
-        }
-
-        let n = out.len().min(self.ready.len() - self.at);
-        out[..n].copy_from_slice(&self.ready[self.at..self.at + n]);
-        self.at += n;
-        Ok(n)
-    }
-}
-
-/// Reads a user-edited file of at most [`MAX_FILE_BYTES`] and converts it with [`to_utf8`].
-pub fn read_file(path: &Path) -> Result<Vec<u8>, String> {
-    let file = std::fs::File::open(path).map_err(|reason| go_error("open", path, &reason))?;
-    let mut bytes = Vec::new();
-    file.take(MAX_FILE_BYTES + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|reason| go_error("read", path, &reason))?;
-
-    if bytes.len() as u64 > MAX_FILE_BYTES {
-        return Err(format!(
-            "read {}: more than {MAX_FILE_BYTES} bytes",
-            path.display()
-        ));
-    }
-    Ok(to_utf8(bytes))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -278,8 +175,6 @@ mod tests {
             [b"\xef\xbb\xbf", text.as_bytes()].concat(),
             [b"\xff\xfe", &little[..]].concat(),
             [b"\xfe\xff", &big[..]].concat(),
-            little,
-            big,
         ]
     }
 
@@ -308,9 +203,24 @@ mod tests {
                 assert_eq!(decode(bytes, "x"), text);
             }
         }
-        let long = "\u{1f4cc}x".repeat(CHUNK_BYTES);
+        let long = "\u{1f4cc}x".repeat(20_000);
         for bytes in in_all_encodings(&format!("x{long}")) {
             assert_eq!(&streamed(&bytes[..])[1..], long);
+        }
+    }
+
+    #[test]
+    fn utf16_without_a_mark_is_refused_with_its_cause() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("service.json");
+
+        for bytes in [b"{\0}\0", b"\0{\0}"] {
+            assert_eq!(to_utf8(bytes.to_vec()), bytes);
+
+            std::fs::write(&path, bytes).unwrap();
+            let error = read_file(&path).unwrap_err();
+            assert!(error.contains("service.json, line 1: "), "{error}");
+            assert!(error.ends_with("save the file as UTF-8"), "{error}");
         }
     }
 
@@ -319,6 +229,7 @@ mod tests {
         assert_eq!(to_utf8(vec![b'/', 0xff, 0, 1]), [b'/', 0xff, 0, 1]);
         assert_eq!(to_utf8(vec![0, 0, 1]), [0, 0, 1]);
         assert_eq!(decode(b"B\xfcro".to_vec(), "x"), "B\u{fffd}ro");
+        assert_eq!(first_invalid_line(b"a\n\nB\xfcro\n\xff"), Some(3));
         // The input has unpaired surrogates at the start, in the middle and at the end.
         let units = [
             0xfeff,

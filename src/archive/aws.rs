@@ -1,4 +1,7 @@
 //! Reads the settings of an S3 client from AWS's environment variables and shared files.
+//!
+//! The crate `aws-config` would replace about 130 lines of this file, but it adds 25 crates with
+//! about 200,000 lines to the build.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -297,8 +300,9 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
             continue;
         };
 
-        match std::fs::read_to_string(&path) {
-            Ok(text) => {
+        match std::fs::read(&path) {
+            Ok(bytes) => {
+                let text = cluster_types::text::decode(bytes, &path.display().to_string());
                 is_found |= parse_profile(&text, name, &mut settings);
                 if let Some(services) = settings.get("services") {
                     check_services(&text, services, env)?;
@@ -362,7 +366,7 @@ fn check_services(text: &str, name: &str, env: Env<'_>) -> Result<(), String> {
 fn parse_profile(text: &str, name: &str, settings: &mut HashMap<String, String>) -> bool {
     let mut is_found = false;
     let mut is_inside = false;
-    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
+    for line in text.lines().map(str::trim) {
         if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             let profile = section.trim().strip_prefix("profile ").unwrap_or(section);
             is_inside = profile.trim() == name;

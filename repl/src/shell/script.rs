@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Read as _;
 
 pub(crate) use cluster_types::go::system::error_text as cause;
+use cluster_types::text::{check_start, first_invalid_line, to_utf8};
 
 use crate::render::view::excerpt;
 use crate::shell::parse::MAX_LINE_BYTES;
@@ -28,10 +29,15 @@ pub(crate) fn text(from: impl std::io::Read, name: &str) -> Result<String, Strin
         ));
     }
 
-    let text = String::from_utf8(cluster_types::text::to_utf8(bytes)).map_err(|error| {
-        let at = error.utf8_error().valid_up_to();
-        format!("{name} is not a text file: the byte at {at} is not UTF-8")
-    })?;
+    let bytes = to_utf8(bytes);
+    check_start(&bytes).map_err(|cause| format!("{name}, line 1: {cause}"))?;
+    if let Some(line) = first_invalid_line(&bytes) {
+        return Err(format!(
+            "{name} is not a text file: line {line} is not UTF-8; save the file as UTF-8"
+        ));
+    }
+
+    let text = String::from_utf8_lossy(&bytes);
     match text.find('\0') {
         Some(at) => Err(format!("{name} is not a text file: the byte at {at} is 0")),
         None => Ok(normalize_line_ends(&text)),
@@ -55,6 +61,15 @@ mod tests {
             .collect();
         for bytes in [&b"\xef\xbb\xbfid\r\n"[..], &wide] {
             assert_eq!(text(bytes, "x").unwrap(), "id\n");
+        }
+    }
+
+    #[test]
+    fn other_encodings_are_refused_with_their_line() {
+        for (bytes, line) in [(&b"i\0d\0"[..], "line 1"), (b"id\nfind B\xfcro", "line 2")] {
+            let error = text(bytes, "x").unwrap_err();
+            assert!(error.contains(line), "{error}");
+            assert!(error.ends_with("save the file as UTF-8"), "{error}");
         }
     }
 

@@ -9,8 +9,8 @@ use std::io::Read as _;
 use base::observe::log;
 use cluster_compat::config::{Config, Consensus, Embedded, Engine, Env, Writes};
 use cluster_compat::http::cors::NO_ORIGIN;
-use cluster_compat::text;
 use cluster_compat::types::{Multiaddr, PeerId, parse_multiaddr};
+use cluster_types::text;
 use libp2p::multiaddr::Protocol;
 use node::swarm_key;
 
@@ -600,7 +600,12 @@ fn read_token_file(path: &str) -> Result<String, String> {
     let file = super::owner::as_caller(|| std::fs::File::open(path));
 
     match file.and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
-        Ok(_) => Ok(String::from_utf8_lossy(&text::to_utf8(bytes)).into_owned()),
+        Ok(_) => {
+            let bytes = text::to_utf8(bytes);
+            text::check_start(&bytes)
+                .map_err(|cause| format!("the invitation file {path:?}: {cause}"))?;
+            Ok(String::from_utf8_lossy_owned(bytes))
+        }
         Err(_) if path.contains(invitation::PREFIX) => Err(
             "an invitation was given in place of a file name; use --join or IPFS_CLUSTER_JOIN"
                 .into(),

@@ -7,8 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ffi::OsStr;
 
-use cluster_types::text::counted;
-use cluster_types::text::to_utf8;
+use cluster_types::text::{check_start, counted, first_invalid_line, to_utf8};
 use cluster_types::{Cid, PinMode};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
@@ -33,9 +32,6 @@ const PIECE_HASHES: [u64; 2] = [0x1011, 0x1012];
 /// Why an IPNS name is not pinned.
 const IPNS_NAME: &str = "it is an IPNS name; list the CID that it points to";
 
-/// The characters of Windows-1252 from 0x80 to 0x9f. Its other bytes are their own code points.
-const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
-
 /// Adds the pins of a file, or of standard input for `-`, to `listing`.
 pub(super) async fn read(
     path: &OsStr,
@@ -54,9 +50,7 @@ pub(super) async fn read_saved(
     progress: &mut Progress<'_, '_>,
 ) -> Result<SavedPins, String> {
     let bytes = load(path).await?;
-    let mut note = |note: &str| progress.note(note);
-    decode(bytes, &mut note)
-        .and_then(|text| saved::parse(&text, listing, &mut note))
+    parse_saved(bytes, listing, &mut |note| progress.note(note))
         .map_err(|cause| format!("{path:?}: {cause}"))
 }
 
@@ -86,9 +80,20 @@ async fn load(path: &OsStr) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
+fn parse_saved(
+    bytes: Vec<u8>,
+    listing: &mut Listing,
+    note: &mut dyn FnMut(&str),
+) -> Result<SavedPins, String> {
+    match decode(bytes)? {
+        (_, Some(line)) => Err(format!("line {line} is not UTF-8; save the file as UTF-8")),
+        (text, None) => saved::parse(&text, listing, note),
+    }
+}
+
 /// Adds the pins of a file to `listing`. Each guess about the file is passed to `note`.
 fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> Result<(), String> {
-    let text = decode(bytes, note)?;
+    let (text, invalid_line) = decode(bytes)?;
     if scan::cids(&text).next().is_none() {
         let first = text
             .lines()
@@ -130,6 +135,10 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
         }
     }
 
+    if let Some(line) = invalid_line {
+        check_names(&text, line, &labels, listing)?;
+    }
+
     name_fields(&labels, listing, note);
     if let Some(n) = n_unconfirmed.filter(|_| is_json) {
         note(&format!(
@@ -137,6 +146,28 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
         ));
     }
     Ok(())
+}
+
+/// Fails if a pin would get a name with bytes that are not UTF-8. Elsewhere they do no harm.
+fn check_names(
+    text: &str,
+    invalid_line: usize,
+    labels: &Labels,
+    listing: &Listing,
+) -> Result<(), String> {
+    let entries = listing.entries().iter();
+    let mut listed = entries.filter_map(|entry| labels.by_cid.get(&entry.cid));
+    let Some(label) = listed.find(|label| label.name.contains(char::REPLACEMENT_CHARACTER)) else {
+        return Ok(());
+    };
+
+    // A name with escape sequences is not in the text as it is.
+    let found = text.lines().position(|line| line.contains(&label.name));
+    let line = found.map_or(invalid_line, |at| at + 1);
+    Err(format!(
+        "line {line} is not UTF-8, so the name {:?} cannot be read; save the file as UTF-8",
+        excerpt(&label.name, 80)
+    ))
 }
 
 /// Passes each field that supplied or excluded pins to `note`.
@@ -283,35 +314,26 @@ fn account(
     Ok(())
 }
 
-/// Converts a file to text with line feeds.
-fn decode(bytes: Vec<u8>, note: &mut dyn FnMut(&str)) -> Result<String, String> {
+/// Converts a file to text with line feeds. Bytes that are not UTF-8 become U+FFFD, and the number
+/// of the first line with such bytes is returned too.
+fn decode(bytes: Vec<u8>) -> Result<(String, Option<usize>), String> {
     let bytes = to_utf8(bytes);
+    check_start(&bytes).map_err(|cause| format!("line 1: {cause}"))?;
     if bytes.contains(&0) {
         return Err(
-            "it is not a text file; give plain text, CSV or JSON, or the path of a CAR file"
+            "it is not a text file; give plain text, CSV or JSON in UTF-8, or the path of a CAR \
+             file"
                 .to_owned(),
         );
     }
 
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().iter().map(|byte| {
-            WINDOWS_1252
-                .chars()
-                .nth(usize::from(byte.wrapping_sub(0x80)))
-                .unwrap_or(char::from(*byte))
-        }));
-    }
-    if text.len() != bytes.len() {
-        note("the file is not valid UTF-8, so its names are read as Windows-1252");
-    }
-
+    let invalid_line = first_invalid_line(&bytes);
     // Files that were joined have byte-order marks in the middle, and DOS ends a file with Ctrl-Z.
-    Ok(text
+    let text = String::from_utf8_lossy_owned(bytes)
         .replace("\r\n", "\n")
         .replace('\r', "\n")
-        .replace(['\u{feff}', '\u{1a}'], ""))
+        .replace(['\u{feff}', '\u{1a}'], "");
+    Ok((text, invalid_line))
 }
 
 #[cfg(test)]

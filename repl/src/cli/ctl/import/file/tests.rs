@@ -118,20 +118,55 @@ fn usual_forms_give_the_same_pins() {
 }
 
 #[test]
-fn other_encodings_keep_their_names() {
-    let text = fill("cid;name\r\n@1;5 € Büro\r\n");
-    let utf16: Vec<u8> = "\u{feff}"
+fn utf16_needs_a_byte_order_mark() {
+    let utf16: Vec<u8> = fill("\u{feff}cid;name\r\n@1;5 € Büro\r\n")
         .encode_utf16()
-        .chain(text.encode_utf16())
         .flat_map(u16::to_le_bytes)
         .collect();
-    let windows: Vec<u8> = text
-        .chars()
-        .map(|c| if c == '€' { 0x80 } else { c as u8 })
-        .collect();
-    for bytes in [utf16, windows] {
-        assert_eq!(read(&bytes).unwrap(), ["@1=5 € Büro"]);
+    assert_eq!(read(&utf16).unwrap(), ["@1=5 € Büro"]);
+
+    assert_eq!(
+        read(&utf16[2..]).unwrap_err(),
+        "line 1: the text looks like UTF-16 without a byte-order mark; save the file as UTF-8"
+    );
+}
+
+fn latin1(text: &str) -> Vec<u8> {
+    fill(text).chars().map(|c| c as u8).collect()
+}
+
+#[test]
+fn latin1_outside_the_names_does_no_harm() {
+    for text in [
+        "# Büro\n@1 a\n@2 # Süd",
+        "cid;name;Größe\n@1;a;groß\n@2;;klein",
+        r#"[{"cid": "@1", "name": "a", "note": "Büro"}, {"cid": "@2"}]"#,
+    ] {
+        assert_eq!(read(&latin1(text)).unwrap(), ["@1=a", "@2="], "{text}");
     }
+}
+
+#[test]
+fn latin1_name_fails_the_file_with_its_line() {
+    for text in [
+        "# Süd\n@1 a\n@2 Büro",
+        "cid;name\r\n@1;a\r\n@2;Büro\r\n",
+        "[{\n\"cid\": \"@1\",\n\"name\": \"Büro\"}]",
+    ] {
+        assert_eq!(
+            read(&latin1(text)).unwrap_err(),
+            "line 3 is not UTF-8, so the name \"B\u{fffd}ro\" cannot be read; save the file as UTF-8"
+        );
+    }
+}
+
+#[test]
+fn saved_pins_must_be_utf8() {
+    let export = latin1("\n{\"cid\": \"@1\", \"type\": \"pin\", \"metadata\": {\"a\": \"Büro\"}}");
+
+    let error = parse_saved(export, &mut Listing::default(), &mut |_| {}).unwrap_err();
+
+    assert_eq!(error, "line 2 is not UTF-8; save the file as UTF-8");
 }
 
 #[test]
