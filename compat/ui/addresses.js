@@ -1,23 +1,18 @@
 // @ts-check
-// Leads short addresses, and the bookmarks of earlier releases, to the pages that show them.
+// Leads short addresses to the pages that show them.
 
 /**
  * The patterns of such addresses, with their replacements.
  * @type {[RegExp, string][]}
  */
-const MOVED = [
-  [/^#\/(?:pin|name)\/([^?]+).*/, '#/files/$1?details'],
-  [/^#\/browse\/([^?]+)\??/, '#/files/$1?details&'],
-  [/^#\/files\?(?=(.*&)?(state|peer|order)=)/, '#/pins?'],
-  [/^#\/names\b.*/, '#/files'],
-  [/^#\/removed\b.*/, '#/trash'],
-  [/^#\/tokens\b.*/, '#/people'],
+const SHORT = [
+  [/^#\/pin\/([^?]+).*/, '#/files/$1?details'],
   [/^#\/machines\b.*/, '#/overview'],
 ];
 
 /** @param {string} hash */
 export function currentAddress(hash) {
   const address = hash.replace(/^#?\/?/, '#/');
-  const moved = MOVED.find(([pattern]) => pattern.test(address));
-  return moved ? address.replace(...moved).replace(/&$/, '') : address;
+  const short = SHORT.find(([pattern]) => pattern.test(address));
+  return short ? address.replace(...short) : address;
 }

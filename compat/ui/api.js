@@ -446,8 +446,6 @@ export async function follow(onEvent, onLive, last) {
         after = undefined;
         continue;
       }
-      // An older peer has no event stream, so retry at the slowest rate.
-      if (error instanceof Refused && error.code === 404) pause = MAX_PAUSE;
     } finally {
       document.removeEventListener('visibilitychange', hide);
     }

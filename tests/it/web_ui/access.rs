@@ -81,7 +81,7 @@ async fn reader_gets_sites_and_previews_but_no_buttons_to_write() {
     );
     assert_ne!(browser.eval("document.title"), "taken");
 
-    browser.go("#/name/docs");
+    browser.go("#/files/docs?details");
     browser.wait_for("Version 1");
     browser.wait_for("Open");
     assert!(!browser.text().contains("Restore"));

@@ -96,7 +96,6 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
         &["add", "-r", "-Q", "--wait", site.to_str().unwrap()],
     );
 
-    // The URL is that of an earlier release.
     browser.set_screen(360, 640, false);
     browser.open(&format!(
         "{}/ui/#/files?text=site",
@@ -153,10 +152,10 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     browser.go(&format!("#/files/{root}/100%25.bin"));
     browser.wait_for("Only text, images, audio, video and PDF files have a preview.");
     assert!(download_shown(&mut browser, "100%.bin").await == binary);
-    browser.go(&format!("#/browse/{root}/%2e%2e/%2e%2e/id"));
+    browser.go(&format!("#/files/{root}/%2e%2e/%2e%2e/id?details"));
     browser.wait_for("This is not a valid path.");
     browser.go("#/files");
-    browser.go(&format!("#/browse/{root}/..%2F..%2Fid"));
+    browser.go(&format!("#/files/{root}/..%2F..%2Fid?details"));
     browser.wait_for("This is not a valid path.");
     browser.go(&format!(r"#/files/{root}/..\..\id"));
     browser.wait_for("There is no such file or folder.");
@@ -206,7 +205,7 @@ async fn link_to_an_entry_does_not_reveal_its_directory() {
     let file_cid = add(&file);
 
     browser.open(&format!(
-        "{}/ui/#/browse/{root}/holiday",
+        "{}/ui/#/files/{root}/holiday?details",
         url(&demo.peers()[0].rest)
     ));
     let link = copy_link(&mut browser);
@@ -278,7 +277,7 @@ async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
         "document.querySelector('tbody th a').hash === '#/files/{cid}'"
     ));
     ctl(&demo, &["pin", "rm", &cid]);
-    browser.go("#/removed");
+    browser.go("#/trash");
     browser.wait(&format!(
         "document.querySelector('tbody th').textContent === '{name}'"
     ));
