@@ -3,12 +3,11 @@
 use cluster_types::go::query::{Query, escape, path_escape};
 use cluster_types::{
     About, Activity, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event,
-    EventFilter, Fetching, GcReport, GlobalPinInfo, GlobalRepoGc, HealthReport, HealthSummary, Id,
-    ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, Party, PeerId, Pin,
-    PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Revocation, Summary, Token,
-    TokenRequest, Version, Why,
+    EventFilter, Fetching, GcReport, GlobalPinInfo, HealthReport, HealthSummary, Id, ListedToken,
+    Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, Party, PeerId, Pin, PinAtRisk,
+    PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Revocation, Summary, Token, TokenRequest,
+    Version, Why,
 };
-use futures::TryStreamExt as _;
 use http::Method;
 use serde_json::json;
 
@@ -112,7 +111,7 @@ impl RestClient {
         match self.document(Method::DELETE, &target).await {
             Ok(pin) => Ok(Some(pin)),
             Err(error) if error.message.trim() == cluster_types::api::PIN_NOT_FOUND => Err(error),
-            // An older peer refuses a guest on every route that it does not know.
+            // Go and 0.4.0 lack the route, and 0.4.0 refuses a guest on every unknown route.
             Err(error) if matches!(error.code, 403..=405) => Ok(None),
             Err(error) => Err(error),
         }
@@ -126,17 +125,12 @@ impl RestClient {
         match self.document(Method::DELETE, &target).await {
             Ok(pin) => Ok(Some(pin)),
             Err(error) if error.message.trim() == cluster_types::api::PIN_NOT_FOUND => Ok(None),
-            Err(error) if matches!(error.code, 404 | 405) => Err(super::Error {
-                code: 404,
-                message: "this peer cannot end single claims; contact one of a later release"
-                    .into(),
-            }),
             Err(error) => Err(error),
         }
     }
 
-    /// Returns the party whose claims this client's requests make (`GET /about`). Go peers and
-    /// older Rust peers do not say, so that is taken to be the users.
+    /// Returns the party whose claims this client's requests make (`GET /about`). Go peers do
+    /// not say, so that is taken to be the users.
     pub async fn party(&self) -> Result<Party> {
         match self
             .document::<serde_json::Value>(Method::GET, "/about")
@@ -297,14 +291,9 @@ impl RestClient {
         self.read_health("/health/summary").await
     }
 
-    /// Like [`Self::health_report`], with the problems merged by their cause. If the peer is too
-    /// old to merge them, each problem is a headline with its unchanged message.
+    /// Like [`Self::health_report`], with the problems merged by their cause.
     pub async fn health_headlines(&self) -> Result<HealthReport> {
-        let mut report = self.read_health("/health/summary?headlines=true").await?;
-        if report.headlines.is_empty() {
-            report.headlines = report.health.problems.iter().map(Into::into).collect();
-        }
-        Ok(report)
+        self.read_health("/health/summary?headlines=true").await
     }
 
     async fn read_health(&self, path: &str) -> Result<HealthReport> {
@@ -319,7 +308,7 @@ impl RestClient {
             Err(error) => return Err(error),
         };
 
-        // An older Rust peer has the route, but responds with its key figures only.
+        // The server sends only the key figures if its `ClusterApi` computes no health.
         let key_figures_only = HealthSummary {
             pins: report.health.pins,
             ..HealthSummary::default()
@@ -345,12 +334,8 @@ impl RestClient {
         )
     }
 
-    /// Runs garbage collection on the IPFS daemons (`POST /ipfs/gc`).
-    pub async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
-        Ok(self.collect_garbage(local).await?.into())
-    }
-
-    /// Like [`RestClient::repo_gc`], and says what was kept of incomplete pins.
+    /// Runs garbage collection on the IPFS daemons, and says what was kept of incomplete pins
+    /// (`POST /ipfs/gc`).
     pub async fn collect_garbage(&self, local: bool) -> Result<GcReport> {
         self.document(Method::POST, &format!("/ipfs/gc?local={local}"))
             .await
@@ -576,14 +561,11 @@ impl RestClient {
     /// Lists the pins that may be lost if `peer` is removed (`GET
     /// /peers/{peer}/safe-to-stop?last-replicas=true`).
     pub fn last_replicas(&self, peer: &str) -> Items<PinAtRisk> {
-        let path = format!(
+        let target = format!(
             "/peers/{}/safe-to-stop?last-replicas=true",
             path_escape(peer)
         );
-        let pins: Items<PinAtRisk> = self.stream(Method::GET, path, Payload::None);
-
-        // Older peers ignore the parameter.
-        Box::pin(pins.try_filter(|pin| std::future::ready(pin.remaining == 0)))
+        self.stream(Method::GET, target, Payload::None)
     }
 
     /// Streams a backup of the pinset (`GET /backup`). Check it with a

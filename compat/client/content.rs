@@ -7,18 +7,13 @@ use futures::{StreamExt as _, stream};
 use http::Method;
 
 use super::request::Payload;
-use super::{Error, Items, RestClient, Result};
-
-/// The error message for a peer that lacks the route `/content`.
-const UNSUPPORTED: &str = "this peer does not serve content; contact a peer that runs a recent \
-    release of ipfs-cluster-rs";
+use super::{Items, RestClient, Result};
 
 impl RestClient {
     /// Describes the file or directory at `path` (`GET /content/{path}?format=stat`).
     pub async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {
         self.document(Method::GET, &format!("/content/{path}?format=stat"))
             .await
-            .map_err(explain_unknown_route)
     }
 
     /// Lists a directory in the order of its DAG (`GET /content/{path}?format=ls`).
@@ -30,8 +25,7 @@ impl RestClient {
         let Some(first) = entries.next().await else {
             return Ok(stream::empty().boxed());
         };
-        let first = first.map_err(explain_unknown_route)?;
-        Ok(stream::iter([Ok(first)]).chain(entries).boxed())
+        Ok(stream::iter([Ok(first?)]).chain(entries).boxed())
     }
 
     /// Downloads content (`GET /content/{path}`). A transfer that breaks ends with an error.
@@ -70,27 +64,14 @@ impl RestClient {
 
         self.download(&format!("/content/{path}{query}"), payload)
             .await
-            .map_err(explain_unknown_route)
     }
 
     /// Downloads the blocks of a UnixFS tree as a CAR file, depth-first and with repetitions
     /// (`GET /content/{path}?format=tree`). It starts at the block that the link numbers `from`
-    /// lead to. A peer of an earlier release responds with 400.
+    /// lead to.
     pub async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<Bytes>> {
         let from: Vec<String> = from.iter().map(u32::to_string).collect();
         let target = format!("/content/{path}?format=tree&from={}", from.join("."));
-        self.download(&target, Payload::None)
-            .await
-            .map_err(explain_unknown_route)
-    }
-}
-
-fn explain_unknown_route(error: Error) -> Error {
-    match (error.code, error.message.as_str()) {
-        (404, "not found") => Error {
-            code: 404,
-            message: UNSUPPORTED.into(),
-        },
-        _ => error,
+        self.download(&target, Payload::None).await
     }
 }

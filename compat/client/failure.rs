@@ -1,7 +1,7 @@
 //! Why a request got no response.
 //!
-//! [`Error`](crate::Error) has only a status and a message, and that shape is released. This is the
-//! one place that reads the messages of the transport to make a decision.
+//! [`Error`](crate::Error) has only a status and a message. This is the one place that reads the
+//! messages of the transport to make a decision.
 
 use cluster_http::tls::PLAIN_PORT;
 

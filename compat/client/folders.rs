@@ -8,7 +8,7 @@ use http::Method;
 
 use super::names::path;
 use super::request::{Payload, no_document};
-use super::{Error, RestClient, Result};
+use super::{RestClient, Result};
 
 impl RestClient {
     /// Applies changes to a folder as one version (`POST /names/{name}/changes`). An upload comes
@@ -39,10 +39,8 @@ impl RestClient {
         }
 
         let target = format!("{}/changes?{}", path(name)?, query.encode());
-        let response = self.optional(Method::POST, &target, payload).await;
-        response
-            .map_err(explain_unknown_route)?
-            .ok_or_else(no_document)
+        let changed = self.optional(Method::POST, &target, payload).await?;
+        changed.ok_or_else(no_document)
     }
 
     /// Lists the contents that a path in a folder has had, or only that of one moment
@@ -60,8 +58,7 @@ impl RestClient {
         }
 
         let target = format!("{}/history?{}", path(name)?, query.encode());
-        let found = self.document(Method::GET, &target).await;
-        found.map_err(explain_unknown_route)
+        self.document(Method::GET, &target).await
     }
 
     /// Removes a path from a folder and from all its versions (`DELETE /names/{name}/history`).
@@ -76,11 +73,6 @@ impl RestClient {
         query.set("recursive", is_recursive.to_string());
 
         let target = format!("{}/history?{}", path(name)?, query.encode());
-        let changed = self.document(Method::DELETE, &target).await;
-        changed.map_err(explain_unknown_route)
+        self.document(Method::DELETE, &target).await
     }
-}
-
-fn explain_unknown_route(error: Error) -> Error {
-    super::names::explain_lack(error, "folders")
 }

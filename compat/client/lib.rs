@@ -248,8 +248,8 @@ impl RestClient {
         self
     }
 
-    /// Returns what the responses to this client and its clones have left out. Go peers and older
-    /// Rust peers do not tell.
+    /// Returns what the responses to this client and its clones have left out. Go peers do not
+    /// tell.
     pub fn omissions(&self) -> Omissions {
         self.omissions.lock().clone()
     }

@@ -4,7 +4,7 @@ use cluster_types::go::query::Query;
 use cluster_types::{CreatedLink, LinkRequest};
 use http::Method;
 
-use super::{Error, RestClient, Result};
+use super::{RestClient, Result};
 
 impl RestClient {
     /// Creates a link to a file or directory (`POST /tokens`). Unless the request has a
@@ -23,27 +23,11 @@ impl RestClient {
             ("filename", &request.file_name),
             ("address", &request.address),
             ("reached-at", &reached_at),
+            ("published", &request.published_name),
         ] {
             if !value.is_empty() {
                 query.set(key, value);
             }
-        }
-
-        let created = self.post_link(query.clone(), request).await;
-        match created {
-            // For release 0.3.0, a link belongs to the pin of its version.
-            Err(error) if is_unknown_parameter(&error) && !request.is_latest => {
-                let target = format!("/tokens?{}", query.encode());
-                let created = self.document(Method::POST, &target).await;
-                created.map_err(explain_earlier_release)
-            }
-            created => created.map_err(explain_earlier_release),
-        }
-    }
-
-    async fn post_link(&self, mut query: Query, request: &LinkRequest) -> Result<CreatedLink> {
-        if !request.published_name.is_empty() {
-            query.set("published", &request.published_name);
         }
         if request.is_latest {
             query.set("latest", "true");
@@ -51,25 +35,5 @@ impl RestClient {
 
         let target = format!("/tokens?{}", query.encode());
         self.document(Method::POST, &target).await
-    }
-}
-
-fn is_unknown_parameter(error: &Error) -> bool {
-    error.message.trim().starts_with("unknown parameter")
-}
-
-fn explain_earlier_release(error: Error) -> Error {
-    let message = error.message.trim();
-    let lacks_route = matches!(message, "not found" | "404 page not found");
-    if !lacks_route && !is_unknown_parameter(&error) {
-        return error;
-    }
-
-    Error {
-        message:
-            "this peer cannot create such a link; contact a peer that runs a recent release of \
-            ipfs-cluster-rs"
-                .into(),
-        ..error
     }
 }

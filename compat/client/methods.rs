@@ -115,7 +115,7 @@ impl ClusterApi for RestClient {
     }
 
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
-        Ok(RestClient::repo_gc(self, local).await?)
+        Ok(RestClient::collect_garbage(self, local).await?.into())
     }
 
     async fn collect_garbage(&self, local: bool) -> Result<GcReport> {
@@ -217,11 +217,11 @@ impl ClusterApi for RestClient {
     }
 
     async fn restore_pin(&self, cid: Cid) -> Result<RestoredPin> {
-        Ok(RestClient::restore_pin(self, cid).await?)
+        Ok(RestClient::restore_pin(self, cid, false).await?)
     }
 
     fn restore_pins(&self, since: Duration) -> Items<RestoredPin> {
-        items(RestClient::restore_pins(self, since))
+        items(RestClient::restore_pins(self, since, false))
     }
 
     async fn forget_pin(&self, cid: Cid) -> Result<()> {

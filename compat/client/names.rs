@@ -16,33 +16,27 @@ use super::{Error, RestClient, Result};
 impl RestClient {
     /// Lists the published names (`GET /names`).
     pub async fn published_names(&self) -> Result<Vec<PublishedName>> {
-        self.document(Method::GET, "/names")
-            .await
-            .map_err(explain_unknown_route)
+        self.document(Method::GET, "/names").await
     }
 
     /// Returns a published name with its versions (`GET /names/{name}`).
     pub async fn published_name(&self, name: &str) -> Result<PublishedName> {
-        self.document(Method::GET, &path(name)?)
-            .await
-            .map_err(explain_unknown_route)
+        self.document(Method::GET, &path(name)?).await
     }
 
-    /// Returns the host names under which the peer serves a published name (`GET /names/{name}`),
-    /// or `None` if the peer is too old to tell. They have the form `HOST:PORT` if other machines
-    /// reach them without a reverse proxy.
-    pub async fn site_hosts(&self, name: &str) -> Result<Option<Vec<String>>> {
+    /// Returns the host names under which the peer serves a published name (`GET /names/{name}`).
+    /// They have the form `HOST:PORT` if other machines reach them without a reverse proxy.
+    pub async fn site_hosts(&self, name: &str) -> Result<Vec<String>> {
         #[derive(serde::Deserialize)]
         struct Site {
-            hosts: Option<Vec<String>>,
+            hosts: Vec<String>,
             port: Option<u16>,
         }
 
-        let site: Result<Site> = self.document(Method::GET, &path(name)?).await;
-        let mut site = site.map_err(explain_unknown_route)?;
+        let mut site: Site = self.document(Method::GET, &path(name)?).await?;
 
         if let Some(port) = site.port {
-            for host in site.hosts.iter_mut().flatten() {
+            for host in &mut site.hosts {
                 *host = format!("{host}:{port}");
             }
         }
@@ -60,25 +54,20 @@ impl RestClient {
         let target = format!("{}?{}", path(name)?, query.encode());
         let payload = upload.map_or(Payload::None, Payload::Files);
 
-        let response = self.optional(Method::POST, &target, payload).await;
-        let version = response.map_err(explain_unknown_route)?;
+        let version = self.optional(Method::POST, &target, payload).await?;
         version.ok_or_else(no_document)
     }
 
     /// Makes an earlier version current (`POST /names/{name}/rollback`).
     pub async fn rollback_name(&self, name: &str, version: Option<&str>) -> Result<NameVersion> {
         let target = format!("{}/rollback{}", path(name)?, version_query(version));
-        self.document(Method::POST, &target)
-            .await
-            .map_err(explain_unknown_route)
+        self.document(Method::POST, &target).await
     }
 
     /// Releases all versions of a name, or one (`DELETE /names/{name}`).
     pub async fn remove_name(&self, name: &str, version: Option<&str>) -> Result<Vec<NameVersion>> {
         let target = format!("{}{}", path(name)?, version_query(version));
-        self.document(Method::DELETE, &target)
-            .await
-            .map_err(explain_unknown_route)
+        self.document(Method::DELETE, &target).await
     }
 
     /// Creates a token that is limited to publishing the given names (`POST /tokens`).
@@ -235,22 +224,4 @@ fn version_query(version: Option<&str>) -> String {
     version
         .map(|version| format!("?version={}", escape(version)))
         .unwrap_or_default()
-}
-
-fn explain_unknown_route(error: Error) -> Error {
-    explain_lack(error, "published names")
-}
-
-/// Replaces the router's response to an unknown route, which Go peers and older Rust peers send.
-pub(super) fn explain_lack(error: Error, feature: &str) -> Error {
-    match (error.code, error.message.trim()) {
-        (404, "not found" | "404 page not found") => Error {
-            code: 404,
-            message: format!(
-                "this peer does not know {feature}; contact a peer that runs a recent release of \
-                 ipfs-cluster-rs"
-            ),
-        },
-        _ => error,
-    }
 }

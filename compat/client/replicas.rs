@@ -9,7 +9,7 @@ use super::{RestClient, Result};
 impl RestClient {
     /// Counts the replicas of up to [`MAX_COUNTED_PINS`](cluster_types::MAX_COUNTED_PINS) pins
     /// (`GET /replicas`). CIDs that are not in the peer's pinset are left out. Returns `None` for a
-    /// Go peer or an older Rust peer.
+    /// Go peer.
     pub async fn replica_counts(
         &self,
         cids: &[Cid],
@@ -29,8 +29,7 @@ impl RestClient {
         }
     }
 
-    /// Like [`RestClient::replica_counts`], but the counts of a Go peer or an older Rust peer come
-    /// from its statuses.
+    /// Like [`RestClient::replica_counts`], but the counts of a Go peer come from its statuses.
     pub async fn count_replicas(
         &self,
         pins: &[&Pin],

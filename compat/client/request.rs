@@ -42,6 +42,9 @@ const AGENT: HeaderValue = HeaderValue::from_static("ipfs-cluster-rs");
 /// Log facility of the client. Go: `api/rest/client/client.go`.
 const LOG: &str = "apiclient";
 
+/// The end of every message about a missing route.
+const MISSING_ROUTE_ADVICE: &str = "contact a peer that runs a recent release of ipfs-cluster-rs";
+
 type Body = UnsyncBoxBody<Bytes, api::Error>;
 
 /// The body of a request.
@@ -122,7 +125,6 @@ impl RestClient {
         let body = response.collect().await?;
         debug!(target: LOG, "Response body: {}", String::from_utf8_lossy(&body));
 
-        check_status(status, &body)?;
         if status == StatusCode::ACCEPTED || status == StatusCode::NO_CONTENT {
             return Ok(None);
         }
@@ -218,9 +220,6 @@ impl RestClient {
         let response = self.open(method, target, payload).await?;
         let status = response.status;
         if status != StatusCode::OK && status != StatusCode::NO_CONTENT {
-            if status.as_u16() >= 400 {
-                check_status(status, &response.collect().await?)?;
-            }
             let message = "expected streaming response with code 200/204".into();
             return Err(Error {
                 code: status.as_u16(),
@@ -248,9 +247,6 @@ impl RestClient {
         let response = self.open(Method::GET, target, payload).await?;
         let status = response.status;
         if status != expected {
-            if status.as_u16() >= 400 {
-                check_status(status, &response.collect().await?)?;
-            }
             return Err(Error {
                 code: status.as_u16(),
                 message: format!("expected the status {expected}, but got {status}"),
@@ -264,9 +260,27 @@ impl RestClient {
         Ok(pieces.boxed())
     }
 
+    /// Sends a request, and converts a 4xx or 5xx response to an error.
+    async fn open(&self, method: Method, target: &str, payload: Payload) -> Result<OpenResponse> {
+        let response = self.send_repeatedly(method, target, payload).await?;
+        let status = response.status;
+        if !status.is_client_error() && !status.is_server_error() {
+            return Ok(response);
+        }
+
+        let body = response.collect().await?;
+        debug!(target: LOG, "Response body: {}", String::from_utf8_lossy(&body));
+        Err(explain_missing_route(refusal(status, &body), target))
+    }
+
     /// Sends a request, and repeats it while the response asks for that. A request that got 429 has
     /// had no effect.
-    async fn open(&self, method: Method, target: &str, payload: Payload) -> Result<OpenResponse> {
+    async fn send_repeatedly(
+        &self,
+        method: Method,
+        target: &str,
+        payload: Payload,
+    ) -> Result<OpenResponse> {
         if let Some(rehearsal) = &self.rehearsal
             && method != Method::GET
         {
@@ -457,13 +471,9 @@ async fn with_deadline<T>(
     }
 }
 
-/// Converts a 4xx or 5xx response to an error.
-fn check_status(status: StatusCode, body: &[u8]) -> Result<()> {
-    if !(400..600).contains(&status.as_u16()) {
-        return Ok(());
-    }
-
-    Err(match serde_json::from_slice::<ErrorBody>(body) {
+/// Reads the body of a 4xx or 5xx response.
+fn refusal(status: StatusCode, body: &[u8]) -> Error {
+    match serde_json::from_slice::<ErrorBody>(body) {
         Ok(error) => Error {
             code: error.code,
             message: error.message,
@@ -472,7 +482,48 @@ fn check_status(status: StatusCode, body: &[u8]) -> Result<()> {
             code: status.as_u16(),
             message: String::from_utf8_lossy(body).into_owned(),
         },
-    })
+    }
+}
+
+/// Replaces the router's response to a route that Go peers lack. A peer that has the route may also
+/// respond with 404, and its message is kept. So is every message for Go's own routes.
+fn explain_missing_route(error: Error, target: &str) -> Error {
+    let is_from_router = matches!(
+        (error.code, error.message.trim()),
+        (404, "not found" | "404 page not found") | (405, _)
+    );
+    if !is_from_router {
+        return error;
+    }
+
+    let path = target.split_once('?').map_or(target, |(path, _)| path);
+    let segments: Vec<&str> = path.split('/').skip(1).collect();
+    let lack = match segments[..] {
+        ["content", ..] => "does not serve content",
+        ["files", ..] | ["health", "capacity"] => "knows no sizes or file names",
+        ["names", _, "changes" | "history"] => "does not know folders",
+        ["names", ..] => "does not know published names",
+        ["pins", _, "claims"] => "cannot end single claims",
+        ["removed", ..] => "does not remember removed pins",
+        ["space"] | ["tokens", _, "quota"] => {
+            "knows no quotas, and cannot tell what takes the space"
+        }
+        ["tokens", ..] => "knows no tokens or links",
+        _ => return error,
+    };
+
+    Error {
+        code: 404,
+        message: format!("this peer {lack}; {MISSING_ROUTE_ADVICE}"),
+    }
+}
+
+impl Error {
+    /// Returns whether the peer lacks the route for content, file names, published names, removed
+    /// pins, quotas or tokens, as a Go peer does.
+    pub fn is_missing_route(&self) -> bool {
+        self.code == 404 && self.message.ends_with(MISSING_ROUTE_ADVICE)
+    }
 }
 
 fn decode<T: DeserializeOwned>(document: &[u8], status: StatusCode) -> Result<T> {
@@ -688,5 +739,35 @@ impl Documents {
             _ => return Ok(()),
         };
         Err(Error { code: 500, message })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_routers_response_to_an_extension_is_explained() {
+        let error = |code: u16, message: &str| Error {
+            code,
+            message: message.to_owned(),
+        };
+
+        for (code, message) in [(404, "not found"), (404, "404 page not found\n"), (405, "")] {
+            let refusal = error(code, message);
+            let explained = explain_missing_route(refusal.clone(), "/removed?files=true");
+            assert!(explained.is_missing_route(), "{refusal:?}");
+            assert!(explained.message.contains("removed pins"), "{explained}");
+
+            assert_eq!(explain_missing_route(refusal.clone(), "/pins"), refusal);
+        }
+
+        for refusal in [
+            error(404, "no removed pin has this CID"),
+            error(500, "not found"),
+        ] {
+            assert!(!refusal.is_missing_route());
+            assert_eq!(explain_missing_route(refusal.clone(), "/removed"), refusal);
+        }
     }
 }

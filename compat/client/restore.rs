@@ -13,13 +13,9 @@ use super::request::{Payload, no_document};
 use super::{RestClient, Result};
 
 impl RestClient {
-    /// Returns what the cluster knows about its archives (`GET /archive`), or `None` for a Go peer
-    /// or an older peer.
-    pub async fn archive_state(&self) -> Result<Option<ArchiveState>> {
-        match self.document(Method::GET, "/archive").await {
-            Err(error) if matches!(error.code, 404 | 405) => Ok(None),
-            state => state.map(Some),
-        }
+    /// Returns what the cluster knows about its archives (`GET /archive`).
+    pub async fn archive_state(&self) -> Result<ArchiveState> {
+        self.document(Method::GET, "/archive").await
     }
 
     /// See [`ArchiveApi::record_run`](api::ArchiveApi::record_run) (`PUT /archive/runs/{run}`).
@@ -37,7 +33,7 @@ impl RestClient {
     }
 
     /// Tells the cluster that the content of a restored pin was stored once, but is incomplete
-    /// (`POST /restore?lost=true`). An older peer ignores that.
+    /// (`POST /restore?lost=true`).
     pub async fn restore_as_lost(&self, pin: &Pin) -> Result<Pin> {
         self.post_archived("/restore?lost=true", pin, stream::empty().boxed())
             .await

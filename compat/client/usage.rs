@@ -5,21 +5,16 @@ use cluster_types::go::time::Duration;
 use cluster_types::{CreatedToken, GcReport, NO_QUOTA, OWN_SCOPE, QuotaChange, SpaceUsage};
 use http::Method;
 
-use super::{Error, RestClient, Result};
-
-/// The error message for a peer that lacks these routes.
-const UNSUPPORTED: &str = "this peer knows no quotas, and cannot tell what takes the space; \
-    contact a peer that runs a recent release of ipfs-cluster-rs";
+use super::{RestClient, Result};
 
 impl RestClient {
     /// Returns what takes the space of the cluster (`GET /space`). A guest gets only her own usage.
     pub async fn space_usage(&self) -> Result<SpaceUsage> {
-        let usage = self.document(Method::GET, "/space").await;
-        usage.map_err(|error| error.for_unknown_route(UNSUPPORTED))
+        self.document(Method::GET, "/space").await
     }
 
-    /// Like [`Self::collect_garbage`], with the bytes that each peer has freed. Go peers and earlier
-    /// releases do not report them.
+    /// Like [`Self::collect_garbage`], with the bytes that each peer has freed. Go peers do not
+    /// report them.
     pub async fn empty_trash(&self, local: bool) -> Result<GcReport> {
         self.document(Method::POST, &format!("/ipfs/gc?local={local}&freed=true"))
             .await
@@ -44,15 +39,7 @@ impl RestClient {
     pub async fn set_quota(&self, name: &str, quota_bytes: Option<u64>) -> Result<QuotaChange> {
         let quota = quota_text(quota_bytes);
         let target = format!("/tokens/{}/quota?quota={quota}", escape(name));
-        let change = self.document(Method::PUT, &target).await;
-        change.map_err(|error| error.for_unknown_route(UNSUPPORTED))
-    }
-}
-
-impl Error {
-    /// Returns whether the request failed because the peer knows neither quotas nor `/space`.
-    pub fn is_usage_unsupported(&self) -> bool {
-        self.message == UNSUPPORTED
+        self.document(Method::PUT, &target).await
     }
 }
 

@@ -12,7 +12,6 @@ use cluster_http::mux;
 use cluster_http::range::{self, ByteRange};
 use cluster_http::relay::{STREAM_END, prefers};
 use cluster_http::respond::{self, Body, Lines, Response};
-use cluster_types::api::phrases::UNKNOWN_FORMAT;
 use cluster_types::go::quote::quote;
 use cluster_types::{ContentEntry, ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -97,7 +96,7 @@ async fn answer(call: Call) -> Answer {
         "raw" => (ContentFormat::Raw, BINARY, ".bin"),
         other => {
             let message = format!(
-                "{UNKNOWN_FORMAT} stat, ls, tar, zip, car, tree or raw, not {}",
+                "the format must be stat, ls, tar, zip, car, tree or raw, not {}",
                 quote(other)
             );
             return Err(Failure::bad_request(message));

@@ -775,6 +775,7 @@ async fn remove_paths(
         globals: Default::default(),
         flags: run.flags.clone(),
         args: paths,
+        kinds: run.kinds,
     };
     let names = host.cache.snapshot().names;
     confirmer

@@ -46,7 +46,7 @@ pub(crate) fn peer_time(header: &Header) -> Option<Timestamp> {
     header.created_at.parse().ok()
 }
 
-/// Returns the peer's current time. Peers of every release state it in the first line of a backup.
+/// Returns the peer's current time. A peer states it in the first line of a backup.
 pub(crate) async fn peer_now(source: &impl Source) -> Result<Timestamp> {
     let line = source.pinset().try_next().await?;
     let header = line.and_then(|line| serde_json::from_slice::<Header>(line.as_bytes()).ok());

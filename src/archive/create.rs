@@ -167,22 +167,18 @@ async fn pass(
     // backup lacks.
     let state = source.state().await?;
     let asked_at = jiff::Timestamp::now();
-    let mut backup = read_pinset(source).await?;
+    let backup = read_pinset(source).await?;
     if let Some(peer_time) = clock::peer_time(&backup.header) {
         clock::warn_of_skew(progress, asked_at, peer_time);
     }
 
-    if state.is_none() && backup.header.warning.is_empty() && !source.has_majority().await? {
-        backup.header.warning =
-            "the peer reaches no majority of the members, so it may lack pins".into();
-    }
     for warning in [&backup.header.warning, &backup.header.note] {
         if !warning.is_empty() {
             progress.warn(warning);
         }
     }
 
-    let place = lines.place(context, state.as_ref(), &backup).await?;
+    let place = lines.place(context, &state, &backup).await?;
     if backup.n_pins == 0 && !options.allows_empty && !newest.is_empty() {
         refuse_after_pins(archive, &lines, place.parent.as_ref().unwrap_or(&newest)).await?;
     }
@@ -199,11 +195,7 @@ async fn pass(
         .await?;
     let earlier_settings = earlier.and_then(|header| header.settings);
 
-    let mut never_stored: HashSet<Cid> = state
-        .iter()
-        .flat_map(|state| &state.never_stored)
-        .copied()
-        .collect();
+    let mut never_stored: HashSet<Cid> = state.never_stored.iter().copied().collect();
     let file_names = read_file_names(source).await?;
 
     progress.begin("Archiving pins", backup.n_pins);
@@ -255,12 +247,11 @@ async fn pass(
 
     // The record comes first, so that the cluster knows its run even if this process is killed
     // after the commit.
-    let recorded = state.is_some() && record(source, progress, &run.id, false).await;
+    let recorded = record(source, progress, &run.id, false).await;
     let mut header = backup.header;
     header.recorded = recorded;
     header.includes = place.includes;
-    header.settings = state.map(|state| state.settings);
-    settings::inherit_privacy(&mut header.settings, earlier_settings.as_ref());
+    header.settings = Some(settings::inherit_privacy(state.settings, earlier_settings));
     let text = Manifest::encode(header, run.clone(), &pins)?;
     commit(archive, lock, &catalog, &run.id, &text).await?;
 
@@ -393,10 +384,7 @@ async fn take_arrived(
     }
 
     let state = source.state().await?;
-    let still_reported: HashSet<Cid> = state
-        .into_iter()
-        .flat_map(|state| state.never_stored)
-        .collect();
+    let still_reported: HashSet<Cid> = state.never_stored.into_iter().collect();
     Ok(never_stored
         .extract_if(|cid| !still_reported.contains(cid))
         .collect())

@@ -170,18 +170,18 @@ impl Lines {
     }
 
     /// Chooses the line for a run with the pins of `backup`. `state` must have been read before
-    /// them, and is `None` if the peer keeps no record of runs.
+    /// them.
     pub(crate) async fn place(
         &self,
         context: &Context<'_>,
-        state: Option<&ArchiveState>,
+        state: &ArchiveState,
         backup: &Manifest,
     ) -> Result<Place> {
         let mut made = Vec::new();
         let mut restored = Vec::new();
         let mut pinset = None;
         for id in self.last_runs().into_iter().rev() {
-            if state.is_some_and(|state| state.runs.contains(id)) {
+            if state.runs.contains(id) {
                 made.push(id.clone());
                 continue;
             }
@@ -226,18 +226,14 @@ impl Lines {
 
     /// Names a new line. Concurrent runs of one cluster cannot see each other, so they derive the
     /// same name from the cluster and the archive. Without a confirmed pinset, the name is random.
-    fn new_line(&self, state: Option<&ArchiveState>, backup: &Header) -> String {
-        let Some(ArchiveState {
-            cluster_created_at: Some(created_at),
-            members,
-            ..
-        }) = state.filter(|_| backup.warning.is_empty())
-        else {
+    fn new_line(&self, state: &ArchiveState, backup: &Header) -> String {
+        let is_confirmed = backup.warning.is_empty();
+        let Some(created_at) = state.cluster_created_at.filter(|_| is_confirmed) else {
             return format!("{:08x}", rand::random::<u32>());
         };
 
         let mut hash = Sha256::new_with_prefix(created_at.unix_nanos().to_be_bytes());
-        for id in BTreeSet::from_iter(members)
+        for id in BTreeSet::from_iter(&state.members)
             .into_iter()
             .chain(self.last_runs())
         {
@@ -249,18 +245,15 @@ impl Lines {
     }
 }
 
-/// Returns whether this cluster has made a run that it could not record, as with an older release or
-/// a read-only token. A peer that has lost its state may still have the same identity, so some
-/// state must also be older than the run. Only a confirmed pinset stands for that of another member.
-fn has_made_unrecorded(state: Option<&ArchiveState>, run: &Header, now: &Header) -> bool {
+/// Returns whether this cluster has made a run that it could not record, as with a read-only token.
+/// A peer that has lost its state may still have the same identity, so some state must also be
+/// older than the run. Only a confirmed pinset stands for that of another member.
+fn has_made_unrecorded(state: &ArchiveState, run: &Header, now: &Header) -> bool {
     let made_at = Time::parse_rfc3339(&run.created_at).ok();
     let is_older = |created_at: Option<Time>| created_at.is_some_and(|at| Some(at) <= made_at);
 
-    let is_same_peer =
-        run.peer == now.peer && state.is_none_or(|state| is_older(state.state_created_at));
-    let is_same_cluster = state.is_some_and(|state| {
-        state.members.contains(&run.peer) && is_older(state.cluster_created_at)
-    });
+    let is_same_peer = run.peer == now.peer && is_older(state.state_created_at);
+    let is_same_cluster = state.members.contains(&run.peer) && is_older(state.cluster_created_at);
     !run.recorded && (is_same_peer || is_same_cluster && now.warning.is_empty())
 }
 

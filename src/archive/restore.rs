@@ -148,13 +148,10 @@ async fn run(
     let header = &manifest.header;
 
     let state = target.state().await?;
-    let is_recorded = state
-        .as_ref()
-        .is_some_and(|state| state.runs.contains(&header.run.id));
-    let own = state.map(|state| state.settings);
+    let is_recorded = state.runs.contains(&header.run.id);
     if !options.allows_public {
-        let [old, new] = [&header.settings, &own].map(|settings| settings.as_ref()?.private);
-        settings::check_privacy(old, new)?;
+        let was_private = header.settings.as_ref().and_then(|old| old.private);
+        settings::check_privacy(was_private, state.settings.private)?;
     }
 
     let catalog = load(context, Purpose::Read).await?;
@@ -206,12 +203,12 @@ async fn run(
                  than it does; \"archive prune\" keeps its line until you drop it",
                 restored.run
             ));
-        } else if restored.failed_pins == 0 && !restored.unconfirmed && own.is_some() {
+        } else if restored.failed_pins == 0 && !restored.unconfirmed {
             record(target, progress, &restored.run, false).await;
         }
     }
 
-    restored.lacking = settings::lacking(header.settings.clone(), own, progress);
+    restored.lacking = settings::lacking(header.settings.clone(), state.settings, progress);
     Ok(restored)
 }
 

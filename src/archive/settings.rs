@@ -29,23 +29,19 @@ pub(crate) fn check_privacy(old: Option<bool>, new: Option<bool>) -> Result<()> 
 /// Marks a run as private if the `earlier` one was. It can have content from that run, which its
 /// own cluster has never stored or published.
 pub(crate) fn inherit_privacy(
-    own: &mut Option<ClusterSettings>,
-    earlier: Option<&ClusterSettings>,
-) {
-    if earlier.and_then(|settings| settings.private) != Some(true) {
-        return;
+    mut own: ClusterSettings,
+    earlier: Option<ClusterSettings>,
+) -> ClusterSettings {
+    if earlier.and_then(|settings| settings.private) == Some(true) {
+        own.private = Some(true);
     }
-
-    let is_unknown = own.is_none();
-    let own = own.get_or_insert_default();
-    own.partial |= is_unknown;
-    own.private = Some(true);
+    own
 }
 
 /// Returns the names that only the old cluster had, by their kind.
 pub(crate) fn lacking(
     old: Option<ClusterSettings>,
-    new: Option<ClusterSettings>,
+    mut new: ClusterSettings,
     progress: &dyn Progress,
 ) -> BTreeMap<&'static str, Vec<String>> {
     if old.as_ref().is_none_or(|old| old.partial) {
@@ -56,7 +52,6 @@ pub(crate) fn lacking(
     }
 
     let mut old = old.unwrap_or_default();
-    let mut new = new.unwrap_or_default();
     let lists = old.lists().into_iter().zip(new.lists());
     let lacking = lists
         .map(|((kind, old), (_, new))| (kind, old.difference(new).cloned().collect::<Vec<_>>()));

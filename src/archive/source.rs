@@ -9,8 +9,8 @@ use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::{Error, Progress, Result};
 
-pub(crate) const UNSUPPORTED: &str = "this peer runs the Go implementation or an older release; \
-    contact a peer with this release of ipfs-cluster-rs";
+pub(crate) const UNSUPPORTED: &str =
+    "this peer runs the Go implementation; contact a peer that runs ipfs-cluster-rs";
 
 /// The cluster that is archived.
 pub(crate) trait Source {
@@ -22,14 +22,10 @@ pub(crate) trait Source {
     async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>>;
     /// Fails if the peer serves no request at all.
     async fn probe(&self) -> Result<()>;
-    /// Returns what the cluster knows about its archives, or `None` if the peer is too old to keep
-    /// a record.
-    async fn state(&self) -> Result<Option<ArchiveState>>;
+    /// Returns what the cluster knows about its archives.
+    async fn state(&self) -> Result<ArchiveState>;
     /// Adds a run to that record.
     async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()>;
-    /// Returns whether a majority of the members is online, which an older CRDT peer does not check
-    /// for its backups.
-    async fn has_majority(&self) -> Result<bool>;
 }
 
 pub(crate) fn cluster_error(error: client::Error) -> Error {
@@ -60,18 +56,12 @@ impl Source for RestClient {
         Self::version(self).await.map(drop).map_err(cluster_error)
     }
 
-    async fn state(&self) -> Result<Option<ArchiveState>> {
+    async fn state(&self) -> Result<ArchiveState> {
         self.archive_state().await.map_err(cluster_error)
     }
 
     async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()> {
         self.record_archive_run(id, is_good).await
-    }
-
-    async fn has_majority(&self) -> Result<bool> {
-        let (summary, offline) =
-            futures::try_join!(self.summary(), self.missing_peers()).map_err(cluster_error)?;
-        Ok(summary.consensus != "crdt" || summary.members > offline.len() as u64)
     }
 }
 

@@ -63,8 +63,9 @@ struct World {
     dir: std::rc::Rc<tempfile::TempDir>,
     /// The storage, unless it is the directory.
     bucket: Option<Bucket>,
-    /// `None` for a peer of an earlier release.
-    state: RefCell<Option<ArchiveState>>,
+    state: RefCell<ArchiveState>,
+    /// Whether the token may not record runs.
+    is_read_only: Cell<bool>,
     /// The number of the peer that responds. A successor has peer 0 again, as if the identities
     /// were kept.
     peer: Cell<usize>,
@@ -124,7 +125,8 @@ impl World {
         Self {
             dir,
             bucket,
-            state: RefCell::new(Some(ArchiveState::default())),
+            state: RefCell::default(),
+            is_read_only: Cell::default(),
             peer: Cell::default(),
             clock_lag: Cell::default(),
             warning: RefCell::default(),

@@ -8,7 +8,7 @@
 
 use super::declare::accepting_empty;
 use super::exit::Failure;
-use super::table::{App, Command, Flag, Kind, Run};
+use super::table::{App, Argument, Command, Flag, Kind, Run};
 use super::{help, man};
 
 /// A wildcard that matches any word in a sequence of command and subcommand names.
@@ -18,7 +18,7 @@ const ANY: &str = "*";
 const VALUES: &str = "values";
 
 /// The shells for which completion scripts can be generated.
-pub(crate) const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
+const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
 /// Returns the declarations of the `completion` and `man` commands.
 pub fn commands() -> [Command; 2] {
@@ -31,11 +31,12 @@ pub fn commands() -> [Command; 2] {
     };
     [
         // The line of `completion values` may be empty.
-        accepting_empty(command(
-            "completion",
-            "bash|zsh|fish",
-            "Print a completion script for a shell",
-            "
+        accepting_empty(
+            command(
+                "completion",
+                "bash|zsh|fish",
+                "Print a completion script for a shell",
+                "
 Run the line for your shell. To keep the completion in new sessions, add the line
 to ~/.bashrc, ~/.zshrc or config.fish.
 
@@ -43,7 +44,9 @@ $ source <(PROGRAM completion bash)
 $ source <(PROGRAM completion zsh)
 $ PROGRAM completion fish | source
 ",
-        )),
+            )
+            .taking(&[Argument::Word(&SHELLS)]),
+        ),
         command(
             "man",
             " ",

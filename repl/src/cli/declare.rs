@@ -47,6 +47,8 @@ pub struct Command {
     /// Synopsis of the positional arguments. If it is empty, the help page shows `[arguments...]`.
     /// It also declares [how many the command takes](super::arity).
     pub args_usage: &'static str,
+    /// The kinds of the positional arguments. The last one also applies to all further arguments.
+    pub kinds: &'static [Argument],
     /// Long description for the help page. It starts and ends with a newline.
     pub description: &'static str,
     /// The flags of the command.
@@ -57,6 +59,62 @@ pub struct Command {
     pub hidden: bool,
     /// Whether the parser lets an empty positional argument pass.
     pub accepts_empty: bool,
+}
+
+impl Command {
+    /// Declares the kinds of the positional arguments.
+    pub(crate) fn taking(self, kinds: &'static [Argument]) -> Self {
+        Self { kinds, ..self }
+    }
+}
+
+/// What a positional argument stands for. Name lookup, completion and the expansion of local paths
+/// follow from it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Argument {
+    /// A pin, by its CID or by any of its names.
+    Pin,
+    /// A pin that the command removes, or an IPFS path.
+    Unpinned,
+    /// A CID that need not be pinned, or an IPFS path. Names are not looked up.
+    Cid,
+    /// A CID or a name, with an optional path inside the content.
+    Content,
+    /// A path in a folder if it is the last argument, and otherwise paths on this machine.
+    Target,
+    /// A removed pin, by its CID or by any of its names.
+    Removed,
+    /// A published name.
+    Published,
+    /// The name of a token.
+    Token,
+    /// A peer, by its ID or its name.
+    Peer,
+    /// A peer, for which completion inserts the name.
+    PeerName,
+    /// One path on this machine.
+    Local,
+    /// Any number of paths on this machine.
+    Locals,
+    /// One of these words.
+    Word(&'static [&'static str]),
+    /// A connection of the shell.
+    Connection,
+    /// A word of the query of `pins`.
+    Condition,
+    /// A word of another command.
+    Command,
+    /// Text that only the user knows.
+    Text,
+}
+
+impl Argument {
+    pub(crate) const SWITCH: Self = Self::Word(&["on", "off"]);
+
+    /// Returns the kind of the argument at index `n`, or `None` if there are no `kinds`.
+    pub(crate) fn at(kinds: &[Self], n: usize) -> Option<Self> {
+        kinds.get(n).or(kinds.last()).copied()
+    }
 }
 
 /// The declaration of a command-line flag.
@@ -85,6 +143,10 @@ pub enum Kind {
     String(String),
     /// An integer, which may have one of Go's base prefixes such as `0x`.
     Int(i64),
+    /// A number of bytes, with or without a unit.
+    Size(i64),
+    /// A number of seconds, for which a duration can also be given.
+    Seconds(i64),
     /// A duration, such as `1h30m` or `30d`.
     Duration(Duration),
     /// A list of strings, with one element for each occurrence of the flag.
@@ -112,34 +174,23 @@ impl Flag {
         Self::new(names, usage, Kind::Duration(default))
     }
 
-    /// Declares a flag that takes a number of bytes, with or without a unit. Its name must end in
-    /// `size` or `bytes`.
+    /// Declares a flag that takes a number of bytes, with a default value.
     pub fn size(names: &'static str, usage: &'static str, default: u64) -> Self {
-        let flag = Self::int(names, usage, i64::try_from(default).unwrap_or(i64::MAX));
-        debug_assert!(flag.is_size(), "{names} is not the name of a size flag");
-        flag
+        let default = i64::try_from(default).unwrap_or(i64::MAX);
+        Self::new(names, usage, Kind::Size(default))
     }
 
-    /// Returns whether the flag takes a number of bytes. [`Kind`] is released, so it has no variant
-    /// for that.
-    pub(super) fn is_size(&self) -> bool {
-        matches!(self.kind, Kind::Int(_))
-            && ["size", "bytes"]
-                .iter()
-                .any(|end| self.name().ends_with(end))
-    }
-
-    /// Returns whether the flag takes a number of seconds, for which a duration can also be given.
-    pub(super) fn is_seconds(&self) -> bool {
-        matches!(self.kind, Kind::Int(_)) && self.name() == "timeout"
+    /// Declares a flag that takes a number of seconds, with a default value.
+    pub fn seconds(names: &'static str, usage: &'static str, default: i64) -> Self {
+        Self::new(names, usage, Kind::Seconds(default))
     }
 
     /// Describes the values that the flag takes.
     pub(super) fn expected(&self) -> &'static str {
         match self.kind {
             Kind::Bool => "true or false",
-            Kind::Int(_) if self.is_size() => "a size such as 4096, 50GB or 1.5GiB",
-            Kind::Int(_) if self.is_seconds() => "a number of seconds, or a duration such as 5m",
+            Kind::Size(_) => "a size such as 4096, 50GB or 1.5GiB",
+            Kind::Seconds(_) => "a number of seconds, or a duration such as 5m",
             Kind::Int(_) => "a whole number",
             Kind::Duration(_) => "a duration with a unit, such as 90s, 12h or 30d",
             Kind::String(_) | Kind::List => "text",

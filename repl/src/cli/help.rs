@@ -245,7 +245,9 @@ fn option(flag: &Flag) -> (String, String) {
         Kind::Bool | Kind::List => String::new(),
         Kind::String(text) if text.is_empty() => String::new(),
         Kind::String(text) => format!(" (default: {text:?})"),
-        Kind::Int(number) => format!(" (default: {number})"),
+        Kind::Int(number) | Kind::Size(number) | Kind::Seconds(number) => {
+            format!(" (default: {number})")
+        }
         Kind::Duration(span) => format!(" (default: {span})"),
     };
     let env = flag

@@ -10,13 +10,14 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
-pub use super::declare::{App, Command, Flag, Kind};
+pub use super::declare::{App, Argument, Command, Flag, Kind};
 use super::habits::{hints, spelling};
 pub use super::values::Values;
 use super::{arity, empty, help};
 
 /// The result of parsing a command line.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a program has one such value")]
 pub enum Parsed {
     /// The program should print a message and exit.
     Done(Done),
@@ -46,7 +47,7 @@ impl Done {
 }
 
 /// A parsed command with its flags and arguments.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Run {
     /// The command name followed by any subcommand names, for example `["pin", "add"]`.
     pub path: Vec<&'static str>,
@@ -56,6 +57,8 @@ pub struct Run {
     pub flags: Values,
     /// The positional arguments.
     pub args: Vec<OsString>,
+    /// The command's [`Command::kinds`].
+    pub kinds: &'static [Argument],
 }
 
 /// The reason why flag parsing stopped early.
@@ -310,6 +313,7 @@ impl App {
                     globals,
                     flags,
                     args,
+                    kinds: command.kinds,
                 });
             }
 
@@ -519,7 +523,7 @@ mod tests {
                         Flag::duration("wait-timeout, wt", "how long", Duration::ZERO),
                         Flag::list("metadata", "key=value"),
                         Flag::size("max-bytes", "how much", 0),
-                        Flag::int("timeout", "how many seconds", 0),
+                        Flag::seconds("timeout", "how many seconds", 0),
                     ],
                     ..Command::default()
                 },

@@ -46,7 +46,9 @@ impl Values {
             let value = match &flag.kind {
                 Kind::Bool => Value::Bool(false),
                 Kind::String(default) => Value::String(default.clone()),
-                Kind::Int(default) => Value::Int(*default),
+                Kind::Int(default) | Kind::Size(default) | Kind::Seconds(default) => {
+                    Value::Int(*default)
+                }
                 Kind::Duration(default) => Value::Duration(*default, String::new()),
                 Kind::List => Value::List(Vec::new()),
             };
@@ -185,10 +187,12 @@ impl Values {
                 format!("invalid boolean value {text:?} for -{typed}: parse error")
             })?),
             Kind::String(_) => Value::String(text.to_owned()),
-            Kind::Int(_) => Value::Int(integer(flag, text).map_err(|reason| match reason {
-                NumberError::Syntax => invalid("parse error"),
-                NumberError::Range => invalid("value out of range"),
-            })?),
+            Kind::Int(_) | Kind::Size(_) | Kind::Seconds(_) => {
+                Value::Int(integer(&flag.kind, text).map_err(|reason| match reason {
+                    NumberError::Syntax => invalid("parse error"),
+                    NumberError::Range => invalid("value out of range"),
+                })?)
+            }
             Kind::Duration(_) => {
                 let span = parse_duration(text).map_err(|_| invalid("parse error"))?;
                 Value::Duration(span, text.to_owned())
@@ -212,10 +216,10 @@ impl Values {
 }
 
 /// Parses the value of an integer flag. Go's syntax comes first, so `0x1b` is 27 and `010` is 8.
-fn integer(flag: &Flag, text: &str) -> Result<i64, NumberError> {
-    match parse_integer(text, true) {
-        Ok(..0) if flag.is_size() => Err(NumberError::Range),
-        Err(NumberError::Syntax) if flag.is_size() && text.ends_with(char::is_alphabetic) => {
+fn integer(kind: &Kind, text: &str) -> Result<i64, NumberError> {
+    match (kind, parse_integer(text, true)) {
+        (Kind::Size(_), Ok(..0)) => Err(NumberError::Range),
+        (Kind::Size(_), Err(NumberError::Syntax)) if text.ends_with(char::is_alphabetic) => {
             let bytes = parse_size(text).map_err(|_| NumberError::Syntax)?;
             // Zero often means "no limit", so a fraction of a byte must not become zero.
             let is_fraction = bytes == 0 && text.contains(|c: char| ('1'..='9').contains(&c));
@@ -224,7 +228,7 @@ fn integer(flag: &Flag, text: &str) -> Result<i64, NumberError> {
             }
             i64::try_from(bytes).map_err(|_| NumberError::Range)
         }
-        Err(NumberError::Syntax) if flag.is_seconds() => {
+        (Kind::Seconds(_), Err(NumberError::Syntax)) => {
             let nanos = parse_duration(text).map_err(|_| NumberError::Syntax)?.0;
             if nanos < 0 {
                 Err(NumberError::Range)
@@ -232,7 +236,7 @@ fn integer(flag: &Flag, text: &str) -> Result<i64, NumberError> {
                 Ok(nanos.saturating_add(999_999_999) / 1_000_000_000)
             }
         }
-        other => other,
+        (_, other) => other,
     }
 }
 

@@ -7,7 +7,7 @@ use crate::cli::arity::Surplus;
 use crate::cli::ctl::folders::{remove, search};
 use crate::cli::declare::command;
 use crate::cli::habits::hints;
-use crate::cli::table::{App, Command, Flag, Run, Stop, Values, nearest, parse_flags};
+use crate::cli::table::{App, Argument, Command, Flag, Run, Stop, Values, nearest, parse_flags};
 use crate::cli::{ctl, empty};
 use crate::render::view::excerpt;
 use crate::shell::parse::Word;
@@ -128,14 +128,14 @@ that status. With --until TEXT, it ends when the output contains the text.
                 Flag::string("until", "the status or text to wait for", ""),
                 Flag::string("timeout", "maximum time to wait for --until", ""),
             ],
-        ),
+        ).taking(&[Argument::Command]),
         command(
             "pins",
             "[where CONDITION...] [sort FIELD [desc]] [limit N]",
             "List or search the pinset",
             WHERE,
             vec![],
-        ),
+        ).taking(&[Argument::Condition]),
         command(
             "errors",
             "[retry [N]]",
@@ -143,28 +143,28 @@ that status. With --until TEXT, it ends when the output contains the text.
             "\nFailed pins are grouped by cause. \"errors retry 2\" retries the pins of group 2, \
              and\n\"errors retry\" retries all of them.\n",
             vec![],
-        ),
+        ).taking(&[Argument::Word(&["retry"]), Argument::Text]),
         command(
             "repin",
             "CID...",
             "Reallocate the replicas that are on offline peers",
             "\nThe pin keeps its name, date, replication factors, expiry and metadata.\n",
             vec![],
-        ),
+        ).taking(&[Argument::Pin]),
         command(
             "find",
             "TEXT...",
             "Search pins by part of their name, metadata or CID",
             "",
             search::flags(),
-        ),
+        ).taking(&[Argument::Cid]),
         command(
             "cd",
             "[PATH]",
             "Change into a folder or a stored directory",
             "\nStored paths then start there, unless they begin with a slash or a CID.\n",
             vec![],
-        ),
+        ).taking(&[Argument::Content]),
         command("pwd", " ", "Show the current directory", "", vec![]),
         command(
             "diff",
@@ -175,7 +175,7 @@ Compares the status of every pin that is allocated to both peers. If you give on
 peer, it is compared with the contacted peer. Give peers by name or ID.
 ",
             vec![],
-        ),
+        ).taking(&[Argument::PeerName]),
         command(
             "connect",
             "ADDRESS [as NAME]",
@@ -190,14 +190,14 @@ in https://user:password@peer:9094, or with --token-file.
                 "`FILE` that holds the token for this address",
                 "",
             )],
-        ),
+        ).taking(&[Argument::Text]),
         command(
             "use",
             "NAME",
             "Switch to a peer that is connected",
             "",
             vec![],
-        ),
+        ).taking(&[Argument::Connection]),
         command(
             "hosts",
             " ",
@@ -211,21 +211,21 @@ in https://user:password@peer:9094, or with --token-file.
             "Show or set the output format",
             FORMATS,
             vec![],
-        ),
+        ).taking(&[Argument::Word(&["table", "json", "csv", "ctl"])]),
         command(
             "timing",
             "[on|off]",
             "Show how long commands take",
             "",
             vec![],
-        ),
+        ).taking(&[Argument::SWITCH]),
         command(
             "absolute",
             "[on|off]",
             "Show dates instead of relative times",
             "",
             vec![],
-        ),
+        ).taking(&[Argument::SWITCH]),
         command(
             "pager",
             "[on|off]",
@@ -233,30 +233,30 @@ in https://user:password@peer:9094, or with --token-file.
             "\nSpace shows the next page, Enter the next line, b the previous page, and a the \
              rest.\nAny other key stops.\n",
             vec![],
-        ),
+        ).taking(&[Argument::SWITCH]),
         command(
             "set",
             "[NAME VALUE]",
             "Set the variable $NAME, or list all variables",
             "\n$_ is the last CID that was printed. A command that fails or is stopped unsets it.\n",
             vec![],
-        ),
+        ).taking(&[Argument::Text]),
         command(
             "source",
             "FILE [ARGUMENT]...",
             "Run the commands of a file",
             "",
             vec![],
-        ),
+        ).taking(&[Argument::Local, Argument::Text]),
         command(
             "history",
             "[TEXT...]",
             "List the lines that you typed",
             "",
             vec![],
-        ),
+        ).taking(&[Argument::Text]),
         command("clear", " ", "Clear the screen", "", vec![]),
-        command("help", "[COMMAND]", "Show all commands, or one", "", vec![]),
+        command("help", "[COMMAND]", "Show all commands, or one", "", vec![]).taking(&[Argument::Command]),
         command(
             "exit",
             " ",
@@ -420,6 +420,7 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
             globals: Values::default(),
             flags,
             args,
+            kinds: command.kinds,
         }))),
         Err(Stop::Empty(reason)) => Err(reason),
         Err(Stop::Help) if is_rm => Ok(help_on(&["rm"])),
@@ -664,7 +665,7 @@ mod tests {
             );
         }
         for (path, command) in leaves(&ctl).into_iter().chain(in_shell) {
-            let has_kinds = !ctl::lookup::arguments::kinds(&path).is_empty();
+            let has_kinds = !command.kinds.is_empty();
             assert_eq!(has_kinds, !command.args_usage.trim().is_empty(), "{path:?}");
         }
     }

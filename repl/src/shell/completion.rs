@@ -5,13 +5,13 @@ use std::path::Path;
 use cluster_types::TrackerStatus;
 use cluster_types::text::is_control;
 
-use crate::cli::ctl::lookup::arguments::{self, Argument, LOCAL_FLAGS};
-use crate::cli::table::{App, Command, Flag, Kind};
+use crate::cli::table::{App, Argument, Command, Flag, Kind};
 use crate::escape::quote;
 use crate::render::view::truncate_middle;
 use crate::shell::cache::CacheSnapshot;
 use crate::shell::catalog;
 use crate::shell::filter::FIELDS;
+use crate::shell::local_paths::LOCAL_FLAGS;
 use crate::shell::local_paths::with_home;
 use crate::shell::parse::{Word, unquote};
 use crate::shell::pipe::STAGES;
@@ -276,7 +276,7 @@ fn arguments(
         !words[*at].starts_with('-') && flag_awaiting_value(command, &words[..*at]).is_none()
     };
     let n_arguments = (0..words.len()).filter(is_argument).count();
-    let Some(kind) = arguments::kind(path, n_arguments) else {
+    let Some(kind) = Argument::at(command.kinds, n_arguments) else {
         return;
     };
 

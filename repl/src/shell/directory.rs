@@ -5,10 +5,9 @@ use std::ffi::OsStr;
 use cluster_types::{FileKind, parse_cid};
 
 use crate::cli::ctl::folders::search;
-use crate::cli::ctl::lookup::arguments::{self, Argument};
 use crate::cli::ctl::lookup::names;
 use crate::cli::ctl::output::{Failure, Output};
-use crate::cli::table::Run;
+use crate::cli::table::{Argument, Run};
 use crate::render::view::excerpt;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::host::Host;
@@ -78,7 +77,7 @@ impl Directory {
         for (n, arg) in run.args.iter_mut().enumerate() {
             let path = arg.to_string_lossy();
             let last = path.trim_end_matches('/').rsplit('/').next();
-            let is_stored = match arguments::kind(&run.path, n) {
+            let is_stored = match Argument::at(run.kinds, n) {
                 Some(Argument::Content) => true,
                 Some(Argument::Target) => n + 1 == n_args,
                 // As in other shells, `rm ..` must not remove the enclosing directory.

@@ -10,9 +10,9 @@ use cluster_types::{FileKind, FilePin, PinQuery};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 
 use crate::answer::{Answer, Sink, Wants};
-use crate::cli::ctl::lookup::arguments::Argument;
 use crate::cli::ctl::lookup::{labels, names};
 use crate::cli::ctl::output::Output;
+use crate::cli::table::Argument;
 use crate::escape::quote;
 use crate::shell::completion::MAX_SHOWN;
 use crate::shell::directory::Directory;

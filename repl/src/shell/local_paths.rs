@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-use crate::cli::ctl::lookup::arguments::{self, Argument, LOCAL_FLAGS};
-use crate::cli::table::Run;
+use crate::cli::table::{Argument, Run};
 use crate::render::view::excerpt;
 use crate::shell::error::CommandError;
 use crate::shell::parse::Word;
+
+/// The flags whose value is a path on this machine, in any command.
+pub(crate) const LOCAL_FLAGS: [&str; 3] = ["file", "output", "token-file"];
 
 /// An unquoted `*` in a [`Word`].
 const STAR: (char, bool) = ('*', false);
@@ -34,7 +36,7 @@ pub(crate) fn expand(run: &Run, words: &[Word]) -> Result<Run, CommandError> {
     for (n, arg) in run.args.iter().enumerate() {
         let text = arg.to_string_lossy();
         let word = rest.find(|word| word.to_string() == text);
-        let kind = match arguments::kind(&run.path, n) {
+        let kind = match Argument::at(run.kinds, n) {
             Some(Argument::Target) if n + 1 < run.args.len() => Some(Argument::Locals),
             kind => kind,
         };
@@ -53,6 +55,7 @@ pub(crate) fn expand(run: &Run, words: &[Word]) -> Result<Run, CommandError> {
         globals: run.globals.clone(),
         flags,
         args,
+        kinds: run.kinds,
     })
 }
 

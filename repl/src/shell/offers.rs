@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use cluster_client::RestClient;
 
-use crate::cli::ctl::lookup::arguments::Argument;
 use crate::cli::ctl::{DialerOf, connect};
 use crate::cli::exit::{self, Failure};
-use crate::cli::table::{App, Flag, Kind};
+use crate::cli::table::{App, Argument, Flag, Kind};
 use crate::shell::cache::{CacheSnapshot, MAX_PINS};
 use crate::shell::completion::{self, Context, typed};
 use crate::shell::directory::Directory;

@@ -40,6 +40,7 @@ pub(crate) async fn resolve_arguments(
         globals: Default::default(),
         flags,
         args,
+        kinds: run.kinds,
     })
 }
 

@@ -86,31 +86,28 @@ impl Source for World {
         Ok(())
     }
 
-    async fn state(&self) -> Result<Option<ArchiveState>> {
+    async fn state(&self) -> Result<ArchiveState> {
         if self.has_refused.get()
             && let Some(blocks) = self.late_blocks.take()
         {
             self.blocks.borrow_mut().extend(blocks);
-            self.state
-                .borrow_mut()
-                .as_mut()
-                .unwrap()
-                .never_stored
-                .clear();
+            self.state.borrow_mut().never_stored.clear();
         }
         Ok(self.state.borrow().clone())
     }
 
     async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()> {
+        if self.is_read_only.get() {
+            return Err(client::Error {
+                code: 403,
+                message: "forbidden".into(),
+            });
+        }
+
         let mut state = self.state.borrow_mut();
-        let state = state.as_mut().unwrap();
         state.runs.insert(id.into());
         state.archived_at = state.archived_at.max(is_good.then(Time::now));
         Ok(())
-    }
-
-    async fn has_majority(&self) -> Result<bool> {
-        Ok(true)
     }
 }
 

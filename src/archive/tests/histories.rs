@@ -308,15 +308,9 @@ impl History {
         survivor.set_pins(&self.world.cids());
         survivor.blocks.replace(self.world.blocks.borrow().clone());
         survivor.state.replace(self.world.state.take());
-        // An earlier release does not tell the age of its state, so it must not reuse the ID of a
-        // lost peer.
+        self.world.is_read_only.set(true);
         self.world.peer.set(self.rng.random_range(1..usize::MAX));
-        survivor
-            .state
-            .borrow_mut()
-            .as_mut()
-            .unwrap()
-            .state_created_at = Some(Time::from_unix(1, 0));
+        survivor.state.borrow_mut().state_created_at = Some(Time::from_unix(1, 0));
         self.change_pins();
         self.create().await;
         self.world = survivor;

@@ -71,7 +71,7 @@ async fn concurrent_first_runs_share_a_line_only_if_they_are_of_one_cluster() {
         for (n, world) in [&one, &other].into_iter().enumerate() {
             world.set_pins(&[world.file(n as u32)]);
             let mut state = world.state.borrow_mut();
-            state.as_mut().unwrap().cluster_created_at = Some(Time::from_unix(created_at[n], 0));
+            state.cluster_created_at = Some(Time::from_unix(created_at[n], 0));
         }
 
         let first = one.create().await.unwrap();
@@ -95,11 +95,11 @@ async fn cluster_that_has_restored_every_pin_by_name_continues_the_line() {
 async fn unrecorded_run_is_continued_only_by_a_peer_whose_state_is_older() {
     for (age, continues) in [(3600, true), (-5, false)] {
         let world = World::new();
-        let mut state = world.state.take().unwrap();
+        world.is_read_only.set(true);
         world.set_pins(&[world.file(0)]);
         let first = world.create().await.unwrap().id;
-        state.state_created_at = Some(Time::from_unix(Time::now().unix() - age, 0));
-        world.state.replace(Some(state));
+        let created_at = Time::from_unix(Time::now().unix() - age, 0);
+        world.state.borrow_mut().state_created_at = Some(created_at);
         world.set_pins(&[world.file(1)]);
         assert_eq!(
             line_of(&world.create().await.unwrap().id) == line_of(&first),
@@ -111,17 +111,12 @@ async fn unrecorded_run_is_continued_only_by_a_peer_whose_state_is_older() {
 #[tokio::test]
 async fn member_that_has_missed_the_pins_of_an_unrecorded_run_begins_a_new_line() {
     let old = World::new();
-    old.state.take();
+    old.is_read_only.set(true);
     old.set_pins(&[old.file(0), old.file(1)]);
     let first = old.create().await.unwrap().id;
     let survivor = old.successor();
     survivor.peer.set(1);
-    survivor
-        .state
-        .borrow_mut()
-        .as_mut()
-        .unwrap()
-        .state_created_at = Some(Time::from_unix(1, 0));
+    survivor.state.borrow_mut().state_created_at = Some(Time::from_unix(1, 0));
     survivor.set_pins(&[survivor.file(0)]);
     for warning in ["no majority", ""] {
         survivor.warning.replace(warning.into());
@@ -144,7 +139,7 @@ async fn member_that_has_missed_the_pins_of_an_unrecorded_run_begins_a_new_line(
 async fn unrecorded_run_is_continued_by_another_member_with_a_confirmed_pinset() {
     for (warning, continues) in [("", true), ("no majority", false)] {
         let first_member = World::new();
-        first_member.state.take();
+        first_member.is_read_only.set(true);
         first_member.set_pins(&[first_member.file(0)]);
         let first = first_member.create().await.unwrap();
 
@@ -153,10 +148,10 @@ async fn unrecorded_run_is_continued_by_another_member_with_a_confirmed_pinset()
         member.warning.replace(warning.into());
         member.set_pins(&[member.file(1)]);
 
-        let mut state = member.state.take().unwrap();
+        let mut state = member.state.take();
         state.members = vec![first_member.peer_id().to_string()];
         state.cluster_created_at = Some(Time::from_unix(1, 0));
-        member.state.replace(Some(state));
+        member.state.replace(state);
 
         let second = member.create().await.unwrap();
         assert_eq!(line_of(&second.id) == line_of(&first.id), continues);
@@ -198,18 +193,12 @@ async fn run_is_not_restored_while_a_pin_expires_earlier_than_in_it() {
 #[tokio::test]
 async fn unconfirmed_run_says_so_and_replaces_no_confirmed_one() {
     let (world, first) = archived().await;
-    let archived_at = world
-        .state
-        .borrow_mut()
-        .as_mut()
-        .unwrap()
-        .archived_at
-        .take();
+    let archived_at = world.state.borrow_mut().archived_at.take();
     world.warning.replace("no majority".into());
     world.set_pins(&world.cids()[..1]);
     let second = world.create().await.unwrap();
     let third = world.create().await.unwrap();
-    assert!(second.unconfirmed && archived_at > world.state.borrow().as_ref().unwrap().archived_at);
+    assert!(second.unconfirmed && archived_at > world.state.borrow().archived_at);
     assert_eq!(
         world.prune(false).await.unwrap().kept_runs,
         [first, third.id]
@@ -273,7 +262,7 @@ async fn pin_that_a_run_has_saved_is_never_excused() {
     }
     world.blocks.take();
     world.pins.borrow_mut().push(Pin::new(raw(b"nowhere").cid));
-    world.state.borrow_mut().as_mut().unwrap().never_stored = world.cids();
+    world.state.borrow_mut().never_stored = world.cids();
     for _ in 0..2 {
         let run = world.create().await.unwrap();
         assert_eq!((run.failed_pins, run.never_stored_pins), (3, 1));
@@ -285,7 +274,7 @@ async fn content_of_unknown_privacy_is_restored_only_into_a_private_cluster() {
     let (world, _) = archived().await;
     for private in [None, Some(false), Some(true)] {
         let new = world.successor();
-        new.state.borrow_mut().as_mut().unwrap().settings.private = private;
+        new.state.borrow_mut().settings.private = private;
         let restored = new.restore_privately().await;
 
         assert_eq!(restored.is_ok(), private == Some(true));
@@ -298,7 +287,7 @@ async fn pin_that_never_arrived_is_counted_and_fails_neither_run_nor_restore() {
     let world = World::new();
     world.set_pins(&[raw(b"nowhere").cid, world.file(0)]);
     // No peer has confirmed the second pin yet, but a daemon has its content.
-    world.state.borrow_mut().as_mut().unwrap().never_stored = world.cids();
+    world.state.borrow_mut().never_stored = world.cids();
     let run = world.create().await.unwrap();
     assert_eq!((run.never_stored_pins, run.is_good()), (1, true));
     let restored = world.successor().restore("latest", &[]).await.unwrap();
@@ -317,7 +306,7 @@ async fn pin_that_arrives_during_a_run_is_saved_or_fails_it() {
     for is_readable in [true, false] {
         let world = World::new();
         world.set_pins(&[world.file(0)]);
-        world.state.borrow_mut().as_mut().unwrap().never_stored = world.cids();
+        world.state.borrow_mut().never_stored = world.cids();
         let mut blocks = world.blocks.take();
         blocks.retain(|_, _| is_readable);
         world.late_blocks.replace(Some(blocks));
@@ -362,7 +351,7 @@ async fn withdrawn_version_never_goes_live() {
 async fn private_content_needs_a_private_cluster_and_what_is_lacking_is_listed() {
     let set = |world: &World, private, tokens: &[&str]| {
         let mut state = world.state.borrow_mut();
-        let settings = &mut state.as_mut().unwrap().settings;
+        let settings = &mut state.settings;
         settings.private = private;
         settings.tokens = tokens.iter().map(|name| (*name).to_owned()).collect();
     };

@@ -180,6 +180,7 @@ fn start(request: Request, env: &dyn Fn(&str) -> Option<String>) -> Result<(), F
         globals: Values::default(),
         flags,
         args,
+        kinds: &[],
     };
     arity::check(&app::cluster(&name), &run, true)?;
 

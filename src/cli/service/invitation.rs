@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 /// The beginning of every token. A change of the format needs a new number.
 pub(super) const PREFIX: &str = "join1_";
 
-/// The JSON begins with this byte if writes wait for a second machine. Older peers refuse unknown
-/// fields, but skip white space.
+/// The JSON begins with this byte if writes wait for a second machine. 0.4.0 needs this byte. It
+/// refuses unknown fields, but skips white space.
 const TWO_MACHINES: u8 = b' ';
 
-/// The JSON begins with this byte if the operator has turned that wait off. Older peers write
-/// neither byte for their default, so the new peer then takes its own.
+/// The JSON begins with this byte if the operator has turned that wait off. 0.4.0 writes neither
+/// byte for its default, so the new peer then takes its own.
 const ONE_MACHINE: u8 = b'\t';
 
 /// Maximum size of an invitation. It leaves space for about 800 trusted peers.
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn invitation_with_the_default_of_an_older_peer_turns_the_wait_on() {
+    fn invitation_with_the_default_of_0_4_0_turns_the_wait_on() {
         let token = Rng(4).invitation().to_token().unwrap();
         let json = URL_SAFE_NO_PAD.decode(&token[PREFIX.len()..]).unwrap();
         let older = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json.trim_ascii()));

@@ -25,8 +25,6 @@ enum Interference {
     None,
     /// It changes a byte in the middle of the response.
     Corrupt,
-    /// It refuses the format, as earlier releases do.
-    OldPeer,
 }
 
 #[derive(Default)]
@@ -103,10 +101,6 @@ async fn respond(mut socket: TcpStream, client: reqwest::Client, traffic: Arc<Mu
     } else {
         Interference::None
     };
-    let target = match interference {
-        Interference::OldPeer => target.replace("format=tree&from=", "format=unknown&other="),
-        _ => target,
-    };
     let response = client
         .get(format!("http://peer{target}"))
         .send()
@@ -158,8 +152,8 @@ async fn tree_is_one_verified_stream_and_so_are_its_leftovers() {
         .to_owned();
     let copy = dir.join("copy");
     let staged = dir.join(format!(".ipfs-get-{root}/content"));
-    let finish = |interference| {
-        let (output, n_requests, n_bytes) = relay.get(dir, &root, interference);
+    let finish = || {
+        let (output, n_requests, n_bytes) = relay.get(dir, &root, Interference::None);
         assert_eq!(stdout(output), "Saved 101 files (4.0 MiB) to copy\n");
         assert!(read_tree(&copy) == read_tree(&dir.join("tree")));
         fs::remove_dir_all(&copy).unwrap();
@@ -172,35 +166,24 @@ async fn tree_is_one_verified_stream_and_so_are_its_leftovers() {
         );
         assert!(!copy.exists());
     };
-    assert_eq!(finish(Interference::None), (2, 4));
-    assert_eq!(
-        finish(Interference::OldPeer),
-        (3 + 10, 4),
-        "only repeated blocks are requested singly"
-    );
+    assert_eq!(finish(), (2, 4));
 
-    for interference in [Interference::None, Interference::OldPeer] {
-        interrupt();
-        fs::write(staged.join("a/foreign"), "")
-            .and_then(|()| fs::write(staged.join("z"), ""))
-            .unwrap();
-        fs::write(staged.join("a/7"), "7 and more").unwrap();
-        assert_eq!(
-            finish(interference).1,
-            1,
-            "intact leftovers are not downloaded again"
-        );
-    }
+    interrupt();
+    fs::write(staged.join("a/foreign"), "").unwrap();
+    fs::write(staged.join("z"), "").unwrap();
+    fs::write(staged.join("a/7"), "7 and more").unwrap();
+    assert_eq!(finish().1, 1, "intact leftovers are not downloaded again");
+
     interrupt();
     let large = fs::File::options()
         .write(true)
         .open(staged.join("large"))
         .unwrap();
     large.write_all_at(&[0; 4096], 2 << 20).unwrap();
-    assert_eq!(finish(Interference::None).1, 2);
+    assert_eq!(finish().1, 2);
     interrupt();
     fs::write(staged.join("a/5"), "6").unwrap();
-    assert_eq!(finish(Interference::None).1, 4);
+    assert_eq!(finish().1, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,7 +14,7 @@ use super::shortcuts;
 use super::upload::publish;
 use crate::cli::complete;
 use crate::cli::declare::{accepting_empty, command, group, hidden};
-use crate::cli::table::{App, Command, Flag};
+use crate::cli::table::{App, Argument, Command, Flag};
 
 /// The ipfs-cluster version that ctl reports.
 const VERSION: &str = "1.1.6";
@@ -86,18 +86,21 @@ pub fn app() -> App {
                 .concat(),
             ),
             status(),
-            accepting_empty(command(
-                "recover",
-                "[CID]",
-                "Recover tracked items in error state",
-                "
+            accepting_empty(
+                command(
+                    "recover",
+                    "[CID]",
+                    "Recover tracked items in error state",
+                    "
 Retries the failed pin or unpin of one CID or, without an argument, of every CID
 that is in error. It then shows their status.
 
 With --local, only the contacted peer retries.
 ",
-                vec![local()],
-            )),
+                    vec![local()],
+                )
+                .taking(&[Argument::Pin]),
+            ),
             command(
                 "version",
                 " ",
@@ -128,7 +131,8 @@ Shows whether the CID is in the pinset, which peers it is allocated to and which
 have it, their attempts and next retries, and the metrics that chose them.
 ",
                 vec![],
-            ),
+            )
+            .taking(&[Argument::Pin]),
             command(
                 "audit",
                 " ",
@@ -173,7 +177,8 @@ which pins the daemon is fetching, and how many blocks it receives per second.
 Give the name or ID of a peer to see only that peer.
 ",
                 vec![],
-            ),
+            )
+            .taking(&[Argument::Peer]),
             group(
                 "orphans",
                 "Manage pins of the IPFS daemons that are not in the pinset",
@@ -204,13 +209,16 @@ Each event has an ID. Use --after to resume where an earlier run ended.
                     Flag::string("after", "resume after the event with this ID", ""),
                 ],
             ),
-            accepting_empty(command(
-                "shell",
-                "[COMMAND]...",
-                "Open an interactive shell with these commands and more",
-                "\nRuns the shell of ipfs-cluster-repl, connected to the same peer.\n",
-                script_flags(),
-            )),
+            accepting_empty(
+                command(
+                    "shell",
+                    "[COMMAND]...",
+                    "Open an interactive shell with these commands and more",
+                    "\nRuns the shell of ipfs-cluster-repl, connected to the same peer.\n",
+                    script_flags(),
+                )
+                .taking(&[Argument::Command]),
+            ),
             // These commands from old ipfs-cluster releases are still accepted, and run the
             // commands that replaced them.
             command(
@@ -219,7 +227,8 @@ Each event has an ID. Use --after to resume where an earlier run ended.
                 "Deprecated: use recover and status",
                 "\nRetries failed pins and then shows the status of one CID or of all.\n",
                 vec![local()],
-            ),
+            )
+            .taking(&[Argument::Pin]),
             group(
                 "member",
                 "Deprecated: use peers",
@@ -283,7 +292,7 @@ fn globals() -> Vec<Flag> {
             "output format encoding [text, json]",
             "text",
         ),
-        Flag::int(
+        Flag::seconds(
             "timeout, t",
             "number of seconds to wait before timing out a request",
             0,
@@ -340,7 +349,8 @@ The other peers should be online, so that all of them learn of the removal.
                 "force",
                 "remove the peer even if it has pinned content that no other peer has",
             )],
-        ),
+        )
+        .taking(&[Argument::Peer]),
         command(
             "admit",
             "<peer>...",
@@ -353,7 +363,8 @@ A Raft peer must also be started with an invitation.
 Peers can be given by name or ID.
 ",
             vec![],
-        ),
+        )
+        .taking(&[Argument::Text]),
     ]
 }
 
@@ -467,7 +478,8 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
                 DEFAULT_SHARD_SIZE,
             ),
         ],
-    );
+    )
+    .taking(&[Argument::Locals]);
 
     add.flags.extend(super::upload::add::extension_flags());
     add
@@ -548,19 +560,22 @@ fn pin() -> Vec<Command> {
     ));
 
     vec![
-        accepting_empty(command(
-            "add",
-            "<CID|Path>...",
-            "Pin an item in the cluster",
-            "
+        accepting_empty(
+            command(
+                "add",
+                "<CID|Path>...",
+                "Pin an item in the cluster",
+                "
 Adds each CID, or the target of each path, to the pinset and shows its status.
 The IPFS daemons of the allocated peers continue pinning in the background.
 
 A replication factor of -1 means all peers, and 0 means the cluster's default.
 Peers named with --allocations are preferred, within those factors.
 ",
-            add,
-        )),
+                add,
+            )
+            .taking(&[Argument::Cid]),
+        ),
         command(
             "rm",
             "<CID|Path>",
@@ -576,7 +591,8 @@ shows who does. It stays for tokens with the scope own, unless you give --everyo
 deleted in the meantime.
 ",
             unpin_flags(),
-        ),
+        )
+        .taking(&[Argument::Unpinned]),
         command(
             "update",
             "<existing-CID> <new-CID|Path>",
@@ -588,12 +604,14 @@ use their own \"pin update\", which is fast if the two pins share content.
 The existing pin is kept. Remove it with \"pin rm\".
 ",
             update,
-        ),
-        accepting_empty(command(
-            "ls",
-            "[CID]",
-            "List items in the cluster pinset",
-            "
+        )
+        .taking(&[Argument::Pin, Argument::Cid]),
+        accepting_empty(
+            command(
+                "ls",
+                "[CID]",
+                "List items in the cluster pinset",
+                "
 Lists the CIDs in the pinset with their allocations and options.
 Use \"status\" to see their state in the IPFS daemons.
 
@@ -604,20 +622,22 @@ Types for --filter, without effect on a single CID:
   - clusterdag-pin (their indexes)
   - shard-pin (their shards)
 ",
-            [
-                vec![
-                    Flag::string(
-                        "filter",
-                        "Comma separated list of pin types. See help above.",
-                        "all",
-                    )
-                    .accepting_empty(),
-                ],
-                query::flags(),
-                file_info::flags(),
-            ]
-            .concat(),
-        )),
+                [
+                    vec![
+                        Flag::string(
+                            "filter",
+                            "Comma separated list of pin types. See help above.",
+                            "all",
+                        )
+                        .accepting_empty(),
+                    ],
+                    query::flags(),
+                    file_info::flags(),
+                ]
+                .concat(),
+            )
+            .taking(&[Argument::Pin]),
+        ),
         command(
             "edit",
             "<CID>",
@@ -652,7 +672,8 @@ pin. If the replication factor is lowered, some peers release their replicas.
                     "Metadata key to remove. Can be specified multiple times",
                 ),
             ],
-        ),
+        )
+        .taking(&[Argument::Pin]),
     ]
 }
 
@@ -691,6 +712,7 @@ With --filter, items are shown that have one of these statuses on some peer:
         ]
         .concat(),
     )
+    .taking(&[Argument::Pin])
 }
 
 fn health() -> Vec<Command> {
@@ -714,17 +736,20 @@ fn health() -> Vec<Command> {
                 Flag::bool("force", "not needed: the file is always replaced"),
             ],
         ),
-        accepting_empty(command(
-            "metrics",
-            "<metric name>",
-            "List latest metrics logged by this peer",
-            "
+        accepting_empty(
+            command(
+                "metrics",
+                "<metric name>",
+                "List latest metrics logged by this peer",
+                "
 Shows the latest valid metric of this name that the contacted peer has from each
 member; without a name, which metrics there are: usually freespace, pinqueue, ping
 and tag:group.
 ",
-            vec![],
-        )),
+                vec![],
+            )
+            .taking(&[Argument::Word(&["freespace", "ping", "pinqueue"])]),
+        ),
         command(
             "alerts",
             "",

@@ -299,6 +299,7 @@ fn without_surplus(run: &Run, output: &mut Output<'_>) -> Result<Run, Failure> {
         globals: run.globals.clone(),
         flags: run.flags.clone(),
         args,
+        kinds: run.kinds,
     })
 }
 

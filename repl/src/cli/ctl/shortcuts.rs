@@ -6,7 +6,7 @@ use super::app;
 use super::folders::remove;
 use super::output::Failure;
 use crate::cli::declare::command;
-use crate::cli::table::{Command, Flag, Run};
+use crate::cli::table::{Argument, Command, Flag, Run};
 
 /// The shortcuts, and the commands whose arguments and flags they take.
 const ALIASES: [(&str, [&str; 2]); 3] = [
@@ -29,6 +29,7 @@ stays in its history: \"versions\" lists it, and \"cp --at\" brings it back.
 ",
         flags,
     )
+    .taking(&[Argument::Unpinned])
 }
 
 pub(super) fn du_command(flags: Vec<Flag>) -> Command {
@@ -76,6 +77,7 @@ pub(super) fn expand(run: &Run) -> Result<Option<Vec<Run>>, Failure> {
             globals: run.globals.clone(),
             flags,
             args: args.to_vec(),
+            kinds: run.kinds,
         }
     };
     match (name, &run.args[..]) {

@@ -52,6 +52,7 @@ pub(crate) async fn run(
             globals: Default::default(),
             flags,
             args: args.to_vec(),
+            kinds: run.kinds,
         };
 
         let mut output = Output::to(pipe);

@@ -23,11 +23,7 @@ pub(super) async fn check(config: &Config) -> Vec<Finding> {
         Ok((_, status)) => findings(&status),
         Err(cause) => {
             let text = format!("the IPFS node does not tell the state of its connections: {cause}");
-            vec![Finding::warning(
-                "network",
-                text,
-                "Restart the peer, which may be running an older version.",
-            )]
+            vec![Finding::warning("network", text, "Restart the peer.")]
         }
     }
 }

@@ -7,7 +7,7 @@ pub(super) mod run;
 use cluster_types::go::time::Duration;
 
 use crate::cli::declare::{command, group};
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 /// Declares the `archive` command group.
 pub(super) fn command_group() -> Command {
@@ -63,7 +63,8 @@ no majority of the peers has confirmed the pinset), 10 (there is no archive, wit
                 parallel(),
                 retry_lock(),
             ],
-        ),
+        )
+        .taking(&[Argument::Local, Argument::Text]),
         command(
             "ls",
             "<archive>",
@@ -79,7 +80,8 @@ Exit codes: 0 (success), 1 (failure), 3 (a run is unreadable), 10 (there is no a
                 "list the pins of this `RUN`: an ID, its start, or latest",
                 "",
             )],
-        ),
+        )
+        .taking(&[Argument::Local, Argument::Text]),
         command(
             "verify",
             "<archive>",
@@ -92,7 +94,8 @@ Exit codes: 0 (intact), 1 (failure), 3 (damage was found), 10 (there is no archi
 11 (the archive is locked), 130 (interrupted).
 ",
             vec![retry_lock()],
-        ),
+        )
+        .taking(&[Argument::Local, Argument::Text]),
         command(
             "restore",
             "<archive> [CID|NAME]...",
@@ -124,7 +127,8 @@ the run is unconfirmed), 10 (there is no archive), 11 (the archive is locked),
                 parallel(),
                 retry_lock(),
             ],
-        ),
+        )
+        .taking(&[Argument::Local, Argument::Text]),
         command(
             "prune",
             "<archive>",
@@ -152,7 +156,8 @@ locked), 130 (interrupted).
                 Flag::bool("dry-run", "only show what would be removed"),
                 retry_lock(),
             ],
-        ),
+        )
+        .taking(&[Argument::Local, Argument::Text]),
     ];
 
     group(

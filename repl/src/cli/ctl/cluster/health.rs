@@ -62,7 +62,7 @@ pub(crate) async fn assume_synced(
         Ok(()) => output.print_summary("The peer treats its pinset as complete"),
         Err(error) if error.code == 404 => Err(Failure::new(
             "",
-            "this peer runs the Go implementation or an older release, which lacks assume-synced",
+            "this peer runs the Go implementation, which lacks assume-synced",
         )),
         Err(error) => Err(error.into()),
     }

@@ -6,7 +6,7 @@ use cluster_types::text::one_line;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
-use crate::cli::table::Command;
+use crate::cli::table::{Argument, Command};
 
 /// Declares the command.
 pub(crate) fn restore_command() -> Command {
@@ -23,6 +23,7 @@ Nothing is overwritten: the command fails if a top-level entry exists with other
 ",
         vec![],
     )
+    .taking(&[Argument::Peer])
 }
 
 /// Runs the command.

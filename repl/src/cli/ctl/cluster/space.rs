@@ -40,7 +40,7 @@ pub(crate) async fn capacity(
     // This request makes the peer renew the figures of the next one.
     let usage = if output.is_for_person() {
         match client.space_usage().await {
-            Err(error) if error.is_usage_unsupported() => None,
+            Err(error) if error.is_missing_route() => None,
             usage => Some(usage?),
         }
     } else {

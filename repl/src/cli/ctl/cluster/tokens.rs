@@ -16,7 +16,7 @@ use crate::cli::ctl::output::format::{Lines, Text, put, put_line};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::{command, group};
-use crate::cli::table::{Command, Flag, Values};
+use crate::cli::table::{Argument, Command, Flag, Values};
 use crate::escape::quote;
 
 /// Maximum size of a token file. The API refuses longer headers by default.
@@ -68,7 +68,8 @@ A token with --publish can only publish, list and roll back the given names.
                 "",
             ),
         ],
-    );
+    )
+    .taking(&[Argument::Text]);
 
     let ls = command(
         "ls",
@@ -84,7 +85,7 @@ A token with --publish can only publish, list and roll back the given names.
         "\nThe token stops working on running peers within seconds, and on offline peers when \
          they return.\nIts running requests end too. Its pins stay until \"pin release\" ends them.\n",
         vec![],
-    );
+    ).taking(&[Argument::Token]);
     let quota = command(
         "quota",
         "<name> <size|none>",
@@ -94,7 +95,8 @@ The quota limits the size of the token's pins, each counted once, on all peers a
 once. A lower quota removes nothing. \"du\" shows what each guest uses.
 ",
         vec![],
-    );
+    )
+    .taking(&[Argument::Token, Argument::Text]);
 
     group(
         "token",
@@ -303,6 +305,8 @@ pub(crate) fn read_file(path: &str) -> Result<String, String> {
 
     let is_complete = bytes.len() <= MAX_FILE_BYTES;
     let bytes = text::to_utf8(bytes);
+    text::check_start(&bytes).map_err(|cause| format!("the token file {path:?}: {cause}"))?;
+
     let token = bytes.trim_ascii();
     if !is_complete || token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
         return Err(format!(

@@ -6,7 +6,6 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_api as api;
 use cluster_client::{self as client, Items, RestClient};
-use cluster_types::api::phrases::UNKNOWN_FORMAT;
 use cluster_types::{Block, Cid, ContentFormat, ContentPath, byte_text};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::car::{self, MAX_SECTION_BYTES, Sections};
@@ -81,11 +80,6 @@ impl BlockSource for Peer {
 pub(super) struct BlockStream {
     peer: Peer,
     response: Option<Sections<'static>>,
-    /// Whether the peer runs an earlier release. It can send only the whole DAG without
-    /// repetitions, so repeated blocks, and all blocks after a break, are requested one by one.
-    pub(super) is_peer_old: bool,
-    /// A block of such a response that is not needed yet.
-    ahead: Option<Block>,
 }
 
 impl BlockStream {
@@ -96,8 +90,6 @@ impl BlockStream {
                 path,
             },
             response: None,
-            is_peer_old: false,
-            ahead: None,
         }
     }
 
@@ -106,13 +98,13 @@ impl BlockStream {
         let mut retries = Retries::default();
         loop {
             let is_new_request = self.response.is_none();
-            let mut read = self.read(cid, position).await;
+            let mut read = self.read(position).await;
             if let Err(error) = &read {
                 self.response = None;
                 // A peer breaks a response at an entry that it cannot send, and the blocks just
                 // before that one are lost with it. Single requests get past them, so that the
                 // entry's own request shows the cause.
-                if error.code == 0 && is_new_request && !self.is_peer_old {
+                if error.code == 0 && is_new_request {
                     read = self.peer.request(cid).await;
                 }
             }
@@ -126,38 +118,15 @@ impl BlockStream {
 
     /// Reads the next block from the response, and opens one if there is none. The block is not
     /// verified.
-    async fn read(&mut self, cid: Cid, position: &[u32]) -> client::Result<Bytes> {
-        let Peer { client, path } = &self.peer;
-        if self.response.is_none() && !self.is_peer_old {
-            let response = match client.content_tree(path, position).await {
-                // An older release lacks `format=tree`.
-                Err(error) if error.code == 400 && error.message.starts_with(UNKNOWN_FORMAT) => {
-                    self.is_peer_old = true;
-                    match position {
-                        [] => client.content_read(path, ContentFormat::Car).await?,
-                        _ => return self.peer.request(cid).await,
-                    }
-                }
-                response => response?,
-            };
-            self.response = Some(open(response).await?);
-        }
-
-        match &mut self.response {
-            Some(response) if !self.is_peer_old => return Ok(next_block(response).await?.data),
-            Some(response) if self.ahead.is_none() => match next_block(response).await {
-                Ok(block) => self.ahead = Some(block),
-                // The response has ended or broken. A single request shows whether the block can be
-                // read.
-                Err(_) => self.response = None,
-            },
-            _ => {}
-        }
-
-        match self.ahead.take_if(|block| block.cid == cid) {
-            Some(block) => Ok(block.data),
-            None => self.peer.request(cid).await,
-        }
+    async fn read(&mut self, position: &[u32]) -> client::Result<Bytes> {
+        let response = match &mut self.response {
+            Some(response) => response,
+            none => {
+                let Peer { client, path } = &self.peer;
+                none.insert(open(client.content_tree(path, position).await?).await?)
+            }
+        };
+        Ok(next_block(response).await?.data)
     }
 }
 

@@ -33,8 +33,6 @@ use crate::escape::quote;
 const ERROR_CONTEXT: &str = "downloading";
 /// Maximum number of entries in a download. A small DAG can describe an endless number.
 const MAX_ENTRIES: usize = 2_000_000;
-const OLD_PEER: &str = "This peer runs an earlier release, so repeated and resumed content is \
-    downloaded block by block.";
 
 /// The result of a download.
 #[derive(Serialize)]
@@ -96,7 +94,7 @@ pub(in crate::cli::ctl) async fn get(
         n_files: 0,
     };
 
-    let result = download.run(output).await;
+    let result = download.run().await;
     bar.finish_and_clear();
     if let Err(stop) = result {
         return Err(download.abort(stop, staging));
@@ -235,18 +233,14 @@ struct Download<'a> {
 }
 
 impl Download<'_> {
-    async fn run(&mut self, output: &mut Output<'_>) -> Result<(), Stop> {
+    async fn run(&mut self) -> Result<(), Stop> {
         while let Some(step) = self
             .tree
             .next()
             .await
             .map_err(|cause| self.refusal(&cause))?
         {
-            let was_peer_old = self.blocks.is_peer_old;
             self.save(step).await?;
-            if self.blocks.is_peer_old && !was_peer_old {
-                output.note(OLD_PEER);
-            }
         }
         self.close(0)
     }

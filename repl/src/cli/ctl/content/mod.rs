@@ -30,7 +30,7 @@ use super::request::Request;
 use crate::answer::{Cell, Rows};
 use crate::cli::declare::command;
 use crate::cli::exit;
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 pub(super) fn ls_command() -> Command {
     command(
@@ -54,6 +54,7 @@ The date is when a version was last pinned or restored.
         ]
         .concat(),
     )
+    .taking(&[Argument::Content])
 }
 
 pub(super) fn cat_command() -> Command {
@@ -67,6 +68,7 @@ control characters are escaped. The names are those that \"ls\" accepts.
 ",
         vec![history::at_flag()],
     )
+    .taking(&[Argument::Content])
 }
 
 pub(super) fn get_command() -> Command {
@@ -96,6 +98,7 @@ same command again to resume it.
             history::at_flag(),
         ],
     )
+    .taking(&[Argument::Content, Argument::Local])
 }
 
 /// Runs the `ls` command.

@@ -10,7 +10,7 @@ use crate::cli::ctl::output::format::{Lines, Text};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 pub(in crate::cli::ctl) fn share_command() -> Command {
     command(
@@ -39,6 +39,7 @@ api.remote, whichever is the first that other machines can reach.
             ),
         ],
     )
+    .taking(&[Argument::Content])
 }
 
 /// Runs the `share` command.

@@ -13,7 +13,7 @@ use crate::cli::ctl::lookup::names;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 pub(crate) fn mkdir_command() -> Command {
     command(
@@ -23,6 +23,7 @@ pub(crate) fn mkdir_command() -> Command {
         "\nMissing parent directories are created too.\n",
         vec![Flag::bool("parents, p", "do not fail if it exists already")],
     )
+    .taking(&[Argument::Content])
 }
 
 pub(crate) fn cp_command() -> Command {
@@ -41,6 +42,7 @@ cluster can fetch. \"put\" copies from this machine, and \"get\" to it.
             history::at_flag(),
         ],
     )
+    .taking(&[Argument::Content])
 }
 
 pub(crate) fn mv_command() -> Command {
@@ -54,6 +56,7 @@ replaces a file, and \"versions\" lists what was there before.
 ",
         vec![],
     )
+    .taking(&[Argument::Content])
 }
 
 /// The changes of a command, which make one version of each folder.

@@ -13,7 +13,7 @@ use crate::cli::ctl::output::format::{Lines, Text, put_line};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::{Request, cid};
 use crate::cli::declare::command;
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 pub(crate) fn versions_command() -> Command {
     command(
@@ -26,6 +26,7 @@ a version to the flag --at of ls, cat, get or cp.
 ",
         vec![],
     )
+    .taking(&[Argument::Content])
 }
 
 /// Declares the flag `--at`.

@@ -35,7 +35,7 @@ pub(super) struct Pending<'a> {
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Arrived,
-    /// The pin is sharded, and a Go peer or an older Rust peer cannot say more about it.
+    /// The pin is sharded, and a Go peer cannot say more about it.
     Unchecked,
     Working,
     Idle,

@@ -51,7 +51,7 @@ use super::output::{Failure, Output};
 use super::request::Request;
 use crate::cli::declare::command;
 use crate::cli::exit;
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 /// Exit code if pins did not arrive. `audit` uses the same code for missing replicas.
 const INCOMPLETE: u8 = 4;
@@ -73,11 +73,12 @@ const EXCLUDED_BY_RESTORE: [&str; 8] = [
 
 /// Declares the `import` subcommand of `pin`.
 pub(super) fn pin_subcommands() -> Vec<Command> {
-    vec![command(
-        "import",
-        "<file|URL|multiaddress>...",
-        "Pin everything from a pinning service, a Kubo daemon, a list or CAR files",
-        "
+    vec![
+        command(
+            "import",
+            "<file|URL|multiaddress>...",
+            "Pin everything from a pinning service, a Kubo daemon, a list or CAR files",
+            "
 Pins what the source lists, waits for the content, and ends with the pins that did
 not arrive. It can be repeated: existing pins keep their names and options.
 
@@ -98,52 +99,54 @@ factors than in the file.
 The exit code is 4 if a pin did not arrive, part of the source was unreadable, or
 an export shows that pages are missing.
 ",
-        vec![
-            Flag::string(
-                "source-token-file",
-                "`FILE` that holds the bearer token of the source",
-                "",
-            ),
-            Flag::bool("kubo", "The URL is Kubo's RPC API, not a pinning service"),
-            Flag::bool("no-mfs", "Leave out Kubo's MFS"),
-            Flag::string(
-                "gateway",
-                "Download the content from the HTTP gateway at `URL`, and verify it",
-                "",
-            ),
-            Flag::int(
-                "replication, r",
-                "Replication factor of new pins (overrides -rmax and -rmin)",
-                0,
-            ),
-            Flag::int(
-                "replication-min, rmin",
-                "Minimum replication factor of new pins",
-                0,
-            ),
-            Flag::int(
-                "replication-max, rmax",
-                "Maximum replication factor of new pins",
-                0,
-            ),
-            Flag::string(
-                "allocations, allocs",
-                "Comma-separated IDs or names of the preferred peers",
-                "",
-            ),
-            Flag::bool(
-                "restore",
-                "Keep the options and claims of a backup, a state export or pin ls",
-            ),
-            Flag::bool("no-wait", "Add the pins, but do not wait for their content"),
-            Flag::duration(
-                "wait-timeout, wt",
-                "How long to wait for content. Default: forever",
-                Duration::ZERO,
-            ),
-            Flag::bool("dry-run", "List what the source has, and pin nothing"),
-        ],
-    )]
+            vec![
+                Flag::string(
+                    "source-token-file",
+                    "`FILE` that holds the bearer token of the source",
+                    "",
+                ),
+                Flag::bool("kubo", "The URL is Kubo's RPC API, not a pinning service"),
+                Flag::bool("no-mfs", "Leave out Kubo's MFS"),
+                Flag::string(
+                    "gateway",
+                    "Download the content from the HTTP gateway at `URL`, and verify it",
+                    "",
+                ),
+                Flag::int(
+                    "replication, r",
+                    "Replication factor of new pins (overrides -rmax and -rmin)",
+                    0,
+                ),
+                Flag::int(
+                    "replication-min, rmin",
+                    "Minimum replication factor of new pins",
+                    0,
+                ),
+                Flag::int(
+                    "replication-max, rmax",
+                    "Maximum replication factor of new pins",
+                    0,
+                ),
+                Flag::string(
+                    "allocations, allocs",
+                    "Comma-separated IDs or names of the preferred peers",
+                    "",
+                ),
+                Flag::bool(
+                    "restore",
+                    "Keep the options and claims of a backup, a state export or pin ls",
+                ),
+                Flag::bool("no-wait", "Add the pins, but do not wait for their content"),
+                Flag::duration(
+                    "wait-timeout, wt",
+                    "How long to wait for content. Default: forever",
+                    Duration::ZERO,
+                ),
+                Flag::bool("dry-run", "List what the source has, and pin nothing"),
+            ],
+        )
+        .taking(&[Argument::Local]),
+    ]
 }
 
 /// The result of an import.

@@ -42,8 +42,8 @@ pub(super) async fn report(
             format!("the service omits the cluster's {n} replicated MFS roots; {ADVICE}"),
         ),
         None => progress.note(&format!(
-            "Warning: the pinning service of a Go cluster omits the pins of offline peers, and that \
-             of an older Rust cluster its MFS roots. Before you shut it down, also {ADVICE}"
+            "Warning: the pinning service of a Go cluster omits the pins of offline peers. \
+             Before you shut it down, also {ADVICE}"
         )),
     }
     Ok(())

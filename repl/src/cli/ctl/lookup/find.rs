@@ -14,7 +14,7 @@ use crate::cli::ctl::pinset::file_info::all_names;
 use crate::cli::ctl::pinset::query;
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 /// Declares the `find` command.
 pub(crate) fn declare() -> Command {
@@ -35,6 +35,7 @@ pub(crate) fn declare() -> Command {
         "\nTEXT is any part of a name or of the metadata, in upper or lower case.\n",
         flags,
     )
+    .taking(&[Argument::Cid])
 }
 
 /// What a name must contain and fit. Case and Unicode normalisation do not matter.

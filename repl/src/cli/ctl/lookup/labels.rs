@@ -84,7 +84,7 @@ pub(crate) fn pins(client: &RestClient, query: &PinQuery) -> Items<FilePin> {
     let listing = async move {
         let mut files = client.every_file(&FileQuery::from(query.clone()));
         match files.next().await {
-            Some(Err(error)) if error.is_files_unsupported() => {
+            Some(Err(error)) if error.is_missing_route() => {
                 let is_all = query == PinQuery::default();
                 let pins = if is_all {
                     client.allocations("all")
@@ -110,7 +110,7 @@ pub(crate) async fn pins_of(client: &RestClient, cids: &[Cid]) -> client::Result
     let mut found = Vec::new();
     for some in cids.chunks(MAX_CIDS) {
         match client.files_of(some).try_collect::<Vec<_>>().await {
-            Err(error) if error.is_files_unsupported() => {
+            Err(error) if error.is_missing_route() => {
                 for cid in some {
                     match client.allocation(*cid).await {
                         Ok(pin) => found.push(FilePin {

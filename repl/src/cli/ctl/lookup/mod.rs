@@ -1,13 +1,12 @@
 //! Translates between the names that people use and the CIDs and peer IDs that the API uses.
 //!
 //! Before a command runs, [`names`] replaces pin names with CIDs, and [`peer_names`] replaces peer
-//! names with IDs. [`arguments`] says which arguments are pins or peers. For output, [`labels`]
-//! finds the name to show for a pin. The shell uses the same lookups.
+//! names with IDs. For output, [`labels`] finds the name to show for a pin. The shell uses the same
+//! lookups.
 //!
 //! [`find`] is the command that searches pins. [`spellings`] lets a name match in either of
 //! Unicode's normal forms.
 
-pub(crate) mod arguments;
 pub(crate) mod find;
 pub(crate) mod labels;
 pub(crate) mod names;

@@ -11,10 +11,9 @@ use cluster_types::text::enumerate_first;
 use cluster_types::{Cid, Claim, ContentPath, FilePin, PinQuery, cid_begins, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
-use super::arguments::{self, Argument};
 use super::labels;
 use crate::cli::ctl::output::{Failure, Output};
-use crate::cli::table::Run;
+use crate::cli::table::{Argument, Run};
 use crate::escape::quote;
 
 /// Maximum number of pins that are compared to find the newest of an ambiguous name.
@@ -68,7 +67,7 @@ impl Lookup {
         // An expiry time removes the pin, although later.
         let sets_expiry =
             || command == ["pin", "edit"] && !matches!(run.flags.string("expire-in"), "" | "never");
-        let lookup = match arguments::kind(command, n)? {
+        let lookup = match Argument::at(run.kinds, n)? {
             Argument::Pin if sets_expiry() => Self::Removal,
             Argument::Pin => Self::Pin,
             Argument::Unpinned if parse_path(text).is_err() => Self::Removal,
@@ -218,8 +217,8 @@ pub(crate) async fn content_path_for(
             format!("no pin has the name {:?}", String::from_utf8_lossy(first)),
         )),
         [] => Err(failure(
-            "starts with neither a CID nor a name; \"ls\" lists what is stored. Go peers and \
-             older Rust peers know neither file names nor published names",
+            "starts with neither a CID nor a name; \"ls\" lists what is stored. Go peers \
+             know neither file names nor published names",
         )),
         [(root, end)] => Ok((ContentPath::below(root, &text[end..]), name)),
         _ => {

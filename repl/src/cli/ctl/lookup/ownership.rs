@@ -220,7 +220,7 @@ async fn with_file_name(client: &RestClient, name: &str) -> client::Result<Vec<C
 
     let candidates = files.map_ok(|file| Candidate::of_file(&file, name));
     match candidates.take(MAX_CANDIDATES).try_collect().await {
-        Err(error) if error.is_files_unsupported() => Ok(Vec::new()),
+        Err(error) if error.is_missing_route() => Ok(Vec::new()),
         found => found,
     }
 }

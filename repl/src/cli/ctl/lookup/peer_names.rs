@@ -81,12 +81,7 @@ impl<'a> PeerResolver<'a> {
     /// `is_eager`, the names in removals, drains and moves are resolved too, so that a confirmation
     /// or a dry run can show the peer.
     pub(crate) async fn resolve(&mut self, run: &Run, is_eager: bool) -> Result<Run, Unresolved> {
-        let mut run = Run {
-            path: run.path.clone(),
-            globals: run.globals.clone(),
-            flags: run.flags.clone(),
-            args: run.args.clone(),
-        };
+        let mut run = run.clone();
 
         for flag in LIST_FLAGS {
             let mut ids = Vec::new();

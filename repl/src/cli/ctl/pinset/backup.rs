@@ -14,13 +14,12 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
 use crate::cli::overwrite::{self, Format};
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 const ERROR_CONTEXT: &str = "making the backup";
 
-const UNSUPPORTED: &str = "this peer does not offer backups: it runs the Go implementation or an \
-    older release. Contact another peer, or stop this one and run `ipfs-cluster-service state \
-    export -f FILE`";
+const UNSUPPORTED: &str = "this peer does not offer backups: it runs the Go implementation. \
+    Contact another peer, or stop this one and run `ipfs-cluster-service state export -f FILE`";
 
 const NO_CONTENT: &str =
     "Note: a backup saves no content, only the list of pins. \"archive create\" saves both.";
@@ -58,6 +57,7 @@ Restore it with \"ipfs-cluster-service state import <file>\".
             Flag::bool("force", "replace the file even if it is not a list of pins"),
         ],
     )
+    .taking(&[Argument::Local])
 }
 
 /// Runs the `backup` command.

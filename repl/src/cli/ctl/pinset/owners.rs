@@ -13,7 +13,7 @@ use crate::cli::ctl::output::format::{Lines, Text, put_line};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
-use crate::cli::table::{Command, Flag, Values};
+use crate::cli::table::{Argument, Command, Flag, Values};
 
 /// Maximum number of claims that are ended at the same time.
 const MAX_CONCURRENT: usize = 16;
@@ -32,11 +32,12 @@ pub(crate) fn flags() -> Vec<Flag> {
 
 /// Declares the `release` subcommand of `pin`.
 pub(crate) fn pin_subcommands() -> Vec<Command> {
-    vec![command(
-        "release",
-        "<owner>",
-        "End all pins of a token, and keep those of everybody else",
-        "
+    vec![
+        command(
+            "release",
+            "<owner>",
+            "End all pins of a token, and keep those of everybody else",
+            "
 The owner is the name of a token, or a proxy secret or an upper cluster as
 \"ls --owners\" shows it. \"ls --owner\" lists its pins beforehand. Content that
 somebody else has pinned too stays pinned for them.
@@ -44,8 +45,10 @@ somebody else has pinned too stays pinned for them.
 Revoke a token first, or its holder can add new pins. \"pin restore --since\" brings
 back the removed pins, unless garbage collection has deleted their content.
 ",
-        vec![Flag::bool("dry-run", "Only count the pins")],
-    )]
+            vec![Flag::bool("dry-run", "Only count the pins")],
+        )
+        .taking(&[Argument::Token]),
+    ]
 }
 
 /// Returns the party that a user names. A bare name is that of a token.

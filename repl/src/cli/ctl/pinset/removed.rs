@@ -18,7 +18,7 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::{Request, cid};
 use crate::cli::declare::command;
 use crate::cli::exit;
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 /// The longest time between the removals of two versions that one `names rm` has caused.
 const MAX_GAP_IN_REMOVAL: Duration = Duration::from_secs(10);
@@ -86,7 +86,8 @@ Exit codes: 0 (success), 4 (content is missing), 5 (a pin could not be restored)
                 ),
                 Flag::bool("force", "restore a pin even if its content is missing"),
             ],
-        ),
+        )
+        .taking(&[Argument::Removed]),
         command(
             "forget",
             "<CID1> [CID2]...",
@@ -97,7 +98,8 @@ Afterwards \"pin restore\" cannot restore them. The command fails if a member ca
 be told; run it again when that member is online.
 ",
             vec![],
-        ),
+        )
+        .taking(&[Argument::Removed]),
     ]
 }
 
@@ -133,8 +135,7 @@ pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
     let client = &request.client;
     let needs_content = output.is_for_person() && !request.flags.bool("force");
     let results = match (since(request)?, request.args.is_empty()) {
-        (Some(since), true) if needs_content => client.restore_present(since),
-        (Some(since), true) => client.restore_pins(since),
+        (Some(since), true) => client.restore_pins(since, needs_content),
         (None, false) => restore_each(client.clone(), cids(request, output).await?, needs_content),
         (Some(_), false) => {
             return Err(Failure::new(
@@ -185,12 +186,7 @@ fn restore_each(
     let restore = move |cid: Cid| {
         let client = client.clone();
         async move {
-            let restored = if needs_content {
-                client.restore_if_present(cid).await
-            } else {
-                client.restore_pin(cid).await
-            };
-            match restored {
+            match client.restore_pin(cid, needs_content).await {
                 Err(error) if !affects_all(&error) => {
                     Ok(RestoredPin::failed(Pin::new(cid), error.message))
                 }
@@ -238,7 +234,7 @@ pub(crate) async fn forget(request: &Request<'_>, output: &mut Output<'_>) -> Re
 
 /// Returns whether the requests for the remaining CIDs would fail in the same way.
 fn affects_all(error: &client::Error) -> bool {
-    matches!(error.code, 0 | 401 | 403) || error.is_undo_unsupported()
+    matches!(error.code, 0 | 401 | 403) || error.is_missing_route()
 }
 
 /// Parses the `--since` flag.

@@ -217,7 +217,7 @@ fn note_versions(removed: &Pin, is_left: bool, output: &mut Output<'_>) {
     } else {
         format!(
             "This peer does not protect published names, so it has also removed version {number} \
-             of {name}. To undo that, run \"pin restore {cid}\" with a recent Rust peer."
+             of {name}. To undo that, run \"pin restore {cid}\" with a Rust peer."
         )
     });
 }

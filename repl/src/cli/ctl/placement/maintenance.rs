@@ -13,7 +13,7 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
 use crate::cli::exit;
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 /// Exit code if a peer is not safe to stop. `audit` uses the same code for missing replicas.
 const NOT_SAFE: u8 = 4;
@@ -32,7 +32,8 @@ Use it before a reboot or an upgrade. Without a peer it applies to the contacted
 Peers can be given by name or id.
 ",
             vec![],
-        ),
+        )
+        .taking(&[Argument::SWITCH, Argument::Peer]),
         command(
             "safe-to-stop",
             "<peer>",
@@ -51,7 +52,8 @@ Peers can be given by name or id.
                 "allow-shortfall",
                 "accept that pins lack one replica while the peer is stopped",
             )],
-        ),
+        )
+        .taking(&[Argument::Peer]),
     ]
 }
 
@@ -89,7 +91,6 @@ pub(crate) async fn safe_to_stop(
     let mut n_pins = 0_u64;
     let mut n_keys = 0_u64;
     let mut are_all_tolerable = true;
-    // The pins are filtered here, because older peers ignore the REST parameter.
     let at_risk = request.client.safe_to_stop(&peer).try_filter(|pin| {
         let is_listed = !(allows_shortfall && pin.is_tolerable_shortfall());
         if pin.is_ipns_key() {

@@ -15,7 +15,7 @@ use crate::cli::ctl::output::format::{Lines, Text, put_line};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::{Request, cid};
 use crate::cli::declare::{command, group};
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 /// Declares the `drain`, `undrain` and `replace` subcommands of `peers`.
 pub(crate) fn peers_subcommands() -> Vec<Command> {
@@ -32,14 +32,16 @@ with the replication factor -1 stay. \"peers ls\" shows how many pins are left, 
 Peers can be given by name or ID.
 ",
             vec![],
-        ),
+        )
+        .taking(&[Argument::Peer]),
         command(
             "undrain",
             "<peer>",
             "stop draining a peer, and allocate new pins to it again",
             "\nPins that have already moved are not moved back.\n",
             vec![],
-        ),
+        )
+        .taking(&[Argument::Peer]),
         command(
             "replace",
             "<old peer> <new peer>",
@@ -49,29 +51,33 @@ Works like \"peers drain\", but one peer takes all pins. If the old peer is offl
 the new peer fetches the content from the other peers that have it.
 ",
             vec![],
-        ),
+        )
+        .taking(&[Argument::Peer]),
     ]
 }
 
 /// Declares the `move` subcommand of `pin`.
 pub(crate) fn pin_subcommands() -> Vec<Command> {
-    vec![command(
-        "move",
-        "<CID>",
-        "Move a replica of a pin to another peer",
-        "
+    vec![
+        command(
+            "move",
+            "<CID>",
+            "Move a replica of a pin to another peer",
+            "
 The new peer gets the content first; then the old one releases it. Nothing else about
 the pin changes. Peers can be given by name or id.
 ",
-        vec![
-            Flag::string("to", "the peer that receives the replica", ""),
-            Flag::string(
-                "from",
-                "the peer that releases its replica; required if there are several",
-                "",
-            ),
-        ],
-    )]
+            vec![
+                Flag::string("to", "the peer that receives the replica", ""),
+                Flag::string(
+                    "from",
+                    "the peer that releases its replica; required if there are several",
+                    "",
+                ),
+            ],
+        )
+        .taking(&[Argument::Pin]),
+    ]
 }
 
 /// Declares the `rebalance` command.
@@ -111,7 +117,8 @@ pub(crate) fn moves_command() -> Command {
         "cancel the move of a pin, or all moves",
         "\nFinished moves stay as they are. Unfinished ones leave the replica on its old peer.\n",
         vec![],
-    );
+    )
+    .taking(&[Argument::Pin]);
 
     group(
         "moves",
@@ -240,7 +247,7 @@ pub(crate) fn line(drain: &Drain) -> String {
 fn progress(drain: &Drain) -> String {
     let pins = |n: u64| counted(n, "pin", "pins");
 
-    // Scripts, including those of released Helm charts, search this line for "drained".
+    // Scripts, including that of the Helm chart, search this line for "drained".
     let mut text = match drain.left {
         None => "being drained, its pins are being counted".to_owned(),
         Some(0) => "drained, no pin is left to move".to_owned(),

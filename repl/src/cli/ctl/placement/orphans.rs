@@ -15,7 +15,7 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
 use crate::cli::exit;
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 /// The exit code if a peer has kept a pin, or could not be asked.
 const INCOMPLETE: u8 = 2;
@@ -46,7 +46,8 @@ Unpins the given CIDs, or everything that \"orphans ls\" lists, on all members. 
 that the cluster did not create are kept. The exit code is 2 if a row has an error.
 ",
             vec![local()],
-        ),
+        )
+        .taking(&[Argument::Cid]),
     ]
 }
 

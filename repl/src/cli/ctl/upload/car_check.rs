@@ -1,8 +1,7 @@
 //! Finds out during an upload whether a CAR file has all blocks of its DAGs.
 //!
 //! A peer accepts an incomplete file, as in the Go implementation, because an earlier upload or
-//! another IPFS node may have the rest. Go peers and older Rust peers do not tell, and others
-//! check fewer blocks.
+//! another IPFS node may have the rest. Go peers do not tell, and Rust peers check fewer blocks.
 
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -22,7 +22,7 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::{Request, cid};
 use crate::cli::declare::{command, group};
 use crate::cli::exit;
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Argument, Command, Flag};
 
 /// The flags of `add` that describe how files are imported.
 const IMPORT_FLAGS: [&str; 11] = [
@@ -110,6 +110,7 @@ ipfs-cluster-service config set ipfs_connector.names.follow.NAME /ipns/SOURCE
 ",
         flags,
     )
+    .taking(&[Argument::Published, Argument::Locals])
 }
 
 /// Declares the `names` command and its subcommands.
@@ -123,7 +124,8 @@ The state of a version is current, pending (it waits for replicas), previous,
 superseded (a later request took effect first) or releasing (beyond --keep).
 ",
         vec![],
-    );
+    )
+    .taking(&[Argument::Published, Argument::Text]);
 
     let rollback = command(
         "rollback",
@@ -134,7 +136,8 @@ A version is a number, an ID or a CID. By default the name returns to the versio
 that was current before, and each further rollback goes one version further back.
 ",
         wait_flags(),
-    );
+    )
+    .taking(&[Argument::Published, Argument::Text]);
 
     let rm = command(
         "rm",
@@ -142,7 +145,8 @@ that was current before, and each further rollback goes one version further back
         "Remove a name with all its versions, or one version",
         "\nThe content is unpinned unless another name or party needs it.\n",
         vec![],
-    );
+    )
+    .taking(&[Argument::Published, Argument::Text]);
 
     group(
         "names",

@@ -15,7 +15,7 @@ use crate::cli::ctl::folders::{self, path::Place};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 use crate::cli::declare::command;
-use crate::cli::table::{Command, Flag, Values};
+use crate::cli::table::{Argument, Command, Flag, Values};
 
 /// The flags that `put` shares with `add`.
 const SHARED_FLAGS: [&str; 16] = [
@@ -66,6 +66,7 @@ A replaced or removed file can be brought back for 30 days: see \"versions\".
 ",
         flags,
     )
+    .taking(&[Argument::Locals, Argument::Target])
 }
 
 /// Runs the `put` command.

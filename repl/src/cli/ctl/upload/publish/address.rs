@@ -4,7 +4,7 @@ use cluster_client::{self as client, RestClient};
 
 /// Returns the addresses under which the contacted peer serves a name as a site.
 pub(super) async fn of(client: &RestClient, name: &str) -> client::Result<Vec<String>> {
-    let hosts = client.site_hosts(name).await?.unwrap_or_default();
+    let hosts = client.site_hosts(name).await?;
 
     let mut addresses = Vec::new();
     for host in hosts {
