@@ -24,6 +24,11 @@ runs:
     - uses: actions/setup-node@v6
       with:
         node-version: 26.15.1
+    # Its ZipInputStream checks our ZIP files.
+    - uses: actions/setup-java@v5
+      with:
+        distribution: temurin
+        java-version: "25"
     # .ci/run uses it to install cargo-nextest, Helm, Kubo and SeaweedFS.
     - uses: mamba-org/setup-micromamba@v3.0.0
       with:
