@@ -119,7 +119,9 @@ fn decode_reference(hash: &[u8], value: &[u8]) -> Option<Reference> {
 
 /// Returns the name and its record, if the row is the DHT's copy of the record of one of `names`.
 fn dht_record(key: &[u8], value: &[u8], names: &[PeerId]) -> Option<(PeerId, Vec<u8>)> {
-    let key = BASE32_NOPAD.decode(key.strip_prefix(b"/")?).ok()?;
+    // Before version 0.43, Kubo kept these rows at the root.
+    let encoded = key.strip_prefix(b"/dht/ipns").unwrap_or(key);
+    let key = BASE32_NOPAD.decode(encoded.strip_prefix(b"/")?).ok()?;
     let name = own_name(key.strip_prefix(b"/ipns/")?, names)?;
 
     match field(value, 2)? {
@@ -177,5 +179,20 @@ mod tests {
                 name: "dir".into()
             }
         );
+    }
+
+    #[test]
+    fn copy_of_the_dht_is_found_under_both_of_its_keys() {
+        let name: PeerId = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM"
+            .parse()
+            .unwrap();
+        let encoded = BASE32_NOPAD.encode(&[&b"/ipns/"[..], &name.to_bytes()].concat());
+
+        for key in [format!("/{encoded}"), format!("/dht/ipns/{encoded}")] {
+            let mut data = Datastore::default();
+            data.add(key.as_bytes(), b"\x12\x06record", &[name])
+                .unwrap();
+            assert_eq!(data.records, [(name, b"record".to_vec())], "{key}");
+        }
     }
 }

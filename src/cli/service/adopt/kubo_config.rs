@@ -64,6 +64,14 @@ const KEYS: &[(&str, &str, Handling)] = &[
     ),
     ("Swarm.DisableRelay", "", USES_RELAYS),
     (
+        "Internal.NonPublicAddrPublishing",
+        "true",
+        Restriction(
+            "the node tells other nodes its private addresses too; list their ranges in \
+             network.no_announce_multiaddress",
+        ),
+    ),
+    (
         "Swarm.RelayClient.StaticRelays",
         "",
         Named("the node chooses its relays itself"),
@@ -168,6 +176,11 @@ const KEYS: &[(&str, &str, Handling)] = &[
         Named("add waits for the announcement only with --fast-provide-wait"),
     ),
     (
+        "Import.UnixFSPBNodeFieldOrder",
+        r#""links-first""#,
+        Named("the node writes links first, so new directories and large files get other CIDs"),
+    ),
+    (
         "Ipns.RepublishPeriod Ipns.RecordLifetime Ipns.MaxCacheTTL",
         "",
         Named("the node has its own times for IPNS records"),
@@ -198,9 +211,10 @@ const KEYS: &[(&str, &str, Handling)] = &[
          DNS.MaxCacheTTL Datastore Discovery.MDNS.Interval Experimental.AcceleratedDHTClient \
          Experimental.GraphsyncEnabled Experimental.OptimisticProvide \
          Experimental.OptimisticProvideJobsPoolSize Experimental.ShardingEnabled \
-         Gateway.DiagnosticServiceURL HTTPRetrieval.MaxBlockSize HTTPRetrieval.NumWorkers \
-         Import.BatchMaxNodes Import.BatchMaxSize Import.FastProvideDAG Import.FastProvideRoot \
-         Internal.BackupBootstrapInterval Internal.Bitswap Internal.MFSNoFlushLimit \
+         Gateway.DeprecatedXIpfsPath Gateway.DiagnosticServiceURL HTTPRetrieval.MaxBlockSize \
+         HTTPRetrieval.NumWorkers Import.BatchMaxNodes Import.BatchMaxSize Import.FastProvideDAG \
+         Import.FastProvideRoot Internal.BackupBootstrapInterval Internal.Bitswap \
+         Internal.CGNATCheck Internal.DeadListenerCheck Internal.MFSNoFlushLimit \
          Internal.ShutdownTimeout Ipns.ResolveCacheSize Migration Mounts Provide.BloomFPRate \
          Provide.DHT Provider.WorkerCount Pubsub Routing.AcceleratedDHTClient \
          Routing.LoopbackAddressesOnLanDHT Swarm.DisableBandwidthMetrics Swarm.RelayService \
@@ -307,7 +321,7 @@ impl KuboConfig {
                     Some((_, default, _)) if is_default(value, default) => {}
                     Some((known, _, handling)) => drop(dropped.insert(known.to_owned(), handling)),
                     None if is_empty(value) => {}
-                    None => drop(dropped.insert(key, Named("Kubo 0.42 has no such key"))),
+                    None => drop(dropped.insert(key, Named("Kubo 0.43 has no such key"))),
                 }
             }
         }

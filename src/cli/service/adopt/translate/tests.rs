@@ -111,6 +111,7 @@ fn restrictions_are_translated_or_count_as_lost() {
         ("provide.enabled", json!(false), true),
         ("Provide.DHT.Interval", json!("0"), true),
         ("Bitswap.ServerEnabled", json!(false), true),
+        ("Internal.NonPublicAddrPublishing", json!(false), true),
         (
             "API.Authorizations",
             json!({"a": {"AuthSecret": "bearer:MARK", "AllowedPaths": ["/"]}}),
@@ -138,6 +139,7 @@ fn defaults_need_no_remark_and_an_unknown_key_gets_one() {
     let usual = translated(&[
         ("Provide.Enabled", json!(true)),
         ("Swarm.ConnMgr", json!({})),
+        ("Import.UnixFSPBNodeFieldOrder", json!("links-first")),
     ]);
     assert!(
         usual.remarks.is_empty() && usual.lost_restrictions.is_empty(),
@@ -145,5 +147,5 @@ fn defaults_need_no_remark_and_an_unknown_key_gets_one() {
     );
 
     let unknown = translated(&[("Swarm.Future", json!(1))]);
-    assert_eq!(unknown.remarks, ["Swarm.Future: Kubo 0.42 has no such key"]);
+    assert_eq!(unknown.remarks, ["Swarm.Future: Kubo 0.43 has no such key"]);
 }
