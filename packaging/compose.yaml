@@ -5,7 +5,7 @@
 #   export CLUSTER_SECRET=$(openssl rand -hex 32)
 
 x-kubo: &kubo
-  image: ipfs/kubo:release
+  image: ipfs/kubo:v0.43.2
 
 x-cluster: &cluster
   image: ipfs-cluster:latest

@@ -13,7 +13,7 @@ permissions:
 env:
   LAST_RELEASE: 6d8d380ef64f5b215d1ae432f2e3ead18125f80f
   GO_IMAGE: ipfs/ipfs-cluster:v1.1.6
-  KUBO_IMAGE: ipfs/kubo:v0.42.0
+  KUBO_IMAGE: ipfs/kubo:v0.43.2
   # Incremental compilation and debug information would only take disk space.
   CARGO_INCREMENTAL: "0"
   CARGO_PROFILE_DEV_DEBUG: "false"

@@ -10,7 +10,7 @@ permissions:
   contents: read
 
 env:
-  KUBO_IMAGE: ipfs/kubo:v0.42.0
+  KUBO_IMAGE: ipfs/kubo:v0.43.2
   # Incremental compilation and debug information would only take disk space.
   CARGO_INCREMENTAL: "0"
   CARGO_PROFILE_DEV_DEBUG: "false"

@@ -164,7 +164,7 @@ numbers_and_booleans_become_text() {
 
 pods_have_a_stop_delay_and_a_fixed_kubo() {
     install consensus=raft,ipfs.node=kubo
-    for text in preStop: 'STOP_DELAY_SECONDS", value: "10"' 'GracePeriodSeconds: 670' ipfs/kubo:v0.43.1; do
+    for text in preStop: 'STOP_DELAY_SECONDS", value: "10"' 'GracePeriodSeconds: 670' ipfs/kubo:v0.43.2; do
         has StatefulSet-ipfs-cluster "$text"
     done
 }

@@ -30,7 +30,7 @@ ipfs:
 kubo:
   image:
     repository: ipfs/kubo
-    tag: v0.43.1
+    tag: v0.43.2
   resources: {}
 
 # The volume of each pod. It must not be a network file system. See the manual before you change these values.
