@@ -61,11 +61,11 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{Method, StatusCode};
+use ipld::read::archive::OnDenied;
 use ipld::read::car::{Export, ExportScope, ExportSpec};
 use ipld::read::path::{self, Path, Resolved};
 use ipld::read::unixfs::{self, EntryKind};
 use ipld::read::{Filter as _, tar};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use tokio::sync::Semaphore;
 
 use self::access::Access;
@@ -92,16 +92,7 @@ const MAX_QUERY_BYTES: usize = 16 << 10;
 /// Estimate of how much larger a generated page is than the block that it shows.
 const MARKUP_FACTOR: u64 = 16;
 const IMMUTABLE: HeaderValue = HeaderValue::from_static("public, max-age=29030400, immutable");
-const X_IPFS_PATH: HeaderName = HeaderName::from_static("x-ipfs-path");
 const X_IPFS_ROOTS: HeaderName = HeaderName::from_static("x-ipfs-roots");
-/// Characters that are percent-encoded in the headers `X-Ipfs-Path` and `Ipfs-Uri`.
-const PATH_HEADER_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~')
-    .remove(b'/');
-
 /// State shared by the requests to one gateway listener.
 struct Gateway {
     core: Arc<Core>,
@@ -261,10 +252,8 @@ impl ContentRequest<'_> {
             response_headers.insert(CONTENT_LOCATION, location);
         }
 
-        let path =
-            percent_encode(&byte_text::to_bytes(&self.text), PATH_HEADER_ESCAPES).to_string();
-        if let Ok(path) = HeaderValue::try_from(path) {
-            response_headers.insert(X_IPFS_PATH, path);
+        if let Some(path) = uri::path_header(&self.text) {
+            response_headers.insert(uri::X_IPFS_PATH, path);
         }
         if let Some(uri) = uri::header(&self.path, self.text.ends_with('/')) {
             response_headers.insert(uri::IPFS_URI, uri);
@@ -728,7 +717,7 @@ async fn serve_tar(
         has_fractions: false,
     };
     let root_name = resolved.cid.to_string().into_bytes();
-    let pieces = tar::pack(source.reader(), entry, root_name, times);
+    let pieces = tar::pack_with(source.reader(), entry, root_name, times, OnDenied::Fail);
 
     let mut response = Response::new(response::prefetched_body(pieces, 1).await?);
     let name = format!("{}.tar", resolved.cid);

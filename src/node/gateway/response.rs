@@ -132,10 +132,11 @@ pub(super) fn text_response(status: StatusCode, message: &str) -> Response {
     response
 }
 
-/// Builds a redirect. The location must already be URL-escaped.
+/// Builds a redirect. The location's path must already be URL-escaped. Its query may be the
+/// request's, in which clients also send bytes that are not ASCII.
 pub(super) fn redirect(status: StatusCode, location: &str) -> Result<Response, GatewayError> {
     let mut response = respond::empty(status);
-    let location = HeaderValue::from_str(location);
+    let location = HeaderValue::from_bytes(location.as_bytes());
     let location = location
         .map_err(|_| GatewayError::new(StatusCode::BAD_REQUEST, "the place cannot be named"))?;
     response.headers_mut().insert(LOCATION, location);
@@ -229,6 +230,8 @@ mod tests {
 
     #[test]
     fn redirect_rejects_header_injection() {
+        let moved = redirect(StatusCode::FOUND, "/a/?q=\u{fc}").unwrap();
+        assert_eq!(moved.headers()[LOCATION].as_bytes(), b"/a/?q=\xc3\xbc");
         assert!(redirect(StatusCode::FOUND, "/a\r\nSet-Cookie: b").is_err());
     }
 }

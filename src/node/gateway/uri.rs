@@ -1,21 +1,38 @@
-//! The `Ipfs-Uri` response header of IPIP-548: the requested content path as an `ipfs://` or
-//! `ipns://` URI.
+//! The response headers that name the requested content path (IPIP-548): `Ipfs-Uri` as an `ipfs://`
+//! or `ipns://` URI, and the deprecated `X-Ipfs-Path` as it is.
 
 use cluster_types::{Cid, byte_text};
 use http::header::{HeaderName, HeaderValue};
 use ipld::read::path::Path;
 use multibase::Base;
-use percent_encoding::percent_encode;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use reqwest::Url;
 
-use super::PATH_HEADER_ESCAPES;
 use crate::names::{self, ipns};
 
 pub(super) const IPFS_URI: HeaderName = HeaderName::from_static("ipfs-uri");
+pub(super) const X_IPFS_PATH: HeaderName = HeaderName::from_static("x-ipfs-path");
 /// A longer value is left out, because reverse proxies reject responses with very long headers.
 const MAX_BYTES: usize = 8192;
 
-/// Returns the header for a path, or `None` if the path's root has no canonical form.
+/// Characters that are percent-encoded in a segment of the URI.
+const ESCAPES: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+
+/// Returns `X-Ipfs-Path` for a decoded path. The header has no escapes, so it is left out if a client
+/// might not read the same path from it.
+pub(super) fn path_header(path: &str) -> Option<HeaderValue> {
+    // HTTP drops whitespace at the end of a value.
+    if !path.is_ascii() || path.ends_with([' ', '\t']) || path.len() > MAX_BYTES {
+        return None;
+    }
+    HeaderValue::from_str(path).ok()
+}
+
+/// Returns `Ipfs-Uri` for a path, or `None` if the path's root has no canonical form.
 pub(super) fn header(path: &Path, has_slash: bool) -> Option<HeaderValue> {
     let (mut uri, segments) = match path {
         Path::Immutable {
@@ -35,10 +52,7 @@ pub(super) fn header(path: &Path, has_slash: bool) -> Option<HeaderValue> {
 
     for segment in segments {
         uri.push('/');
-        uri.extend(percent_encode(
-            &byte_text::to_bytes(segment),
-            PATH_HEADER_ESCAPES,
-        ));
+        uri.extend(percent_encode(&byte_text::to_bytes(segment), ESCAPES));
     }
     if has_slash {
         uri.push('/');

@@ -81,7 +81,7 @@ impl Access {
     /// Returns the request's `Origin` header if that origin is allowed.
     fn allowed_origin(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         let origin = headers.get(ORIGIN)?;
-        let text = origin.to_str().ok()?;
+        let text = str::from_utf8(origin.as_bytes()).ok()?;
         self.allows(text).then(|| origin.clone())
     }
 

@@ -117,3 +117,16 @@ fn every_endpoint_declares_a_permission() {
         "add these to compat/api/access/commands.rs: {undeclared:?}"
     );
 }
+
+#[test]
+fn allowed_origin_need_not_be_ascii() {
+    let origin = "http://b\u{fc}cher.example";
+    let access = super::Access {
+        token: String::new(),
+        origins: vec![origin.to_owned()],
+    };
+
+    let value = http::HeaderValue::from_bytes(origin.as_bytes()).unwrap();
+    let headers = http::HeaderMap::from_iter([(http::header::ORIGIN, value.clone())]);
+    assert_eq!(access.allowed_origin(&headers), Some(value));
+}
