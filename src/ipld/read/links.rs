@@ -179,6 +179,12 @@ impl<T> LinkList<T> {
     pub fn sort_by_name(&mut self) {
         self.items.sort_by_key(|item| item.name(&self.bytes));
     }
+
+    /// Like [`Self::sort_by_name`], but the names only decide between equal keys of the values.
+    pub fn sort_by_key_and_name<K: Ord>(&mut self, key: impl Fn(&T) -> K) {
+        self.items
+            .sort_by_key(|item| (key(&item.value), item.name(&self.bytes)));
+    }
 }
 
 impl LinkList<u64> {

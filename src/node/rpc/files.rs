@@ -1,5 +1,6 @@
 //! The `cat`, `get` and `ls` endpoints, which read UnixFS files and directories.
 
+use std::cmp::Reverse;
 use std::io::Write as _;
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,9 +21,10 @@ use flate2::write::GzEncoder;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::pb::PbLink;
+use ipld::read::archive::OnDenied;
 use ipld::read::directory::Entries;
 use ipld::read::unixfs::{self, Entry, EntryKind};
-use ipld::read::walk::LinkList;
+use ipld::read::walk::{LinkList, MAX_LINK_BYTES};
 use ipld::read::{Error, compute, path, tar};
 use ipld::{DAG_PB, RAW};
 use serde::Serialize;
@@ -157,7 +159,7 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
             now,
             has_fractions: !archives,
         };
-        tar::pack(source.reader(), entry, name, times).boxed()
+        tar::pack_with(source.reader(), entry, name, times, OnDenied::Fail).boxed()
     };
 
     let pieces = pieces.map(|piece| piece.map_err(Failure::from));
@@ -240,6 +242,28 @@ struct LsLink {
     mod_time: Time,
 }
 
+/// The order of the rows of `ls`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    /// The order in the DAG, in which rows are streamed.
+    Stored,
+    Name,
+    /// The largest first, and those of one size by name.
+    Size,
+}
+
+impl Order {
+    fn of(call: &Call) -> Result<Self, Failure> {
+        match (call.flag("sort-size"), call.flag("stream")) {
+            (false, false) => Ok(Self::Name),
+            (false, true) => Ok(Self::Stored),
+            (true, true) => Err(Failure::client("cannot use --sort-size with --stream")),
+            (true, false) if call.flag("size") => Ok(Self::Size),
+            (true, false) => Err(Failure::client("cannot use --sort-size with --size=false")),
+        }
+    }
+}
+
 /// Handles the `ls` endpoint.
 pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = guarded(
@@ -250,13 +274,13 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
     );
     let resolves = call.flag("resolve-type") || call.flag("size");
     let encoder = call.encoder()?;
-    let streams = call.flag("stream");
+    let order = Order::of(&call)?;
     let args = call.take_args().await?;
 
-    if streams {
+    if order == Order::Stored {
         let listings = stream::iter(args).flat_map(move |arg| {
             let hash = byte_text::printable(&arg);
-            let rows = rows_of(source.clone(), arg, false, resolves, encoder);
+            let rows = rows_of(source.clone(), arg, order, resolves, encoder);
             rows.map_ok(move |row| Listing {
                 objects: vec![Object {
                     hash: hash.clone(),
@@ -273,7 +297,7 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
             r#"{separator}{{"Hash":{},"Links":["#,
             json::to_string(&byte_text::printable(&arg))
         );
-        let rows = rows_of(source.clone(), arg, true, resolves, encoder);
+        let rows = rows_of(source.clone(), arg, order, resolves, encoder);
         enclosed(opening, rows.map_ok(|row| json::to_vec(&row)), "]}")
     });
 
@@ -291,16 +315,20 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
 fn rows_of(
     source: Source,
     path: String,
-    sorts: bool,
+    order: Order,
     resolves: bool,
     encoder: Encoder,
 ) -> BoxStream<'static, Result<LsLink, Failure>> {
     let entries = async move {
-        let links = links_of(&source, &path, sorts).await?;
+        let mut links = links_of(&source, &path, order == Order::Name).await?;
+
         // As in Kubo, only dag-pb blocks are read. A denied entry is listed like any other.
-        Ok::<_, Error>(with_entries(source.filtered(None), links, move |cid| {
-            resolves && cid.codec() == DAG_PB
-        }))
+        let source = source.filtered(None);
+        let is_resolved = move |cid: &Cid| resolves && cid.codec() == DAG_PB;
+        if order == Order::Size {
+            links = sorted_by_size(with_entries(source.clone(), links, is_resolved)).await?;
+        }
+        Ok::<_, Error>(with_entries(source, links, is_resolved))
     };
     let rows = stream::once(entries)
         .try_flatten()
@@ -341,6 +369,30 @@ async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Err
     })
 }
 
+/// Sorts links by the size that `ls` shows. Only the links are kept, and their entries must be read
+/// again, because the target of a symbolic link can be as large as a block.
+async fn sorted_by_size(
+    mut entries: BoxStream<'static, Result<(PbLink, Option<Entry>), Error>>,
+) -> Result<Links, Error> {
+    let mut all = LinkList::new();
+    while let Some((link, entry)) = entries.try_next().await? {
+        let unsortable = |cause| Error::message(format!("{cause}; list it with `ls --stream`"));
+        let size = shown_size(&link, entry.as_ref());
+        all.push(&link, (size, link.tsize)).map_err(unsortable)?;
+    }
+
+    let sorted = compute(MAX_LINK_BYTES - all.unused_bytes(), move || {
+        all.sort_by_key_and_name(|(size, _)| Reverse(*size));
+        Ok(all)
+    });
+    let links = sorted.await?.into_links().map(|item| {
+        let (mut link, (_, tsize)) = item?;
+        link.tsize = tsize;
+        Ok(link)
+    });
+    Ok(stream::iter(links).boxed())
+}
+
 /// Pairs each link with the UnixFS metadata of its target, if `is_resolved` selects its CID.
 pub(super) fn with_entries(
     source: Source,
@@ -364,11 +416,19 @@ pub(super) fn with_entries(
     links.map(resolve).buffered(PREFETCH).boxed()
 }
 
+fn shown_size(link: &PbLink, entry: Option<&Entry>) -> u64 {
+    match entry {
+        Some(entry) if entry.kind != EntryKind::Directory => entry.size,
+        None if link.cid.codec() == RAW => link.tsize,
+        _ => 0,
+    }
+}
+
 fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
     let mut row = LsLink {
         name: lossy(&link.name),
         hash: encoder.link(&link.cid, link.long_cid.as_deref()),
-        size: 0,
+        size: shown_size(link, entry.as_ref()),
         kind: 0,
         target: String::new(),
         mode: 0,
@@ -379,7 +439,6 @@ fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
         // A raw block is known to be a file without being read.
         if link.cid.codec() == RAW {
             row.kind = 2;
-            row.size = link.tsize;
         }
         return row;
     };
@@ -389,14 +448,10 @@ fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
         row.mod_time = Time::from_unix(seconds, nanos).local();
     }
     match entry.kind {
-        EntryKind::File => {
-            row.kind = 2;
-            row.size = entry.size;
-        }
+        EntryKind::File => row.kind = 2,
         EntryKind::Directory => row.kind = 1,
         EntryKind::Symlink(target) => {
             row.kind = 4;
-            row.size = entry.size;
             row.target = lossy(&target);
         }
     }

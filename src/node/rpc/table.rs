@@ -360,6 +360,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             default_true(&["size"]),
             bool(&["stream", "s"]),
             bool(&["long", "l"]).client_side(),
+            bool(&["human", "H"]).client_side(),
+            bool(&["sort-size", "S"]),
         ],
         files::ls
     ),

@@ -1,5 +1,5 @@
-//! Tests what the embedded node accepts from clients of Kubo 0.43: URIs as arguments, secp256k1
-//! keys, and its rules for the lifetime and TTL of a name.
+//! Tests what the embedded node offers clients of Kubo 0.43: URIs as arguments and in headers,
+//! `ls --sort-size`, secp256k1 keys, and its rules for the lifetime and TTL of a name.
 
 use cluster_compat::types::Cid;
 
@@ -91,6 +91,66 @@ async fn uri_is_equivalent_to_its_path() {
                 .unwrap()
                 .contains("Ipfs-Uri")
         );
+    }
+}
+
+#[tokio::test]
+async fn x_ipfs_path_is_the_decoded_path_or_absent() {
+    let node = isolated().await;
+    let root = node.add_directory(&[("50% #1?.txt", b"text")]).await;
+
+    for (escaped, expected) in [
+        ("", Some("")),
+        ("50%25%20%231%3F.txt", Some("50% #1?.txt")),
+        ("missing%2541+b", Some("missing%41+b")),
+        ("Gr%C3%BC%C3%9Fe", None),
+        ("latin%FC", None),
+        ("two%0Alines", None),
+        ("delete%7F", None),
+        ("space%20", None),
+    ] {
+        let response = node.get(&format!("/ipfs/{root}/{escaped}"), &[]).await;
+        let headers = response.headers();
+
+        let sent = headers.get("x-ipfs-path");
+        let sent = sent.map(|value| value.to_str().unwrap().to_owned());
+        let expected = expected.map(|name| format!("/ipfs/{root}/{name}"));
+        assert_eq!(sent, expected, "{escaped}");
+        assert!(headers.contains_key("ipfs-uri"), "{escaped}");
+    }
+}
+
+#[tokio::test]
+async fn ls_sorts_by_size_and_counts_a_directory_as_empty() {
+    let node = isolated().await;
+    let files: [(&str, &[u8]); 5] = [
+        ("a", b"1"),
+        ("b/large", b"123456789"),
+        ("c", b""),
+        ("d", b"123"),
+        ("e", b"321"),
+    ];
+    let root = node.add_directory(&files).await;
+    let sorting = [("arg", root.as_str()), ("sort-size", "true")];
+
+    let listing = node.rpc.call("ls", &sorting).await;
+    let links = listing["Objects"][0]["Links"].as_array().unwrap();
+    let rows: Vec<_> = links
+        .iter()
+        .map(|link| format!("{} {}", link["Name"].as_str().unwrap(), link["Size"]))
+        .collect();
+    assert_eq!(rows, ["d 3", "e 3", "a 1", "b 0", "c 0"]);
+
+    for (option, expected) in [
+        (("stream", "true"), "cannot use --sort-size with --stream"),
+        (
+            ("size", "false"),
+            "cannot use --sort-size with --size=false",
+        ),
+    ] {
+        let args = [sorting[0], sorting[1], option];
+        let refused = node.rpc.call_raw("ls", &args).await.unwrap_err();
+        assert!(refused.contains(expected), "{refused}");
     }
 }
 
