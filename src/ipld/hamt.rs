@@ -17,7 +17,7 @@ use super::unixfs;
 pub struct TooDeep;
 
 /// Default number of slots in a HAMT node.
-const FANOUT: usize = 256;
+pub(crate) const FANOUT: usize = 256;
 
 /// Hashes an entry name. The numeric order of the hashes is the order of the entries in the HAMT.
 pub use crate::hash::murmur3 as hash;
@@ -136,12 +136,7 @@ impl Trie {
 }
 
 /// Builds the nodes of a HAMT directory. Children precede their parents, so the root is last.
-pub fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, TooDeep> {
-    build_with_fanout(links, cids, FANOUT)
-}
-
-/// Like [`build`], with `fanout` slots in each node.
-pub(crate) fn build_with_fanout(
+pub(crate) fn build(
     links: Vec<Link>,
     cids: CidBuilder,
     fanout: usize,

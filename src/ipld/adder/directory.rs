@@ -89,7 +89,7 @@ pub fn directory_of(
 
     let is_sharded = needs_hamt(DirectoryLimits::default(), 0, links.iter().map(link_sizes))?;
     let nodes = if is_sharded {
-        hamt::build(links, cids)?
+        hamt::build(links, cids, hamt::FANOUT)?
     } else {
         vec![directory(cids, &links)]
     };
@@ -322,8 +322,7 @@ impl<'a> DirectoryNodes<'a> {
             Remaining::Basic { links, .. } => {
                 let empty_len = self.empty_node(open.dir).block.data.len();
                 if needs_hamt(open.limits, empty_len, links.iter().map(link_sizes))? {
-                    let mut nodes =
-                        hamt::build_with_fanout(links, self.cids, open.limits.hamt_fanout)?;
+                    let mut nodes = hamt::build(links, self.cids, open.limits.hamt_fanout)?;
                     #[expect(clippy::expect_used, reason = "the builder always returns the root")]
                     let root = nodes.pop().expect("a HAMT has a root");
                     self.complete.extend(nodes.into_iter().map(Step::Node));

@@ -43,7 +43,6 @@ pub trait Guard: Send + Sync {
 
 /// The memory that an import holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MemoryUse {
     /// The size of its buffers, blocks and entries.
     pub total_bytes: u64,

@@ -500,8 +500,8 @@ impl Importer {
 
         let width = self.options.max_file_links.max(2);
         let mut layout = match self.layout {
-            LayoutParam::Balanced => Layout::Balanced(Balanced::with_width(self.cids, width)),
-            LayoutParam::Trickle => Layout::Trickle(Trickle::with_width(self.cids, width)),
+            LayoutParam::Balanced => Layout::Balanced(Balanced::new(self.cids, width)),
+            LayoutParam::Trickle => Layout::Trickle(Trickle::new(self.cids, width)),
         };
         let kind = if self.raw_leaves {
             LeafKind::Raw

@@ -10,8 +10,6 @@ use cluster_types::Cid;
 use crate::builder::{LeafKind, Node, file_node};
 use crate::cids::CidBuilder;
 
-/// Default maximum number of children of a file node. Go: `boxo/ipld/unixfs/importer/helpers`.
-pub(super) const MAX_LINKS: usize = 174;
 /// Number of subtrees of each depth in a trickle node. Go: `boxo/ipld/unixfs/importer/trickle`.
 const DEPTH_REPEAT: usize = 4;
 
@@ -71,15 +69,9 @@ pub(super) struct Balanced {
 }
 
 impl Balanced {
-    /// Creates an empty layout with the default number of links per node.
-    #[cfg(test)]
-    pub(super) fn new(cids: CidBuilder) -> Self {
-        Self::with_width(cids, MAX_LINKS)
-    }
-
     /// Creates an empty layout with at most `max_links` children per node, which must be at
     /// least 2.
-    pub(super) fn with_width(cids: CidBuilder, max_links: usize) -> Self {
+    pub(super) fn new(cids: CidBuilder, max_links: usize) -> Self {
         Self {
             cids,
             max_links,
@@ -194,14 +186,8 @@ impl Subtree {
 }
 
 impl Trickle {
-    /// Creates an empty layout with the default number of leaves per node.
-    #[cfg(test)]
-    pub(super) fn new(cids: CidBuilder) -> Self {
-        Self::with_width(cids, MAX_LINKS)
-    }
-
     /// Creates an empty layout with at most `max_links` leaves per node, which must be at least 2.
-    pub(super) fn with_width(cids: CidBuilder, max_links: usize) -> Self {
+    pub(super) fn new(cids: CidBuilder, max_links: usize) -> Self {
         Self {
             cids,
             max_links,
@@ -269,6 +255,9 @@ mod tests {
     use super::super::buffer::Buffer;
     use super::*;
     use crate::builder::{LEAF_HEAD, leaf};
+
+    /// Kubo's default number of children of a file node.
+    const MAX_LINKS: usize = 174;
 
     fn cids() -> CidBuilder {
         CidBuilder::new(0, "sha2-256").unwrap()
@@ -341,16 +330,13 @@ mod tests {
         for (width, n) in narrow.chain(default) {
             let leaves = vec![leaf.clone(); n];
             let children = vec![child(&leaf); n];
-            let root = build(
-                Layout::Balanced(Balanced::with_width(cids(), width)),
-                &leaves,
-            );
+            let root = build(Layout::Balanced(Balanced::new(cids(), width)), &leaves);
             assert_eq!(
                 root,
                 balanced_by_recursion(width, &children).0,
                 "balanced, {n} leaves, width {width}"
             );
-            let root = build(Layout::Trickle(Trickle::with_width(cids(), width)), &leaves);
+            let root = build(Layout::Trickle(Trickle::new(cids(), width)), &leaves);
             assert_eq!(
                 root,
                 trickle_by_recursion(width, &children).0,
@@ -363,11 +349,11 @@ mod tests {
     fn only_trickle_layout_emits_a_node_for_an_empty_file() {
         let mut out = Vec::new();
         assert!(
-            Layout::Balanced(Balanced::new(cids()))
+            Layout::Balanced(Balanced::new(cids(), MAX_LINKS))
                 .finish(&mut out)
                 .is_none()
         );
-        Layout::Trickle(Trickle::new(cids()))
+        Layout::Trickle(Trickle::new(cids(), MAX_LINKS))
             .finish(&mut out)
             .unwrap();
         assert_eq!(

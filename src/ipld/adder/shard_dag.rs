@@ -115,8 +115,7 @@ pub fn index_nodes(links: &[Cid]) -> (Cid, Vec<Block>) {
 
 /// Returns the pin that keeps a leaf of a cluster DAG on every peer.
 ///
-/// It names the block by a raw CID, so that no daemon follows its links. Older peers would also
-/// take a leaf that is pinned by its own CID for a shard, and would release the real shards.
+/// It names the block by a raw CID, so that no daemon follows its links.
 pub fn leaf_pin(leaf: &Cid) -> Pin {
     let mut options = PinOptions {
         name: "clusterDAG-leaf".into(),

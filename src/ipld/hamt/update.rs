@@ -176,7 +176,7 @@ fn parse_slot(prefix: &[u8], fanout: u64) -> Option<usize> {
 mod tests {
     use std::collections::HashMap;
 
-    use super::super::build_with_fanout;
+    use super::super::build;
     use super::*;
 
     #[test]
@@ -184,7 +184,7 @@ mod tests {
         let cids = CidBuilder::new(0, "sha2-256").unwrap();
         for fanout in [8, 256, 1024] {
             let mut entries = BTreeMap::new();
-            let mut nodes = build_with_fanout(Vec::new(), cids, fanout).unwrap();
+            let mut nodes = build(Vec::new(), cids, fanout).unwrap();
             let mut blocks = HashMap::new();
             for step in 0..1200_u64 {
                 let random = hash(&step.to_be_bytes());
@@ -208,8 +208,7 @@ mod tests {
                 };
                 assert_eq!(update.current(), before.map(|link| link.cid));
                 nodes = update.finish(target, cids).unwrap();
-                let rebuilt =
-                    build_with_fanout(entries.values().cloned().collect(), cids, fanout).unwrap();
+                let rebuilt = build(entries.values().cloned().collect(), cids, fanout).unwrap();
                 let root = |nodes: &[Node]| nodes.last().map(|root| (root.block.cid, root.tsize));
                 assert_eq!(root(&nodes), root(&rebuilt), "fanout {fanout}, step {step}");
             }

@@ -1,9 +1,9 @@
 //! Streams a UnixFS tree as a tar archive. Headers are POSIX ustar, with PAX records for values
 //! that do not fit.
 //!
-//! The crate `tar` does not serve here. It writes to a blocking writer and reads each file through a
-//! blocking reader, while this stream awaits blocks and passes them on without a copy. It also
-//! writes long names as GNU extensions, where Kubo writes PAX records.
+//! The crate `tar` does not serve here. Its `Builder` blocks on each file, and writes long names as
+//! GNU extensions, where Kubo writes PAX records. Its `Header` would replace only the ten lines that
+//! fill fixed fields, and writes the checksum in another form than Kubo.
 
 use bytes::Bytes;
 use futures::stream::{BoxStream, Stream};
@@ -30,16 +30,6 @@ pub struct Times {
 
 /// Streams `entry` as a tar archive whose root is called `name`, or by its CID if `name` is not a
 /// valid file name.
-pub fn pack(
-    source: Source,
-    entry: Entry,
-    name: Vec<u8>,
-    times: Times,
-) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-    pack_with(source, entry, name, times, OnDenied::Fail)
-}
-
-/// Like [`pack`], with a choice about denied entries.
 pub fn pack_with(
     source: Source,
     entry: Entry,
@@ -199,9 +189,15 @@ mod tests {
         let source = testing::source(std::slice::from_ref(&file));
         let entry = unixfs::stat(&source, file.cid).await.unwrap();
         assert_eq!(entry.size, 1000);
-        let packed = pack(source, entry, b"file".to_vec(), Times::default())
-            .try_collect::<Vec<_>>()
-            .await;
+        let packed = pack_with(
+            source,
+            entry,
+            b"file".to_vec(),
+            Times::default(),
+            OnDenied::Fail,
+        )
+        .try_collect::<Vec<_>>()
+        .await;
         assert!(
             packed
                 .unwrap_err()

@@ -125,11 +125,12 @@ async fn n_entries(source: &Source, cid: Cid) -> Result<usize, Error> {
 }
 
 async fn n_tar_pieces(source: &Source, cid: Cid) -> Result<usize, Error> {
-    let pieces = tar::pack(
+    let pieces = tar::pack_with(
         source.clone(),
         unixfs::stat(source, cid).await?,
         b"x".to_vec(),
         tar::Times::default(),
+        super::archive::OnDenied::Fail,
     );
     Ok(pieces.try_collect::<Vec<_>>().await?.len())
 }

@@ -1,8 +1,7 @@
 //! The libp2p protocol between the embedded nodes of a cluster, and its client.
 //!
 //! A stream carries one request and one response. Each is a big-endian 16-bit length, a byte for
-//! the kind, and the payload. Kubo and earlier releases do not announce the protocol, and are not
-//! asked.
+//! the kind, and the payload. Kubo does not announce the protocol, and is not asked.
 
 use std::io;
 use std::time::Duration;

@@ -46,7 +46,6 @@ const SEQUENCE: u8 = 0x30;
 
 /// The format of an exported key. Neither format is encrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum KeyFormat {
     /// libp2p's `PrivateKey` message, which the keystore uses too.
     Protobuf,

@@ -8,8 +8,7 @@ use cluster_api::rpc::reply::Reply;
 use cluster_types::AddParams;
 use cluster_types::rpc::Failure;
 use futures::{StreamExt as _, future, stream};
-use ipld::adder::import;
-use ipld::names;
+use ipld::{adder, names};
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -85,7 +84,7 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     // held across an await.
     let roots = Arc::new(Mutex::new(Vec::new()));
     let added = (target.is_some() || waits).then(|| Arc::clone(&roots));
-    let events = import(params, import, Box::new(call.files()?), Arc::new(host));
+    let events = adder::import(params, import, Box::new(call.files()?), Arc::new(host));
     let events = events.filter_map(move |event| {
         future::ready(match event {
             Ok(event) => {

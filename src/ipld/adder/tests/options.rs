@@ -15,7 +15,7 @@ use test_recipes::names;
 
 use super::random_uploads::BOUNDARY;
 use super::{FakeHost, pinned};
-use crate::adder::import;
+use crate::adder;
 use crate::names::IDENTITY;
 
 /// Returns the `Import` section that Kubo's profile `unixfs-v1-2025` writes.
@@ -58,7 +58,7 @@ pub(super) async fn kubo_add(
         Err(failure) => return vec![format!("! {failure}")],
     };
     let upload = Box::new(call.files().unwrap());
-    let events: Vec<_> = import(request.params, request.import, upload, host.clone())
+    let events: Vec<_> = adder::import(request.params, request.import, upload, host.clone())
         .collect()
         .await;
     let lines = events.into_iter().filter_map(|event| match event {

@@ -32,7 +32,7 @@ fn link(cids: CidBuilder, is_raw: bool, name: String, content: &[u8]) -> Link {
 
 #[track_caller]
 fn check(cids: CidBuilder, links: Vec<Link>, expected: &str) {
-    let nodes = hamt::build(links, cids).unwrap();
+    let nodes = hamt::build(links, cids, hamt::FANOUT).unwrap();
     assert_eq!(nodes.last().unwrap().block.cid.to_string(), expected);
 }
 

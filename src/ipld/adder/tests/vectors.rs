@@ -133,7 +133,7 @@ async fn chunkers_and_layouts_have_their_known_cids() {
 #[test]
 fn file_with_wide_nodes_has_its_known_cid() {
     let cids = CidBuilder::new(0, "sha2-256").unwrap();
-    let mut layout = Layout::Balanced(Balanced::with_width(cids, 1024));
+    let mut layout = Layout::Balanced(Balanced::new(cids, 1024));
     let mut data = ChaCha::new("hello world");
     let mut nodes = Vec::new();
     for _ in 0..1024 {

@@ -42,7 +42,7 @@ async fn transfer_can_continue_at_every_block() {
         })
         .collect();
     let shards =
-        hamt::build_with_fanout(links, CidBuilder::new(0, "sha2-256").unwrap(), 8).unwrap();
+        hamt::build(links, CidBuilder::new(0, "sha2-256").unwrap(), 8).unwrap();
     dag.0.extend(shards.into_iter().map(|node| node.block));
     let sharded = dag.0.last().unwrap().cid;
     let inlined = Cid::new_v1(RAW, multihash::Multihash::wrap(0, b"in").unwrap());

@@ -1,8 +1,8 @@
 //! The protocol by which a member's node asks another for its saved DHT servers.
 //!
 //! Kademlia cannot do this, because a node behind a NAT is a DHT client and takes no queries. The
-//! request is the opening of a stream. The response is text with one address on each line. Kubo and
-//! older nodes decline the protocol.
+//! request is the opening of a stream. The response is text with one address on each line. Kubo
+//! declines the protocol.
 
 use std::io;
 use std::time::Duration;

@@ -30,7 +30,6 @@ pub enum DhtState {
 /// The node's connection to the public DHT.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ConnectivityStatus {
     /// Whether the node is connected.
     pub state: DhtState,

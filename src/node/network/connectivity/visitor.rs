@@ -38,7 +38,6 @@ enum Question {
 
 /// What the DHT servers say about one node.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Sighting {
     /// Number of servers that have responded.
     pub n_asked: usize,
@@ -62,7 +61,6 @@ impl Sighting {
 
 /// The reason why a [`Visitor`] has not reached a node or the DHT, or has not got a block.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum VisitorError {
     /// The visitor's swarm has failed to start, to dial, to search or to fetch.
     #[error(transparent)]
