@@ -1,7 +1,7 @@
 //! A client of Kubo's RPC API.
 //!
 //! ```text
-//!  pin  ls  block  repo  swarm  config      one module per group of Kubo commands
+//!  pin  ls  block  repo  swarm  resolve     one module per group of Kubo commands
 //!          └─────┬─────┘
 //!             request      rate limiting (throttle), redirects, errors, deadlines, trailers
 //!                │
@@ -30,7 +30,6 @@ mod block_storage;
 mod burst;
 mod collection_wait;
 mod command;
-mod config;
 mod content;
 mod durability;
 mod empty_block;
@@ -55,6 +54,7 @@ mod reply;
 mod repo;
 mod repo_verify;
 mod request;
+mod resolve;
 mod swarm;
 mod temp_pin;
 mod throttle;

@@ -183,7 +183,7 @@ impl Client {
         kind.is_cluster && !kind.merges_pins
     }
 
-    /// Returns the ID by which a lower Rust cluster names itself. Older releases give none.
+    /// Returns the ID by which a lower Rust cluster names itself.
     pub fn lower_cluster_id(&self) -> Option<PeerId> {
         self.inner.daemon.kind().cluster_id
     }

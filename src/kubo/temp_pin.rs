@@ -24,7 +24,7 @@ use super::{Client, Error, LocalContent};
 /// Key prefix in [`Table::Meta`], followed by the root of a temporary pin. The value lists the CIDs
 /// that the temporary pin waits for: cluster pins, or another temporary pin. If the list starts
 /// with the root itself, another peer submits those cluster pins. The ID of that peer follows, as a
-/// CID. Earlier releases omit it, and take it for a pin that never arrives.
+/// CID. The rows of earlier releases lack it.
 const KEY_PREFIX: &[u8] = store::meta::TEMP_PIN_PREFIX;
 
 /// How long submitted pins may take to appear in the pinset, whose writes can be batched.

@@ -197,10 +197,6 @@ async fn request_queries_match_go() {
         .await
         .unwrap();
     assert!(client.swarm_peers().await.unwrap().is_empty());
-    assert_eq!(
-        client.config_key("Datastore/StorageMax").await.unwrap(),
-        "10GB"
-    );
     client.repo_stat().await.unwrap();
     assert!(client.repo_gc().await.1.is_none());
     assert_eq!(
@@ -228,7 +224,6 @@ async fn request_queries_match_go() {
         "pin/ls?stream=true&type=direct",
         "swarm/connect?arg=%2Fip4%2F1.2.3.4%2Ftcp%2F1%2Fp2p%2F12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3",
         "swarm/peers",
-        "config/show",
         "repo/stat?size-only=true",
         "repo/gc?stream-errors=true",
         "resolve?arg=%2Fipns%2Fdocs+site%2Fa",

@@ -238,25 +238,18 @@ mod tests {
     async fn drains_in_the_older_format_are_converted_and_can_be_revoked() {
         let db: Arc<dyn Kv> = Arc::new(store::Mem::new());
         let [own, drained, successor, undrained] = std::array::from_fn(|_| PeerId::random());
+        let drain_key = [store::meta::DRAIN_PREFIX, &drained.to_bytes()].concat();
+        let drain_row = [&7_i64.to_be_bytes()[..], &successor.to_bytes()].concat();
+        let id = undrained.to_bytes();
+        let end_key = [store::meta::DRAIN_END_PREFIX, &id].concat();
+        let id_length = [u8::try_from(id.len()).unwrap()];
+        let end_row = [&8_i64.to_be_bytes()[..], &id_length, &id].concat();
         kv::write(&*db, |t| {
-            move_requests::put_drain(
-                t,
-                &move_requests::Drain {
-                    peer: drained,
-                    to: Some(successor),
-                    since: 7,
-                },
-            )?;
-            move_requests::put_drain_end(
-                t,
-                &move_requests::DrainEnd {
-                    peer: undrained,
-                    at: 8,
-                    unaware: vec![undrained],
-                },
-            )
+            t.put(store::Table::Meta, &drain_key, &drain_row)?;
+            t.put(store::Table::Meta, &end_key, &end_row)
         })
         .unwrap();
+
         let directives = Directives::load(db.clone(), own);
         let found = directives.get(&drained, DirectiveKind::Drain).unwrap();
         assert_eq!(

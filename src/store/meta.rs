@@ -290,15 +290,6 @@ pub const FILE_KIND_PREFIX: &[u8] = b"file/kind/";
 
 // The embedded IPFS node, which has a database of its own.
 
-/// Embedded node of earlier releases: the number of stored blocks (`u64`).
-pub const NODE_BLOCK_COUNT: &[u8] = b"node/objects";
-
-/// Embedded node of earlier releases: the total size of the stored blocks in bytes (`u64`).
-pub const NODE_BLOCK_BYTES: &[u8] = b"node/bytes";
-
-/// Embedded node of earlier releases: a logical clock (`u64`) for garbage collection.
-pub const NODE_SEQUENCE: &[u8] = b"node/sequence";
-
 /// Embedded node: the CID of the root of the mutable file system (MFS).
 pub const NODE_MFS_ROOT: &[u8] = b"node/files";
 

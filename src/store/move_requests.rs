@@ -59,18 +59,6 @@ pub fn drains(view: &dyn KvRead) -> Result<Vec<Drain>, Error> {
     Ok(drains)
 }
 
-/// Inserts or overwrites the record of a drained peer.
-pub fn put_drain(transaction: &mut dyn KvWrite, drain: &Drain) -> Result<(), Error> {
-    let to = drain.to.map(|to| to.to_bytes()).unwrap_or_default();
-    let row = [&drain.since.to_be_bytes(), to.as_slice()].concat();
-    transaction.put(Table::Meta, &drain_key(&drain.peer), &row)
-}
-
-/// Deletes the record of a drained peer.
-pub fn remove_drain(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), Error> {
-    transaction.delete(Table::Meta, &drain_key(peer)).map(drop)
-}
-
 /// Returns the peers whose drain was cancelled, and whose pins may therefore have more replicas
 /// than they need.
 pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
@@ -87,20 +75,6 @@ pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
     Ok(peers)
 }
 
-/// Sets or clears the flag that a peer's cancelled drain may have left surplus replicas.
-pub fn note_surplus(
-    transaction: &mut dyn KvWrite,
-    peer: &PeerId,
-    has_surplus: bool,
-) -> Result<(), Error> {
-    let key = [meta::DRAIN_SURPLUS_PREFIX, &peer.to_bytes()].concat();
-    if has_surplus {
-        transaction.put(Table::Meta, &key, b"")
-    } else {
-        transaction.delete(Table::Meta, &key).map(drop)
-    }
-}
-
 /// Returns the ended drains that some members have not been told about, skipping malformed rows.
 pub fn drain_ends(view: &dyn KvRead) -> Result<Vec<DrainEnd>, Error> {
     let mut ends = Vec::new();
@@ -114,23 +88,6 @@ pub fn drain_ends(view: &dyn KvRead) -> Result<Vec<DrainEnd>, Error> {
         },
     )?;
     Ok(ends)
-}
-
-/// Stores the end of a drain, or deletes the record if no member remains to be notified.
-pub fn put_drain_end(transaction: &mut dyn KvWrite, end: &DrainEnd) -> Result<(), Error> {
-    let key = [meta::DRAIN_END_PREFIX, &end.peer.to_bytes()].concat();
-    if end.unaware.is_empty() {
-        return transaction.delete(Table::Meta, &key).map(drop);
-    }
-
-    let mut row = end.at.to_be_bytes().to_vec();
-    for peer in &end.unaware {
-        let id = peer.to_bytes();
-        row.push(length_of(&id));
-        row.extend(id);
-    }
-
-    transaction.put(Table::Meta, &key, &row)
 }
 
 /// Returns up to `limit` pending moves in key order, starting after the move of the CID `after`.
@@ -285,10 +242,6 @@ fn length_of(id: &[u8]) -> u8 {
     u8::try_from(id.len()).unwrap_or(u8::MAX)
 }
 
-fn drain_key(peer: &PeerId) -> Vec<u8> {
-    [meta::DRAIN_PREFIX, &peer.to_bytes()].concat()
-}
-
 fn move_key(cid: &Cid) -> Vec<u8> {
     [meta::MOVE_PREFIX, &cid.to_bytes()].concat()
 }
@@ -364,57 +317,48 @@ mod tests {
     }
 
     #[test]
-    fn drain_ends_round_trip() {
+    fn drain_rows_of_older_releases_are_read_and_cleaned() {
         let store = Mem::new();
-        let one = PeerId::random();
+        let peer = PeerId::random();
         let other = PeerId::random();
+        let id = other.to_bytes();
+        let time = (-5_i64).to_be_bytes();
+        let rows = [
+            (meta::DRAIN_PREFIX, [&time[..], &id].concat()),
+            (
+                meta::DRAIN_END_PREFIX,
+                [&time[..], &[length_of(&id)], &id].concat(),
+            ),
+            (meta::DRAIN_SURPLUS_PREFIX, Vec::new()),
+        ];
+        for (prefix, row) in rows {
+            let key = [prefix, &peer.to_bytes()].concat();
+            kv::write(&store, |t| t.put(Table::Meta, &key, &row)).unwrap();
+        }
+
+        let drain = Drain {
+            peer,
+            to: Some(other),
+            since: -5,
+        };
         let end = DrainEnd {
-            peer: one,
+            peer,
             at: -5,
-            unaware: vec![one, other],
+            unaware: vec![other],
         };
-        let write = |end: &DrainEnd, has_surplus| {
-            kv::write(&store, |t| {
-                put_drain_end(t, end)?;
-                note_surplus(t, &other, has_surplus)
-            })
-            .unwrap();
-        };
-        let read = || {
-            kv::read(&store, |view| {
-                Ok::<_, Error>((drain_ends(view)?, surplus(view)?))
-            })
-            .unwrap()
-        };
-        write(&end, true);
-        assert_eq!(read(), (vec![end.clone()], vec![other]));
-        write(
-            &DrainEnd {
-                unaware: Vec::new(),
-                ..end
-            },
-            false,
-        );
-        assert_eq!(read(), (Vec::new(), Vec::new()));
+        assert_eq!(kv::read(&store, drains).unwrap(), [drain]);
+        assert_eq!(kv::read(&store, drain_ends).unwrap(), [end]);
+        assert_eq!(kv::read(&store, surplus).unwrap(), [peer]);
+
+        kv::write(&store, clean).unwrap();
+        assert_eq!(kv::read(&store, drains).unwrap(), []);
     }
 
     #[test]
-    fn drains_and_moves_round_trip() {
+    fn moves_round_trip() {
         let store = Mem::new();
         let one = PeerId::random();
         let other = PeerId::random();
-        let drains_in = [
-            Drain {
-                peer: one,
-                to: None,
-                since: 7,
-            },
-            Drain {
-                peer: other,
-                to: Some(one),
-                since: -1,
-            },
-        ];
         let order = |n: u8, from, to| {
             let max = (n % 2 == 1).then(|| i64::from(n) - 2);
             Move {
@@ -426,7 +370,6 @@ mod tests {
             }
         };
         kv::write(&store, |t| {
-            drains_in.iter().try_for_each(|drain| put_drain(t, drain))?;
             for n in 0..5 {
                 assert!(put_move(t, &order(n, one, other))?);
             }
@@ -437,9 +380,6 @@ mod tests {
         let read = |after: Option<&Cid>, limit| {
             kv::read(&store, |view| moves(view, after, limit)).unwrap()
         };
-        let mut found = kv::read(&store, drains).unwrap();
-        found.sort_by_key(|drain| drain.since);
-        assert_eq!(found, [drains_in[1].clone(), drains_in[0].clone()]);
         assert_eq!(read(None, 2), [order(0, one, other), order(1, one, other)]);
         assert_eq!(
             read(Some(&cid(2)), 9),
@@ -449,17 +389,11 @@ mod tests {
             // Removing an outdated move must not delete the move that replaced it.
             assert!(!remove_move(t, &order(3, one, other))?);
             assert!(remove_move(t, &order(3, other, one))?);
-            remove_drain(t, &one)
+            Ok::<_, Error>(())
         })
         .unwrap();
-        assert_eq!(
-            (
-                kv::read(&store, n_moves).unwrap(),
-                kv::read(&store, drains).unwrap().len()
-            ),
-            (4, 1)
-        );
+        assert_eq!(kv::read(&store, n_moves).unwrap(), 4);
         kv::write(&store, clean).unwrap();
-        assert!(read(None, 9).is_empty() && kv::read(&store, drains).unwrap().is_empty());
+        assert!(read(None, 9).is_empty());
     }
 }

@@ -2,24 +2,18 @@
 
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, TrackerStatus};
-use futures::StreamExt;
-use futures::stream::{self, BoxStream};
 use wire::replicas::Reason;
 
 use super::Tracker;
 use super::operation::{Kind, Operation, RetryState};
 use super::retry::Cause;
 
-/// Number of failures that are copied from the operation table at a time.
-const N_PER_PAGE: usize = 256;
-
 /// A pin or unpin that has failed on this peer and has not succeeded since. It remains listed while
 /// it is retried.
 ///
 /// Replica repair works from these records. [`Tracker::failing_after`] pages through them in the
-/// order of their last failure, and [`Tracker::failures_after`] streams them. Both read an index,
-/// so the cost does not depend on the size of the pinset. A record can become stale: check
-/// [`Tracker::failure_of`] before acting on an old one.
+/// order of their last failure. It reads an index, so the cost does not depend on the size of the
+/// pinset. A record can become stale: check [`Tracker::failure_of`] before acting on an old one.
 ///
 /// `since` and `n_failures` distinguish transient from persistent faults. `could_move` and `cause`
 /// show whether reallocation can help: after [`Cause::Stalled`], only peers that already hold the
@@ -114,28 +108,6 @@ impl Tracker {
             .collect()
     }
 
-    /// Returns an endless stream of failing operations: the current ones after the cursor `mark`,
-    /// then new ones. If an operation fails again before the stream has yielded it, it is yielded
-    /// only once.
-    pub fn failures_after(&self, mark: FailureCursor) -> BoxStream<'static, Failing> {
-        let changes = self.shared.n_failures.subscribe();
-        let pages = stream::unfold(
-            (self.clone(), changes, mark),
-            |(tracker, mut changes, mark)| async move {
-                loop {
-                    changes.borrow_and_update();
-                    let page = tracker.failing_after(mark, N_PER_PAGE);
-                    if let Some(last) = page.last() {
-                        let mark = last.mark;
-                        return Some((stream::iter(page), (tracker, changes, mark)));
-                    }
-                    changes.changed().await.ok()?;
-                }
-            },
-        );
-        pages.flatten().boxed()
-    }
-
     /// Returns the number of failing operations, including those that are being retried.
     pub fn n_failing(&self) -> usize {
         self.shared.lock().ops.n_failing()
@@ -143,7 +115,7 @@ impl Tracker {
 
     /// Returns the position after the latest failure.
     pub fn last_failure(&self) -> FailureCursor {
-        FailureCursor(*self.shared.n_failures.borrow())
+        FailureCursor(self.shared.lock().ops.n_failures())
     }
 
     /// Returns the failure record of a CID, if its operation is failing.

@@ -99,7 +99,7 @@ use cluster_types::{Cid, Multiaddr, PeerId, Pin, PinInfo, PinInfoShort, PinType,
 use parking_lot::{Mutex, MutexGuard};
 use state::Pinset;
 use store::{Kv, KvWrite};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info};
 use wire::pin_pb;
@@ -243,8 +243,6 @@ struct Shared {
     recent_pins: suspects::RecentPins,
     /// Wakes the retry task after a failure, whose retry may be due before all others.
     next_retry_changed: Notify,
-    /// Number of failures since the start, for subscribers that wait for the next failure.
-    n_failures: watch::Sender<u64>,
     /// Whether the last job could not reach the daemon. Retries are suspended until the daemon
     /// responds again.
     is_daemon_unreachable: AtomicBool,
@@ -447,7 +445,6 @@ impl Shared {
             block_index: OnceLock::new(),
             recent_pins: suspects::RecentPins::new(Pace::of(&args.verify)),
             next_retry_changed: Notify::new(),
-            n_failures: watch::Sender::new(0),
             is_daemon_unreachable: AtomicBool::new(false),
             probe_interval: Duration(args.max_retry_pause.0.min(NOT_TRIED_BACKOFF.0)),
             reports: OnceLock::new(),
@@ -719,11 +716,9 @@ impl Shared {
         }
     }
 
-    /// Wakes the retry task and the readers of [`Tracker::failures_after`].
+    /// Wakes the retry task.
     fn on_failure(&self, state: MutexGuard<'_, State>) {
-        let n_failures = state.ops.n_failures();
         drop(state);
-        self.n_failures.send_replace(n_failures);
         self.next_retry_changed.notify_one();
     }
 

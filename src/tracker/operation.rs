@@ -213,7 +213,7 @@ impl Resumed {
             since: time(failure.since),
             failed_at: time(failure.failed_at),
             next_at: (failure.next_at != 0).then(|| time(failure.next_at)),
-            // A row stores only the message, so that earlier releases can read it.
+            // A row stores only the message.
             reason: Reason::from_message(&failure.reason),
             message: failure.reason,
         };

@@ -3,7 +3,7 @@
 //!
 //! The pin is not recognised as the operator's if the operator made it after the token did, if this
 //! peer missed the token's requests, or if the token stored the CID with `block put`, `dag put` or
-//! `dag import`. Nor is it if a Go peer or an older release handled the claim.
+//! `dag import`. Nor is it if a Go peer handled the claim.
 
 use cluster_types::Cid;
 use store::pin_ownership::{self, Ownership};

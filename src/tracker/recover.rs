@@ -40,8 +40,7 @@ impl Tracker {
     }
 
     /// Retries all failed operations and lost pins, and yields their new statuses. The stream ends
-    /// after the first error, such as a full queue. If the daemon cannot list its pins, the pins
-    /// that need the listing are skipped without an error.
+    /// after the first error, such as a full queue or a daemon that cannot list its pins.
     ///
     /// If a large pinset has failed pins and there is no sign of lost ones, the search for lost
     /// pins is left to background reconciliation.

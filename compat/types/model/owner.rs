@@ -108,12 +108,6 @@ impl PinOptions {
 }
 
 impl Pin {
-    /// Returns whether the cluster's users need this pin.
-    pub fn belongs_to_user(&self) -> bool {
-        self.options.owners().next().is_none()
-            || self.options.owners().any(|(key, _)| key == USER_KEY)
-    }
-
     /// Returns whether this pin exists only to replicate MFS. Kubo's clients do not expect to see
     /// such a pin.
     pub fn is_only_mfs_root(&self) -> bool {

@@ -430,35 +430,7 @@ async fn long_listing_is_complete_and_ordered() {
     assert_eq!(n_seen, n_pins);
 }
 
-// The following tests check the configuration, repository and path commands.
-
-#[tokio::test]
-async fn config_keys_are_resolved_two_levels_deep() {
-    let (_kubo, client) = fake().await;
-    assert_eq!(client.config_key("Datastore/GCPeriod").await.unwrap(), "1h");
-    assert!(client.config_key("Datastore").await.unwrap().is_object());
-    for (key, expected) in [
-        ("", "key not found in configuration"),
-        ("Datastore/None", "key not found in configuration"),
-        ("API/HTTPHeaders/Server", "key not found in configuration"),
-    ] {
-        assert_eq!(
-            client.config_key(key).await.unwrap_err().to_string(),
-            expected,
-            "{key}"
-        );
-    }
-    let body = "{\"Version\":1}";
-    _kubo.set_rules(vec![Rule::reply("config/show", "200 OK", body)]);
-    assert_eq!(
-        client
-            .config_key("Version/x")
-            .await
-            .unwrap_err()
-            .to_string(),
-        "invalid path"
-    );
-}
+// The following tests check the repository and path commands.
 
 #[tokio::test]
 async fn repo_sizes_use_all_64_bits() {
@@ -774,13 +746,6 @@ async fn recorded_kubo_responses_are_parsed() {
     assert!(
         failure.contains("all dials failed\n  * [/ip4/127.0.0.1/tcp/9] dial tcp4 127.0.0.1:9"),
         "{failure}"
-    );
-    assert_eq!(
-        client
-            .config_key("Datastore/StorageGCWatermark")
-            .await
-            .unwrap(),
-        90
     );
     let dir = "QmQRiXcmgocXXUZHXdndiE9LSKM45YJnCFsyjjPmg2p8MN";
     assert_eq!(

@@ -1,6 +1,7 @@
 //! Tests of the tracker with an IPFS node that publishes a list of its damaged pins.
 
 use cluster_types::Replica;
+use tokio::sync::watch;
 
 use super::*;
 

@@ -73,13 +73,19 @@ async fn retry_state_survives_restart() {
     assert!(failing(&lab).is_empty());
 }
 
+/// Waits for the first failure after `mark`.
+async fn failure_after(tracker: &Tracker, mark: FailureCursor) -> Failing {
+    let next = || tracker.failing_after(mark, 1).pop();
+    wait_for("a failure", async || next().is_some()).await;
+    next().unwrap()
+}
+
 #[tokio::test]
-async fn failures_can_be_paged_and_streamed() {
+async fn failures_can_be_paged() {
     let lab = lab().await;
     for n in 1..=5 {
         lab.fail(n, "no");
     }
-    let mut failures = lab.tracker.failures_after(FailureCursor::default());
     let everywhere = pin(1);
     let mut of_two = pin(2);
     of_two.options.replication_factor_min = 1;
@@ -88,11 +94,9 @@ async fn failures_can_be_paged_and_streamed() {
     let mut marks = Vec::new();
     for (pin, could_move) in [(everywhere, false), (of_two, true), (pin(3), false)] {
         let cid = pin.cid;
+        let mark = lab.tracker.last_failure();
         lab.add(pin).await;
-        let failure = tokio::time::timeout(LIMIT, failures.next())
-            .await
-            .unwrap()
-            .unwrap();
+        let failure = failure_after(&lab.tracker, mark).await;
         assert_eq!(
             (failure.cid, failure.could_move, failure.cause),
             (cid, could_move, Cause::Refused)
@@ -117,10 +121,7 @@ async fn failures_can_be_paged_and_streamed() {
 
     // An operation that fails again moves to the end of the list, and one that succeeds is removed.
     lab.tracker.recover(&cid(1)).await.unwrap();
-    let again = tokio::time::timeout(LIMIT, failures.next())
-        .await
-        .unwrap()
-        .unwrap();
+    let again = failure_after(&lab.tracker, marks[2]).await;
     assert_eq!((again.cid, again.n_failures), (cid(1), 2));
     lab.daemon.lock().failing.clear();
     lab.tracker.recover(&cid(2)).await.unwrap();

@@ -140,6 +140,12 @@ impl Process {
         });
         let queue = tracker.clone();
         let queue_size: QueueSize = Arc::new(move || queue.pin_queue_size());
+        let contacts = Contacts {
+            bootstrap: Vec::new(),
+            saved: machine.members.clone(),
+            rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
+            bars: None,
+        };
         let args = PeerArgs {
             undo: config.undo.value.clone(),
             contacts,
@@ -160,12 +166,6 @@ impl Process {
             alerts,
             daemon_seen,
             calls,
-        };
-        let contacts = Contacts {
-            bootstrap: Vec::new(),
-            saved: machine.members.clone(),
-            rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
-            bars: None,
         };
         let cluster = Cluster::start(args);
         if config.writes.waits_for_second_machine() {

@@ -250,7 +250,9 @@ fn removal_by_the_operator_is_not_undone_by_a_concurrent_claim_of_a_guest() {
             sleep(mins(5)).await;
 
             let pin = sim.peer(1).allocation(content.cid).await.unwrap();
-            assert_eq!((pin.claims().len(), pin.belongs_to_user()), (1, false));
+            let claims = pin.claims();
+            assert_eq!(claims.len(), 1);
+            assert_ne!(claims[0].party, Party::users());
             assert_eq!(sim.allocations(1, &content), [0]);
         });
     }

@@ -1,10 +1,9 @@
-//! The `resolve` and `config/show` commands.
+//! The `resolve` command.
 
 use cluster_types::byte_text::query_escape;
 use cluster_types::go::path::ContentPath;
 use cluster_types::go::quote::quote;
 use cluster_types::{Cid, parse_cid};
-use serde_json::Value;
 use tracing::error;
 
 use super::json::{self, Text};
@@ -56,37 +55,6 @@ impl Client {
             error!(target: "ipfshttp", "resolved path is mutable: {text}");
             Error::Reply(text)
         })
-    }
-
-    /// Returns one value of the daemon's configuration. `key` has the form `Section` or
-    /// `Section/Key`.
-    pub async fn config_key(&self, key: &str) -> Result<Value, Error> {
-        let body = self
-            .inner
-            .daemon
-            .call("config/show", self.request_limit())
-            .await?;
-        let Value::Object(mut sections) = json::document::<Value>(&body).map_err(Error::Reply)?
-        else {
-            return Err(Error::Reply(
-                "the daemon's configuration is not an object".into(),
-            ));
-        };
-
-        let missing = || Error::Argument("key not found in configuration".into());
-        let (section, rest) = match key.split_once('/') {
-            Some((section, rest)) => (section, Some(rest)),
-            None => (key, None),
-        };
-        let value = sections.remove(section).ok_or_else(missing)?;
-
-        let Some(rest) = rest else {
-            return Ok(value);
-        };
-        let Value::Object(mut keys) = value else {
-            return Err(Error::Argument("invalid path".into()));
-        };
-        keys.remove(rest).ok_or_else(missing)
     }
 }
 
