@@ -1,9 +1,9 @@
 //! Uploads: importing content, and sending its blocks to the IPFS daemons.
 
 pub(super) mod add;
-pub(super) mod announced;
 pub(super) mod blocks;
 mod charge;
+pub(super) mod forecast;
 mod holders;
 pub(super) mod ingest;
 pub(crate) mod received;

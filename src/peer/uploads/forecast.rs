@@ -22,8 +22,13 @@ const LATE_WRITES_FOR: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(crate) struct AnnouncedUploads {
     counters: Mutex<Vec<Weak<Counter>>>,
-    /// The latest forecast, and when it was made.
-    latest: Mutex<Option<(u64, Instant)>>,
+    latest: Mutex<Option<Forecast>>,
+}
+
+#[derive(Clone, Copy)]
+struct Forecast {
+    n_bytes: u64,
+    made_at: Instant,
 }
 
 struct Counter {
@@ -58,8 +63,9 @@ impl AnnouncedUploads {
             .filter_map(Weak::upgrade)
             .collect();
         if counters.is_empty() {
-            let (n_bytes, made_at) = (*self.latest.lock())?;
-            return (made_at.elapsed() < LATE_WRITES_FOR).then_some(n_bytes);
+            let latest = *self.latest.lock();
+            let recent = latest.filter(|forecast| forecast.made_at.elapsed() < LATE_WRITES_FOR);
+            return recent.map(|forecast| forecast.n_bytes);
         }
 
         let mut n_announced_bytes = 0_u64;
@@ -70,7 +76,10 @@ impl AnnouncedUploads {
         }
 
         let n_bytes = extrapolate(n_announced_bytes, n_read_bytes, n_stored_bytes);
-        *self.latest.lock() = Some((n_bytes, Instant::now()));
+        *self.latest.lock() = Some(Forecast {
+            n_bytes,
+            made_at: Instant::now(),
+        });
         Some(n_bytes)
     }
 }
