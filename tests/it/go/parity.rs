@@ -369,9 +369,22 @@ async fn check_last_daemon_stopped(letters: &str) {
     cluster.ping_every = Duration::from_secs(4);
     let mut cluster = start(cluster, &kinds).await;
     cluster.daemons.pop().unwrap().stop().await;
+
+    // A Rust peer reports that it cannot recover its pins, and only Rust peers pass that on. See
+    // `compat/DEVIATIONS.md`.
+    let mut requests = all_requests();
+    if kinds.last() == Some(&PeerKind::Rust) {
+        requests.retain(|(_, target)| target != "/pins/recover");
+        for (kind, peer) in &cluster.peers {
+            let expected = if *kind == PeerKind::Rust { 500 } else { 204 };
+            let recovery = response(peer, "POST", "/pins/recover").await;
+            assert_eq!(recovery[0], expected, "{kind:?}: {recovery}");
+        }
+    }
+
     let mut comparison = Comparison::of(&cluster, 0..kinds.len());
     comparison
-        .compare_eventually(&format!("{letters}: last daemon down"), &all_requests())
+        .compare_eventually(&format!("{letters}: last daemon down"), &requests)
         .await;
     comparison.end();
 }
