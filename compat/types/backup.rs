@@ -6,8 +6,7 @@
 //! {"end_of_backup":true,"pins":1,"sha256":"…"}
 //! ```
 //!
-//! The line of a pin with file names has the further key `file_names`, which Go's and earlier
-//! releases' imports skip.
+//! The line of a pin with file names has the further key `file_names`, which Go's import skips.
 //!
 //! The checksum covers every byte before the trailer. Every line, including the trailer, ends with
 //! a line feed.

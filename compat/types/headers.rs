@@ -3,7 +3,7 @@
 use http::HeaderName;
 
 /// The request header with which the peer of an upper cluster identifies itself. Its value is the
-/// peer's ID. Earlier releases send `true`.
+/// peer's ID.
 pub const FROM_CLUSTER: HeaderName = HeaderName::from_static("x-from-cluster");
 
 /// The request header in which a peer gives its embedded IPFS node the key of its own requests.

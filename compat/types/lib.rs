@@ -44,7 +44,6 @@ pub use self::version::{build, set_build_commit};
 pub mod internal {
     pub use crate::model::addr::AddrsJson;
     pub use crate::model::cid::CidJson;
-    pub use crate::model::headline::{Causes, files_have, headlines, join_names};
     pub use crate::model::page_size::FirstPage;
     pub use crate::model::query::folded;
     pub use crate::model::space::RepoUsage;

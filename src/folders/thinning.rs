@@ -19,7 +19,7 @@ const HOUR: u64 = 3600 * SECOND;
 const N_LATEST: usize = 10;
 
 /// Beyond this many versions, thinning waits for nothing, and needs no agreement of the clocks.
-/// Earlier releases would begin to release at 100.
+/// It is below the `KEEP` of 100 in the claims of a folder.
 const MANY_VERSIONS: usize = 80;
 
 /// How long a replaced version stays for its readers.

@@ -1,6 +1,7 @@
 //! Tracks which peers are members, which of them are online, and their names.
 
 mod barring;
+mod releases;
 mod roll;
 mod unmet;
 
@@ -66,10 +67,9 @@ impl Ping {
         }
     }
 
-    /// Returns whether the peer can catch up from a snapshot of the CRDT. Older releases do not say
-    /// so, but all that announce follower mode can, and Go peers announce neither.
+    /// Returns whether the peer can catch up from a snapshot of the CRDT.
     pub const fn takes_snapshots(&self) -> bool {
-        self.snapshots || self.follower
+        self.snapshots
     }
 
     /// Returns whether the peer can coordinate the changes of folders.
@@ -136,6 +136,8 @@ pub struct Membership {
     roll: Mutex<Roll>,
     /// Nothing else is locked while this is.
     unmet: Mutex<Unmet>,
+    /// Nothing else is locked while this is.
+    releases: Mutex<releases::Findings>,
     /// The members that the log calls offline.
     logged_offline: Mutex<BTreeSet<PeerId>>,
     registry: MemberRegistry,
@@ -182,6 +184,7 @@ impl Membership {
             detector: Mutex::new(detector),
             roll: Mutex::default(),
             unmet: Mutex::default(),
+            releases: Mutex::default(),
             registry,
             bars: args.contacts.bars.clone(),
             databases: LostDatabases::load(args.db),
@@ -285,18 +288,19 @@ impl Membership {
         self.detector().has_failed_disk(peer)
     }
 
-    /// Returns whether work can be left to a peer: it sends pings, and can store.
+    /// Returns whether work can be left to a peer: it sends pings, can store, and is not too old.
     pub fn can_work(&self, peer: &PeerId) -> bool {
         let detector = self.detector();
-        detector.is_alive(peer) && !detector.has_failed_disk(peer)
+        detector.is_alive(peer) && !detector.has_failed_disk(peer) && !self.is_too_old(peer)
     }
 
     /// Returns the trusted members that are sending pings, including this peer. Other members are
-    /// left out while a disk of theirs has failed.
+    /// left out if they are too old, and while a disk of theirs has failed.
     pub fn live_members(&self) -> Vec<PeerId> {
         let detector = self.detector();
         let mut members = detector.live_members();
         members.retain(|peer| *peer == self.peer || !detector.has_failed_disk(peer));
+        members.retain(|peer| !self.is_too_old(peer));
         members
     }
 
@@ -395,6 +399,7 @@ impl Membership {
             detector.tick(now, pings)
         };
 
+        self.note_releases();
         let outdated = self.read_pings();
         self.announce(EventKind::PeerUp, &changes.came_online);
         self.announce(EventKind::PeerDown, &changes.went_offline);
@@ -539,7 +544,7 @@ impl Membership {
     /// Merges the records of another member.
     pub async fn merge(&self, mut records: Vec<MemberRecord>) {
         records.retain(|record| record.is_removed || self.consensus.is_trusted(&record.peer));
-        // An older member takes a barred peer back as soon as it pings.
+        // A member of 0.4.0 takes a barred peer back as soon as it pings.
         records.retain(|record| record.is_removed || !self.is_barred(&record.peer));
         self.note_verdicts(&records);
         let news = self.registry.merge(records).await;

@@ -8,7 +8,7 @@
 //!   database, this peer inherits that loss.
 //! - The operator imports a pinset, or declares the current one complete.
 //!
-//! Go peers and older Rust peers cannot be asked for their heads. They list their pins instead.
+//! Go peers cannot be asked for their heads. They list their pins instead.
 
 mod freshness;
 mod guard;

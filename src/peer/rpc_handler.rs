@@ -116,7 +116,7 @@ impl Handler for RpcHandler {
             Call::RepoGcLocal => {
                 no_argument(&argument)?;
                 let (collected, kept) = self.repos.gc_local().await.map_err(method)?;
-                Ok(wire::gc::encode_with_kept(&collected, kept))
+                Ok(wire::gc::encode(&collected, kept))
             }
             Call::Status => self.on_status(&argument).await,
             Call::Why => self.on_why(&argument).await,
@@ -140,12 +140,12 @@ impl Handler for RpcHandler {
             }
             Call::RepoStat => {
                 no_argument(&argument)?;
-                // Older peers take this error for an offline daemon, and repair.
+                // The caller takes this error for an offline daemon, and repairs.
                 if let Some(fault) = self.tracker.storage_fault() {
                     return Err(method(fault.text));
                 }
                 let usage = self.ipfs.repo_usage().await.map_err(method)?;
-                Ok(wire::gc::encode_usage(&usage))
+                Ok(wire::gc::encode_stat(&usage))
             }
             Call::SwarmPeers => {
                 no_argument(&argument)?;
@@ -328,7 +328,7 @@ impl RpcHandler {
         }
 
         let n_bytes = self.ipfs.fetched_bytes(&report.row.cid);
-        Ok(wire::why::encode_with_bytes(&report, n_bytes))
+        Ok(wire::why::encode(&report, n_bytes))
     }
 
     async fn on_edit(&self, argument: &[u8]) -> Outcome {

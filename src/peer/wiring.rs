@@ -387,7 +387,7 @@ impl Components {
         let server = rpc::Server::new(Arc::new(rpc_handler));
         handles.tasks.spawn(
             "calls of peers",
-            server.run_on(args.calls, handles.tasks.token()),
+            server.run(args.calls, handles.tasks.token()),
         );
 
         Self {

@@ -1,7 +1,7 @@
 //! Combines the questions about single pins that move at the same time into one request to each
 //! peer.
 //!
-//! Go peers and older peers do not offer all of these requests, and are asked about each pin.
+//! Go peers and followers do not offer these requests, and are asked about each pin.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

@@ -49,6 +49,9 @@ pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
 /// The reason why the replicas of a peer that is not online are unknown.
 pub(super) const OFFLINE: &str = "the peer or its IPFS daemon is offline";
 
+/// The same for a peer on which [`Membership`] does not rely.
+const TOO_OLD: &str = "the peer runs a release older than 0.4.0; upgrade it";
+
 /// Name of the free-space metric, which a peer with a full disk stops publishing.
 pub const FREE_SPACE: &str = "freespace";
 
@@ -106,9 +109,10 @@ impl Context {
         !self.config.disable_repinning && !self.config.follower_mode && !self.monitor.uses_hub()
     }
 
-    /// Returns whether the configuration and the cluster's privacy allow pins on a peer.
+    /// Returns whether the configuration, the cluster's privacy and its release allow pins on a
+    /// peer.
     pub(super) fn is_eligible(&self, peer: &PeerId) -> bool {
-        if self.privacy.is_exposed(peer) {
+        if self.privacy.is_exposed(peer) || self.membership.is_too_old(peer) {
             return false;
         }
 
@@ -253,6 +257,9 @@ impl Context {
         if self.membership.is_removed(&peer) {
             return unknown(OFFLINE);
         }
+        if self.membership.is_too_old(&peer) {
+            return unknown(TOO_OLD);
+        }
         if peer != self.peer {
             let mut replicas = self.probe.replicas(peer, cids).await;
             for (cid, evidence) in cids.iter().zip(&mut replicas) {
@@ -332,7 +339,7 @@ impl Context {
         }
     }
 
-    /// Verifies the replica of a Go peer, an older peer or a follower, as far as that is possible.
+    /// Verifies the replica of a Go peer or a follower, as far as that is possible.
     async fn verify_without_query(&self, peer: PeerId, cid: &Cid) -> Verification {
         let answer = self.probe.holds(peer, cid).await;
         // An untrusted peer could make this one dial any address.
@@ -344,7 +351,8 @@ impl Context {
             Ok(Some(pin)) if self.is_go_peer(&peer) => {
                 self.remote_checks.check_go_peer(peer, pin).await
             }
-            Ok(Some(pin)) => self.remote_checks.check_older_peer(peer, pin).await,
+            // A follower has hashed its replica itself.
+            Ok(Some(_)) => Verification::Whole,
             Ok(None) => Verification::NotStored,
             Err(cause) => Verification::failed(cause),
         }
@@ -423,7 +431,7 @@ impl Context {
                 Some(STAT_TIMEOUT),
             )
             .await?;
-        Ok(wire::gc::decode_usage(&reply)?.without_trash())
+        Ok(wire::gc::decode_stat(&reply)?.without_trash())
     }
 
     /// Returns the size of a pin's content in bytes, as stated by its root block.

@@ -277,8 +277,8 @@ impl Attempt {
         })
     }
 
-    /// Returns the pause before the next check. An older peer forgets a verification unless it is
-    /// asked often.
+    /// Returns the pause before the next check. A peer forgets a verification unless it is asked
+    /// often.
     fn pause(&self, is_verifying: bool) -> Duration {
         let max = if is_verifying {
             POLL_BACKOFF.max()

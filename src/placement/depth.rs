@@ -14,7 +14,7 @@ pub enum DepthChange {
     Possible,
     /// Some holder does not respond.
     Unknown,
-    /// Some holder is a Go peer or an older one, which would report a failed pin for ever.
+    /// Some holder is a Go peer, which would report a failed pin for ever.
     Impossible,
 }
 

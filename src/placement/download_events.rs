@@ -2,7 +2,7 @@
 //!
 //! One task for each awaited peer follows the pins that it finishes, with long polls. What it hears
 //! only decides when a pin is looked at next. A pin about which nothing is heard is still polled,
-//! because Go peers and older peers say nothing.
+//! because Go peers say nothing.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -170,7 +170,7 @@ pub(super) async fn set_has_mfs(context: &Context, has_mfs: bool) {
 }
 
 /// Returns whether a cleared peer can accept content without withdrawing its clearance: it has
-/// returned since another peer issued that, or it has been rolled back to an older release.
+/// returned since another peer issued that, or it has been rolled back to Go.
 fn runs_without_renewing(context: &Context, peer: &PeerId, issuer: &PeerId) -> bool {
     if !context.membership.has_just_pinged(peer) {
         return false;

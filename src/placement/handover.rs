@@ -66,7 +66,7 @@ impl ReplicaCheck for HandoverCheck {
             return;
         };
 
-        // One peer that knows is enough, and Go peers and older ones refuse the message.
+        // One peer that knows is enough, and Go peers refuse the message.
         let command = Query::Lost(pin.cid).to_command();
         let peers = pin.allocations.iter().flatten();
         let online = peers.filter(|peer| context.membership.is_online(peer));

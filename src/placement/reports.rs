@@ -30,17 +30,16 @@ pub(super) struct Report {
     pub(super) drains: Vec<Drain>,
     /// Number of moves that the sender has not finished.
     pub(super) moves: u64,
-    /// A hash of the sender's drain and maintenance records. Older builds, which have no such
-    /// records, omit it.
+    /// A hash of the sender's drain and maintenance records. `None` for an untrusted sender.
     pub(super) digest: Option<String>,
-    /// A hash of the sender's statements. Builds without the ledger omit it.
+    /// A hash of the sender's statements. `None` for an untrusted sender.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) statements: Option<String>,
     /// Whether the sender can take over moving the pins off a drained peer.
     pub(super) can_write: bool,
     /// Number of replicas that the sender retains although they are allocated to other peers.
     pub(super) retained: u64,
-    /// The CID of one of those replicas, as text. Older builds omit it.
+    /// The CID of one of those replicas, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) retained_cid: Option<String>,
     /// The drains of which the sender moves its share of the pins.
@@ -50,7 +49,7 @@ pub(super) struct Report {
     /// it over.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) repairing: bool,
-    /// The number of the sender's latest failure that needs a repair. Older builds omit it.
+    /// The number of the sender's latest failure that needs a repair.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) last_failure: Option<u64>,
 }

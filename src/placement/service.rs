@@ -509,7 +509,7 @@ impl Placement {
         Box::pin(self.context.batches.replicas(cid, peers))
     }
 
-    /// Returns the pins whose replicas on a Go peer or an older peer were found corrupt here.
+    /// Returns the pins whose replicas on a Go peer were found corrupt here.
     pub fn damaged_on(&self, peer: PeerId) -> Vec<Cid> {
         self.context.remote_checks.findings.damaged_on(peer)
     }

@@ -70,8 +70,8 @@ impl From<rpc::Error> for Failure {
             rpc::Error::Dial(_) | rpc::Error::Unknown | rpc::Error::Open(_) => {
                 Self::Unreachable(cause)
             }
-            // Older Rust peers refuse the command, and followers do not authorize it. A Go peer
-            // lacks the call, and may close the stream before its error has arrived.
+            // Followers do not authorize the command, and 0.4.0 refuses new ones. A Go peer lacks
+            // the call, and may close the stream before its error has arrived.
             _ => Self::Unsupported,
         }
     }
@@ -165,39 +165,11 @@ async fn ask(context: &Context, holder: PeerId, pin: &Pin) -> Result<u64, Failur
         return Err(Failure::Unsupported);
     }
 
-    match query(
-        context,
-        holder,
-        &wire::daemon::size_query(cid),
-        "CumulativeSize",
-    )
-    .await
-    {
-        // Older Rust peers allow `block/stat`, and a raw block has no children.
-        Err(Failure::Unsupported) if cid.codec() == ipld::RAW => {
-            let command = format!("block/stat?arg={cid}&offline=true");
-            query(context, holder, &command, "Size")
-                .await
-                .map_err(|_| Failure::Unsupported)
-        }
-        size => size,
-    }
-}
-
-/// Runs a command on the daemon of `holder`, and returns the number under `key` in its response.
-async fn query(
-    context: &Context,
-    holder: PeerId,
-    command: &str,
-    key: &'static str,
-) -> Result<u64, Failure> {
-    let response: serde_json::Value = query_json(context, holder, command).await?;
-
-    let size = response.get(key).and_then(serde_json::Value::as_u64);
-    size.ok_or_else(|| Failure::MissingKey {
-        command: command.to_owned(),
-        key,
-    })
+    let command = wire::daemon::size_query(cid);
+    let stat: serde_json::Value = query_json(context, holder, &command).await?;
+    let key = "CumulativeSize";
+    let size = stat.get(key).and_then(serde_json::Value::as_u64);
+    size.ok_or(Failure::MissingKey { command, key })
 }
 
 /// Runs a command on the daemon of `holder`, and returns its short response.

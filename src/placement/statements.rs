@@ -86,7 +86,7 @@ impl Statements {
     pub(super) fn digest(&self) -> String {
         let mut hash = Blake2b::<U8>::new();
         for statement in self.state.lock().by_peer.values() {
-            // Older peers drop the IPNS names. The version shows that they have changed.
+            // 0.4.0 drops the IPNS names. The version shows that they have changed.
             hash.update(messages::encode(&Statement {
                 ipns_names: Vec::new(),
                 ..statement.clone()

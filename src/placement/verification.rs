@@ -82,7 +82,7 @@ pub(super) fn verify(
         let context = Arc::clone(&context);
         let on_reading = on_reading.clone();
         async move {
-            // An older peer says only that it has not verified the replica yet, and forgets the
+            // A follower says only that it has not verified the replica yet, and forgets the
             // result unless it is asked again soon.
             let mut backoff = POLL_BACKOFF.start();
             while !inquiry.decide(&context).await.is_allowed()

@@ -43,7 +43,7 @@ impl ServiceId {
         self.encode_with_topic(None)
     }
 
-    /// Encodes the request header with the topic of the caller's cluster, which older peers skip.
+    /// Encodes the request header with the topic of the caller's cluster, which Go peers skip.
     pub fn encode_with_topic(&self, topic: Option<&str>) -> Vec<u8> {
         Writer::one(|out| self.write(out, topic))
     }

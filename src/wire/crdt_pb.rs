@@ -301,7 +301,7 @@ pub fn recipients(broadcast: &[u8]) -> Option<u64> {
     }
 }
 
-/// Decodes a head broadcast. Also accepts a bare CID, which is the format of very old peers.
+/// Decodes a head broadcast. Also accepts a bare CID, which is the format of very old Go peers.
 pub fn decode_heads(message: &[u8]) -> Result<Vec<Cid>, Error> {
     match decode_heads_message(message) {
         Ok(heads) => Ok(heads),

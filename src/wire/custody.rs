@@ -1,6 +1,6 @@
 //! The queries with which a Rust peer asks another what it possesses, and has it verify a replica.
 //!
-//! They are commands of `IPFSConnector.Query` with JSON responses. Older peers refuse them.
+//! They are commands of `IPFSConnector.Query` with JSON responses.
 
 use ::custody::Possession;
 use cluster_types::{Cid, parse_cid};

@@ -11,7 +11,7 @@ use super::msgpack::{Reader, Writer};
 use super::{Error, pin};
 
 const HEAD_KEYS: [&str; 2] = ["h", "f"];
-const FETCH_KEYS: [&str; 5] = ["p", "u", "c", "o", "t"];
+const FETCH_KEYS: [&str; 4] = ["p", "c", "o", "t"];
 const PROGRESS_KEYS: [&str; 2] = ["n", "b"];
 
 /// The first reply of `IPFSConnector.Query`: the response headers, or the daemon's error message.
@@ -82,8 +82,6 @@ pub fn encode_fetch(request: &FetchRequest) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
         record.bytes("p", &pin::encode(&request.pin));
-        // Older peers read only the ID of an upper cluster.
-        record.peer("u", request.party.upper_peer().as_ref());
         record.text("c", &request.party.to_string());
         record.bool("o", request.limits.is_offline);
         if let Some(timeout) = request.limits.timeout {
@@ -105,11 +103,6 @@ pub fn decode_fetch(data: &[u8]) -> Result<FetchRequest, Error> {
     reader.record(&FETCH_KEYS, |r, index| {
         match FETCH_KEYS[index] {
             "p" => wanted = Some(pin::decode(&r.bytes()?)?),
-            "u" => {
-                if let Some(peer) = r.peer()? {
-                    party = Party::upper_cluster(peer);
-                }
-            }
             "c" => party = Party::from(r.text()?),
             "o" => limits.is_offline = r.bool()?,
             _ => limits.timeout = Some(Duration::from_millis(r.uint()?)),

@@ -49,11 +49,11 @@ pub struct Exchange {
     pub directives: Vec<Directive>,
     /// Whether the sender may change the pinset.
     pub can_write: bool,
-    /// All statements that the sender knows. Older peers send none.
+    /// All statements that the sender knows.
     pub statements: Vec<Statement>,
-    /// All present and former members that the sender knows. Older peers send none.
+    /// All present and former members that the sender knows.
     pub members: Vec<MemberRecord>,
-    /// The sender. Older peers omit it.
+    /// The sender.
     pub sender: Option<PeerId>,
     /// Identifies the sender's database. Zero if that is unknown.
     pub database_id: i64,

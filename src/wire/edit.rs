@@ -20,8 +20,7 @@ const MAX_NODES: usize = 4096;
 pub struct PinVersion {
     /// The DAG height of the pin's value, or 0 if the pin is absent.
     pub height: u64,
-    /// The DAG nodes that have written the pin or, if it is absent, the replica's heads. Older
-    /// peers send none.
+    /// The DAG nodes that have written the pin or, if it is absent, the replica's heads.
     pub nodes: Vec<Cid>,
 }
 

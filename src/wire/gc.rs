@@ -2,7 +2,7 @@
 //! and `IPFSRepoStat`.
 
 use cluster_types::internal::RepoUsage;
-use cluster_types::{IpfsRepoStat, KeptBlocks, PeerId, RepoGc, RepoGcKey};
+use cluster_types::{KeptBlocks, PeerId, RepoGc, RepoGcKey};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
@@ -11,16 +11,11 @@ use super::msgpack::{Reader, Writer};
 /// about 200 bytes in memory.
 const MAX_KEYS: usize = 4_000_000;
 
-/// The last three say what was kept. Go peers and earlier releases skip them.
+/// The last three say what was kept. Go peers skip them.
 const KEYS: [&str; 7] = ["p", "pn", "k", "e", "kp", "kb", "ks"];
 
-/// Encodes a peer's garbage collection report.
-pub fn encode(gc: &RepoGc) -> Vec<u8> {
-    encode_with_kept(gc, KeptBlocks::default())
-}
-
-/// Like [`encode`], with what the peer has kept of incomplete pins.
-pub fn encode_with_kept(gc: &RepoGc, kept: KeptBlocks) -> Vec<u8> {
+/// Encodes a peer's garbage collection report, with what it has kept of incomplete pins.
+pub fn encode(gc: &RepoGc, kept: KeptBlocks) -> Vec<u8> {
     let mut out = Writer::new();
     let mut record = out.record();
     record.peer("p", Some(&gc.peer));
@@ -50,12 +45,7 @@ pub fn encode_with_kept(gc: &RepoGc, kept: KeptBlocks) -> Vec<u8> {
 
 /// Decodes a garbage collection report. Its peer id is set to the sender `from`, so that no peer
 /// can report for another.
-pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
-    decode_with_kept(data, from).map(|(gc, _)| gc)
-}
-
-/// Like [`decode`], with what the peer has kept of incomplete pins.
-pub fn decode_with_kept(data: &[u8], from: PeerId) -> Result<(RepoGc, KeptBlocks), Error> {
+pub fn decode(data: &[u8], from: PeerId) -> Result<(RepoGc, KeptBlocks), Error> {
     let mut kept = KeptBlocks::default();
     let mut gc = RepoGc {
         peer: from,
@@ -113,15 +103,8 @@ fn read_key(reader: &mut Reader<'_>) -> Result<RepoGcKey, Error> {
 }
 
 /// Encodes repository sizes. `storage_max` is written even if it is 0, as in the Go implementation.
-pub fn encode_stat(stat: &IpfsRepoStat) -> Vec<u8> {
-    encode_usage(&RepoUsage {
-        stat: *stat,
-        trash_bytes: 0,
-    })
-}
-
-/// Like [`encode_stat`], with the size of the trash. Go peers and earlier releases skip that.
-pub fn encode_usage(usage: &RepoUsage) -> Vec<u8> {
+/// Go peers skip the size of the trash.
+pub fn encode_stat(usage: &RepoUsage) -> Vec<u8> {
     let mut out = Writer::new();
     let mut record = out.record();
     record.uint("r", usage.stat.repo_size);
@@ -132,12 +115,7 @@ pub fn encode_usage(usage: &RepoUsage) -> Vec<u8> {
 }
 
 /// Decodes repository sizes and ignores trailing bytes.
-pub fn decode_stat(data: &[u8]) -> Result<IpfsRepoStat, Error> {
-    decode_usage(data).map(|usage| usage.stat)
-}
-
-/// Like [`decode_stat`], with the size of the trash.
-pub fn decode_usage(data: &[u8]) -> Result<RepoUsage, Error> {
+pub fn decode_stat(data: &[u8]) -> Result<RepoUsage, Error> {
     let mut usage = RepoUsage::default();
     Reader::new(data).record(&["r", "s", "t"], |r, index| {
         match index {

@@ -1,7 +1,6 @@
 //! The reply of `Cluster.Health`, a peer's report about itself for the health summary. Only Rust
 //! peers have this call.
 
-use cluster_types::api::is_no_space;
 use cluster_types::{Cid, IpfsRepoStat, PeerId, Replica};
 
 use super::Error;
@@ -9,21 +8,8 @@ use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 use super::text::shorten;
 
-const KEYS: [&str; 27] = [
-    "i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w", "l", "a", "r",
-    "o", "j", "y", "h", "v", "z", "q", "tr",
-];
-
-/// The keys under which older peers send and expect some faults, with the codes of those.
-pub const OLD_FAULT_KEYS: [(&str, &str); 8] = [
-    ("m", "mfs_incomplete"),
-    ("o", "mfs_unpinned"),
-    ("w", "node_cut_off"),
-    ("i", "ipns_failing"),
-    ("h", "follow_failing"),
-    ("l", "denylist_failing"),
-    ("j", "jobs_waiting"),
-    ("y", "memory_exhausted"),
+const KEYS: [&str; 17] = [
+    "n", "b", "d", "u", "t", "tr", "x", "f", "e", "c", "g", "s", "v", "a", "r", "k", "z",
 ];
 
 /// Maximum number of failing operations in a report.
@@ -55,8 +41,6 @@ pub struct Report {
     pub repo: IpfsRepoStat,
     /// The size of the trash and the garbage, if they count as free space.
     pub trash_bytes: u64,
-    /// Whether the peer's release knows quotas.
-    pub enforces_quotas: bool,
     /// Number of pins and unpins that have failed and have not succeeded since.
     pub n_failing: u64,
     /// The CIDs of up to [`MAX_LISTED`] failing operations.
@@ -64,8 +48,7 @@ pub struct Report {
     /// The error of the most recent of the listed failures.
     pub last_error: String,
     /// Up to [`MAX_UNCONFIRMED`] pins that are allocated to the peer and that it has not confirmed.
-    /// `None` in the report of an older peer.
-    pub unconfirmed: Option<Vec<Unconfirmed>>,
+    pub unconfirmed: Vec<Unconfirmed>,
     /// The reason why the peer does not confirm its other pins either. Empty if it confirms them.
     pub gap: String,
     /// Whether the peer's own database has no space left.
@@ -155,23 +138,6 @@ impl FaultKind {
             _ => Self::Other,
         }
     }
-
-    /// Classifies the fault of an older peer, which sends only the text.
-    fn from_text(text: &str) -> Self {
-        let kind = if text.starts_with("Writing ") {
-            Self::WriteFailed
-        } else if text.contains(" is offline: ") {
-            Self::Offline
-        } else {
-            return Self::Other;
-        };
-
-        if is_no_space(text) {
-            Self::DiskFull
-        } else {
-            kind
-        }
-    }
 }
 
 /// An allocated pin whose replica a peer has not confirmed.
@@ -193,18 +159,14 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.uint("u", report.repo.repo_size);
         record.uint("t", report.repo.storage_max);
         record.uint("tr", report.trash_bytes);
-        record.bool("q", report.enforces_quotas);
+        // Without this key, 0.4.0 reports that the peer ignores quotas.
+        record.bool("q", true);
         record.uint("x", report.n_failing);
         record.text("e", &report.last_error);
         record.text("g", &report.gap);
         record.bool("s", report.is_database_full);
         record.cid("v", report.lost_mfs_root.as_ref());
 
-        for (key, code) in OLD_FAULT_KEYS {
-            if let Some(fault) = report.faults.iter().find(|fault| fault.code == code) {
-                record.text(key, &fault.detail);
-            }
-        }
         if !report.faults.is_empty() {
             write_faults(record.field("z"), &report.faults);
         }
@@ -218,12 +180,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
             write_unreachable(record.field("r"), &report.unreachable);
         }
         write_cids(record.field("f"), &report.failing);
-
-        if let Some(unconfirmed) = &report.unconfirmed {
-            // Older peers read this list of queued and running pins.
-            write_pending(record.field("p"), unconfirmed);
-            write_unconfirmed(record.field("c"), unconfirmed);
-        }
+        write_unconfirmed(record.field("c"), &report.unconfirmed);
         record.end();
     })
 }
@@ -232,9 +189,8 @@ pub fn encode(report: &Report) -> Vec<u8> {
 pub fn decode(data: &[u8]) -> Result<Report, Error> {
     let mut report = Report::default();
     let mut unconfirmed = None;
-    let mut faults = None;
-    let mut old_faults = Vec::new();
-    Reader::new(data).record(&KEYS, |r, index| {
+    let mut reader = Reader::new(data);
+    reader.record(&KEYS, |r, index| {
         match KEYS[index] {
             "n" => report.name = read_text(r)?,
             "b" => report.build = read_text(r)?,
@@ -242,7 +198,6 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "u" => report.repo.repo_size = r.uint()?,
             "t" => report.repo.storage_max = r.uint()?,
             "tr" => report.trash_bytes = r.uint()?,
-            "q" => report.enforces_quotas = r.bool()?,
             "x" => report.n_failing = r.uint()?,
             "f" => report.failing = read_cids(r, MAX_LISTED)?,
             "e" => report.last_error = read_text(r)?,
@@ -253,30 +208,19 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "a" => report.adopted = read_adopted(r)?,
             "r" => report.unreachable = read_unreachable(r)?,
             "k" => report.store = read_store(r)?,
-            "z" => faults = Some(read_faults(r)?),
-            key => old_faults.extend(read_old_fault(r, key)?),
+            _ => report.faults = read_faults(r)?,
         }
         Ok(())
     })?;
 
-    old_faults.truncate(MAX_FAULTS);
-    report.faults = faults.unwrap_or(old_faults);
-
-    if let Some(unconfirmed) = &mut unconfirmed
-        && unconfirmed.len() > MAX_UNCONFIRMED
-    {
-        unconfirmed.truncate(MAX_UNCONFIRMED);
+    // An empty list would confirm every replica.
+    report.unconfirmed =
+        unconfirmed.ok_or_else(|| reader.invalid("a report lacks its unconfirmed pins".into()))?;
+    if report.unconfirmed.len() > MAX_UNCONFIRMED {
+        report.unconfirmed.truncate(MAX_UNCONFIRMED);
         report.gap = format!("it lists more than {MAX_UNCONFIRMED} unconfirmed pins");
     }
-    report.unconfirmed = unconfirmed;
     Ok(report)
-}
-
-/// Writes the CIDs of the first unconfirmed pins that have not failed.
-fn write_pending(out: &mut Writer, unconfirmed: &[Unconfirmed]) {
-    let pending = unconfirmed.iter().filter(|pin| !pin.has_failed);
-    let cids: Vec<Cid> = pending.map(|pin| pin.cid).take(MAX_LISTED).collect();
-    write_cids(out, &cids);
 }
 
 fn write_unconfirmed(out: &mut Writer, unconfirmed: &[Unconfirmed]) {
@@ -317,19 +261,6 @@ fn read_faults(reader: &mut Reader<'_>) -> Result<Vec<Fault>, Error> {
         Ok(())
     })?;
     Ok(faults)
-}
-
-/// Reads the value of `key` if that is one of [`OLD_FAULT_KEYS`], and skips it otherwise.
-fn read_old_fault(reader: &mut Reader<'_>, key: &str) -> Result<Option<Fault>, Error> {
-    let Some((_, code)) = OLD_FAULT_KEYS.iter().find(|(old, _)| *old == key) else {
-        return reader.skip().map(|()| None);
-    };
-
-    let fault = Fault {
-        code: (*code).to_owned(),
-        detail: read_fault_text(reader)?,
-    };
-    Ok(Some(fault).filter(|fault| !fault.detail.is_empty()))
 }
 
 fn write_adopted(out: &mut Writer, adopted: &Adopted) {
@@ -384,9 +315,8 @@ fn read_unreachable(reader: &mut Reader<'_>) -> Result<Vec<UnreachableDaemon>, E
         {
             daemons.push(UnreachableDaemon {
                 member,
-                // An older peer tells it only by these words.
-                is_connected: is_connected || cause.starts_with("pings pass, "),
                 cause,
+                is_connected,
             });
         }
         Ok(())
@@ -433,7 +363,7 @@ fn read_store(reader: &mut Reader<'_>) -> Result<StoreReport, Error> {
 
     let mut kinds = kinds.into_iter();
     for text in texts {
-        let kind = kinds.next().unwrap_or_else(|| FaultKind::from_text(&text));
+        let kind = kinds.next().unwrap_or(FaultKind::Other);
         store.faults.push(StoreFault { kind, text });
     }
     Ok(store)
@@ -512,26 +442,20 @@ mod tests {
     }
 
     #[test]
-    fn older_peers_send_and_get_faults_under_their_own_keys() {
-        for (key, code) in OLD_FAULT_KEYS {
-            let fault = fault(code);
-            let of_older_peer = Writer::one(|out| {
-                let mut record = out.record();
-                record.text(key, &fault.detail);
-                record.end();
-            });
-            let report = decode(&of_older_peer).unwrap();
-            assert_eq!(report.faults, std::slice::from_ref(&fault));
+    fn report_without_its_unconfirmed_pins_is_refused() {
+        assert!(decode(b"\x80").is_err());
+    }
 
-            let mut detail = String::new();
-            let sent = encode(&report);
-            let read = Reader::new(&sent).record(&[key], |r, _| {
-                detail = read_text(r)?;
-                Ok(())
-            });
-            read.unwrap();
-            assert_eq!(detail, fault.detail);
-        }
+    #[test]
+    fn every_report_says_that_quotas_are_enforced() {
+        let sent = encode(&Report::default());
+        let mut is_enforced = false;
+        let read = Reader::new(&sent).record(&["q"], |r, _| {
+            is_enforced = r.bool()?;
+            Ok(())
+        });
+        read.unwrap();
+        assert!(is_enforced);
     }
 
     #[test]
@@ -555,11 +479,10 @@ mod tests {
                 storage_max: u64::MAX,
             },
             trash_bytes: 3,
-            enforces_quotas: true,
             n_failing: 7,
             failing: vec![cid],
             last_error: "no space".into(),
-            unconfirmed: Some(vec![lost; MAX_UNCONFIRMED]),
+            unconfirmed: vec![lost; MAX_UNCONFIRMED],
             gap: String::new(),
             is_database_full: true,
             faults: vec![fault("mfs_incomplete"), fault("of_a_newer_peer")],
@@ -587,7 +510,7 @@ mod tests {
         );
         assert_eq!(decode(&encode(&report)).unwrap(), report);
         let mut long = Report {
-            unconfirmed: Some(vec![lost; MAX_UNCONFIRMED + 5]),
+            unconfirmed: vec![lost; MAX_UNCONFIRMED + 5],
             ..report.clone()
         };
         long.store.faults.push(offline);
@@ -597,45 +520,22 @@ mod tests {
     }
 
     /// Decodes a store's report with one fault, and returns the kind of the fault.
-    fn decoded_kind(text: &str, number: Option<u64>) -> FaultKind {
+    fn decoded_kind(number: u64) -> FaultKind {
         let data = Writer::one(|out| {
             let mut record = out.record();
-            if let Some(number) = number {
-                let kinds = record.field("k");
-                kinds.list(1);
-                kinds.uint(number);
-            }
+            let kinds = record.field("k");
+            kinds.list(1);
+            kinds.uint(number);
             let texts = record.field("f");
             texts.list(1);
-            texts.raw(text.as_bytes());
+            texts.raw(b"Writing failed.");
             record.end();
         });
         read_store(&mut Reader::new(&data)).unwrap().faults[0].kind
     }
 
     #[test]
-    fn fault_of_an_older_peer_is_classified_by_its_text() {
-        for (text, kind) in [
-            (
-                "Writing to the block directory /a failed: Input/output error.",
-                FaultKind::WriteFailed,
-            ),
-            (
-                "The block directory /a is offline: not found.",
-                FaultKind::Offline,
-            ),
-            (
-                "Writing the catalog in /a failed: No space left on device.",
-                FaultKind::DiskFull,
-            ),
-            ("The MFS has lost blocks.", FaultKind::Other),
-        ] {
-            assert_eq!(decoded_kind(text, None), kind, "{text}");
-        }
-    }
-
-    #[test]
-    fn kind_on_the_wire_overrides_the_text() {
+    fn kinds_keep_their_numbers_and_unknown_ones_are_tolerated() {
         for (number, kind) in [
             (0, FaultKind::Other),
             (1, FaultKind::Offline),
@@ -643,7 +543,7 @@ mod tests {
             (3, FaultKind::DiskFull),
             (99, FaultKind::Other),
         ] {
-            assert_eq!(decoded_kind("Writing failed.", Some(number)), kind);
+            assert_eq!(decoded_kind(number), kind);
         }
     }
 }

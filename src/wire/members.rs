@@ -1,7 +1,7 @@
 //! The records by which Rust peers tell each other of all members, including offline and removed
 //! ones.
 //!
-//! They travel in the messages of `Cluster.Directives`, under a key that older peers skip.
+//! They travel in the messages of `Cluster.Directives`.
 
 use cluster_types::PeerId;
 

@@ -1,6 +1,4 @@
 //! The short form of `Cluster.Health`, which asks a member only to merge some heads.
-//!
-//! An older peer takes the request for an ordinary one, and replies with its health report.
 
 use cluster_types::{Cid, PeerId};
 
@@ -56,7 +54,7 @@ pub fn encode_confirmation() -> Vec<u8> {
     })
 }
 
-/// Returns whether a reply confirms the merge. The report of an older peer does not.
+/// Returns whether a reply confirms the merge. A health report does not.
 pub fn is_confirmation(data: &[u8]) -> Result<bool, Error> {
     let mut is_merged = false;
     Reader::new(data).record(&[MERGED], |r, _| {

@@ -31,7 +31,7 @@ pub fn write(out: &mut Writer, metric: &Metric) {
     record.end();
 }
 
-/// Decodes a metric. Ignores trailing bytes and the prefix that old peers send.
+/// Decodes a metric. Ignores trailing bytes and the prefix that old Go peers send.
 pub fn decode(data: &[u8]) -> Result<Metric, Error> {
     read(&mut Reader::new(
         data.strip_prefix(OLD_PREFIX).unwrap_or(data),

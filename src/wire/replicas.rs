@@ -33,7 +33,7 @@ const REASONS: [Reason; 6] = [
     Reason::TimedOut,
 ];
 
-// The messages by which released peers give a reason. These must never change.
+// The messages that give a reason in stored rows and in statuses. These must never change.
 const LOST_BELOW: &str = "the lower cluster has no available replica";
 const BEING_FETCHED: &str = "the node is fetching them again";
 const UNOBSERVED: &str = "the lower Go cluster lists the pin, but the daemon behind its proxy \
@@ -58,8 +58,8 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// Classifies a message that comes without a reason: from an older peer, a pin's status, a
-    /// daemon or an outbox row. Only the code that decodes such a message may call this.
+    /// Classifies a message that comes without a reason: from a pin's status, a daemon or an outbox
+    /// row. Only the code that decodes such a message may call this.
     pub fn from_message(message: &str) -> Self {
         if message == UNOBSERVED {
             Self::Unobserved
@@ -97,9 +97,9 @@ pub struct Evidence {
     pub error: String,
     /// The class of `error`. Decisions read this field, and never the message.
     pub reason: Reason,
-    /// The ID of the peer's IPFS daemon. Older Rust peers omit it.
+    /// The ID of the peer's IPFS daemon.
     pub daemon: Option<PeerId>,
-    /// Whether the confirmed replica is that of a direct pin. Older Rust peers omit it.
+    /// Whether the confirmed replica is that of a direct pin.
     pub is_direct: bool,
 }
 
@@ -236,7 +236,7 @@ fn write_evidence(out: &mut Writer, evidence: &Evidence) {
     record.uint("a", evidence.n_attempts);
     record.bool("x", evidence.is_stalled);
     record.text("e", &error);
-    // Even 0 is written beside a message, so that the receiver does not classify the message.
+    // Even 0 is written beside a message, because 0.4.0 would classify the message otherwise.
     if !error.is_empty() || evidence.reason != Reason::Other {
         record.field("c").uint(evidence.reason.number());
     }
@@ -249,7 +249,6 @@ fn read_evidence(reader: &mut Reader<'_>) -> Result<Evidence, Error> {
     const KEYS: [&str; 8] = ["r", "s", "a", "x", "e", "c", "d", "t"];
 
     let mut evidence = Evidence::new(Replica::Unknown, TrackerStatus::UNDEFINED);
-    let mut reason = None;
     reader.record(&KEYS, |r, index| {
         match KEYS[index] {
             "r" => evidence.replica = read_replica(r)?,
@@ -257,15 +256,12 @@ fn read_evidence(reader: &mut Reader<'_>) -> Result<Evidence, Error> {
             "a" => evidence.n_attempts = r.uint()?,
             "x" => evidence.is_stalled = r.bool()?,
             "e" => evidence.error = r.text()?,
-            "c" => reason = Some(Reason::read(r)?),
+            "c" => evidence.reason = Reason::read(r)?,
             "t" => evidence.is_direct = r.bool()?,
             _ => evidence.daemon = r.peer()?,
         }
         Ok(())
     })?;
-
-    // Older peers send only the message.
-    evidence.reason = reason.unwrap_or_else(|| Reason::from_message(&evidence.error));
     Ok(evidence)
 }
 
@@ -358,15 +354,13 @@ mod tests {
         assert!(decode_request(&encode_request(&[node_cid(b"a"); MAX_ASKED + 1])).is_err());
     }
 
-    /// Decodes a reply with one message, and with the reason's number if one is given.
-    fn reason_of(message: &str, number: Option<u64>) -> Reason {
+    /// Decodes a reply with one message, and with the reason's number.
+    fn reason_of(message: &str, number: u64) -> Reason {
         let reply = Writer::one(|out| {
             out.list(1);
             let mut record = out.record();
             record.text("e", message);
-            if let Some(number) = number {
-                record.field("c").uint(number);
-            }
+            record.field("c").uint(number);
             record.end();
         });
         decode(&reply, 1).unwrap()[0].reason
@@ -388,22 +382,22 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_of_an_older_peer_comes_from_its_message() {
+    fn messages_without_a_reason_are_classified() {
         let damage =
             |text| format!("blocks are missing or damaged in the IPFS daemon: {text}, attempt 2");
 
-        assert_eq!(reason_of(&damage(LOST_BELOW), None), Reason::LostBelow);
+        assert_eq!(Reason::from_message(&damage(LOST_BELOW)), Reason::LostBelow);
         assert_eq!(
-            reason_of(&damage(BEING_FETCHED), None),
+            Reason::from_message(&damage(BEING_FETCHED)),
             Reason::BeingFetched
         );
-        assert_eq!(reason_of(UNOBSERVED, None), Reason::Unobserved);
-        assert_eq!(reason_of("merkledag: not found", None), Reason::Other);
+        assert_eq!(Reason::from_message(UNOBSERVED), Reason::Unobserved);
+        assert_eq!(Reason::from_message("merkledag: not found"), Reason::Other);
     }
 
     #[test]
     fn reasons_keep_their_numbers_and_unknown_ones_are_tolerated() {
-        let reasons = [0, 1, 2, 3, 99].map(|number| reason_of("no", Some(number)));
+        let reasons = [0, 1, 2, 3, 99].map(|number| reason_of("no", number));
 
         let expected = [
             Reason::Other,

@@ -1,6 +1,6 @@
 //! Statements: what the members remember about a peer for the time when it is silent.
 //!
-//! They travel in the messages of `Cluster.Directives`, under a key that older peers skip.
+//! They travel in the messages of `Cluster.Directives`.
 
 use cluster_types::{Cid, PeerId};
 use sha2::{Digest as _, Sha256};

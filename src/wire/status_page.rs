@@ -1,5 +1,5 @@
 //! Several statuses in one call of `PinTracker.Status`, whose argument is then a map instead of a
-//! CID. Go peers and older peers reject such an argument.
+//! CID. Go peers reject such an argument.
 
 use cluster_types::{Cid, Multiaddr, PeerId, PinInfo, PinInfoShort, TrackerStatus};
 

@@ -55,7 +55,10 @@ fn reencode(method: &str, is_reply: bool, data: &[u8], callee: PeerId) -> Vec<u8
             | "PinTracker.Recover",
             true,
         ) => status::encode(&status::decode(data, callee).unwrap()),
-        ("Cluster.RepoGCLocal", true) => gc::encode(&gc::decode(data, callee).unwrap()),
+        ("Cluster.RepoGCLocal", true) => {
+            let (report, kept) = gc::decode(data, callee).unwrap();
+            gc::encode(&report, kept)
+        }
         ("IPFSConnector.RepoStat", true) => gc::encode_stat(&gc::decode_stat(data).unwrap()),
         ("IPFSConnector.SwarmPeers", true) => {
             Writer::one(|out| out.peers(&reader.peers().unwrap().unwrap()))
@@ -201,7 +204,8 @@ fn replies_are_attributed_to_their_sender() {
     let named = parse_peer_id("12D3KooWCzcBPSRVQGSdgtpVwPo1HaNKATUrMcRdcYmZbNpp7pqi").unwrap();
     let answering = PeerId::random();
     let data = hex::decode("81a16bc0").unwrap();
-    let row = gc::decode(&gc::encode(&gc::decode(&data, named).unwrap()), answering).unwrap();
+    let (report, kept) = gc::decode(&data, named).unwrap();
+    let (row, _) = gc::decode(&gc::encode(&report, kept), answering).unwrap();
     assert_eq!(row.peer, answering);
     assert!(status::decode(&hex::decode("81a163c0").unwrap(), answering).is_err());
 }

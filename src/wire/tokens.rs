@@ -22,24 +22,23 @@ pub struct Record {
     pub token: Token,
     /// SHA-256 of the token's secret, in hexadecimal.
     pub sha256: String,
-    /// Who created the token. Empty if that is unknown: earlier releases neither set this key nor
-    /// pass it on.
+    /// Who created the token. Empty in the records that earlier releases have stored.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub created_by: String,
     /// The names that the token is limited to publishing, for lists only. The limit itself is a
-    /// part of the secret, because earlier releases do not pass this key on.
+    /// part of the secret.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publish: Vec<String>,
     /// What the token of a link may read, as a CID and a percent-encoded path. It is no part of the
     /// secret, because the CID of a directory would reveal all of it. A peer that has the record
     /// without this key refuses the link. A link to the current version of a name has that name in
-    /// place of the CID, which earlier releases refuse.
+    /// place of the CID.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub share: String,
-    /// What keeps a link alive. Earlier releases neither set this key nor pass it on.
+    /// What keeps a link alive. The records that earlier releases have stored lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<LinkState>,
-    /// The quota of the token's name. Earlier releases neither enforce it nor pass it on.
+    /// The quota of the token's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quota>,
 }

@@ -27,13 +27,9 @@ pub struct Known {
     pub choice: Option<Choice>,
 }
 
-/// Encodes the reply of `PinTracker.Why`.
-pub fn encode(known: &Known) -> Vec<u8> {
-    encode_with_bytes(known, None)
-}
-
-/// Like [`encode`], with the number of bytes that the IPFS daemon has fetched so far.
-pub fn encode_with_bytes(known: &Known, n_bytes: Option<u64>) -> Vec<u8> {
+/// Encodes the reply of `PinTracker.Why`, with the number of bytes that the IPFS daemon has fetched
+/// so far.
+pub fn encode(known: &Known, n_bytes: Option<u64>) -> Vec<u8> {
     let held = match known.held {
         None => 0,
         Some(true) => 1,
@@ -168,11 +164,11 @@ mod tests {
                 metrics: vec![metric; 3],
             }),
         };
-        let with_bytes = encode_with_bytes(&known, Some(7));
+        let with_bytes = encode(&known, Some(7));
         assert_eq!(
             (
                 decode_bytes(&with_bytes).unwrap(),
-                decode_bytes(&encode(&known)).unwrap()
+                decode_bytes(&encode(&known, None)).unwrap()
             ),
             (Some(7), None)
         );
@@ -197,7 +193,7 @@ mod tests {
             choice: None,
             ..known
         };
-        let read = decode(&encode(&bare), peer).unwrap();
+        let read = decode(&encode(&bare, None), peer).unwrap();
         assert!(
             read.next_try.is_none()
                 && read.held.is_none()

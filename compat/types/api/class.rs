@@ -1,7 +1,7 @@
 //! The one place that reads the message of an [`Error`](super::Error) to make a decision.
 //!
-//! `Error` has only a kind and a message. That shape is released, and it is all that a Go peer or
-//! an older Rust peer sends. Code that must tell errors apart therefore matches on a [`Class`].
+//! `Error` has only a kind and a message. That is all that a Go peer or 0.4.0 sends. Code that must
+//! tell errors apart therefore matches on a [`Class`].
 
 use super::error::{CONTENT_DENIED, FORBIDDEN, OVER_QUOTA, PIN_NOT_FOUND, TOO_MANY_REQUESTS};
 use super::phrases::{NO_FILE_PARTS, UNKNOWN_HASH};

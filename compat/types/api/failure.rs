@@ -1,6 +1,6 @@
 //! Why a pin has failed on a peer.
 //!
-//! The types that carry a pin's status are released and have only a text, as have Go's. So the
+//! The types that carry a pin's status have only a text, as have Go's. So the
 //! writers of these texts take their words from here, and [`PinFailure::of`] alone reads them.
 
 use serde::Serialize;
@@ -37,7 +37,7 @@ const MIN_ID_CHARS: usize = 46;
 /// The statuses of a pin that has failed, was lost, or whose state is unknown.
 pub const FAILED: TrackerStatus = TrackerStatus::ERROR.union(TrackerStatus::UNEXPECTEDLY_UNPINNED);
 
-/// The cause of a failure. The names of the variants are released in the REST API.
+/// The cause of a failure. The names of the variants appear in the REST API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PinFailure {

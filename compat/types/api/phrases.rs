@@ -9,9 +9,6 @@ pub const NO_FILE_PARTS: &str = "nothing to add: the multipart body has no file 
 /// The error of an upload with an unknown hash function.
 pub const UNKNOWN_HASH: &str = "hash function name not known";
 
-/// The start of the error for a download format that the peer does not have.
-pub const UNKNOWN_FORMAT: &str = "the format must be";
-
 /// Part of the error for a path that does not exist in a DAG.
 pub const NO_LINK: &str = "no link named";
 

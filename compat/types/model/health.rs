@@ -265,8 +265,7 @@ pub struct HealthPeer {
     /// Whether the peer is drained.
     #[serde(default)]
     pub drained: bool,
-    /// The peer's program, version and commit. `None` for a Go peer, an older peer, or one that has
-    /// not responded.
+    /// The peer's program, version and commit. `None` for a Go peer, or one that has not responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build: Option<String>,
     /// Number of pins that are allocated to the peer.

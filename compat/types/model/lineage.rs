@@ -59,15 +59,15 @@ impl VersionVector {
     }
 }
 
-/// The record of a version of a folder. It is metadata of the version's claim, which Go peers and
-/// earlier releases keep.
+/// The record of a version of a folder. It is metadata of the version's claim, which Go peers
+/// keep.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Lineage {
     /// The number of the version.
     pub number: u64,
-    /// The stamp of the claim. An earlier release copies the record to a rollback with another one.
+    /// The stamp of the claim. Earlier releases have copied the record to rollbacks with others.
     pub stamp: u64,
     /// The changes that the version contains or replaces.
     pub seen: VersionVector,
@@ -98,7 +98,7 @@ impl Lineage {
     }
 }
 
-/// A claim of a folder that earlier releases take for a successor, and therefore never release.
+/// A claim of a folder that holds content. Its party has the form of a successor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FolderHold {

@@ -25,7 +25,7 @@ mod file_query;
 mod folder;
 mod follow_status;
 mod graph;
-pub(crate) mod headline;
+mod headline;
 mod health;
 mod id;
 mod import;

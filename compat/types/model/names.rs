@@ -227,8 +227,7 @@ impl PublishedName {
             current = Some(versions[at].clone());
         }
 
-        // The claims of a folder say that all versions are kept, because earlier releases would
-        // release unmerged ones.
+        // The claims of a folder say that all versions are kept. Its record has the real number.
         let latest = latest_of_folder(&versions);
         if let Some(lineage) = latest.as_ref().and_then(|it| it.lineage.as_ref()) {
             keep = lineage.keep.unwrap_or(keep);

@@ -115,7 +115,7 @@ impl Party {
     }
 
     /// Returns the party that keeps the replicas of a claim that has ended, until the peers of the
-    /// other claims have the content. Earlier releases take it for a successor, and leave it alone.
+    /// other claims have the content.
     pub fn handover() -> Self {
         Self(HANDOVER.to_owned())
     }
@@ -137,8 +137,7 @@ impl Party {
         self.0.starts_with(SHARDED_ROOT)
     }
 
-    /// Returns the party that keeps what a link into the published name `name` shares. Earlier
-    /// releases take it for a successor, and leave it alone.
+    /// Returns the party that keeps what a link into the published name `name` shares.
     pub fn link(name: &str, token_id: &str) -> Self {
         Self(format!("{LINK}{name}/{token_id}"))
     }

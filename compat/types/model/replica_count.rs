@@ -15,7 +15,7 @@ pub const MAX_COUNTED_PINS: usize = 64;
 const UNTRUSTED: &str = "the peer is not trusted, so its replica counts only with \
     cluster.repair.count_untrusted_replicas";
 
-/// The error of a sharded pin on a Go peer or an older Rust peer.
+/// The error of a sharded pin on a Go peer.
 const UNSUPPORTED: &str = "this peer cannot count the replicas of a sharded pin";
 
 /// What the caller will do with a [`ReplicaCount`].
@@ -164,8 +164,8 @@ impl ReplicaCount {
         count
     }
 
-    /// Counts the replicas from the statuses that a Go peer or an older Rust peer reports. Those
-    /// tell neither which peers are trusted nor what the shards of a sharded pin are.
+    /// Counts the replicas from the statuses that a Go peer reports. Those tell neither which peers
+    /// are trusted nor what the shards of a sharded pin are.
     pub fn of_statuses(pin: &Pin, info: &GlobalPinInfo) -> Self {
         if pin.pin_type == PinType::Meta {
             return Self::uncounted(pin, UNSUPPORTED.to_owned());

@@ -107,15 +107,14 @@ pub struct ListedToken {
     #[serde(flatten)]
     pub details: Token,
     /// Who created the token: `user:NAME`, `token:NAME` or `anonymous`. Empty if that is unknown,
-    /// because an earlier release created the token or passed it on.
+    /// because an earlier release has stored the token.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub created_by: String,
     /// The names that the token is limited to publishing. If there are any, its scope does not
     /// apply.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publish: Vec<String>,
-    /// Whether the token has the scope `own`. Its `scope` is then `add`, which clients of earlier
-    /// releases can read.
+    /// Whether the token has the scope `own`. Its `scope` is then `add`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own: bool,
     /// The content that the token shares as a link, as a CID or a published name, and a

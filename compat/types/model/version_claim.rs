@@ -1,8 +1,8 @@
 //! The claims that store the versions of [published names](super::PublishedName).
 //!
-//! All the state of a version is in the text of its party, because Go peers and older Rust peers
-//! keep that unchanged: `name/NAME/NUMBER/ID/KEEP/STAMP/END-OF-CID/STATE`. The end of the CID makes
-//! a mark invalid if it is copied to another pin, as a Go peer's `pin update` does.
+//! All the state of a version is in the text of its party, because Go peers keep that unchanged:
+//! `name/NAME/NUMBER/ID/KEEP/STAMP/END-OF-CID/STATE`. The end of the CID makes a mark invalid if it
+//! is copied to another pin, as a Go peer's `pin update` does.
 
 use super::{CLAIM_PREFIX, Cid, Party, PartyKind, Pin, parse_cid};
 use crate::go::quote::quote;

@@ -220,12 +220,8 @@ impl PinsetSync {
         let position = self.position_of(peer).await;
         if self.is_raft() {
             return match position {
-                // An older member cannot be asked, and has the same log.
-                Ok(Position {
-                    is_synced: true, ..
-                })
-                | Err(rpc::Error::Server(_)) => Supply::Current,
-                Ok(_) | Err(_) => Supply::Nothing,
+                Ok(position) if position.is_synced => Supply::Current,
+                _ => Supply::Nothing,
             };
         }
 

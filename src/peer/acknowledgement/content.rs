@@ -215,7 +215,7 @@ impl ContentWatch {
         };
 
         peers.retain(|peer| !holders.contains(peer) && !view.has_twin_among(peer, holders));
-        peers.retain(|peer| membership.is_online(peer));
+        peers.retain(|peer| membership.is_online(peer) && !membership.is_too_old(peer));
         peers.retain(|peer| !self.placement.privacy().is_exposed(peer));
         peers.sort_by_key(|peer| (!self.consensus.is_trusted(peer), *peer));
         peers.dedup();
@@ -429,7 +429,7 @@ impl ContentWatch {
             pushed = Box::pin(self.pusher.push(peer, blocks)) => pushed,
         };
 
-        // An earlier release is just as silent if it stops before it has stored the blocks.
+        // A Rust peer gives no receipt only if it has stopped before it has stored the blocks.
         if pushed == Pushed::Delivered && !self.members.is_go_peer(&peer) {
             return Pushed::Failed;
         }

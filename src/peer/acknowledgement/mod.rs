@@ -189,16 +189,15 @@ impl Acknowledger {
     }
 
     /// Waits for the first replica of an upload whose blocks no peer is known to protect, and
-    /// returns its holders. Go peers do not protect blocks from garbage collection, and older peers
-    /// do not say whether they do.
+    /// returns its holders. Go peers do not protect blocks from garbage collection.
     pub(crate) async fn wait_for_first_replica(&self, pin: &Pin) -> Result<Vec<PeerId>> {
         if let Some(holder) = Box::pin(self.content.first_holder(pin)).await {
             return Ok(vec![holder]);
         }
 
         Err(Error::internal(format!(
-            "{} is in the pinset, but no peer has confirmed a replica, and the Go or older peers \
-             that received its blocks may not have kept them; add the content again",
+            "{} is in the pinset, but no peer has confirmed a replica, and the peers that \
+             received its blocks may not have kept them; add the content again",
             pin.cid
         )))
     }

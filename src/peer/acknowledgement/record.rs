@@ -4,7 +4,7 @@
 //! the next if that one is slow. A member is asked again for as long as it is online and has not
 //! failed. Raft has each record on a majority already, so only file names are sent there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,9 +42,6 @@ const MAX_FAILURES: usize = 2;
 
 /// How long a member may take before the next one is asked too.
 const HEDGE_AFTER: Duration = Duration::from_millis(250);
-
-/// How long an older peer is asked only for statuses. It may be upgraded meanwhile.
-const OLDER_PEER_FOR: Duration = Duration::from_mins(5);
 
 /// The pauses between two questions about a status, and the limit on concurrent ones.
 const STATUS_POLL: Policy = Policy::new(Duration::from_millis(5), Duration::from_millis(100));
@@ -86,9 +83,6 @@ struct Worker {
     /// The members that have let [`LAG_TIMEOUT`] pass, and have confirmed nothing since. The lock is
     /// never held across an await.
     lagging: Mutex<BTreeSet<PeerId>>,
-    /// The members that lack the short form of `Cluster.Health`, and when that was seen. The lock
-    /// is never held across an await.
-    older_peers: Mutex<BTreeMap<PeerId, Instant>>,
 }
 
 impl RecordSender {
@@ -105,7 +99,6 @@ impl RecordSender {
             members: Arc::clone(members),
             file_names: Arc::clone(file_names),
             lagging: Mutex::default(),
-            older_peers: Mutex::default(),
         };
         handles
             .tasks
@@ -192,24 +185,18 @@ impl Worker {
         let membership = self.placement.membership();
         let mut peers = membership.listed();
         peers.retain(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
-        peers.retain(|peer| !membership.has_failed_disk(peer));
+        peers.retain(|peer| !membership.has_failed_disk(peer) && !membership.is_too_old(peer));
         // The pings of a connected member may be invalid only because of a wrong clock.
         peers.retain(|peer| !membership.is_missing(peer) || self.members.is_connected(peer));
 
         peers.sort_by_cached_key(|peer| {
             (
                 self.has_failed(peer),
-                self.is_older(peer),
+                self.members.is_go_peer(peer),
                 Some(*peer) != preferred,
             )
         });
         peers
-    }
-
-    fn is_older(&self, peer: &PeerId) -> bool {
-        let mut older_peers = self.older_peers.lock();
-        older_peers.retain(|_, seen_at| seen_at.elapsed() < OLDER_PEER_FOR);
-        older_peers.contains_key(peer) || self.members.is_go_peer(peer)
     }
 
     fn has_failed(&self, peer: &PeerId) -> bool {
@@ -254,7 +241,7 @@ impl Worker {
         let (records, has_names) = tokio::join!(self.send_records(peer, group), names);
 
         match records {
-            Ok(()) => has_names || self.is_older(&peer),
+            Ok(()) => has_names || self.members.is_go_peer(&peer),
             Err(rpc::Error::Deadline(_)) => std::future::pending().await,
             Err(cause) => {
                 debug!(target: "cluster", "{peer} confirms no write: {cause}");
@@ -267,7 +254,7 @@ impl Worker {
         let Some(heads) = &group.heads else {
             return Ok(());
         };
-        if !self.is_older(&peer) && self.request_merge(peer, heads).await? {
+        if !self.members.is_go_peer(&peer) && self.request_merge(peer, heads).await? {
             return Ok(());
         }
 
@@ -278,7 +265,8 @@ impl Worker {
             .await
     }
 
-    /// Has a member merge some heads. Returns `false` if it is too old to confirm that.
+    /// Has a member merge some heads. Returns `false` if it lacks the call, like a Go peer that has
+    /// not identified itself yet.
     async fn request_merge(&self, peer: PeerId, heads: &[Cid]) -> Result<bool, rpc::Error> {
         let argument = merge::encode_request(&MergeRequest {
             source: self.peer,
@@ -288,15 +276,14 @@ impl Worker {
             .members
             .request(peer, Call::Health, &argument, Some(CALL_TIMEOUT));
 
-        let is_confirmed = match called.await {
-            Ok(reply) => merge::is_confirmation(&reply)?,
-            Err(cause) if cause.is_unknown_method() => false,
-            Err(cause) => return Err(cause),
-        };
-        if !is_confirmed {
-            self.older_peers.lock().insert(peer, Instant::now());
+        match called.await {
+            Ok(reply) if merge::is_confirmation(&reply)? => Ok(true),
+            Ok(_) => Err(rpc::Error::Method(
+                "its reply is no confirmation".to_owned(),
+            )),
+            Err(cause) if cause.is_unknown_method() => Ok(false),
+            Err(cause) => Err(cause),
         }
-        Ok(is_confirmed)
     }
 
     /// Waits until a peer's status of a CID agrees with this peer's pinset on whether it is pinned.

@@ -30,7 +30,6 @@ impl Cluster {
         let folders = &self.inner.folders;
         refuse_follower(&self.inner.config)?;
         check_request(name, &wanted, upload.as_ref())?;
-        folders.coordinators.refuse_old_members()?;
         for cid in linked_cids(&wanted) {
             Box::pin(self.check_publishers_source(&cid)).await?;
         }

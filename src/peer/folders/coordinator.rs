@@ -105,32 +105,6 @@ impl Coordinators {
         closer
     }
 
-    /// Fails if an online member is too old for folders. It would not say what its publications and
-    /// rollbacks replace.
-    pub(super) fn refuse_old_members(&self) -> Result<()> {
-        let ClusterHost { peer, members, .. } = &*self.host;
-        let membership = self.host.placement.membership();
-        let is_old = |other: &&PeerId| {
-            let ping = membership.last_ping(other);
-            let lacks_folders = ping.is_some_and(|it| !it.has_folders() && !it.is_follower());
-            *other != peer
-                && lacks_folders
-                && members.is_connected(other)
-                && members.is_rust_peer(other)
-        };
-
-        let live = membership.live_members();
-        let old = live.iter().filter(is_old);
-        let names: Vec<String> = old.map(|old| membership.label_of(old)).collect();
-        if names.is_empty() {
-            return Ok(());
-        }
-        Err(Error::bad_request(format!(
-            "folders need ipfs-cluster-rs 0.4 on all Rust peers; upgrade {}",
-            names.join(", ")
-        )))
-    }
-
     /// Has a request applied by the closest peer that can.
     pub(super) async fn apply(&self, name: &str, request: Request) -> Result<Outcome> {
         let forwarded = Forwarded {

@@ -80,7 +80,6 @@ impl Cluster {
     ) -> Result<ChangedFolder> {
         let host = &self.inner.folders.host;
         let path = FolderPath::parse(text)?;
-        self.inner.folders.coordinators.refuse_old_members()?;
         if host.contact().await != Contact::Complete {
             return Err(Error::bad_request(format!(
                 "a member is out of reach, and its changes could bring {path} back; repeat the \

@@ -44,7 +44,7 @@ pub(super) struct Keeper {
     coordinators: Arc<Coordinators>,
     /// The folders that this peer coordinates.
     schedules: BTreeMap<String, Schedule>,
-    /// The names that may have holds. A removal by an earlier release leaves them.
+    /// The names that may have holds. A removal by an earlier release has left them.
     held: BTreeSet<String>,
 }
 

@@ -9,11 +9,11 @@ use cluster_types::api::phrases::OTHER_CLUSTER_NAME;
 use cluster_types::api::space::MAKE_ROOM;
 use cluster_types::go::size;
 use cluster_types::go::time::{self, Time};
-use cluster_types::internal::files_have;
 use cluster_types::text::counted;
 use cluster_types::{Cid, PeerId, ProblemKind as Kind, Severity};
 use strum::{EnumString, IntoStaticStr, VariantNames};
 
+use super::headlines::files_have;
 use super::problem::{Step, Subject, Words, enumerate};
 use crate::ipfs::daemon_link::REMEDY;
 use crate::ipfs::download_watch::NO_BLOCKS_REMEDY;
@@ -85,7 +85,7 @@ pub(super) enum Diagnosis {
     },
     DatabaseFull,
     ClockSkew(time::Duration),
-    QuotasNotEnforced,
+    ReleaseTooOld,
     DrainRunning,
     DrainStuck {
         n_pins: u64,
@@ -191,7 +191,7 @@ impl Diagnosis {
                 SpaceRemedy::Collect | SpaceRemedy::Grow => (Kind::DiskFull, Warning, Step::Gc),
             },
             Self::ClockSkew(_) => (Kind::ClockSkew, Warning, Step::Pings),
-            Self::QuotasNotEnforced => (Kind::Other, Warning, Step::Peers),
+            Self::ReleaseTooOld => (Kind::Other, Warning, Step::Peers),
             Self::DrainRunning => (Kind::DrainRunning, Info, Step::Peers),
             Self::DrainStuck { .. } => (Kind::DrainRunning, Warning, Step::Peers),
             Self::Reported(fault, _) => fault.classify(),
@@ -382,9 +382,10 @@ impl Diagnosis {
                 "Free space on its disk, or raise datastore.lmdb.map_size_bytes.",
             ),
             Self::ClockSkew(skew) => clock_words(name, *skew),
-            Self::QuotasNotEnforced => Words::new(
-                format!("A guest can exceed her quota through {name}, whose release is too old."),
-                "Upgrade it.",
+            Self::ReleaseTooOld => Words::new(
+                format!("The release of {name} is older than 0.4.0."),
+                "Upgrade it. Until then, its replicas replace no others, and it may ignore quotas \
+                 and undo changes of folders.",
             ),
             Self::DrainRunning => Words::only(format!("Peer {name} is being drained.")),
             Self::DrainStuck { n_pins, reason } => Words::new(

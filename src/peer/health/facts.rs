@@ -41,8 +41,6 @@ pub(super) struct Facts {
     /// The pending pins that a member may have stored before it lost its database, or before its
     /// long silence.
     pub(super) maybe_forgotten: HashSet<Cid>,
-    /// Whether some active token has a quota.
-    pub(super) has_quotas: bool,
     pub(super) repair: RepairState,
     pub(super) n_moves: u64,
 }
@@ -68,6 +66,8 @@ pub(super) struct Member {
     pub(super) has_failed_daemon_check: bool,
     /// Whether the member has announced that one of its disks has failed.
     pub(super) has_failed_disk: bool,
+    /// Whether the member runs a release older than 0.4.0.
+    pub(super) is_too_old: bool,
     pub(super) is_in_maintenance: bool,
     /// Whether the member's daemon is public although the cluster is private.
     pub(super) is_exposed: bool,
@@ -146,7 +146,7 @@ impl Member {
         }
 
         match self.report() {
-            Some(report) if report.gap.is_empty() => Replica::Confirmed,
+            Some(report) if report.gap.is_empty() && !self.is_too_old => Replica::Confirmed,
             _ => Replica::Unknown,
         }
     }

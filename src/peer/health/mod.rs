@@ -18,6 +18,7 @@ mod confirmations;
 pub(crate) mod diagnosis;
 mod facts;
 mod go_losses;
+mod headlines;
 mod problem;
 mod replicas;
 pub(crate) mod reports;
@@ -54,7 +55,6 @@ use crate::ipfs::daemon_connector::DaemonConnector;
 use crate::ipfs::mfs::MfsReplicator;
 use crate::jobs::shard_keeper::ShardKeeper;
 use crate::membership::members::MemberClient;
-use crate::quotas::Quotas;
 
 /// How long a request waits for a report if there is no recent one.
 const COLD_WAIT: Duration = Duration::from_millis(500);
@@ -74,7 +74,6 @@ pub(crate) struct Health {
     placement: Placement,
     sync: Arc<PinsetSync>,
     readiness: Arc<Readiness>,
-    quotas: Arc<Quotas>,
     pub(super) reports: Arc<Reports>,
     sources: Arc<SourceWatch>,
     n_changes: AtomicU64,
@@ -100,7 +99,6 @@ impl Health {
             placement: handles.placement.clone(),
             sync: Arc::clone(&handles.sync),
             readiness: Arc::clone(readiness),
-            quotas: Arc::clone(&handles.quotas),
             reports: Reports::new(handles, db, members, mfs, daemon_connector),
             sources: SourceWatch::start(handles),
             n_changes: AtomicU64::new(0),
@@ -286,6 +284,7 @@ impl Health {
                 has_failed_daemon_check: !membership.is_online(&id) && !is_offline,
                 has_failed_disk: membership.has_failed_disk(&id),
                 is_in_maintenance: conditions.is_in_maintenance(&id),
+                is_too_old: membership.is_too_old(&id),
                 is_exposed: self.placement.privacy().is_exposed(&id),
                 is_isolated: self.placement.privacy().is_isolated(&id),
                 drain: drains.iter().find(|drain| drain.id == id).cloned(),
@@ -329,7 +328,6 @@ impl Health {
             has_foreign_bootstrap: membership.has_foreign_bootstrap(),
             counts_untrusted: conditions.counts_untrusted,
             broken_roots: self.shard_keeper.broken_roots(),
-            has_quotas: self.quotas.are_in_use(),
             repair: conditions.repair,
             n_moves: conditions.n_moves,
         };

@@ -1,11 +1,11 @@
-//! A diagnosis with its peer and its pins, and the released forms that are derived from it.
+//! A diagnosis with its peer and its pins, and its forms in the API.
 
-use cluster_types::internal::{Causes, join_names};
 use cluster_types::text::enumerate_first;
 use cluster_types::{Cid, Headline, HealthProblem, MAX_HEALTH_EXAMPLES, PeerId, Severity};
 use strum::IntoStaticStr;
 
 use super::diagnosis::Diagnosis;
+use super::headlines::join_names;
 
 /// Maximum number of peers that one sentence names.
 pub(super) const MAX_NAMED: usize = 3;
@@ -23,7 +23,7 @@ pub(super) struct Problem {
     pub(super) examples: Vec<Cid>,
 }
 
-/// What the operator does next. The name of a variant is released in [`Headline::step`].
+/// What the operator does next. The name of a variant appears in [`Headline::step`].
 #[derive(Debug, IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub(super) enum Step {
@@ -156,25 +156,15 @@ impl Problem {
     fn peer_id(&self) -> String {
         self.peer.map(|peer| peer.to_string()).unwrap_or_default()
     }
-}
 
-/// The problems of a summary, in its order.
-pub(super) struct Problems<'a>(pub(super) &'a [Problem]);
+    /// Fills in the words of the headline of problems that are `alike`. This is the first of them.
+    pub(super) fn describe(&self, alike: &[&Self], headline: &mut Headline) {
+        let labels: Vec<String> = alike.iter().map(|one| one.label.clone()).collect();
+        let diagnoses: Vec<&Diagnosis> = alike.iter().map(|one| &one.diagnosis).collect();
+        let words = self.words(&join_names(&labels), &diagnoses);
 
-impl Causes for Problems<'_> {
-    fn are_alike(&self, first: usize, other: usize) -> bool {
-        self.0[first].diagnosis.is_like(&self.0[other].diagnosis)
-    }
-
-    fn describe(&self, problems: &[usize], headline: &mut Headline) {
-        let first = &self.0[problems[0]];
-        let alike = problems.iter().map(|at| &self.0[*at]);
-        let labels: Vec<String> = alike.clone().map(|one| one.label.clone()).collect();
-        let diagnoses: Vec<&Diagnosis> = alike.map(|one| &one.diagnosis).collect();
-        let words = first.words(&join_names(&labels), &diagnoses);
-
-        headline.code = first.diagnosis.code().to_owned();
-        headline.step = <&str>::from(first.step()).to_owned();
+        headline.code = self.diagnosis.code().to_owned();
+        headline.step = <&str>::from(self.step()).to_owned();
         headline.text = words.headline.unwrap_or(words.statement);
         headline.advice = words.headline_advice.map_or(words.advice, str::to_owned);
         headline.advice_has_command = words.advice_has_command;

@@ -60,8 +60,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// How long each side of a request waits for the changes that only the other has.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Largest pinset for which a Go peer or an older peer is asked for the pins that it lacks, because
-/// it reads the whole pinset to list them.
+/// Largest pinset for which a Go peer is asked for the pins that it lacks, because it reads the
+/// whole pinset to list them.
 const MAX_PINS_FOR_GO_PEERS: u64 = 10_000;
 /// Such a peer does not say whether a download is its first. It is taken to be one if the pin is
 /// younger than this.
@@ -184,12 +184,10 @@ impl Reports {
             name: self.name.clone(),
             build: cluster_types::build().to_owned(),
             adopted: self.adopted.missing(),
-            enforces_quotas: true,
             ..Report::default()
         };
         if let Some(fault) = self.tracker.storage_fault() {
             report.daemon_error = fault.text;
-            report.unconfirmed = Some(Vec::new());
             return report;
         }
 
@@ -247,7 +245,6 @@ impl Reports {
     /// unknown.
     async fn add_daemon_state(&self, report: &mut Report) {
         let deadline = Instant::now() + DAEMON_TIMEOUT;
-        report.unconfirmed = Some(Vec::new());
         match timeout_at(deadline, self.ipfs.repo_usage()).await {
             Ok(Ok(usage)) => {
                 report.repo = usage.without_trash();
@@ -263,7 +260,7 @@ impl Reports {
         // The daemon has just responded, so a late list does not show that it is offline.
         match timeout_at(deadline, self.tracker.unconfirmed()).await {
             Ok(Ok(listed)) => {
-                report.unconfirmed = Some(listed.pins);
+                report.unconfirmed = listed.pins;
                 report.gap = listed.gap;
             }
             Ok(Err(cause)) => report.gap = shortened(&cause.to_string()),
@@ -416,7 +413,7 @@ impl Reports {
             report
         };
 
-        let mut listed = report.unconfirmed.take().unwrap_or_default();
+        let mut listed = std::mem::take(&mut report.unconfirmed);
         for cid in self.placement.damaged_on(peer) {
             listed.push(Unconfirmed {
                 cid,
@@ -438,8 +435,7 @@ impl Reports {
         }))
     }
 
-    /// Returns another member's report. What a Go peer or an older peer does not report is
-    /// assembled from other calls.
+    /// Returns another member's report. That of a Go peer is assembled from other calls.
     async fn request_remote(&self, peer: PeerId) -> Result<Report, rpc::Error> {
         let heads = encode_position(&Position {
             heads: self.consensus.dag_heads().unwrap_or_default(),
@@ -450,12 +446,12 @@ impl Reports {
             .request(peer, Call::Health, &heads, Some(REPORT_TIMEOUT))
             .await;
         let mut report = match reply {
-            Ok(reply) => wire::health::decode(&reply)?,
+            Ok(reply) => return Ok(wire::health::decode(&reply)?),
             Err(rpc::Error::Server(_)) => self.request_repo_stat(peer).await?,
             Err(cause) => return Err(cause),
         };
 
-        if report.unconfirmed.is_some() || !report.daemon_error.is_empty() {
+        if !report.daemon_error.is_empty() {
             return Ok(report);
         }
 
@@ -466,12 +462,12 @@ impl Reports {
         if is_small {
             self.add_statuses(peer, &mut report).await?;
         } else {
-            report.gap = "Go peers and older peers are not asked about a large pinset".to_owned();
+            report.gap = "Go peers are not asked about a large pinset".to_owned();
         }
         Ok(report)
     }
 
-    /// Starts the report of a member that lacks `Cluster.Health` with the size of its repository.
+    /// Starts the report of a Go peer with the size of its repository.
     async fn request_repo_stat(&self, peer: PeerId) -> Result<Report, rpc::Error> {
         let reply = self
             .members
@@ -480,18 +476,17 @@ impl Reports {
 
         let mut report = Report::default();
         match reply {
-            Ok(reply) => report.repo = wire::gc::decode_stat(&reply)?,
+            Ok(reply) => report.repo = wire::gc::decode_stat(&reply)?.stat,
             Err(rpc::Error::Method(cause)) => report.daemon_error = shortened(&cause),
             Err(cause) => return Err(cause),
         }
         Ok(report)
     }
 
-    /// Fills in the failing and unconfirmed pins of a report from the member's statuses.
+    /// Fills in the failing and unconfirmed pins of a report from a Go peer's statuses.
     async fn add_statuses(&self, peer: PeerId, report: &mut Report) -> Result<(), rpc::Error> {
         let mut unconfirmed = Vec::new();
         let mut failing = Vec::new();
-        let is_go_peer = report.build.is_empty();
         let now = Time::now();
 
         // The member has no status for a pin that has not reached it, so only a row confirms one.
@@ -514,7 +509,7 @@ impl Reports {
                 || matches!(self.pinset.get(&row.cid), Ok(Some(pin)) if pin.max_depth == 0);
             let replica = match Replica::of(&row.short) {
                 // A Go peer lists every direct pin as lost.
-                Replica::Lost if is_go_peer && is_direct() => continue,
+                Replica::Lost if is_direct() => continue,
                 Replica::Missing => missing_replica(row.created, now),
                 replica => replica,
             };
@@ -544,17 +539,15 @@ impl Reports {
             });
         }
 
-        if is_go_peer {
-            Box::pin(go_losses::remove_refuted(
-                &self.members,
-                peer,
-                &mut unconfirmed,
-            ))
-            .await;
-            report.n_failing = failing.len() as u64;
-            report.failing = failing;
-        }
-        report.unconfirmed = Some(unconfirmed);
+        Box::pin(go_losses::remove_refuted(
+            &self.members,
+            peer,
+            &mut unconfirmed,
+        ))
+        .await;
+        report.n_failing = failing.len() as u64;
+        report.failing = failing;
+        report.unconfirmed = unconfirmed;
         Ok(())
     }
 
@@ -572,7 +565,7 @@ impl Reports {
     }
 }
 
-/// Classifies a replica that a Go peer or an older peer lacks, by the age of its pin.
+/// Classifies a replica that a Go peer lacks, by the age of its pin.
 fn missing_replica(created: Time, now: Time) -> Replica {
     if now < created.add(MAX_FIRST_DOWNLOAD_AGE) {
         Replica::Pending

@@ -51,6 +51,7 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
         is_unmet: false,
         has_failed_daemon_check: false,
         has_failed_disk: false,
+        is_too_old: false,
         is_in_maintenance: false,
         is_exposed: false,
         is_isolated: false,
@@ -500,9 +501,8 @@ fn every_code_is_in_the_manual() {
 }
 
 #[test]
-fn faults_of_older_and_newer_peers_are_diagnosed() {
-    let of_older = wire::health::OLD_FAULT_KEYS.map(|(_, code)| (code, code));
-    for (sent, expected) in of_older.into_iter().chain([("new", "unknown")]) {
+fn known_and_unknown_faults_are_diagnosed() {
+    for (sent, expected) in [("ipns_failing", "ipns_failing"), ("new", "unknown")] {
         let mut facts = facts(&[PeerId::random()], &[]);
         let fault = wire::health::Fault {
             code: sent.into(),

@@ -230,7 +230,7 @@ impl CollectionGate {
         if !report.gap.is_empty() || !report.daemon_error.is_empty() {
             return None;
         }
-        Some(report.unconfirmed?.iter().map(|pin| pin.cid).collect())
+        Some(report.unconfirmed.iter().map(|pin| pin.cid).collect())
     }
 }
 

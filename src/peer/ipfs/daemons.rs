@@ -223,7 +223,7 @@ impl Daemons {
     }
 
     /// Returns whether uploads to a peer wait for the garbage collection of its daemon. Fails if
-    /// the peer runs Go or an earlier release.
+    /// the peer runs Go.
     pub(crate) async fn is_collecting(&self, peer: PeerId) -> Result<bool> {
         let output = self.short_output(peer, COLLECTING_QUERY).await?;
         serde_json::from_slice(&output.map_err(Error::internal)?).map_err(internal_error)
@@ -391,7 +391,7 @@ impl Daemons {
         }
     }
 
-    /// Asks a peer to start a pin ahead of its queue. Fails if the peer runs an earlier release.
+    /// Asks a peer to start a pin ahead of its queue. Fails if the peer runs Go.
     pub(crate) async fn expedite(&self, peer: PeerId, cid: Cid) -> Result<()> {
         let command = Query::Expedite(cid).to_command();
         self.short_output(peer, &command).await.map(drop)

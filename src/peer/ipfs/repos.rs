@@ -226,7 +226,7 @@ impl Repos {
             .members
             .request(peer, Call::RepoGcLocal, NOTHING, None)
             .await?;
-        Ok(wire::gc::decode_with_kept(&reply, peer)?)
+        Ok(wire::gc::decode(&reply, peer)?)
     }
 
     /// Sums the repository sizes of all members. Members that fail are skipped, and the call fails
@@ -278,7 +278,7 @@ impl Repos {
                 .members
                 .request(peer, Call::RepoStat, NOTHING, None)
                 .await?;
-            Ok(wire::gc::decode_stat(&reply)?)
+            Ok(wire::gc::decode_stat(&reply)?.stat)
         };
         requests
             .await

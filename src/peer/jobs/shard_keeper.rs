@@ -64,7 +64,7 @@ struct Findings {
     unreadable: BTreeSet<Cid>,
     /// For each root, how many shards ask for fewer replicas than it does, and since when.
     weak: BTreeMap<Cid, (usize, Instant)>,
-    /// The leaves of the roots' cluster DAGs, which older peers pin as shards by mistake.
+    /// The leaves of the roots' cluster DAGs, which earlier releases have pinned as shards.
     leaves: BTreeSet<Cid>,
     /// Whether anything may change without a write, such as a root that cannot be read yet.
     is_waiting: bool,

@@ -1,7 +1,7 @@
 //! Decides whether a link works, ends it with its content, and brings it back with that.
 //!
 //! A peer that removes something ends its links before it responds. The [`review`] covers the
-//! removals through Go peers and earlier releases.
+//! removals through Go peers.
 
 mod review;
 

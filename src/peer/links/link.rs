@@ -15,7 +15,7 @@ use crate::tokens::MAX_SHARE_BYTES;
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
     pub(crate) token: Token,
-    /// `None` if an earlier release has created the link or passed it on.
+    /// `None` if an earlier release has stored the link.
     pub(crate) state: Option<LinkState>,
     pub(super) root: Root,
     /// The names that lead from the root to what is shared.

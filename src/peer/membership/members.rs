@@ -183,11 +183,6 @@ impl MemberClient {
             && !self.network.speaks(peer, SNAPSHOT_PROTOCOL)
     }
 
-    /// Returns whether a peer's protocols show that it is a Rust peer.
-    pub(crate) fn is_rust_peer(&self, peer: &PeerId) -> bool {
-        self.consensus.kind() != "crdt" || self.network.speaks(peer, SNAPSHOT_PROTOCOL)
-    }
-
     /// Returns whether one of `peers` is this peer, is connected, or responds to a call.
     pub(crate) async fn reaches_any(&self, peers: &[PeerId]) -> bool {
         let is_at_hand = |peer: &PeerId| *peer == self.peer || self.rpc.is_connected(peer);

@@ -412,7 +412,7 @@ async fn sources(writer: &PinWriter, root: &Pin, index: Cid) -> Result<Vec<Cid>>
     match root.pin_type {
         // A whole pin has replaced the sharded one.
         PinType::Data => Ok(writer.shards.layout(index).await?.parts()),
-        // An older peer may have pinned the leaves in place of the shards.
+        // An earlier release may have pinned the leaves in place of the shards.
         PinType::Meta if root.reference == Some(index) => {
             Ok(writer.shards.layout(index).await?.leaves)
         }

@@ -170,7 +170,7 @@ impl ShardedPins {
     }
 
     /// Returns whether an upload has pinned a CID as a shard. A derived pin proves nothing, because
-    /// older peers derive one for each leaf that they cannot read.
+    /// earlier releases have derived one for each leaf that they could not read.
     fn is_uploaded_shard(&self, cid: &Cid) -> bool {
         let Ok(Some(pin)) = self.consensus.pinset().get(cid) else {
             return false;
@@ -212,9 +212,9 @@ impl ShardedPins {
         self.ipfs.put_blocks(nodes).await.map_err(internal_error)
     }
 
-    /// Returns whether a shard of a sharded pin lists its root block. Go peers and older Rust peers
-    /// do not check that an uploaded CAR file is complete, but their shards are pinned with
-    /// everything below the blocks that they list.
+    /// Returns whether a shard of a sharded pin lists its root block. Go peers do not check that
+    /// an uploaded CAR file is complete, but their shards are pinned with everything below the
+    /// blocks that they list.
     pub(crate) async fn contain_root(&self, meta: &Pin) -> Result<bool> {
         if self.contain(meta, meta.cid).await? {
             return Ok(true);

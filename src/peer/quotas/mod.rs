@@ -100,11 +100,6 @@ impl Quotas {
         self.tokens.get()?.quota_of(guest)
     }
 
-    /// Returns whether some active token has a quota.
-    pub(crate) fn are_in_use(&self) -> bool {
-        self.tokens.get().is_some_and(Tokens::has_active_quota)
-    }
-
     /// Begins a request of a guest for content with these options. Returns `None` if she has no
     /// quota.
     pub(crate) async fn open(

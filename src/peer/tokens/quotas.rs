@@ -41,17 +41,6 @@ impl Tokens {
         names.map(|name| Party::token(name)).collect()
     }
 
-    /// Returns whether an active token has a quota.
-    pub(crate) fn has_active_quota(&self) -> bool {
-        let snapshot = self.registry.snapshot();
-        let now = Time::now();
-        let is_limited = |record: &Record| {
-            let quota = snapshot.quotas.get(&record.token.name);
-            quota.is_some_and(|quota| quota.bytes.is_some()) && record.token.is_active(now)
-        };
-        !snapshot.quotas.is_empty() && snapshot.set.records().any(is_limited)
-    }
-
     /// Returns the names of the active tokens with the scope `own`.
     pub(crate) fn active_guests(&self) -> BTreeSet<String> {
         let snapshot = self.registry.snapshot();

@@ -158,8 +158,7 @@ fn plain_creator(creator: &str) -> String {
 
 /// Hashes a secret. A secret has 256 random bits, so a fast hash without a salt cannot be reversed.
 ///
-/// A limited token is hashed differently, so that earlier releases, which do not know the limit,
-/// reject it.
+/// The stored hashes of limited tokens have a prefix for each kind.
 fn hash(secret: &str) -> String {
     let domain = match encoded_names(secret) {
         Some(OWN_SUFFIX) => "own:",
@@ -361,13 +360,13 @@ mod tests {
     }
 
     #[test]
-    fn limit_of_a_publish_token_cannot_be_changed_and_earlier_releases_reject_the_token() {
+    fn limit_of_a_publish_token_cannot_be_changed() {
         let request = TokenRequest::parse("ci", "read", "").unwrap();
         let names = ["docs".into(), "a_b".into()];
         let (record, secret) = issue(&request, &names, "", [7; ID_BYTES + SECRET_BYTES], NOW);
         assert_ne!(record.sha256, hex::encode(Sha256::digest(&secret)));
         let mut set = TokenSet::default();
-        // An earlier release has passed the record on.
+        // An earlier release has stored the record without the names.
         set.merge(
             vec![Record {
                 publish: Vec::new(),

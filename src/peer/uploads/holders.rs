@@ -1,8 +1,7 @@
 //! Which peers protect the blocks of an upload from garbage collection until they are pinned.
 //!
 //! Only a receipt shows that another peer protects them. A Go peer sends none, and does not protect
-//! them. An earlier release sends none either, and is just as silent if it stops before it has
-//! stored them.
+//! them.
 
 use cluster_types::{PeerId, Pin, PinType};
 use parking_lot::Mutex;

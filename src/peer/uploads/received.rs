@@ -17,7 +17,7 @@ use super::ingest::Ingest;
 const QUEUE_BLOCKS: usize = 8;
 
 /// The reply that says that the blocks are stored and protected. It is an empty struct, which Go
-/// peers and earlier releases discard, and do not send.
+/// peers discard, and do not send.
 pub(crate) const RECEIPT: &[u8] = b"\x80";
 
 /// Writes a stream of blocks to the IPFS daemon, which verifies that each block matches its CID.

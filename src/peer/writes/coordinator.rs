@@ -20,7 +20,7 @@ use cluster_types::{Cid, PeerId, Pin};
 use futures::future;
 use net::rpc::Call;
 use net::{SharedNetwork, rpc};
-use placement::{DepthChange, Placement, n_closer};
+use placement::{Placement, n_closer};
 use state::consensus::Consensus;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -84,27 +84,7 @@ impl Coordinators {
         let all = members.clone();
         members.sort_by_cached_key(|peer| n_closer(cid, peer, &all));
         let closer = members.into_iter().take_while(|peer| *peer != self.peer);
-
-        let mut peers = Vec::new();
-        for peer in closer {
-            if !Box::pin(self.would_lose_fields(request, peer)).await {
-                peers.push(peer);
-            }
-        }
-        peers
-    }
-
-    /// Returns whether a peer is of a release that would drop fields of the marks on the pin.
-    async fn would_lose_fields(&self, request: &Request, peer: PeerId) -> bool {
-        let pin = self.consensus.pinset().get(&request.cid).ok().flatten();
-        // Upper clusters rely on one coordinator, whatever its release.
-        let is_edit = matches!(request.change, Change::Edit(_));
-        let Some(pin) = pin.filter(|pin| is_edit && pin.options.has_marks()) else {
-            return false;
-        };
-
-        // The same release has added the fields and the lowering of depths.
-        self.placement.depth_change(&pin, &[peer]).await == DepthChange::Impossible
+        closer.collect()
     }
 
     /// Sends a request to the first of `peers` that accepts it, and waits until its result is
@@ -170,8 +150,7 @@ impl Coordinators {
         request: &Request,
         version: &PinVersion,
     ) -> bool {
-        // An older peer sends only a height, which never arrives if this peer has just removed the
-        // pin.
+        // A height without DAG nodes never arrives if this peer has just removed the pin.
         let is_required = matches!(request.change, Change::Edit(_)) || !version.nodes.is_empty();
         let is_height_reached = |own| own >= version.height;
         let is_caught_up = self

@@ -10,9 +10,9 @@
 //! Invariants:
 //! - A request changes only the claims that its party may change. `decide` enforces that, and does
 //!   no I/O.
-//! - In Raft mode, every write is conditional on what was read. In CRDT mode, and under a Raft
-//!   leader of an older release, only a pin with marks is. If another write displaces a claim that
-//!   it had not seen, the claim is restored (`pending`).
+//! - In Raft mode, every write is conditional on what was read. In CRDT mode, only a pin with marks
+//!   is. If another write displaces a claim that it had not seen, the claim is restored
+//!   (`pending`).
 //!
 //! `docs/design/writes.md` explains the design.
 

@@ -217,8 +217,7 @@ impl Request {
             _ if party.is_restricted() => {
                 Err(Error::forbidden(format!("{party} may only add pins")))
             }
-            // Peers of the last release change their marks with edits.
-            Change::Edit(edit) if !self.is_forwarded => remove_marks(edit, visible),
+            Change::Edit(edit) => remove_marks(edit, visible),
             _ => Ok(()),
         }
     }

@@ -321,8 +321,8 @@ impl Drains {
         })
     }
 
-    /// Returns whether this peer is the coordinator, or checks the zero of a coordinator that does
-    /// not apply the release rule.
+    /// Returns whether this peer is the coordinator, or checks the zero of a coordinator whose
+    /// report it cannot rely on.
     fn is_own_count_shown(&self, peer: &PeerId, coordinator: &PeerId) -> bool {
         let reports = &self.context.reports;
         let reports_zero = || {

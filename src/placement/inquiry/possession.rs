@@ -1,7 +1,7 @@
-//! Finds out what a leaving peer possesses: from its ledger, from the reports of a Go peer or an
-//! older one, or from its clearance if it is silent.
+//! Finds out what a leaving peer possesses: from its ledger, from the reports of a Go peer or a
+//! follower, or from its clearance if it is silent.
 
-use cluster_types::{Cid, PeerId, Pin, Replica};
+use cluster_types::{Cid, PeerId, Pin};
 use custody::Possession;
 use tokio::time::timeout;
 use wire::custody::{Possessions, Query};
@@ -33,8 +33,8 @@ pub(super) async fn of(context: &Context, peer: PeerId, pins: &[&Pin]) -> Vec<Po
     possessions
 }
 
-/// Returns whether a peer works, and is a Go peer or an older one. Such a peer unpins a replica
-/// that has moved even if the new holder uses the same daemon.
+/// Returns whether a peer works, and shows no ledger. A Go peer unpins a replica that has moved
+/// even if the new holder uses the same daemon.
 pub(super) async fn lacks_ledger(context: &Context, peer: PeerId, cid: Cid) -> bool {
     if peer == context.peer || context.membership.is_missing(&peer) {
         return false;
@@ -56,33 +56,11 @@ async fn ask(context: &Context, peer: PeerId, cids: &[Cid]) -> Vec<Possession> {
     let command = Query::Possession(cids.to_vec()).to_command();
     match query_json::<Possessions>(context, peer, &command).await {
         Ok(possessions) => possessions.to_vec(cids.len()),
-        Err(Failure::Unsupported) => infer(context, peer, cids).await,
+        // Go peers and followers report only their replicas.
+        Err(Failure::Unsupported) => {
+            let replicas = context.replicas_on(peer, cids).await;
+            replicas.iter().map(possession_in).collect()
+        }
         Err(_) => vec![Possession::Unknown; cids.len()],
     }
-}
-
-/// Asks a peer that has no ledger. It has nothing only if its daemon can be asked for the root
-/// block, which Go peers and followers do not allow.
-async fn infer(context: &Context, peer: PeerId, cids: &[Cid]) -> Vec<Possession> {
-    let mut can_probe = true;
-    let mut possessions = Vec::new();
-
-    for (cid, evidence) in cids.iter().zip(context.replicas_on(peer, cids).await) {
-        let mut possession = possession_in(&evidence);
-        // A replica that is reported as lost may lack nothing but its root.
-        if can_probe && possession == Possession::Blocks && evidence.replica != Replica::Lost {
-            let command = format!("block/stat?arg={cid}&offline=true");
-            match query_json::<serde_json::Value>(context, peer, &command).await {
-                Err(Failure::Daemon(message))
-                    if kubo::means_absence(&message) && !kubo::means_denial(&message) =>
-                {
-                    possession = Possession::Nothing;
-                }
-                Ok(_) | Err(Failure::Daemon(_)) => {}
-                Err(_) => can_probe = false,
-            }
-        }
-        possessions.push(possession);
-    }
-    possessions
 }

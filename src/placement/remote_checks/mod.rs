@@ -1,8 +1,7 @@
-//! Does the work of a verification for a peer that cannot hash its own replica.
+//! Does the work of a verification for a Go peer, which cannot hash its own replica.
 //!
-//! The replica is read over the network, and hashed here. An older Rust peer relays the reads. A Go
-//! peer does not, so its daemon is asked over Bitswap. If that daemon cannot be reached, the Go
-//! peer is at least sent the blocks of a copy before that copy goes.
+//! The replica is read from the peer's daemon over Bitswap, and hashed here. If that daemon cannot
+//! be reached, the Go peer is at least sent the blocks of a copy before that copy goes.
 //!
 //! A transfer can outlast a question. It runs in the background, and its result is kept.
 
@@ -32,7 +31,6 @@ use wire::replicas::Evidence;
 use self::findings::Findings;
 use self::go_daemons::GoDaemons;
 pub(super) use self::review::review_findings;
-use self::sources::OlderPeer;
 
 /// How long a question waits for a transfer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -120,22 +118,14 @@ impl RemoteChecks {
         }
     }
 
-    /// Hashes the replica of an older Rust peer, which has found that no block is missing.
-    pub(super) async fn check_older_peer(&self, peer: PeerId, pin: Pin) -> Verification {
-        let cid = pin.cid;
-        let mut source = OlderPeer {
-            rpc: self.rpc.clone(),
-            peer,
-        };
-        let transfer = async move { sources::check(&mut source, &pin).await };
-        self.read(peer, cid, transfer.boxed()).await
-    }
-
     /// Hashes the replica that a Go peer reports.
     pub(super) async fn check_go_peer(&self, peer: PeerId, pin: Pin) -> Verification {
         let cid = pin.cid;
         let transfer = Arc::clone(&self.go_daemons).check(peer, pin);
-        self.read(peer, cid, transfer.boxed()).await
+        let findings = Arc::clone(&self.findings);
+        let recorded = async move { findings.on_read(peer, cid, transfer.await).await };
+        self.ask((peer, cid, Direction::Read), recorded.boxed())
+            .await
     }
 
     /// Sends this peer's copy to a Go peer that reports a replica.
@@ -160,13 +150,6 @@ impl RemoteChecks {
             evidence.status = TrackerStatus::PIN_ERROR;
             evidence.error = damage;
         }
-    }
-
-    async fn read(&self, peer: PeerId, cid: Cid, transfer: Transfer) -> Verification {
-        let findings = Arc::clone(&self.findings);
-        let recorded = async move { findings.on_read(peer, cid, transfer.await).await };
-        self.ask((peer, cid, Direction::Read), recorded.boxed())
-            .await
     }
 
     async fn ask(&self, key: Key, transfer: Transfer) -> Verification {

@@ -2,18 +2,14 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_types::{PeerId, Pin};
+use cluster_types::Pin;
 use futures::future::try_join_all;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kubo::{AnyCid, BatchWalk};
-use net::{BlockResponse, DirectReader, rpc};
+use net::{BlockResponse, DirectReader};
 
 use super::{Fault, unless_idle};
-use crate::sizes::{Failure, query_bytes};
-
-/// Twice the size of the largest block that IPFS nodes can exchange.
-const MAX_BLOCK_BYTES: usize = 8 << 20;
 
 /// A way to read the blocks that one daemon stores.
 #[async_trait]
@@ -93,47 +89,5 @@ impl Source for DirectReader {
             }
         });
         blocks.collect()
-    }
-}
-
-/// The daemon of an older Rust peer, which has just found that no block is missing.
-pub(super) struct OlderPeer {
-    pub(super) rpc: rpc::Client,
-    pub(super) peer: PeerId,
-}
-
-impl OlderPeer {
-    async fn read_block(&self, cid: &AnyCid) -> Result<Bytes, Fault> {
-        let command = format!("block/get?arg={cid}&offline=true");
-
-        match query_bytes(&self.rpc, self.peer, &command, MAX_BLOCK_BYTES).await {
-            Ok(data) if data.len() <= MAX_BLOCK_BYTES => Ok(data.into()),
-            Ok(_) => Err(Fault::Unreadable(format!("block {cid} is too large"))),
-            // The block is denied, or is on another daemon of the peer's lower cluster.
-            Err(Failure::Daemon(message)) if kubo::means_absence(&message) => {
-                Err(Fault::Unreadable(message))
-            }
-            Err(Failure::Daemon(message)) if kubo::means_corruption(&message) => {
-                Err(Fault::Damaged(message))
-            }
-            Err(Failure::Unsupported) => Err(self.explain_closed_stream().await),
-            Err(cause) => Err(Fault::interrupted(cause)),
-        }
-    }
-
-    /// A refusal looks like a broken connection, but it also ends the next query.
-    async fn explain_closed_stream(&self) -> Fault {
-        match query_bytes(&self.rpc, self.peer, "version", MAX_BLOCK_BYTES).await {
-            Err(refusal @ Failure::Unsupported) => Fault::Unreadable(refusal.to_string()),
-            _ => Fault::interrupted("the stream was closed"),
-        }
-    }
-}
-
-#[async_trait]
-impl Source for OlderPeer {
-    async fn read_batch(&mut self, cids: &[AnyCid]) -> Result<Vec<Bytes>, Fault> {
-        let reads: Vec<_> = cids.iter().map(|cid| self.read_block(cid)).collect();
-        try_join_all(reads).await
     }
 }

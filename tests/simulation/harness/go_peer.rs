@@ -14,7 +14,7 @@ use bytes::Bytes;
 use cluster_compat::config::Config;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
-    Cid, Id, Metric, PeerId, Pin, PinInfo, PinInfoShort, RepoGc, TrackerStatus,
+    Cid, Id, KeptBlocks, Metric, PeerId, Pin, PinInfo, PinInfoShort, RepoGc, TrackerStatus,
 };
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use net::SharedNetwork;
@@ -94,7 +94,7 @@ impl GoPeer {
         };
 
         let server = Server::new(Arc::new(peer.clone()));
-        tasks.spawn("rpc", server.run_on(calls, tasks.token()));
+        tasks.spawn("rpc", server.run(calls, tasks.token()));
         tasks.spawn_until_stopped("go peer", async move {
             futures::future::join3(peer.publish(), peer.follow(events), peer.recover()).await;
         });
@@ -344,12 +344,13 @@ impl GoPeer {
             return Err(Failure::Method(cause.to_string()));
         }
 
-        Ok(wire::gc::encode(&RepoGc {
+        let report = RepoGc {
             peer: self.id(),
             peername: self.args.config.cluster.peername.clone(),
             keys: Some(keys),
             error: String::new(),
-        }))
+        };
+        Ok(wire::gc::encode(&report, KeptBlocks::default()))
     }
 }
 
@@ -376,8 +377,11 @@ impl Handler for GoPeer {
                 Ok(wire::status::encode(&self.row(cid).await))
             }
             Call::RepoGcLocal => self.collect_garbage().await,
-            Call::RepoStat => match self.args.ipfs.repo_stat().await {
-                Ok(stat) => Ok(wire::gc::encode_stat(&stat)),
+            Call::RepoStat => match self.args.ipfs.repo_usage().await {
+                Ok(mut usage) => {
+                    usage.trash_bytes = 0;
+                    Ok(wire::gc::encode_stat(&usage))
+                }
                 Err(cause) => Err(Failure::Method(cause.to_string())),
             },
             _ => Err(not_modelled(call)),

@@ -180,6 +180,12 @@ impl Sim {
         self.switch.hide_rust_methods(self.ids[at]);
     }
 
+    /// Makes the pings of some machines look like those of 0.3.0. An empty list upgrades all.
+    pub(crate) fn set_old(&self, machines: &[usize]) {
+        self.switch
+            .set_old(machines.iter().map(|n| self.ids[*n]).collect());
+    }
+
     pub(crate) fn is_go(&self, at: usize) -> bool {
         self.machines[at].is_go
     }

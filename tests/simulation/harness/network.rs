@@ -88,6 +88,8 @@ struct Wiring {
     apart: BTreeSet<PeerId>,
     /// The peers that lack the RPC methods that only Rust peers have.
     go_peers: BTreeSet<PeerId>,
+    /// The peers whose pings lack the keys that 0.4.0 has added.
+    old_peers: BTreeSet<PeerId>,
     /// The peers that get no changes of the pinset, although their connections work.
     lagging: BTreeSet<PeerId>,
     /// Number of RPC calls between all peers so far.
@@ -252,6 +254,10 @@ impl Switch {
 
     pub(super) fn hide_rust_methods(&self, peer: PeerId) {
         self.wiring.lock().go_peers.insert(peer);
+    }
+
+    pub(super) fn set_old(&self, peers: BTreeSet<PeerId>) {
+        self.wiring.lock().old_peers = peers;
     }
 
     pub(super) fn set_lagging(&self, peers: BTreeSet<PeerId>) {
@@ -441,7 +447,7 @@ impl ClusterNetwork for Port {
         Ok(received)
     }
 
-    fn publish(&self, topic: &str, data: Vec<u8>) {
+    fn publish(&self, topic: &str, mut data: Vec<u8>) {
         let Self {
             peer,
             switch,
@@ -449,7 +455,11 @@ impl ClusterNetwork for Port {
             ..
         } = self.clone();
         if topic == METRICS_TOPIC {
-            switch.wiring.lock().n_gossiped_metrics += 1;
+            let mut wiring = switch.wiring.lock();
+            wiring.n_gossiped_metrics += 1;
+            if wiring.old_peers.contains(&peer) {
+                hide_new_keys(&mut data);
+            }
         }
 
         let topic = topic.to_owned();
@@ -596,5 +606,14 @@ impl AsyncWrite for Stream {
 impl RpcStream for Stream {
     fn is_cut(&mut self) -> BoxFuture<'_, bool> {
         future::ready(self.link.is_cancelled()).boxed()
+    }
+}
+
+/// Renames the keys that 0.4.0 has added to the ping. The length of the metric stays the same.
+fn hide_new_keys(metric: &mut [u8]) {
+    for key in [&b"\"folders\""[..], b"\"snapshots\""] {
+        if let Some(at) = metric.windows(key.len()).position(|bytes| bytes == key) {
+            metric[at + 1] = b'_';
+        }
     }
 }

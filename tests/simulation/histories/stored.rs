@@ -163,7 +163,7 @@ impl History {
             .await;
     }
 
-    /// A secret pins shards that lack the root block, as an older peer lets it. Then a user pins
+    /// A secret pins shards that lack the root block, as a Go peer lets it. Then a user pins
     /// the real file.
     async fn pin_over_incomplete_shards(&mut self, via: usize) {
         let file = self.new_file(via, false, false);

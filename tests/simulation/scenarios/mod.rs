@@ -24,6 +24,7 @@ mod lost_databases;
 mod members;
 mod moves;
 mod names;
+mod old_members;
 mod outages;
 mod parties;
 mod received_blocks;

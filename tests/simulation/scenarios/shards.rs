@@ -50,12 +50,12 @@ async fn until_unpinned(sim: &Sim, parts: &[Content]) {
 
 #[test]
 fn unreadable_leaves_are_not_taken_for_the_shards_and_are_pinned_when_they_return() {
-    for has_older_peer_pinned_them in [false, true] {
+    for has_earlier_release_pinned_them in [false, true] {
         simulate(0, async {
             let sim = Sim::started(1).await;
             let mut file = file(&sim, 0);
             let leaves = write_index(&sim, &mut file, MAX_INDEX_LINKS);
-            for leaf in leaves.iter().filter(|_| has_older_peer_pinned_them) {
+            for leaf in leaves.iter().filter(|_| has_earlier_release_pinned_them) {
                 let mut pin = Pin::with_options(leaf.cid, on(&[0]));
                 pin.pin_type = PinType::Shard;
                 pin.max_depth = 1;

@@ -1,7 +1,7 @@
 //! Stores claims in the metadata of their pin, and reads them.
 //!
-//! Earlier releases read and write the same marks. They skip the fields that they do not know, and
-//! drop them when they change a claim. A missing field must therefore never mean less content.
+//! The marks that earlier releases have stored lack some fields, and 0.4.0 drops unknown ones when
+//! it changes a claim. A missing field must therefore never mean less content.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +21,8 @@ use crate::model::{
 /// The value of a mark that stores nothing, because the pin's options are those of the claim.
 const PLAIN_MARK: &str = "true";
 
-/// Prefix of the entry of `supersedes` that names the peer which measures a pending claim. Earlier
-/// releases keep that list, and without the entry the claim would stay direct.
+/// Prefix of the entry of `supersedes` that names the peer which measures a pending claim. Without
+/// the entry, the claim would stay direct.
 const MEASURER_PREFIX: &str = "measurer/";
 
 /// The JSON value of a mark. The lead claim's name, metadata and origins are those of the pin, and

@@ -6,7 +6,7 @@ use cluster_types::PeerId;
 use placement::RepairState;
 
 use crate::health::diagnosis::Diagnosis;
-use crate::health::facts::{Facts, Member};
+use crate::health::facts::Facts;
 use crate::health::problem::Problem;
 use crate::health::replicas::Replicas;
 
@@ -25,7 +25,6 @@ pub(super) fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<Proble
     }
     problems.extend(repair(facts, replicas).map(Problem::new));
     problems.extend(shared_daemons(facts).map(Problem::new));
-    problems.extend(unenforced_quotas(facts));
 
     // Connections to another cluster can be intended, unless this peer was told to join it.
     let foreign = about_strangers(&facts.foreign, Diagnosis::OtherClusterName);
@@ -46,17 +45,6 @@ fn about_strangers(peers: &[PeerId], diagnosis: fn(Vec<String>) -> Diagnosis) ->
         label: first.to_string(),
         ..Problem::new(diagnosis(ids))
     })
-}
-
-/// Finds the trusted members that accept a guest's token, but ignore her quota. Go peers accept no
-/// tokens, and send no report.
-fn unenforced_quotas(facts: &Facts) -> impl Iterator<Item = Problem> {
-    let is_lax = |member: &&Member| {
-        let is_old = member.report().is_some_and(|it| !it.enforces_quotas);
-        facts.has_quotas && member.is_trusted && is_old
-    };
-    let members = facts.members.iter().filter(is_lax);
-    members.map(|member| member.has(Problem::new(Diagnosis::QuotasNotEnforced)))
 }
 
 /// Finds the IPFS daemons that several trusted members use. Several members on one lower cluster

@@ -36,7 +36,7 @@ fn needs_links(member: &Member) -> bool {
 }
 
 /// Maps the index of each member with broken links to the indexes of their other ends. The report
-/// of one end is enough, because Go peers and older peers report nothing.
+/// of one end is enough, because Go peers report nothing.
 fn broken_links(members: &[&Member]) -> BTreeMap<usize, BTreeSet<usize>> {
     let indexes: HashMap<PeerId, usize> = members.iter().map(|member| member.id).zip(0..).collect();
 

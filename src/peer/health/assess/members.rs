@@ -23,6 +23,10 @@ pub(super) fn member_problems(
         problems.push(outage.expected_if(member.is_in_maintenance || is_drained || is_retired));
     }
 
+    if member.is_online && member.is_too_old {
+        problems.push(Problem::new(Diagnosis::ReleaseTooOld));
+    }
+
     if member.is_exposed {
         problems.push(Problem::new(Diagnosis::DaemonPublic));
     } else if member.is_isolated {

@@ -8,7 +8,6 @@ mod notes;
 mod pins;
 
 use cluster_api::SpaceRemedy;
-use cluster_types::internal::headlines;
 use cluster_types::{HealthPeer, HealthReport, HealthState, HealthSummary, Severity};
 
 use self::cluster::cluster_problems;
@@ -17,7 +16,8 @@ use self::members::member_problems;
 use self::notes::notes;
 use self::pins::pin_problems;
 use super::facts::{Facts, Member};
-use super::problem::{Problem, Problems};
+use super::headlines::headlines;
+use super::problem::Problem;
 use super::replicas::{CouldSpread, Replicas};
 
 /// Computes the health summary.
@@ -68,7 +68,7 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthRepo
     };
     let codes = problems.iter().map(|problem| problem.diagnosis.code());
     report.codes = codes.map(str::to_owned).collect();
-    report.headlines = headlines(&report.health, &Problems(&problems));
+    report.headlines = headlines(&report.health, &problems);
     report
 }
 

@@ -502,7 +502,7 @@ impl MfsReplicator {
         if stored.is_none()
             && let Some(current) = claimed.iter().find(|pin| Some(pin.cid) == root)
         {
-            // The last release kept no history.
+            // Earlier releases have stored no history.
             for pin in claimed
                 .iter()
                 .filter(|pin| pin.timestamp <= current.timestamp)

@@ -62,7 +62,7 @@ impl Undo {
             peers.retain(|peer| !pin.is_remote(peer));
         }
 
-        // One peer that knows is enough, and Go peers and older ones refuse the message.
+        // One peer that knows is enough, and Go peers refuse the message.
         let reports = peers.into_iter().map(|peer| async move {
             while matches!(self.daemons.report_loss(peer, cid).await, Ok(false)) {
                 sleep(REPORT_EVERY).await;

@@ -61,7 +61,7 @@ impl Undo {
             .request(peer, Call::Forget, argument, Some(REQUEST_TIMEOUT))
             .await;
         match reply {
-            // Go peers and older peers lack the call, and remember nothing.
+            // Go peers lack the call, and remember nothing.
             Err(cause) if !cause.is_unknown_method() => Some(format!(
                 "{peer} ({})",
                 cause.to_string().lines().next().unwrap_or_default()

@@ -107,7 +107,7 @@ impl Review {
         has_turn
     }
 
-    /// Gives a state to the links that an earlier release has created or passed on.
+    /// Gives a state to the links that an earlier release has stored.
     async fn adopt_all(&mut self, tokens: &Tokens, holds: &[Hold]) -> Result<()> {
         let mut result = Ok(());
         let mut adopted = Vec::new();

@@ -1,5 +1,5 @@
-//! Recovers the list of shards of a cluster DAG whose leaves are lost. Go peers and older Rust
-//! peers do not pin the leaves, so a garbage collection deletes them.
+//! Recovers the list of shards of a cluster DAG whose leaves are lost. Go peers do not pin the
+//! leaves, so a garbage collection deletes them.
 //!
 //! The pin of each shard references the shard before it. Such a chain is accepted only if it yields
 //! the CID of the cluster DAG.

@@ -1,7 +1,7 @@
 //! Decides what an edit does. It changes the users' claim, or else the claims that take its place.
 
 use cluster_api::{Error, Result};
-use cluster_types::{Claim, Party, Pin, PinEdit, PinOptions, VersionClaim, is_mark, peers_of};
+use cluster_types::{Claim, Party, Pin, PinEdit, PinOptions, VersionClaim, peers_of};
 
 use super::{
     Action, Decision, Facts, check_growth, clear_allocations_if_everywhere, complete_factors,
@@ -63,17 +63,11 @@ fn apply(existing: &Pin, mut claims: Vec<Claim>, edit: &PinEdit, facts: Facts<'_
     edit_claims(&mut claims, edit, facts.default_factors)?;
 
     let mut pin = existing.clone();
-    // Peers of earlier releases change their marks with edits.
-    let has_marks = edit.metadata.keys().any(|key| is_mark(key));
-    let allocates_claims = !has_marks && is_shared(existing, &claims);
+    let allocates_claims = is_shared(existing, &claims);
     if allocates_claims {
         pin.allocations = Some(peers_of(&claims));
     }
-    if has_marks {
-        edit.apply(&mut pin.options);
-    } else {
-        pin.set_claims(claims);
-    }
+    pin.set_claims(claims);
     check_growth(Some(existing), &pin)?;
     clear_allocations_if_everywhere(&mut pin);
 
