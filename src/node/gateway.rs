@@ -717,7 +717,7 @@ async fn serve_tar(
         has_fractions: false,
     };
     let root_name = resolved.cid.to_string().into_bytes();
-    let pieces = tar::pack_with(source.reader(), entry, root_name, times, OnDenied::Fail);
+    let pieces = tar::pack(source.reader(), entry, root_name, times, OnDenied::Fail);
 
     let mut response = Response::new(response::prefetched_body(pieces, 1).await?);
     let name = format!("{}.tar", resolved.cid);

@@ -30,7 +30,7 @@ pub struct Times {
 
 /// Streams `entry` as a tar archive whose root is called `name`, or by its CID if `name` is not a
 /// valid file name.
-pub fn pack_with(
+pub fn pack(
     source: Source,
     entry: Entry,
     name: Vec<u8>,
@@ -189,7 +189,7 @@ mod tests {
         let source = testing::source(std::slice::from_ref(&file));
         let entry = unixfs::stat(&source, file.cid).await.unwrap();
         assert_eq!(entry.size, 1000);
-        let packed = pack_with(
+        let packed = pack(
             source,
             entry,
             b"file".to_vec(),

@@ -125,7 +125,7 @@ async fn n_entries(source: &Source, cid: Cid) -> Result<usize, Error> {
 }
 
 async fn n_tar_pieces(source: &Source, cid: Cid) -> Result<usize, Error> {
-    let pieces = tar::pack_with(
+    let pieces = tar::pack(
         source.clone(),
         unixfs::stat(source, cid).await?,
         b"x".to_vec(),

@@ -1,261 +1,381 @@
-//! Streams an [archive](super::archive) as a ZIP file, with the crate `rawzip`.
+//! Streams an [archive](super::archive) as a ZIP file without compression (PKWARE's APPNOTE 6.3).
+//! ZIP64 fields are written only for values that need them.
 //!
 //! A file's checksum follows its data, so a streaming reader such as Java's `ZipInputStream` can
 //! find the end of the data only if they are a deflate stream. That stream consists of stored
 //! blocks (RFC 1951, section 3.2.4), which cost no compression.
 //!
 //! A ZIP file ends with a list of all its entries, which must be kept until then. Visitors of links
-//! download these files, so all lists share one memory budget.
+//! download these files, so the lists are kept in their encoded form, within one budget for the
+//! process. The crates `zip` and `rawzip` need about three times that memory for each entry.
 
-use std::io::{self, Write};
-use std::sync::Arc;
+use std::collections::VecDeque;
 
-use bytes::Bytes;
-use futures::channel::mpsc;
+use bytes::{BufMut as _, Bytes};
 use futures::stream::{BoxStream, Stream};
-use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _, future, stream};
-use parking_lot::Mutex;
-use rawzip::extra_fields::ExtraFieldId;
-use rawzip::path::{EntryPath, ZipFilePath};
-use rawzip::time::UtcDateTime;
-use rawzip::{CompressionMethod, DataDescriptorOutput, Header, ZipArchiveWriter, ZipEntryWriter};
+use futures::{TryStreamExt as _, stream};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use super::Error;
 use super::archive::Piece;
 use super::unixfs::{Entry, EntryKind};
-use super::{Error, compute};
 
-/// The unit of the budget, and the size of the pieces in which the list of entries is sent.
+/// The list of entries is kept in chunks of this size.
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// Number of chunks that an archive has beside the budget. They take about 3,000 entries.
+/// Number of chunks that an archive has beside the budget. They take about 10,000 entries.
 const FREE_CHUNKS: usize = 8;
 
-/// The further chunks of all archives that are being written. They take about 350,000 entries.
+/// The further chunks of all archives that are being written. They take about a million entries.
 static BUDGET: Semaphore = Semaphore::const_new(1024);
 
-/// The memory of an entry without its name. `rawzip` keeps a record for each entry, and encodes
-/// the whole list before it frees them, so a name counts twice.
-const ENTRY_BYTES: usize = 256;
+const LOCAL_HEADER: u32 = 0x0403_4b50;
+const DATA_DESCRIPTOR: u32 = 0x0807_4b50;
+const CENTRAL_HEADER: u32 = 0x0201_4b50;
+const ZIP64_END: u32 = 0x0606_4b50;
+const ZIP64_LOCATOR: u32 = 0x0706_4b50;
+const END: u32 = 0x0605_4b50;
+
+const ZIP64_FIELD: u16 = 0x0001;
+const UNIX_TIME_FIELD: u16 = 0x5455;
+
+const HAS_DESCRIPTOR: u16 = 1 << 3;
+const HAS_UTF8_NAME: u16 = 1 << 11;
+
+const STORED: u16 = 0;
+const DEFLATED: u16 = 8;
+
+/// The largest stored deflate block, and the size of its header.
+const BLOCK_BYTES: u64 = u16::MAX as u64;
+const BLOCK_HEADER_BYTES: u64 = 5;
+
+const PLAIN_VERSION: u16 = 20;
+const ZIP64_VERSION: u16 = 45;
+const MADE_ON_UNIX: u16 = 3 << 8 | ZIP64_VERSION;
 
 /// The times that the format can hold, in Unix seconds: 1980 to 2105.
 const EARLIEST: i64 = 315_532_800;
 const LATEST: i64 = 4_291_747_199;
 
-/// The smallest size that needs 64 bits.
-const LONG_SIZE: u64 = u32::MAX as u64;
-
-/// Two stored deflate blocks without data. The second ends a stream.
-const EMPTY_BLOCK: [u8; 5] = [0, 0, 0, 0xff, 0xff];
-const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
-
-type Pieces = BoxStream<'static, Result<Piece, Error>>;
-
 /// Encodes the pieces of an archive. An entry without a modification time gets the time `now`.
-pub fn pack(pieces: Pieces, now: i64) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-    // The writer of a file borrows the archive, so a future owns both. It runs only while the stream
-    // is polled, and waits until each piece has been taken.
-    let (sender, receiver) = mpsc::channel(0);
-    let writing = async move {
-        let mut output = Output {
-            buffer: Buffer::default(),
-            sender,
-        };
-        write_archive(pieces, now, &mut output).await
+pub fn pack(
+    pieces: BoxStream<'static, Result<Piece, Error>>,
+    now: i64,
+) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
+    let writer = Writer {
+        pieces: Some(pieces),
+        now,
+        offset: 0,
+        file: None,
+        directory: Directory::default(),
     };
-
-    let failure = stream::once(writing).filter_map(|result| future::ready(result.err().map(Err)));
-    stream::select(receiver.map(Ok), failure)
+    stream::try_unfold(writer, |mut writer| async move {
+        let bytes = writer.next().await?;
+        Ok(bytes.map(|bytes| (bytes, writer)))
+    })
 }
 
-async fn write_archive(mut pieces: Pieces, now: i64, output: &mut Output) -> Result<(), Error> {
-    let mut archive = ZipArchiveWriter::new(output.buffer.clone());
-    let mut memory = ListMemory::default();
+struct Writer {
+    /// `None` after the last entry.
+    pieces: Option<BoxStream<'static, Result<Piece, Error>>>,
+    now: i64,
+    /// Number of bytes of all entries so far.
+    offset: u64,
+    file: Option<OpenFile>,
+    directory: Directory,
+}
 
-    while let Some(piece) = pieces.try_next().await? {
-        let Piece::Entry(entry, mut name) = piece else {
-            return Err(Error::message("the archive has data outside a file"));
-        };
-        if entry.kind == EntryKind::Directory {
-            name.push(b'/');
-        }
+impl Writer {
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        while let Some(pieces) = &mut self.pieces {
+            let Some(piece) = pieces.try_next().await? else {
+                self.pieces = None;
+                self.directory.finish(self.offset);
+                break;
+            };
 
-        let description = Description::new(&entry, &name, now);
-        memory.add(&description)?;
-        let failed = |cause: rawzip::Error| {
-            let cid = entry.cid;
-            Error::message(format!("{cid} cannot be put into a ZIP file: {cause}"))
-        };
-
-        if entry.kind == EntryKind::Directory {
-            description.write_directory(&mut archive).map_err(failed)?;
-        } else {
-            let mut file = description.start_file(&mut archive).map_err(failed)?;
-            if let EntryKind::Symlink(target) = &entry.kind {
-                file.write(target).map_err(failed)?;
-            } else {
-                while let Some(Piece::Data(data)) = pieces.try_next().await? {
-                    file.write(&data).map_err(failed)?;
-                    output.flush().await?;
-                }
+            let bytes = self.encode(piece)?;
+            if !bytes.is_empty() {
+                self.offset += bytes.len() as u64;
+                return Ok(Some(bytes));
             }
-            file.finish().map_err(failed)?;
         }
-        output.flush().await?;
+        Ok(self.directory.chunks.pop_front().map(Bytes::from))
     }
 
-    let finished = compute(memory.n_bytes, move || {
-        let failed = |cause| Error::message(format!("the ZIP file cannot be finished: {cause}"));
-        archive.finish().map_err(failed)
-    });
-    let list = finished.await?.take();
-
-    // The chunks are copies, so that none keeps the whole list after its budget has been returned.
-    for chunk in list.chunks(CHUNK_BYTES) {
-        output.send(Bytes::copy_from_slice(chunk)).await?;
+    fn encode(&mut self, piece: Piece) -> Result<Bytes, Error> {
+        match piece {
+            Piece::Entry(entry, path) => self.begin(&entry, path).map(Bytes::from),
+            Piece::Data(data) => match &mut self.file {
+                Some(file) => file.deflate(&data).map(Bytes::from),
+                None => Ok(data),
+            },
+            Piece::EndOfFile => {
+                let Some(file) = self.file.take() else {
+                    return Ok(Bytes::new());
+                };
+                let mut record = file.record;
+                record.checksum = file.checksum.finalize();
+                self.directory.push(&record)?;
+                Ok(record.descriptor().into())
+            }
+        }
     }
-    Ok(())
+
+    fn begin(&mut self, entry: &Entry, path: Vec<u8>) -> Result<Vec<u8>, Error> {
+        let record = Record::new(entry, path, self.offset, self.now)?;
+        let mut bytes = record.local_header();
+        if let EntryKind::Symlink(target) = &entry.kind {
+            bytes.extend_from_slice(target);
+        }
+
+        if record.has_descriptor {
+            self.file = Some(OpenFile {
+                record,
+                checksum: crc32fast::Hasher::new(),
+                n_written: 0,
+            });
+        } else {
+            self.directory.push(&record)?;
+        }
+        Ok(bytes)
+    }
+}
+
+/// The file whose data are being written.
+struct OpenFile {
+    record: Record,
+    checksum: crc32fast::Hasher,
+    n_written: u64,
+}
+
+impl OpenFile {
+    /// Inserts the headers of deflate blocks into the next data. All blocks but the last are full,
+    /// so that the file's size decides whether it needs ZIP64.
+    fn deflate(&mut self, mut data: &[u8]) -> Result<Vec<u8>, Error> {
+        if data.len() as u64 > self.record.size - self.n_written {
+            return Err(Error::message(
+                "a file has more bytes than it is declared with",
+            ));
+        }
+        self.checksum.update(data);
+
+        let mut out = Vec::with_capacity(data.len() + 128);
+        while !data.is_empty() {
+            let n_in_block = self.n_written % BLOCK_BYTES;
+            if n_in_block == 0 {
+                let n_left = self.record.size - self.n_written;
+                let length = u16::try_from(n_left).unwrap_or(u16::MAX);
+                let is_last = n_left <= BLOCK_BYTES;
+                out.put_u8(is_last.into());
+                out.put_u16_le(length);
+                out.put_u16_le(!length);
+            }
+
+            let n_free = (BLOCK_BYTES - n_in_block) as usize;
+            let (part, rest) = data.split_at(data.len().min(n_free));
+            out.put_slice(part);
+            self.n_written += part.len() as u64;
+            data = rest;
+        }
+        Ok(out)
+    }
 }
 
 /// What the headers say about one entry.
-struct Description<'a> {
-    path: EntryPath<'a>,
+struct Record {
+    name: Vec<u8>,
     mode: u32,
-    mtime: UtcDateTime,
-    /// The fields that `rawzip` does not write itself.
-    extra_fields: Vec<(ExtraFieldId, Vec<u8>, Header)>,
-    /// The memory that the entry takes in the list.
-    n_bytes: usize,
+    mtime: i64,
+    size: u64,
+    checksum: u32,
+    /// The position of the local header.
+    offset: u64,
+    /// Whether the data are deflate blocks, which the checksum and the sizes follow.
+    has_descriptor: bool,
 }
 
-impl<'a> Description<'a> {
-    fn new(entry: &Entry, name: &'a [u8], now: i64) -> Self {
+impl Record {
+    fn new(entry: &Entry, mut name: Vec<u8>, offset: u64, now: i64) -> Result<Self, Error> {
         let permissions = |default: u32| entry.mode.unwrap_or(default) & 0o7777;
         let mode = match entry.kind {
             EntryKind::File => 0o100_000 | permissions(0o644),
             EntryKind::Directory => 0o040_000 | permissions(0o755),
             EntryKind::Symlink(_) => 0o120_777,
         };
-
-        // The time in the local header has no zone, and `unzip` ignores the exact one in the list.
-        let mtime = entry.mtime.map_or(now, |(seconds, _)| seconds);
-        let mtime = mtime.clamp(EARLIEST, LATEST);
-        let has_only_mtime = [1];
-        let time = [&has_only_mtime[..], &mtime.to_le_bytes()[..4]].concat();
-        let mut extra_fields = vec![(ExtraFieldId::EXTENDED_TIMESTAMP, time, Header::LOCAL)];
-
-        // This field announces that the sizes after the data have 64 bits.
-        if entry.kind == EntryKind::File && entry.size >= LONG_SIZE {
-            extra_fields.push((ExtraFieldId::ZIP64, vec![0; 16], Header::LOCAL));
-        }
-
-        // `rawzip` marks a name as UTF-8 only after it has normalised it, which drops everything up
-        // to a colon and replaces backslashes. Such a name is marked by a field instead.
-        let mut n_bytes = ENTRY_BYTES + 2 * name.len();
-        let path = match str::from_utf8(name) {
-            Ok(text) if ZipFilePath::from_str(text).as_str() == text => EntryPath::conformant(text),
-            Ok(text) if !text.is_ascii() => {
-                let version = [1];
-                let field = [&version[..], &crc32fast::hash(name).to_le_bytes(), name].concat();
-                n_bytes += 2 * field.len();
-                extra_fields.push((
-                    ExtraFieldId::INFO_ZIP_UNICODE_PATH,
-                    field,
-                    Header::default(),
-                ));
-                EntryPath::verbatim(name)
-            }
-            _ => EntryPath::verbatim(name),
+        let (size, checksum) = match &entry.kind {
+            EntryKind::File => (entry.size, 0),
+            EntryKind::Directory => (0, 0),
+            EntryKind::Symlink(target) => (target.len() as u64, crc32fast::hash(target)),
         };
 
-        Self {
-            path,
+        if entry.kind == EntryKind::Directory {
+            name.push(b'/');
+        }
+        if name.len() > usize::from(u16::MAX) {
+            return Err(Error::message(format!(
+                "the path of {} has {} bytes, which is too long for a ZIP file",
+                entry.cid,
+                name.len()
+            )));
+        }
+
+        let mtime = entry.mtime.map_or(now, |(seconds, _)| seconds);
+        Ok(Self {
+            name,
             mode,
-            mtime: UtcDateTime::from_unix(mtime),
-            extra_fields,
-            n_bytes,
-        }
-    }
-
-    fn write_directory(self, archive: &mut ZipArchiveWriter<Buffer>) -> Result<(), rawzip::Error> {
-        let mut builder = archive
-            .new_dir(self.path)
-            .unix_permissions(self.mode)
-            .last_modified(self.mtime);
-        for (id, data, header) in self.extra_fields {
-            builder = builder.extra_field(id, &data, header)?;
-        }
-
-        builder.create().map(drop)
-    }
-
-    fn start_file(
-        self,
-        archive: &mut ZipArchiveWriter<Buffer>,
-    ) -> Result<FileWriter<'_>, rawzip::Error> {
-        let mut builder = archive
-            .new_file(self.path)
-            .compression_method(CompressionMethod::DEFLATE)
-            .unix_permissions(self.mode)
-            .last_modified(self.mtime);
-        for (id, data, header) in self.extra_fields {
-            builder = builder.extra_field(id, &data, header)?;
-        }
-
-        let (entry, _) = builder.start()?;
-        Ok(FileWriter {
-            entry,
-            checksum: crc32fast::Hasher::new(),
-            size: 0,
+            mtime: mtime.clamp(EARLIEST, LATEST),
+            size,
+            checksum,
+            offset,
+            has_descriptor: entry.kind == EntryKind::File && size > 0,
         })
     }
-}
 
-/// Writes the content of a file, or the target of a symbolic link, as stored deflate blocks.
-struct FileWriter<'a> {
-    entry: ZipEntryWriter<'a, Buffer>,
-    /// Unlike the checksum of `rawzip`, it uses the processor's instructions.
-    checksum: crc32fast::Hasher,
-    size: u64,
-}
-
-impl FileWriter<'_> {
-    fn write(&mut self, data: &[u8]) -> Result<(), rawzip::Error> {
-        self.checksum.update(data);
-        self.size += data.len() as u64;
-
-        for block in data.chunks(usize::from(u16::MAX)) {
-            let [low, high] = (block.len() as u16).to_le_bytes();
-            self.entry.write_all(&[0, low, high, !low, !high])?;
-            self.entry.write_all(block)?;
+    /// Returns the size of the data in the archive.
+    fn packed_size(&self) -> u64 {
+        if !self.has_descriptor {
+            return self.size;
         }
-        Ok(())
+        let n_blocks = self.size.div_ceil(BLOCK_BYTES);
+        self.size.saturating_add(n_blocks * BLOCK_HEADER_BYTES)
     }
 
-    fn finish(mut self) -> Result<(), rawzip::Error> {
-        // For exactly this size, `rawzip` writes 64 bits and Java reads 32.
-        if self.entry.compressed_bytes() + LAST_BLOCK.len() as u64 == LONG_SIZE {
-            self.entry.write_all(&EMPTY_BLOCK)?;
-        }
-        self.entry.write_all(&LAST_BLOCK)?;
+    /// Returns whether the sizes after the data have 64 bits. Unlike in a header, the largest value
+    /// of 32 bits is no mark there.
+    fn has_long_descriptor(&self) -> bool {
+        self.packed_size() > u64::from(u32::MAX)
+    }
 
-        let descriptor = DataDescriptorOutput::new(self.checksum.finalize(), self.size);
-        self.entry.finish(descriptor).map(drop)
+    fn is_zip64(&self) -> bool {
+        is_long(self.packed_size()) || is_long(self.offset)
+    }
+
+    fn local_header(&self) -> Vec<u8> {
+        // With a descriptor, the sizes here are zero. The ZIP64 field says that it has long ones.
+        let (size, long_values) = if self.has_long_descriptor() {
+            (u32::MAX, &[0, 0][..])
+        } else if self.has_descriptor {
+            (0, &[][..])
+        } else {
+            (short(self.size), &[][..])
+        };
+        let extra = self.extra_fields(long_values);
+
+        let mut out = Vec::new();
+        out.put_u32_le(LOCAL_HEADER);
+        self.put_common_fields(&mut out, [size, size], &extra);
+        out.put_slice(&self.name);
+        out.put_slice(&extra);
+        out
+    }
+
+    fn descriptor(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        out.put_u32_le(DATA_DESCRIPTOR);
+        out.put_u32_le(self.checksum);
+
+        let width = if self.has_long_descriptor() { 8 } else { 4 };
+        out.put_uint_le(self.packed_size(), width);
+        out.put_uint_le(self.size, width);
+        out
+    }
+
+    fn central_header(&self) -> Vec<u8> {
+        // Info-ZIP's unzip misreads a ZIP64 field that has only some of these values.
+        let is_zip64 = self.is_zip64();
+        let values = [self.size, self.packed_size(), self.offset];
+        let extra = self.extra_fields(if is_zip64 { &values } else { &[] });
+        let field = |value: u64| if is_zip64 { u32::MAX } else { short(value) };
+
+        let mut out = Vec::new();
+        out.put_u32_le(CENTRAL_HEADER);
+        out.put_u16_le(MADE_ON_UNIX);
+        let sizes = [self.packed_size(), self.size].map(field);
+        self.put_common_fields(&mut out, sizes, &extra);
+        // There is no comment, no disk number and no internal attribute.
+        out.put_bytes(0, 6);
+        out.put_u32_le(self.mode << 16);
+        out.put_u32_le(field(self.offset));
+        out.put_slice(&self.name);
+        out.put_slice(&extra);
+        out
+    }
+
+    /// Appends the fields that both headers have. The first of `sizes` is the packed one.
+    fn put_common_fields(&self, out: &mut Vec<u8>, sizes: [u32; 2], extra: &[u8]) {
+        out.put_u16_le(if self.is_zip64() {
+            ZIP64_VERSION
+        } else {
+            PLAIN_VERSION
+        });
+
+        let mut flags = 0;
+        if self.has_descriptor {
+            flags |= HAS_DESCRIPTOR;
+        }
+        if str::from_utf8(&self.name).is_ok() {
+            flags |= HAS_UTF8_NAME;
+        }
+        out.put_u16_le(flags);
+
+        out.put_u16_le(if self.has_descriptor {
+            DEFLATED
+        } else {
+            STORED
+        });
+        out.put_u32_le(dos_time(self.mtime));
+        out.put_u32_le(self.checksum);
+        out.put_u32_le(sizes[0]);
+        out.put_u32_le(sizes[1]);
+        out.put_uint_le(self.name.len() as u64, 2);
+        out.put_uint_le(extra.len() as u64, 2);
+    }
+
+    fn extra_fields(&self, long_values: &[u64]) -> Vec<u8> {
+        let mut out = Vec::new();
+        if !long_values.is_empty() {
+            out.put_u16_le(ZIP64_FIELD);
+            out.put_uint_le(size_of_val(long_values) as u64, 2);
+            for value in long_values {
+                out.put_u64_le(*value);
+            }
+        }
+
+        // The time in the header has no zone, and is rounded to two seconds.
+        let has_only_mtime = 1;
+        out.put_u16_le(UNIX_TIME_FIELD);
+        out.put_u16_le(5);
+        out.put_u8(has_only_mtime);
+        out.put_u32_le(short(self.mtime.unsigned_abs()));
+        out
     }
 }
 
-/// The share of the budget that one archive's list of entries holds.
+/// The list of entries at the end of the file.
 #[derive(Default)]
-struct ListMemory {
+struct Directory {
+    chunks: VecDeque<Vec<u8>>,
     permits: Vec<SemaphorePermit<'static>>,
     n_entries: u64,
-    n_bytes: usize,
+    n_bytes: u64,
 }
 
-impl ListMemory {
-    fn add(&mut self, entry: &Description<'_>) -> Result<(), Error> {
-        self.n_bytes += entry.n_bytes;
-        while self.n_bytes > (FREE_CHUNKS + self.permits.len()) * CHUNK_BYTES {
+impl Directory {
+    fn push(&mut self, record: &Record) -> Result<(), Error> {
+        let header = record.central_header();
+        self.n_entries += 1;
+        self.n_bytes += header.len() as u64;
+
+        let last = self.chunks.back_mut();
+        if let Some(chunk) = last.filter(|chunk| chunk.len() + header.len() <= CHUNK_BYTES) {
+            chunk.extend(header);
+            return Ok(());
+        }
+
+        if self.chunks.len() >= FREE_CHUNKS {
             let permit = BUDGET.try_acquire().map_err(|_| {
                 Error::message(format!(
                     "there is no memory for a ZIP file with more than {} entries; download fewer \
@@ -266,49 +386,67 @@ impl ListMemory {
             self.permits.push(permit);
         }
 
-        self.n_entries += 1;
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        chunk.extend(header);
+        self.chunks.push_back(chunk);
         Ok(())
     }
-}
 
-/// The bytes that `rawzip` has written. It is shared, because the archive does not lend its writer.
-#[derive(Clone, Default)]
-struct Buffer(Arc<Mutex<Vec<u8>>>);
+    /// Appends the records that end the file. `offset` is the position of the list.
+    fn finish(&mut self, offset: u64) {
+        let n_entries = u16::try_from(self.n_entries).unwrap_or(u16::MAX);
+        let mut out = Vec::new();
+        if n_entries == u16::MAX || is_long(offset) {
+            let n_following_bytes = 44;
+            out.put_u32_le(ZIP64_END);
+            out.put_u64_le(n_following_bytes);
+            out.put_u16_le(MADE_ON_UNIX);
+            out.put_u16_le(ZIP64_VERSION);
+            // Here and below, zeros are the numbers of disks.
+            out.put_bytes(0, 8);
+            out.put_u64_le(self.n_entries);
+            out.put_u64_le(self.n_entries);
+            out.put_u64_le(self.n_bytes);
+            out.put_u64_le(offset);
 
-impl Buffer {
-    fn take(&self) -> Vec<u8> {
-        std::mem::take(&mut self.0.lock())
-    }
-}
-
-impl Write for Buffer {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Passes the written bytes to the stream.
-struct Output {
-    buffer: Buffer,
-    sender: mpsc::Sender<Bytes>,
-}
-
-impl Output {
-    async fn flush(&mut self) -> Result<(), Error> {
-        let bytes = self.buffer.take();
-        if bytes.is_empty() {
-            return Ok(());
+            let n_disks = 1;
+            out.put_u32_le(ZIP64_LOCATOR);
+            out.put_bytes(0, 4);
+            out.put_u64_le(offset + self.n_bytes);
+            out.put_u32_le(n_disks);
         }
-        self.send(bytes.into()).await
-    }
 
-    async fn send(&mut self, bytes: Bytes) -> Result<(), Error> {
-        self.sender.send(bytes).await.map_err(|_| Error::Stopped)
+        let n_comment_bytes = 0;
+        out.put_u32_le(END);
+        out.put_bytes(0, 4);
+        out.put_u16_le(n_entries);
+        out.put_u16_le(n_entries);
+        out.put_u32_le(short(self.n_bytes));
+        out.put_u32_le(short(offset));
+        out.put_u16_le(n_comment_bytes);
+        self.chunks.push_back(out);
     }
+}
+
+/// Returns whether a value needs a ZIP64 field.
+const fn is_long(value: u64) -> bool {
+    value >= u32::MAX as u64
+}
+
+/// Returns a value for a field of 32 bits, or the mark that a ZIP64 field has it.
+fn short(value: u64) -> u32 {
+    u32::try_from(value).unwrap_or(u32::MAX)
+}
+
+/// Converts Unix seconds to the date and the time of MS-DOS, in UTC.
+fn dos_time(seconds: i64) -> u32 {
+    let time = TimeZone::UTC.to_datetime(Timestamp::from_second(seconds).unwrap_or_default());
+    let field = |value: i8| u32::from(value.unsigned_abs());
+
+    let year = u32::from(time.year().unsigned_abs()).saturating_sub(1980);
+    let date = year << 9 | field(time.month()) << 5 | field(time.day());
+    let clock = field(time.hour()) << 11 | field(time.minute()) << 5 | field(time.second() / 2);
+    date << 16 | clock
 }
 
 #[cfg(test)]

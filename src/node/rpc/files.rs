@@ -159,7 +159,7 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
             now,
             has_fractions: !archives,
         };
-        tar::pack_with(source.reader(), entry, name, times, OnDenied::Fail).boxed()
+        tar::pack(source.reader(), entry, name, times, OnDenied::Fail).boxed()
     };
 
     let pieces = pieces.map(|piece| piece.map_err(Failure::from));

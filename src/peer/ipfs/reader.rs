@@ -180,7 +180,7 @@ impl Reader {
                     now: Time::now().unix(),
                     has_fractions: false,
                 };
-                let archive = tar::pack_with(source, entry, root_name, times, on_denied);
+                let archive = tar::pack(source, entry, root_name, times, on_denied);
                 Ok(items(archive))
             }
             ContentFormat::Car => {

@@ -41,8 +41,7 @@ async fn transfer_can_continue_at_every_block() {
             tsize: 0,
         })
         .collect();
-    let shards =
-        hamt::build(links, CidBuilder::new(0, "sha2-256").unwrap(), 8).unwrap();
+    let shards = hamt::build(links, CidBuilder::new(0, "sha2-256").unwrap(), 8).unwrap();
     dag.0.extend(shards.into_iter().map(|node| node.block));
     let sharded = dag.0.last().unwrap().cid;
     let inlined = Cid::new_v1(RAW, multihash::Multihash::wrap(0, b"in").unwrap());

@@ -1,10 +1,11 @@
 //! Tests the ZIP writer against Python's `zipfile`, which starts at the list of entries, and against
 //! Java's `ZipInputStream`, which reads from the front. Both check every checksum.
 
-use std::io::Seek as _;
+use std::io::{Seek as _, Write as _};
 use std::process::Command;
 
 use cluster_types::testing::skip;
+use futures::StreamExt as _;
 use tempfile::NamedTempFile;
 
 use super::*;
@@ -176,5 +177,27 @@ async fn failure_inside_a_file_ends_the_stream_without_a_list_of_entries() {
     let pieces = stream::iter([Ok(start), Ok(data), Err(Error::Denied)]);
 
     let packed: Vec<_> = pack(pieces.boxed(), IN_2027).collect().await;
-    assert!(matches!(&packed[..], [Ok(bytes), Err(Error::Denied)] if bytes.ends_with(b"hello")));
+    assert!(
+        matches!(&packed[..], [.., Ok(bytes), Err(Error::Denied)] if bytes.ends_with(b"hello"))
+    );
+}
+
+#[tokio::test]
+async fn files_around_the_size_of_a_deflate_block_are_readable() {
+    let mut pieces = Vec::new();
+    for size in [65_534, 65_535, 65_536, 131_070] {
+        pieces.push(entry(&size.to_string(), EntryKind::File, size));
+        let data: Vec<u8> = (0..size).map(|n| (n % 251) as u8).collect();
+        pieces.extend(
+            data.chunks(7000)
+                .map(|part| Piece::Data(part.to_vec().into())),
+        );
+        pieces.push(Piece::EndOfFile);
+    }
+
+    let listed = read_with_python(&save(pieces).await);
+    assert!(
+        listed.ends_with("131070 131070 0o100644 2027\n4\n"),
+        "{listed}"
+    );
 }
