@@ -420,16 +420,20 @@ fn refusal_headers(
     headers
 }
 
-/// Parses the configured response headers. Invalid names and values are skipped, as Go's server
-/// does.
+/// Parses the configured response headers. As in Go, a value may have any bytes, its line breaks
+/// become spaces, and an invalid name does not keep the server from starting.
 fn custom_headers(config: &HttpApi) -> Vec<(HeaderName, HeaderValue)> {
-    let pairs = config
-        .headers
-        .iter()
-        .flat_map(|(name, values)| values.iter().map(move |value| (name, value)));
-    pairs
-        .filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)))
-        .collect()
+    let mut headers = Vec::new();
+    for (name, values) in &config.headers {
+        let Ok(name) = HeaderName::try_from(name) else {
+            tracing::warn!(target: "config", "headers: {name:?} is no valid name, and is not sent");
+            continue;
+        };
+        for value in values {
+            headers.push((name.clone(), respond::header_safe(value)));
+        }
+    }
+    headers
 }
 
 struct Router<E> {
@@ -506,5 +510,22 @@ fn add_configured_headers(response: &mut Response, custom: &[(HeaderName, Header
         if let Some(name) = name {
             response.headers_mut().insert(name, value);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn configured_header_keeps_its_umlaut() {
+        let mut config = HttpApi::rest();
+        config.headers = [("X-Owner", "Büro\nMüller"), ("no name", "x")]
+            .map(|(name, value)| (name.to_owned(), vec![value.to_owned()]))
+            .into();
+
+        let headers = custom_headers(&config);
+        assert_eq!(headers.len(), 1);
+        assert_eq!(headers[0].1.as_bytes(), "Büro Müller".as_bytes());
     }
 }

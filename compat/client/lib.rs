@@ -213,7 +213,7 @@ impl RestClient {
 
     /// Makes the client authenticate with a bearer token instead of a user name and password.
     pub fn with_token(mut self, token: &str) -> std::result::Result<Self, String> {
-        let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
+        let mut value = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes())
             .map_err(|_| "the token cannot be sent in a header".to_owned())?;
         value.set_sensitive(true);
         self.authorization = Some(value);

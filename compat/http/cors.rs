@@ -104,7 +104,7 @@ impl Cors {
             exposed: if exposed.is_empty() {
                 None
             } else {
-                HeaderValue::from_str(&exposed.join(", ")).ok()
+                Some(crate::respond::header_safe(&exposed.join(", ")))
             },
             allow_credentials: options.allow_credentials,
             max_age: match options.max_age.as_secs() {

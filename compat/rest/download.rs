@@ -64,7 +64,7 @@ async fn convert(form: Request) -> Result<Request, Failure> {
     head.headers.remove(ORIGIN);
 
     if fields.contains("authorization") {
-        let value = HeaderValue::try_from(fields.get("authorization"));
+        let value = HeaderValue::from_bytes(fields.get("authorization").as_bytes());
         let value = value.map_err(|_| Failure::bad_request("the credentials are not valid"))?;
         head.headers.insert(AUTHORIZATION, value);
     }

@@ -182,7 +182,7 @@ impl Daemon {
 
         let mut authorization = auth
             .header()
-            .map(HeaderValue::try_from)
+            .map(|text| HeaderValue::from_bytes(text.as_bytes()))
             .transpose()
             .map_err(|_| {
                 // The error message omits the value, because it contains the daemon's credentials.

@@ -199,7 +199,10 @@ fn add_forwarded_for(headers: &mut HeaderMap, peer: &PeerAddr) -> Result<(), htt
         .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
         .collect();
     hops.push(ip.to_string());
-    headers.insert(X_FORWARDED_FOR, HeaderValue::from_str(&hops.join(", "))?);
+    headers.insert(
+        X_FORWARDED_FOR,
+        HeaderValue::from_bytes(hops.join(", ").as_bytes())?,
+    );
     Ok(())
 }
 

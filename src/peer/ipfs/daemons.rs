@@ -255,7 +255,7 @@ impl Daemons {
         let header = |name| {
             Some((
                 HeaderName::from_static(name),
-                HeaderValue::from_str(headers.get(name)?).ok()?,
+                HeaderValue::from_bytes(headers.get(name)?.as_bytes()).ok()?,
             ))
         };
         let body = replies.map(|reply| {
