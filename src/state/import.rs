@@ -4,7 +4,7 @@
 use std::io::Read;
 
 use cluster_types::backup::file_names_in;
-use cluster_types::text::Utf8Reader;
+use cluster_types::text::{Utf8Reader, check_start};
 use cluster_types::{ImportedPin, Pin};
 use memchr::memmem;
 use store::Kv;
@@ -196,6 +196,10 @@ impl<R: Read> Import<R> {
             .read_to_end(&mut self.buffer);
         let n_read = n_read.map_err(|e| self.failed(e.to_string()))?;
         self.is_at_end = n_read == 0;
+
+        if self.state == ParseState::Start {
+            check_start(&self.buffer).map_err(|cause| self.syntax_error(cause))?;
+        }
         Ok(())
     }
 
@@ -340,6 +344,15 @@ mod tests {
         "{\"cid\":\"bafkreigh2akiscaildcqabsyg3dfr6chu3fgpregiymsck7e7aqa4s52zy\",\"name\":\"ä\"}";
     const TWO: &str =
         "{\"Cid\":\"QmbWqxBEKC3P8tqsKc98xmWNzrzDtRLMiMPL8wBuTGsMnR\",\"type\":\"pin\"}";
+
+    #[test]
+    fn utf16_without_a_mark_is_refused_with_its_cause() {
+        let bytes: Vec<u8> = ONE.encode_utf16().flat_map(u16::to_le_bytes).collect();
+
+        let error = import(&bytes[..]).next().unwrap().unwrap_err().to_string();
+
+        assert!(error.contains("save the file as UTF-8"), "{error}");
+    }
 
     #[test]
     fn json_array_is_parsed_like_json_lines() {

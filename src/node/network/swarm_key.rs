@@ -149,6 +149,8 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
         ));
     }
 
+    text::check_start(bytes)?;
+
     // The header decides how lines end, because a binary key may contain both CR and LF.
     let before_lf = bytes
         .split(|byte| *byte == b'\n')

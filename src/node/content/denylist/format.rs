@@ -5,7 +5,7 @@
 
 use std::io::{self, BufRead as _, BufReader, Read};
 
-use cluster_types::text::Utf8Reader;
+use cluster_types::text::{Utf8Reader, check_start};
 use cluster_types::{PeerId, check_id_length, excerpt, parse_cid};
 use multibase::Base;
 use multihash::Multihash;
@@ -85,6 +85,10 @@ pub(crate) fn parse(
         .take(MAX_HEADER_BYTES)
         .read_to_end(&mut start)?;
     let start = start.as_slice();
+    if let Err(cause) = check_start(start) {
+        report((1, cause.to_owned()));
+    }
+
     let (mut number, rest) = skip_header(start).unwrap_or_else(|error| {
         report(error);
         (0, start)
