@@ -20,8 +20,7 @@ paths:
       operationId: list
       summary: Pins, newest first
       description: >-
-        Internal pins, such as shards and replicated MFS roots, are not listed. The root of a sharded pin is listed only
-        with the header `Prefer: sharded-pins`.
+        Internal pins, such as shards and replicated MFS roots, are not listed. A sharded pin is listed by its root.
       parameters:
         - { name: cid, in: query, description: "CIDs, separated by commas; the filters do not count then", schema: { type: string }, example: bafkqabdsnuqgc }
         - { name: name, in: query, description: 255 bytes at most, schema: { type: string, maxLength: 255 } }

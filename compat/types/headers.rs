@@ -27,10 +27,6 @@ pub const UPLOAD_SIZE: HeaderName = HeaderName::from_static("x-cluster-upload-si
 /// roots of an upload.
 pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";
 
-/// The preference (RFC 7240) that an older Rust peer needs to list the roots of sharded pins in
-/// `GET /pins`.
-pub const PREFERS_SHARDED: &str = "sharded-pins";
-
 /// The preference (RFC 7240) that asks for [`OMISSIONS`].
 pub const PREFERS_OMISSIONS: &str = "omissions";
 

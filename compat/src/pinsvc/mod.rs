@@ -39,7 +39,6 @@ use cluster_http::mux::Params;
 use cluster_http::respond::{self, Response};
 use cluster_rest::openapi;
 use cluster_types::go::query::Query;
-pub use cluster_types::headers::PREFERS_SHARDED;
 use cluster_types::{Party, Scope, parse_cid};
 use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;

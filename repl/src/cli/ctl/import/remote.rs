@@ -4,7 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use cluster_types::backoff::Policy;
-use cluster_types::headers::{PREFERS_OMISSIONS, PREFERS_SHARDED};
+use cluster_types::headers::PREFERS_OMISSIONS;
 use cluster_types::{Omissions, PinsetState};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
@@ -235,7 +235,7 @@ impl Remote {
             .client
             .request(method, url.clone())
             .header(ACCEPT, accept);
-        let request = request.header("Prefer", format!("{PREFERS_SHARDED}, {PREFERS_OMISSIONS}"));
+        let request = request.header("Prefer", PREFERS_OMISSIONS);
         let request = match &self.basic {
             Some((name, password)) => request.basic_auth(name, Some(password)),
             None if self.token.is_empty() => request,
