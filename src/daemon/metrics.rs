@@ -13,7 +13,7 @@ use cluster_compat::http::respond::{self, Body, Response};
 use cluster_compat::types::{HealthReport, HealthState, PeerId, ProblemKind, RaftHealth};
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
-use net::{Network, rpc};
+use net::Network;
 use node::{ConnectivityMonitor, ConnectivityStatus, DhtState, StoreMonitor, StoreStatus};
 use peer::{Cluster, VERSION};
 use state::consensus::Consensus;
@@ -509,7 +509,7 @@ fn add_swarm_metrics(page: &mut Page, network: &Network) {
             "Connections Opened",
         );
         for (labels, n) in &stats.opened {
-            page.sample(labels, n);
+            page.sample(labels, *n);
         }
     }
 
