@@ -2,7 +2,8 @@
 //!
 //! It serves the formats that must match Go's exactly, which `prost` cannot promise: dag-pb writes
 //! its fields out of numerical order and rejects other orders, and the errors have Go's words. It
-//! also decodes by borrowing from the block. Other messages use `prost`.
+//! also decodes by borrowing from the block. Other messages use `prost`, unless their file says why
+//! not.
 
 /// Maximum nesting depth of protobuf groups that the reader skips.
 const MAX_GROUP_DEPTH: usize = 32;
