@@ -31,6 +31,7 @@ pub mod go;
 pub mod headers;
 pub mod model;
 pub mod rpc;
+pub mod sort;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod text;

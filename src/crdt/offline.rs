@@ -4,11 +4,12 @@ use std::collections::HashSet;
 use std::io::Write;
 use std::path::Path;
 
+use cluster_types::sort::Sorted;
 use cluster_types::{Cid, Pin};
 pub use state::consensus::Overrides;
 use state::consensus::import::{MAX_WRITE_BYTES, message};
 use state::consensus::{Error, import};
-use state::{Sorted, index};
+use state::index;
 use store::{Kv, KvWrite, Reads, Table, blocks, kv, members, move_requests, sync_state};
 use wire::crdt_pb;
 

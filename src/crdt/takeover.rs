@@ -6,9 +6,9 @@
 //! blocking I/O.
 
 use cluster_types::Cid;
+use cluster_types::sort::{Sorted, Sorter};
 use gostore::crdt::{Dag, History, Source};
 use state::consensus::import::MAX_WRITE_BYTES;
-use state::{Sorted, Sorter};
 use store::{Kv, KvWrite, Table, blocks, kv, sync_state};
 use wire::crdt_pb;
 
@@ -48,7 +48,7 @@ pub enum Error {
     Store(#[from] store::Error),
     /// A temporary file failed.
     #[error(transparent)]
-    Sort(#[from] state::Error),
+    Sort(#[from] cluster_types::sort::Error),
     /// The replica is damaged.
     #[error(transparent)]
     Replica(#[from] core::Error),

@@ -12,8 +12,8 @@
 
 use std::path::{Path, PathBuf};
 
+use cluster_types::sort::{Sorted, Sorter};
 use cluster_types::{Cid, Pin};
-use state::{Sorted, Sorter};
 use wire::{crdt_pb, key, pin_pb};
 
 use crate::Store;

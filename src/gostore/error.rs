@@ -30,7 +30,7 @@ pub enum Fault {
     Io(#[from] io::Error),
     /// The temporary file of the external sort failed.
     #[error("cannot be read: {0}")]
-    Sort(#[from] Box<state::Error>),
+    Sort(#[from] cluster_types::sort::Error),
 }
 
 pub(crate) type Decoded<T> = Result<T, Fault>;
@@ -49,12 +49,6 @@ pub(crate) fn require(condition: bool, what: &str) -> Decoded<()> {
         Ok(())
     } else {
         Err(damaged(what))
-    }
-}
-
-impl From<state::Error> for Fault {
-    fn from(cause: state::Error) -> Self {
-        Self::Sort(Box::new(cause))
     }
 }
 

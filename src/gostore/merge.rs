@@ -5,10 +5,9 @@ use std::cmp::Reverse;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use state::{Sorted, Sorter};
-
 use crate::bytes::{MAX_BLOCK_BYTES, Reader};
 use crate::error::{Decoded, Error, InFile as _, require};
+use cluster_types::sort::{Sorted, Sorter};
 
 /// Amount of sorted log entries that is decoded at a time.
 const LOG_BLOCK_BYTES: usize = 64 << 10;

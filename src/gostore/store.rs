@@ -58,7 +58,7 @@ impl Store {
         clippy::should_implement_trait,
         reason = "the result borrows from the store"
     )]
-    pub fn next(&mut self) -> Result<Option<state::Entry<'_>>, Error> {
+    pub fn next(&mut self) -> Result<Option<cluster_types::sort::Entry<'_>>, Error> {
         let Some(value_log) = &mut self.value_log else {
             return Ok(self.merge.next()?.map(|row| (row.key, row.value)));
         };

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
+use cluster_types::sort::Sorted;
 use cluster_types::{PeerId, Pin};
 use openraft::CommittedLeaderId;
-use state::Sorted;
 use state::consensus::import::{MAX_WRITE_BYTES, message};
 use state::consensus::{Error, Overrides, import};
 use store::backups::DataDirectory;

@@ -25,14 +25,12 @@ pub mod lowered;
 mod ownership;
 mod pinset;
 pub mod removed;
-mod sort;
 
 use cluster_types::Cid;
 
 pub use self::export::{export, export_pins};
 pub use self::import::{Import, import};
 pub use self::pinset::{Cursor, Pinset, Stored};
-pub use self::sort::{Entry, Sorted, Sorter};
 
 /// Updates the index and the records of ownership and of removed and lowered pins. Call this in the
 /// transaction that writes a pin, before its outbox row, with the encoded pin before and after.
@@ -79,13 +77,8 @@ pub enum Error {
     #[error("{0}")]
     Export(String),
     /// The external sort could not use its temporary file.
-    #[error("sorting the pins in {}: {cause}", folder.display())]
-    Sort {
-        /// The directory of the temporary file.
-        folder: std::path::PathBuf,
-        /// The I/O error.
-        cause: std::io::Error,
-    },
+    #[error(transparent)]
+    Sort(#[from] cluster_types::sort::Error),
     /// The import could not be parsed. As in the Go implementation, the message may omit the pin's
     /// number; the log has it.
     #[error("{cause}")]

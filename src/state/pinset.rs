@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_types::go::time::Time;
+use cluster_types::sort::{Sorted, Sorter};
 use cluster_types::{
     Cid, FileQuery, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes,
 };
@@ -17,7 +18,7 @@ use tracing::{error, warn};
 use wire::{key, pin_pb};
 
 use super::census::Census;
-use super::{Error, Sorted, Sorter, index};
+use super::{Error, index};
 
 /// Number of pins per page of a stream. A page takes a few hundred microseconds to read, and a
 /// stream buffers two.
@@ -230,7 +231,7 @@ impl Pinset {
                 if is_cancelled() {
                     outcome = Err(Error::Aborted("the client has left".to_owned()));
                 } else if read_pin(key, value).is_some() {
-                    outcome = rows.push(key, value);
+                    outcome = rows.push(key, value).map_err(Error::from);
                 } else {
                     n_unreadable += 1;
                     unreadable.extend(key::to_cid(key));

@@ -41,7 +41,6 @@ mod provide;
 mod put;
 mod reads;
 mod repo;
-mod sorted_keys;
 mod to_files;
 mod update;
 mod upper;

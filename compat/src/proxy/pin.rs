@@ -3,8 +3,6 @@
 //! Like Kubo, the proxy supports multiple `arg` values, paths, `type`, `name`, `names`, and
 //! `recursive=false` for a direct pin. The Go implementation reads only the first `arg`.
 
-use std::io;
-
 use bytes::Bytes;
 use cluster_api::Class;
 use cluster_api::{ClusterApi, Error, ErrorKind, Items, PinRequest, Requester};
@@ -14,6 +12,7 @@ use cluster_types::go::json;
 use cluster_types::go::query::Query;
 use cluster_types::rpc::NOT_PINNED;
 use cluster_types::rpc::encoder::Encoder;
+use cluster_types::sort::{self, Sorted, Sorter};
 use cluster_types::{Cid, NOT_UTF8, Pin, PinMode, PinOptions, PinType, PinTypes, parse_cid};
 use futures::{StreamExt, TryStreamExt as _, future, stream};
 use http::StatusCode;
@@ -26,11 +25,16 @@ use super::dispatch::Context;
 use super::holders::resolve;
 use super::lines::streamed;
 use super::provide::Provide;
-use super::sorted_keys::{Merge, Runs};
 use super::{args, claims, error, ok, options, path, pin_ls_status};
 
-/// Number of keys of a `pin/ls` response that are sorted in memory at a time.
+/// Number of keys of a `pin/ls` response that are sorted in memory.
 const MAX_SORTED_KEYS: usize = 25_000;
+
+/// The memory for sorting a longer response.
+const RUN_BYTES: usize = 2 << 20;
+
+/// Size of one piece of such a response.
+const PIECE_BYTES: usize = 64 << 10;
 
 #[derive(Serialize)]
 struct Pins {
@@ -388,14 +392,8 @@ async fn list_all(mut pins: Items<Pin>, filter: Filter) -> Response {
             Err(e) => return error::from_api(&e),
         }
         if keys.len() == MAX_SORTED_KEYS {
-            match on_disk(Runs::new).await {
-                Ok(runs) => {
-                    let merge = sort_on_disk(runs, keys, pins, &filter).await;
-                    return merge.map_or_else(|e| error::from_api(&e), stream_document);
-                }
-                // A container may have no writable directory. Go always sorts in memory.
-                Err(e) => warn!(target: "ipfsproxy", "{}; they are sorted in memory", e.message),
-            }
+            let sorted = sort_on_disk(keys, pins, &filter).await;
+            return sorted.map_or_else(|e| error::from_api(&e), stream_document);
         }
     }
     ok(document(keys))
@@ -403,50 +401,78 @@ async fn list_all(mut pins: Items<Pin>, filter: Filter) -> Response {
 
 /// Sorts a long `Keys` map, which begins with `first`, in a temporary file.
 async fn sort_on_disk(
-    mut runs: Runs,
     first: Vec<(String, Key)>,
     rest: Items<Pin>,
     filter: &Filter,
-) -> Result<Merge, Error> {
+) -> Result<Sorted, Error> {
     let rest = rest
         .try_filter(|pin| future::ready(filter.matches(pin)))
-        .map_ok(|pin| member(&key(filter, &pin)));
-    let members = stream::iter(first).map(|key| Ok(member(&key))).chain(rest);
-    let mut chunks = members.try_chunks(MAX_SORTED_KEYS);
+        .map_ok(|pin| key(filter, &pin));
+    let mut chunks = stream::iter(first)
+        .map(Ok)
+        .chain(rest)
+        .try_chunks(MAX_SORTED_KEYS);
 
+    let mut sorter = on_disk(|| Ok(new_sorter())).await?;
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk.map_err(|failure| failure.1)?;
-        runs = on_disk(move || runs.push(chunk).map(|()| runs)).await?;
+        let push = move || {
+            for (cid, key) in &chunk {
+                sorter.push(&json::to_vec(cid), &json::to_vec(key))?;
+            }
+            Ok(sorter)
+        };
+        sorter = on_disk(push).await?;
     }
-    on_disk(|| runs.merge()).await
+    on_disk(|| sorter.finish()).await
 }
 
-fn member((cid, key): &(String, Key)) -> Vec<u8> {
-    let mut text = json::to_vec(cid);
-    text.push(b':');
-    json::write_into(&mut text, key);
-    text
+/// Performs blocking I/O.
+fn new_sorter() -> Sorter {
+    let dir = std::env::temp_dir();
+    // A container may have no writable directory. Go always sorts in memory.
+    if let Err(cause) = tempfile::tempfile() {
+        let shown = dir.display();
+        warn!(target: "ipfsproxy", "sorting the pins in {shown}: {cause}; they are sorted in memory");
+        return Sorter::with_runs(&dir, u32::MAX as usize);
+    }
+    Sorter::with_runs(&dir, RUN_BYTES)
+}
+
+/// Returns the next members of a `Keys` map, each after a comma. The piece is empty at the end.
+fn next_piece(sorted: &mut Sorted) -> Result<Vec<u8>, sort::Error> {
+    let mut piece = Vec::new();
+    while piece.len() < PIECE_BYTES
+        && let Some((cid, key)) = sorted.next()?
+    {
+        for part in [b",", cid, b":", key] {
+            piece.extend_from_slice(part);
+        }
+    }
+    Ok(piece)
 }
 
 async fn on_disk<T: Send + 'static>(
-    job: impl FnOnce() -> io::Result<T> + Send + 'static,
+    job: impl FnOnce() -> Result<T, sort::Error> + Send + 'static,
 ) -> Result<T, Error> {
     let done = tokio::task::spawn_blocking(job).await;
-    done.unwrap_or_else(|cause| Err(cause.into()))
-        .map_err(|cause| {
-            Error::internal(format!(
-                "sorting the pins in {}: {cause}",
-                std::env::temp_dir().display()
-            ))
-        })
+    let done = done.map_err(|cause| Error::internal(cause.to_string()))?;
+    done.map_err(|cause| Error::internal(cause.to_string()))
 }
 
 /// Streams a long `Keys` map. A late error aborts the connection.
-fn stream_document(merge: Merge) -> Response {
-    let members = stream::try_unfold(merge, async |mut merge: Merge| {
-        let next = on_disk(|| merge.next_piece().map(|piece| (piece, merge))).await;
-        let (piece, merge) = next.map_err(|cause| Box::new(cause) as BodyError)?;
-        Ok::<_, BodyError>((!piece.is_empty()).then_some((piece, merge)))
+fn stream_document(sorted: Sorted) -> Response {
+    let members = stream::try_unfold((sorted, true), async |(mut sorted, is_first)| {
+        let next = on_disk(|| Ok((next_piece(&mut sorted)?, sorted))).await;
+        let (mut piece, sorted) = next.map_err(|cause| Box::new(cause) as BodyError)?;
+        if piece.is_empty() {
+            return Ok::<_, BodyError>(None);
+        }
+
+        if is_first {
+            piece.remove(0);
+        }
+        Ok(Some((piece, (sorted, false))))
     });
 
     let pieces = stream::iter([Ok(br#"{"Keys":{"#.to_vec())])
@@ -479,4 +505,34 @@ fn stream_all(pins: Items<Pin>, filter: Filter) -> Response {
             futures::future::ready(frame.map(Ok::<Frame<Bytes>, BodyError>))
         });
     streamed(frames)
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn list_that_is_sorted_on_disk_equals_one_that_is_sorted_in_memory() {
+        let keys = || {
+            let key = |n: usize| Key {
+                kind: "recursive",
+                name: Some(format!("a: \"{n}\"")),
+            };
+            let numbers = (0..60_000).map(|n| n * 7919 % 50_000);
+            numbers.map(|n| (format!("Qm{n:044}"), key(n))).collect()
+        };
+        let filter = Filter {
+            kind: Kind::All,
+            name: None,
+            shows_names: true,
+            streams: false,
+            encoder: Encoder::default(),
+        };
+
+        let sorted = sort_on_disk(keys(), stream::empty().boxed(), &filter).await;
+        let body = stream_document(sorted.unwrap()).into_body().collect().await;
+        assert!(body.unwrap().to_bytes() == document(keys()));
+    }
 }

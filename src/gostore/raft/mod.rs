@@ -12,8 +12,8 @@ mod snapshot;
 
 use std::path::{Path, PathBuf};
 
+use cluster_types::sort::{Sorted, Sorter};
 use cluster_types::{PeerId, Pin, parse_peer_id};
-use state::{Sorted, Sorter};
 use wire::msgpack::Reader;
 use wire::{key, pin_pb};
 

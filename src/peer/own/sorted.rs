@@ -4,9 +4,9 @@
 use base::task::spawn_blocking;
 use cluster_api::listing::in_batches;
 use cluster_api::{ClusterApi as _, Error, FileInfoApi as _, Items, Result};
+use cluster_types::sort::{Sorted, Sorter};
 use cluster_types::{Cid, FilePin, FileQuery, MAX_COUNTED_PINS, MAX_PAGE_EXCESS_BYTES, Pin};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use state::{Sorted, Sorter};
 
 use super::OwnView;
 use crate::internal_error;

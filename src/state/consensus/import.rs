@@ -4,11 +4,11 @@
 use std::path::Path;
 
 use cluster_types::go::time::Time;
+use cluster_types::sort::{Sorted, Sorter};
 use cluster_types::{PeerId, Pin, PinType};
 use wire::{key, pin_pb};
 
 use super::Error;
-use crate::{Sorted, Sorter};
 
 /// Maximum bytes of keys and values per import transaction. LMDB keeps uncommitted writes in
 /// memory.

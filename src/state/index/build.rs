@@ -13,11 +13,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use cluster_types::sort::{Sorted, Sorter};
 use store::{Kv, KvRead, KvWrite, Table, kv};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use super::super::{Error, Sorted, Sorter};
+use super::super::Error;
 use super::{
     LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count, schema, set_phase,
 };
@@ -289,7 +290,7 @@ impl RowCollector<'_> {
             self.row.extend_from_slice(&found);
             self.row.extend_from_slice(&serial);
             if let Err(cause) = self.sorter.push(&self.row, b"") {
-                return self.fail(cause);
+                return self.fail(cause.into());
             }
         }
 

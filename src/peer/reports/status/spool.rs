@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base::task::spawn_blocking;
 use cluster_api::Result;
+use cluster_types::sort::{Sorted, Sorter};
 use cluster_types::{PeerId, PinInfo};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc;
-use state::{Sorted, Sorter};
 use wire::status_page::Identity;
 
 use super::merge::Pages;

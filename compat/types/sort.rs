@@ -1,5 +1,5 @@
-//! An external merge sort of key-value rows in bounded memory, used by imports, backups and index
-//! builds.
+//! An external merge sort of key-value rows in bounded memory, used by imports, backups, index
+//! builds and long lists.
 //!
 //! ```text
 //!   push ─► in-memory run ─► when full: sorted and appended to a temporary file ─┐
@@ -18,7 +18,13 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use super::Error;
+/// The temporary file of a sort cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("sorting the pins in {}: {cause}", dir.display())]
+pub struct Error {
+    dir: PathBuf,
+    cause: io::Error,
+}
 
 /// Maximum size of the in-memory run, excluding its offset table of four bytes per row.
 const RUN_BYTES: usize = 16 << 20;
@@ -67,8 +73,8 @@ impl Sorter {
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         let n_bytes = HEADER_BYTES + key.len() + value.len();
         if !self.run.rows.is_empty() && self.run.rows.len() + n_bytes > self.run_bytes {
-            self.flush().map_err(|cause| Error::Sort {
-                folder: self.dir.clone(),
+            self.flush().map_err(|cause| Error {
+                dir: self.dir.clone(),
                 cause,
             })?;
         }
@@ -80,8 +86,8 @@ impl Sorter {
     /// Ends the input and returns the rows in key order.
     pub fn finish(mut self) -> Result<Sorted, Error> {
         let dir = self.dir.clone();
-        let failed = |cause| Error::Sort {
-            folder: dir.clone(),
+        let failed = |cause| Error {
+            dir: dir.clone(),
             cause,
         };
 
@@ -230,8 +236,8 @@ impl Sorted {
                     break Some(run.row(*at - 1));
                 }
             },
-            Source::Runs(merge) => merge.next().map_err(|cause| Error::Sort {
-                folder: self.dir.clone(),
+            Source::Runs(merge) => merge.next().map_err(|cause| Error {
+                dir: self.dir.clone(),
                 cause,
             })?,
         };
