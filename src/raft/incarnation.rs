@@ -35,39 +35,33 @@ use crate::protocol::{
 /// Length in bytes of an incarnation id, the random id of a Raft data directory.
 const ID_BYTES: usize = 16;
 
-/// Prefix of a version 1.1.0 handshake. A length byte, the cluster identity and a version 1.0.0
-/// handshake follow.
+/// Prefix of a handshake. A length byte and the cluster identity follow.
 const IDENTITY_PREFIX: &[u8; ID_BYTES] = b"cluster identity";
 
 /// The first message on a Raft stream, which identifies the sender's cluster and incarnation.
-pub(super) struct Handshake<'a> {
-    /// The sender's cluster. A handshake of protocol version 1.0.0 does not include it.
-    pub(super) cluster: Option<ClusterIdentity>,
+struct Handshake<'a> {
+    cluster: ClusterIdentity,
     incarnation: &'a [u8],
-    /// The cluster id, and the log id of the sender's latest membership.
-    pub(super) membership: Option<(BatchId, LogId)>,
+    /// The log id of the sender's latest membership.
+    membership_at: Option<LogId>,
 }
 
-/// Parses a handshake of protocol version 1.0.0 or 1.1.0.
-pub(super) fn parse_handshake(mut bytes: &[u8]) -> Option<Handshake<'_>> {
-    let mut cluster = None;
-    if let Some(rest) = bytes.strip_prefix(IDENTITY_PREFIX) {
-        let (length, rest) = rest.split_first()?;
-        let (identity, rest) = rest.split_at_checked(usize::from(*length))?;
-        cluster = Some(ClusterIdentity::decode(identity).ok()?);
-        bytes = rest;
-    }
+fn parse_handshake(bytes: &[u8]) -> Option<Handshake<'_>> {
+    let (length, rest) = bytes.strip_prefix(IDENTITY_PREFIX)?.split_first()?;
+    let (identity, rest) = rest.split_at_checked(usize::from(*length))?;
+    let cluster = ClusterIdentity::decode(identity).ok()?;
 
-    let (incarnation, rest) = bytes.split_at_checked(ID_BYTES)?;
-    let membership = match rest.split_first_chunk::<ID_BYTES>() {
+    let (incarnation, rest) = rest.split_at_checked(ID_BYTES)?;
+    // The format repeats the cluster id before the log id.
+    let membership_at = match rest.split_at_checked(ID_BYTES) {
         None => None,
-        Some((cluster_id, at)) => Some((*cluster_id, decode_log_id(at).ok()?)),
+        Some((_, at)) => Some(decode_log_id(at).ok()?),
     };
 
     Some(Handshake {
         cluster,
         incarnation,
-        membership,
+        membership_at,
     })
 }
 
@@ -112,16 +106,9 @@ impl Registry {
     fn check_cluster(
         &mut self,
         peer: &PeerId,
-        handshake: &Handshake<'_>,
+        theirs: ClusterIdentity,
     ) -> Result<(), HandshakeError> {
         let own = self.cluster().ok_or(HandshakeError::NoCluster)?;
-
-        // A version 1.0.0 handshake identifies the sender's cluster by its id at most, so assume
-        // that the missing part of the cluster identity matches ours.
-        let theirs = handshake.cluster.unwrap_or(ClusterIdentity {
-            id: handshake.membership.map(|(id, _)| id),
-            ..own
-        });
         if own.matches(&theirs) {
             self.foreign_peers.remove(peer);
             return Ok(());
@@ -251,20 +238,17 @@ impl IncarnationGate {
         self.lock().term_history = Arc::new(history);
     }
 
-    /// Builds this node's handshake: the cluster identity (if `is_identified`), the incarnation id,
-    /// and the cluster id and latest membership if they are known.
-    pub(super) fn handshake(&self, is_identified: bool) -> Result<Vec<u8>, HandshakeError> {
+    /// Builds this node's handshake: the cluster identity, the incarnation id, and the cluster id
+    /// and latest membership if they are known.
+    pub(super) fn handshake(&self) -> Result<Vec<u8>, HandshakeError> {
         let registry = self.lock();
         let identity = registry
             .cluster()
             .ok_or(HandshakeError::NoCluster)?
             .encode();
 
-        let mut handshake = Vec::new();
-        if is_identified {
-            handshake = [&IDENTITY_PREFIX[..], &[identity.len() as u8], &identity].concat();
-        }
-        handshake.extend_from_slice(&self.id);
+        let length = [identity.len() as u8];
+        let mut handshake = [&IDENTITY_PREFIX[..], &length, &identity, &self.id].concat();
 
         // The initial membership (log index 0) is not sent. It does not prove that a leader
         // admitted this node, because any peer with an empty directory can write that entry itself.
@@ -284,10 +268,10 @@ impl IncarnationGate {
     pub(super) fn admit(&self, peer: &PeerId, handshake: &[u8]) -> Result<(), HandshakeError> {
         let parsed = parse_handshake(handshake).ok_or(HandshakeError::Malformed(*peer))?;
         let mut registry = self.lock();
-        registry.check_cluster(peer, &parsed)?;
+        registry.check_cluster(peer, parsed.cluster)?;
 
         let presented = parsed.incarnation;
-        let membership_at = parsed.membership.map(|(_, at)| at);
+        let membership_at = parsed.membership_at;
         let local_membership_at = registry.membership_at;
         let member = match registry.incarnations.entry(*peer) {
             Entry::Occupied(known) => known.into_mut(),
@@ -436,11 +420,21 @@ mod tests {
         let at = |index| LogId::new(CommittedLeaderId::new(1, Member(me)), index);
         let both = Membership::new(vec![[Member(me), Member(other)].into()], ());
         let members = |index| StoredMembership::new(Some(at(index)), both.clone());
-        let handshake = |incarnation: u8, index| {
+        let unlisted = |incarnation: u8| {
+            let identity = ClusterIdentity::default().encode();
             [
+                &IDENTITY_PREFIX[..],
+                &[16],
+                &identity,
                 &[incarnation; ID_BYTES],
-                &[0; ID_BYTES],
-                &encode_log_id(&at(index))[..],
+            ]
+            .concat()
+        };
+        let handshake = |incarnation, index| {
+            [
+                unlisted(incarnation),
+                vec![0; ID_BYTES],
+                encode_log_id(&at(index)),
             ]
             .concat()
         };
@@ -460,7 +454,7 @@ mod tests {
         // removed and added again (at index 35). One more membership change followed.
         let gate = started(45).await;
         assert!(
-            gate.admit(&other, &[3; ID_BYTES]).is_err(),
+            gate.admit(&other, &unlisted(3)).is_err(),
             "an incarnation without a membership must be refused"
         );
         gate.admit(&other, &handshake(2, 35)).unwrap();

@@ -30,9 +30,8 @@ use super::incarnation::IncarnationGate;
 use super::network::{RpcResult, Transport};
 use super::snapshot::TempFile;
 use crate::protocol::{
-    GO_PROTOCOL, IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL,
-    Request, SNAPSHOT_PROTOCOL, SnapshotHeader, TermHistory, Vote, decode_reply, encode_request,
-    encode_snapshot_header,
+    GO_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL, Request, SNAPSHOT_PROTOCOL, SnapshotHeader,
+    TermHistory, Vote, decode_reply, encode_request, encode_snapshot_header,
 };
 
 /// Maximum number of requests queued for one member, for example while it is being dialled. Further
@@ -102,19 +101,9 @@ impl Links {
         header: SnapshotHeader,
         file: TempFile,
     ) -> RpcResult {
-        let opened = self
-            .network
-            .open(to, &[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL])
-            .await;
-        let (mut stream, protocol) = opened.map_err(|cause| LinkError::Open(Arc::new(cause)))?;
-        exchange_handshakes(
-            &mut stream,
-            &to,
-            &self.gate,
-            protocol != SNAPSHOT_PROTOCOL,
-            self.stall_timeout,
-        )
-        .await?;
+        let opened = self.network.open(to, &[SNAPSHOT_PROTOCOL]).await;
+        let (mut stream, _) = opened.map_err(|cause| LinkError::Open(Arc::new(cause)))?;
+        exchange_handshakes(&mut stream, &to, &self.gate, self.stall_timeout).await?;
 
         let mut pins = tokio::fs::File::open(file.path())
             .await
@@ -181,10 +170,9 @@ async fn exchange_handshakes(
     stream: &mut Stream,
     peer: &PeerId,
     gate: &IncarnationGate,
-    is_identified: bool,
     limit: Duration,
 ) -> Result<(), LinkError> {
-    let own = gate.handshake(is_identified)?;
+    let own = gate.handshake()?;
     let exchange = async {
         framing::write(stream, &own).await?;
         stream.flush().await?;
@@ -293,11 +281,8 @@ impl Link {
     }
 
     async fn open(&self) -> Result<Stream, LinkError> {
-        let opened = self
-            .network
-            .open(self.peer, &[IDENTIFIED_PROTOCOL, PROTOCOL])
-            .await;
-        let (mut stream, protocol) = opened.map_err(|cause| {
+        let opened = self.network.open(self.peer, &[PROTOCOL]).await;
+        let (mut stream, _) = opened.map_err(|cause| {
             let source = Arc::new(cause);
             if self.network.speaks(&self.peer, GO_PROTOCOL) {
                 LinkError::GoPeer {
@@ -309,14 +294,7 @@ impl Link {
             }
         })?;
 
-        exchange_handshakes(
-            &mut stream,
-            &self.peer,
-            &self.gate,
-            protocol != PROTOCOL,
-            self.stall_timeout,
-        )
-        .await?;
+        exchange_handshakes(&mut stream, &self.peer, &self.gate, self.stall_timeout).await?;
         Ok(stream)
     }
 

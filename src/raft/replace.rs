@@ -3,8 +3,8 @@
 //!
 //! The leader decides for all members. It blocks other proposals while it compares and writes, so
 //! it cannot miss a concurrent write. If it is deposed meanwhile, its entry is committed before all
-//! later writes or not at all. The log has only the writes whose conditions held, so members of
-//! every release apply it in the same way.
+//! later writes or not at all. The log has only the writes whose conditions held, so the state
+//! machine does not check them.
 
 use std::collections::HashSet;
 

@@ -17,13 +17,13 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::framing;
-use super::incarnation::{IncarnationGate, parse_handshake};
+use super::incarnation::IncarnationGate;
 use super::link::CHUNK_BYTES;
 use super::node::RaftNode;
 use super::snapshot::TempFile;
 use crate::protocol::{
-    IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL, Request,
-    SNAPSHOT_PROTOCOL, TermHistory, decode_request, decode_snapshot_header, encode_reply,
+    MAX_FRAME_BYTES, PROTOCOL, Request, SNAPSHOT_PROTOCOL, TermHistory, decode_request,
+    decode_snapshot_header, encode_reply,
 };
 
 /// Maximum number of incoming request streams that wait to be accepted. Each member normally opens
@@ -57,11 +57,8 @@ pub(super) fn start(
     directory: std::path::PathBuf,
     tasks: &Tasks,
 ) -> Result<(), net::Error> {
-    let requests = network.accept(&[IDENTIFIED_PROTOCOL, PROTOCOL], ACCEPT_BACKLOG)?;
-    let snapshots = network.accept(
-        &[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL],
-        MAX_SNAPSHOTS,
-    )?;
+    let requests = network.accept(&[PROTOCOL], ACCEPT_BACKLOG)?;
+    let snapshots = network.accept(&[SNAPSHOT_PROTOCOL], MAX_SNAPSHOTS)?;
     // Under Raft, every peer that has the secret is trusted.
     let limited = |quota| (network.clone(), Admission::new(quota, Quota::each(0)));
 
@@ -118,8 +115,7 @@ async fn log_failure(peer: PeerId, served: impl Future<Output = io::Result<()>>)
     }
 }
 
-/// Reads the other peer's handshake, responds in the same protocol version, and checks whether the
-/// peer is admitted.
+/// Reads the other peer's handshake, responds, and checks whether the peer is admitted.
 async fn exchange_handshakes(
     stream: &mut Stream,
     peer: &PeerId,
@@ -130,9 +126,7 @@ async fn exchange_handshakes(
         .await??
         .unwrap_or_default();
 
-    let is_identified =
-        parse_handshake(&theirs).is_some_and(|handshake| handshake.cluster.is_some());
-    let own = gate.handshake(is_identified).map_err(io::Error::other)?;
+    let own = gate.handshake().map_err(io::Error::other)?;
     framing::write(stream, &own).await?;
     stream.flush().await?;
 

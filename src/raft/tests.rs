@@ -185,7 +185,7 @@ async fn new_incarnation_is_admitted_only_with_a_later_membership() {
     let both = [local_peer, rejoined];
     let (_a, here) = gate(local_peer, &tasks, Some((1, 5)), &both).await;
     let (_b, old) = gate(rejoined, &tasks, Some((1, 5)), &both).await;
-    let admits = |other: &IncarnationGate| here.admit(&rejoined, &other.handshake(true).unwrap());
+    let admits = |other: &IncarnationGate| here.admit(&rejoined, &other.handshake().unwrap());
     admits(&old).unwrap();
     // A peer that presents a new data directory id but no later membership has lost its state and
     // has not been added again yet.
@@ -205,23 +205,21 @@ async fn new_incarnation_is_admitted_only_with_a_later_membership() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peer_of_another_cluster_is_refused_in_both_protocol_versions() {
+async fn peer_of_another_cluster_or_of_none_is_refused() {
     let tasks = Tasks::new();
     let both = [PeerId::random(), PeerId::random()];
     let (_a, here) = gate(both[0], &tasks, Some((1, 5)), &both).await;
     let (_b, foreign) = gate(both[1], &tasks, Some((2, 9)), &both).await;
     let (_c, same_cluster) = gate(both[1], &tasks, Some((1, 5)), &both).await;
-    for is_identified in [true, false] {
-        let refusal = here
-            .admit(&both[1], &foreign.handshake(is_identified).unwrap())
-            .unwrap_err()
-            .to_string();
-        assert!(refusal.contains(&hex::encode([2; 16])), "{refusal}");
-    }
-    for is_identified in [true, false] {
-        here.admit(&both[1], &same_cluster.handshake(is_identified).unwrap())
-            .unwrap();
-    }
+    let refusal = here.admit(&both[1], &foreign.handshake().unwrap());
+    let refusal = refusal.unwrap_err().to_string();
+    assert!(refusal.contains(&hex::encode([2; 16])), "{refusal}");
+
+    let refusal = here.admit(&both[1], &[1; 16]);
+    assert!(matches!(refusal, Err(error::HandshakeError::Malformed(_))));
+
+    here.admit(&both[1], &same_cluster.handshake().unwrap())
+        .unwrap();
     tasks.stop();
     tasks.join(GRACE).await;
 }

@@ -39,17 +39,14 @@ pub use self::status::{
 pub(crate) use self::term_history::TermHistory;
 
 /// Protocol id of the stream that carries Raft requests and replies.
-pub const PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.0.0";
+pub const PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.1.0";
 
 /// Protocol id of the stream that carries a snapshot to a follower that is too far behind.
-pub const SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/raft-snapshot/1.0.0";
+pub const SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/raft-snapshot/1.1.0";
 
-/// Protocol id of the version of [`PROTOCOL`] whose handshake includes the cluster identity.
-pub const IDENTIFIED_PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.1.0";
-
-/// Protocol id of the version of [`SNAPSHOT_PROTOCOL`] whose handshake includes the cluster
-/// identity.
-pub const IDENTIFIED_SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/raft-snapshot/1.1.0";
+/// Protocol id of release 0.1.0, which has no status protocol. It is used only to recognise such
+/// peers, so that no second cluster is founded beside them.
+pub const UNSUPPORTED_PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.0.0";
 
 /// Protocol id of the Go implementation's incompatible Raft transport. It is used only to recognise
 /// Go peers.
@@ -219,7 +216,7 @@ impl Condition {
 }
 
 impl EncodedChange {
-    /// Makes the change conditional. Older members ignore the condition.
+    /// Makes the change conditional. Only the leader checks the condition.
     #[must_use]
     pub fn on(self, condition: &Condition) -> Self {
         let mut out = Vec::with_capacity(self.0.len() + condition.0.len() + 2);

@@ -20,8 +20,8 @@ pub const STARTING: &[u8] = &[1];
 /// any.
 pub type Origin = [u8; 16];
 
-/// Distinguishes one Raft cluster from another. Logs from releases that did not store an origin
-/// (the digest of the initial members and pins) have the default origin.
+/// Distinguishes one Raft cluster from another. A log that release 0.1.0 created has no stored
+/// origin, and gets the default one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClusterIdentity {
     /// The digest of the initial members and pins. Peers that found a cluster together compute the
@@ -93,7 +93,7 @@ pub enum Status {
     },
     /// The peer has a Raft log, and reports this view of its cluster.
     Member(Box<ClusterView>),
-    /// The peer has the Raft log of a Go peer. Older releases read this as [`Status::Empty`].
+    /// The peer has the Raft log of a Go peer.
     Offer(Offer),
 }
 

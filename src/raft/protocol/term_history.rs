@@ -14,8 +14,8 @@ const FIELD: u8 = 15;
 /// Maximum number of entries, which suffices for the latest 256 terms.
 const MAX_ENTRIES: usize = 768;
 
-/// The first entry, the first batch and the last entry of each term. Older releases leave gaps, so
-/// a missing entry proves nothing.
+/// The first entry, the first batch and the last entry of each term. A stored log may be older than
+/// its history, so a missing entry proves nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct TermHistory(BTreeMap<LogId, Option<BatchId>>);
 

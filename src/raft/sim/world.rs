@@ -84,7 +84,7 @@ impl Net {
         let target = locals.get(&to)?;
         let admits = |one: &RaftNode, other: &RaftNode| {
             one.gate
-                .admit(&other.peer, &other.gate.handshake(true).unwrap())
+                .admit(&other.peer, &other.gate.handshake().unwrap())
                 .is_ok()
         };
         (admits(target, sender) && admits(sender, target)).then(|| Arc::clone(target))

@@ -34,6 +34,10 @@ impl Advisor {
                 bootstrap(witness)
             ),
             Obstacle::GoCluster { via } => format!("{via} {GO_PEER_ADVICE}"),
+            Obstacle::Unsupported { via } => format!(
+                "this peer has no Raft state, and cannot read that of {via}, which runs \
+                 ipfs-cluster-rs 0.1.0. Upgrade that peer first"
+            ),
             Obstacle::NotAMember { via } => format!(
                 "this peer has no Raft state, and it will not found a second cluster beside that \
                  of {via}. To join that cluster, run {}. To found a separate one, remove its \

@@ -88,6 +88,8 @@ pub(super) enum Response {
     Status(Status),
     /// The peer runs the Go implementation in Raft mode.
     GoPeer,
+    /// The peer runs release 0.1.0, so its state is unknown.
+    Unsupported,
 }
 
 /// The action that a starting peer takes.
@@ -149,6 +151,10 @@ pub(super) enum Obstacle {
         witness: PeerId,
     },
     GoCluster {
+        via: PeerId,
+    },
+    /// A peer that runs release 0.1.0 may belong to a cluster.
+    Unsupported {
         via: PeerId,
     },
     /// A known peer belongs to a cluster that does not list this peer.
@@ -276,6 +282,11 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
     };
     if let Some((via, _)) = facts.responses.iter().find(is_go_peer) {
         return Decision::Refuse(Obstacle::GoCluster { via: *via });
+    }
+
+    let is_unsupported = |(_, response): &(_, &Response)| matches!(response, Response::Unsupported);
+    if let Some((via, _)) = facts.responses.iter().find(is_unsupported) {
+        return Decision::Refuse(Obstacle::Unsupported { via: *via });
     }
 
     if intent.has_bootstrap {
@@ -610,8 +621,10 @@ impl<'a> Facts<'a> {
     }
 
     fn silent<'p>(self, peers: impl IntoIterator<Item = &'p PeerId>) -> Vec<PeerId> {
-        let is_silent =
-            |peer: &PeerId| *peer != self.intent.peer && !self.responses.contains_key(peer);
+        let is_silent = |peer: &PeerId| {
+            let is_unknown = matches!(self.responses.get(peer), None | Some(Response::Unsupported));
+            *peer != self.intent.peer && is_unknown
+        };
         peers.into_iter().copied().filter(is_silent).collect()
     }
 }

@@ -8,15 +8,13 @@ use cluster_types::{Multiaddr, PeerId, multiaddr_peer};
 use futures::StreamExt as _;
 use futures::io::AsyncWriteExt as _;
 use futures::stream::FuturesUnordered;
-use net::{Network, rpc};
+use net::Network;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
 
-use super::super::{framing, incarnation};
+use super::super::framing;
 use super::decision::{Facts, Intent, Response, Responses, State};
-use crate::protocol::{
-    ClusterIdentity, ClusterView, GO_PROTOCOL, PROTOCOL, STATUS_PROTOCOL, Status,
-};
+use crate::protocol::{GO_PROTOCOL, STATUS_PROTOCOL, Status, UNSUPPORTED_PROTOCOL};
 
 /// Maximum size of a status response, which is enough for more than a thousand members.
 const MAX_STATUS_BYTES: usize = 64 << 10;
@@ -196,68 +194,23 @@ async fn query_all(
 
 async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Response> {
     let opened = network
-        .open(peer, &[STATUS_PROTOCOL, PROTOCOL, GO_PROTOCOL])
+        .open(peer, &[STATUS_PROTOCOL, UNSUPPORTED_PROTOCOL, GO_PROTOCOL])
         .await;
     let (mut stream, protocol) = opened.map_err(io::Error::other)?;
 
     if protocol == GO_PROTOCOL {
         return Ok(Response::GoPeer);
     }
+    if protocol == UNSUPPORTED_PROTOCOL {
+        return Ok(Response::Unsupported);
+    }
 
-    // An older peer lacks the status protocol, so it gets an empty Raft handshake instead. It
-    // responds with its own handshake and closes the stream.
-    let is_current = protocol == STATUS_PROTOCOL;
-    framing::write(&mut stream, if is_current { request } else { b"" }).await?;
+    framing::write(&mut stream, request).await?;
     stream.flush().await?;
     let response = framing::read(&mut stream, MAX_STATUS_BYTES)
         .await?
         .ok_or(io::ErrorKind::UnexpectedEof)?;
 
-    let status = if is_current {
-        Status::decode(&response).map_err(io::Error::other)?
-    } else {
-        status_of_older_peer(network, peer, &response).await?
-    };
+    let status = Status::decode(&response).map_err(io::Error::other)?;
     Ok(Response::Status(status))
-}
-
-/// Derives a status from the handshake and the `Id` RPC of a peer whose release has no status
-/// protocol.
-async fn status_of_older_peer(
-    network: &Network,
-    peer: PeerId,
-    handshake: &[u8],
-) -> io::Result<Status> {
-    let client = rpc::Client::new(network.clone());
-    let response = client
-        .call(peer, rpc::Call::Id, rpc::NOTHING.to_vec(), None)
-        .await
-        .map_err(io::Error::other)?;
-    let members = wire::id::decode(&response)
-        .map_err(io::Error::other)?
-        .cluster_peers
-        .unwrap_or_default();
-
-    if members.is_empty() {
-        return Ok(Status::Empty {
-            former_members: Vec::new(),
-            would_found: None,
-        });
-    }
-
-    let (id, members_at) = incarnation::parse_handshake(handshake)
-        .and_then(|handshake| handshake.membership)
-        .unzip();
-    Ok(Status::Member(Box::new(ClusterView {
-        cluster: ClusterIdentity {
-            id,
-            ..ClusterIdentity::default()
-        },
-        members,
-        members_at: members_at.unwrap_or_default(),
-        // An older peer does not report its pin count, and its cluster must not be mistaken for an
-        // empty one.
-        n_pins: u64::MAX,
-        ..ClusterView::default()
-    })))
 }

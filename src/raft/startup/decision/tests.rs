@@ -277,6 +277,7 @@ let without_b = view(HOME, &[A, C], 8);
         ("only another peer has a cluster", empty().bootstrap(A).peerstore().sees(C, without_b), Decision::AwaitBootstrap),
         ("two clusters list it", empty().sees(A, home).sees(C, view(IMPORT, ALL, 0)), Decision::Refuse(Obstacle::TwoClusters { via: [peer(A), peer(C)] })),
         ("a Go cluster", empty().bootstrap(A).responds(A, Response::GoPeer), Decision::Refuse(Obstacle::GoCluster { via: peer(A) })),
+        ("a peer of 0.1.0", empty().peer_addresses().responds(A, Response::Unsupported), Decision::Refuse(Obstacle::Unsupported { via: peer(A) })),
         ("the real member runs", empty().peerstore().sees(A, duplicate), Decision::Refuse(Obstacle::DuplicateIdentity { witness: peer(A) })),
     ]);
 }
@@ -365,4 +366,20 @@ fn restored_member_votes_only_for_logs_with_the_entries_it_lost() {
         ("the same, and a member answers", alone().sees(C, view(HOME, ALL, 5)), Decision::SetAside(Obsolete::Superseded)),
         ("it has always been alone", alone().restored().member_file(&[B]), RESUME),
     ]);
+}
+
+#[test]
+fn restored_member_learns_nothing_from_a_peer_of_0_1_0() {
+    let start = member().restored().sees(C, view(HOME, ALL, 5));
+    let start = start.responds(A, Response::Unsupported);
+
+    let decision = decide(Facts {
+        intent: &start.intent,
+        state: &start.state,
+        former_members: &start.former_members,
+        responses: &start.responses,
+    });
+
+    let silent = peers(&[A]);
+    assert_eq!(decision, Decision::Wait(Obstacle::Restored { silent }));
 }
