@@ -424,10 +424,10 @@ mod tests {
         let record = format!(r#"{{"cluster":"00","generation":1,"members":["{own}","{member}"]}}"#);
         std::fs::write(folder.path().join("raft-member.json"), record).unwrap();
         import(&config, own, std::io::empty(), &Overrides::default()).unwrap();
-        let others = raft::offline::other_members(&raft_folder(&config), own);
+        let stored = raft_folder(&config).members().unwrap().unwrap();
         assert_eq!(
-            BTreeSet::from_iter(others),
-            BTreeSet::from([member, configured])
+            BTreeSet::from_iter(stored.nodes().map(|(member, _)| member.0)),
+            BTreeSet::from([own, member, configured])
         );
     }
 

@@ -80,7 +80,7 @@ use state::consensus::{Consensus, Error, PinsetEvent, Replacement};
 use state::index::Indexer;
 use store::{Db, kv};
 use tokio::sync::{mpsc, watch};
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 use self::disk::{Disk, Lmdb, WriteQueue};
 use self::incarnation::IncarnationGate;
@@ -144,19 +144,6 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// Loads the Raft state and starts the member. `is_staging` decides whether a peer without a
-    /// log founds a cluster.
-    pub async fn start(args: RaftArgs) -> Result<Arc<Self>, Error> {
-        let startup =
-            Startup::without_survey(&args.network, &args.config, args.is_staging, &args.tasks)?;
-        let raft = Self::launch(args, startup).await?;
-        let supervised = Arc::clone(&raft);
-        raft.tasks.spawn_until_stopped("raft start-up", async move {
-            error!(target: "raft", "{}", supervised.supervise(drop).await);
-        });
-        Ok(raft)
-    }
-
     /// Starts a member according to the start-up decision. The caller must run [`Raft::supervise`].
     pub fn launch(
         args: RaftArgs,
@@ -223,9 +210,7 @@ impl Raft {
             "raft cluster id",
             identity::assign_id(Arc::clone(&raft.local)),
         );
-        if let Some(recorder) = recorder {
-            tasks.spawn_until_stopped("raft member file", recorder.run(Arc::clone(&raft.local)));
-        }
+        tasks.spawn_until_stopped("raft member file", recorder.run(Arc::clone(&raft.local)));
         raft.startup.get_or_init(|| startup).report(&raft.local);
         Ok(raft)
     }

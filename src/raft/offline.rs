@@ -209,19 +209,6 @@ pub fn is_unused(view: &dyn KvRead) -> Result<bool, store::Error> {
     Ok(schema::applied(view)?.is_none())
 }
 
-/// Returns the other members in the stored state of `peer`. There are none if the state cannot be
-/// read or does not list `peer`. Performs blocking I/O.
-pub fn other_members(directory: &RaftDirectory, peer: PeerId) -> Vec<PeerId> {
-    let stored = directory.members().ok().flatten().unwrap_or_default();
-    let mut members: Vec<PeerId> = stored.nodes().map(|(member, _)| member.0).collect();
-    if !members.contains(&peer) {
-        return Vec::new();
-    }
-
-    members.retain(|member| *member != peer);
-    members
-}
-
 /// Removes a member's state in one durable step, after keeping it as the newest backup unless it is
 /// empty. Performs blocking I/O.
 pub fn clean(directory: &RaftDirectory) -> Result<(), Error> {

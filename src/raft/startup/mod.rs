@@ -90,9 +90,7 @@ pub struct StartupArgs {
 pub struct Startup {
     surveyor: Surveyor,
     responder: Arc<Responder>,
-    /// Builds error messages. It is `None` if the member was started as a library, without a
-    /// configuration directory.
-    advisor: Option<Advisor>,
+    advisor: Advisor,
     record: Option<MemberRecord>,
     /// The final decision, which is `Resume`, `Join`, `AwaitBootstrap` or `Found`.
     decision: Decision,
@@ -174,7 +172,7 @@ impl Startup {
             former_members,
         };
 
-        let mut startup = Self::new(surveyor, Some(advisor), record, &tasks)?;
+        let mut startup = Self::new(surveyor, advisor, record, &tasks)?;
         startup.decision = startup
             .repeat_until_decided(
                 &directory,
@@ -185,40 +183,9 @@ impl Startup {
         Ok(startup)
     }
 
-    /// Creates a `Startup` without asking other peers for their status. The caller has already
-    /// chosen through `is_staging` whether to found or to join a cluster.
-    pub(super) fn without_survey(
-        network: &Network,
-        config: &config::Raft,
-        is_staging: bool,
-        tasks: &Tasks,
-    ) -> Result<Self, Error> {
-        let intent = Intent {
-            has_bootstrap: is_staging,
-            always_joins: true,
-            ..intent_of(network.local_peer(), config)
-        };
-        let surveyor = Surveyor {
-            network: network.clone(),
-            intent,
-            bootstrap: Vec::new(),
-            former_members: Vec::new(),
-        };
-
-        let decision = if is_staging {
-            Decision::AwaitBootstrap
-        } else {
-            Decision::Found
-        };
-        Ok(Self {
-            decision,
-            ..Self::new(surveyor, None, None, tasks)?
-        })
-    }
-
     fn new(
         surveyor: Surveyor,
-        advisor: Option<Advisor>,
+        advisor: Advisor,
         record: Option<MemberRecord>,
         tasks: &Tasks,
     ) -> Result<Self, Error> {
@@ -304,14 +271,14 @@ impl Startup {
                         || started_at.elapsed() < wait_for_leader + READY_MARGIN =>
                 {
                     if has_founding_delay_passed && logged.as_ref() != Some(&obstacle) {
-                        let explanation = self.explain(&obstacle);
+                        let explanation = self.advisor.explain(&obstacle);
                         warn!(target: "raft", "waiting for other peers: {explanation}");
                         logged = Some(obstacle);
                     }
                 }
 
                 Decision::Wait(obstacle) | Decision::Refuse(obstacle) => {
-                    return Err(message(self.explain(&obstacle)));
+                    return Err(message(self.advisor.explain(&obstacle)));
                 }
                 Decision::Found if !has_founding_delay_passed => {}
                 decision => {
@@ -409,7 +376,7 @@ impl Startup {
         &self,
         gate: &IncarnationGate,
         writes: &WriteQueue,
-    ) -> Result<Option<Recorder>, Error> {
+    ) -> Result<Recorder, Error> {
         match self.decision {
             Decision::Found => {
                 debug_assert!(
@@ -447,12 +414,8 @@ impl Startup {
             _ => {}
         }
 
-        let Some(advisor) = &self.advisor else {
-            return Ok(None);
-        };
-        let path = advisor.member_file.clone();
-        let recorder = Recorder::start(path, self.record.clone(), writes.clone()).await;
-        Ok(Some(recorder))
+        let path = self.advisor.member_file.clone();
+        Ok(Recorder::start(path, self.record.clone(), writes.clone()).await)
     }
 
     /// Serves later status requests from the running node instead of from the stored summary.
@@ -470,7 +433,7 @@ impl Startup {
     ) -> String {
         tokio::select! {
             biased;
-            leader = local.divergence.wait() => self.explain(&Obstacle::Diverged { leader }),
+            leader = local.divergence.wait() => self.advisor.explain(&Obstacle::Diverged { leader }),
             reason = self.follow_decision(local, join) => reason,
         }
     }
@@ -568,7 +531,7 @@ impl Startup {
         };
 
         match decide(survey.facts()) {
-            Decision::Refuse(obstacle) => Some(self.explain(&obstacle)),
+            Decision::Refuse(obstacle) => Some(self.advisor.explain(&obstacle)),
             Decision::SetAside(reason) => {
                 Some(format!("{}. Start it again", advice::describe(reason)))
             }
@@ -622,14 +585,7 @@ impl Startup {
 
     fn refusal(&self, obstacle: &Obstacle) -> StopReason {
         StopReason::Refused {
-            advice: self.explain(obstacle),
-        }
-    }
-
-    fn explain(&self, obstacle: &Obstacle) -> String {
-        match &self.advisor {
-            Some(advisor) => advisor.explain(obstacle),
-            None => format!("this peer cannot take part in its cluster: {obstacle:?}"),
+            advice: self.advisor.explain(obstacle),
         }
     }
 }

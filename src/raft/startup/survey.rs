@@ -75,11 +75,6 @@ impl Surveyor {
                 .into_iter()
                 .map(|contact| contact.peer),
         );
-        if intent.always_joins && intent.has_bootstrap && self.bootstrap.is_empty() {
-            // When Raft is started as a library, any peer that connects may add this peer to a
-            // cluster. So discovered peers are treated as configured.
-            intent.configured.clone_from(&discovered);
-        }
 
         let peers = self.peers_to_ask(&intent, members, &discovered);
         let is_enough = |responses: &Responses| has_enough_responses(&intent, responses);
