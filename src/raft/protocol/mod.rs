@@ -6,7 +6,11 @@
 //! which keeps all of their options. The state machine stores them in the shorter protobuf form
 //! that the CRDT uses too.
 //!
-//! The schemas are in `docs/protocols/raft*.proto`.
+//! The schemas are in `docs/protocols/raft*.proto`. The codecs do not use `prost`, for three reasons:
+//! - A batch depends on the order of its fields, which `prost` does not keep.
+//! - `prost` decodes all items of a repeated field before they can be checked, so a frame of empty
+//!   entries would take many times its size in memory.
+//! - Its structs would be longer than these functions, because each still needs a conversion.
 
 mod codec;
 mod messages;

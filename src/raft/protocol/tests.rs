@@ -2,14 +2,14 @@
 //! cause a panic.
 
 use cluster_types::PinOptions;
+use cluster_types::go::time::Time;
 use openraft::CommittedLeaderId;
 use wire::crdt_pb::node_cid;
 
 use super::*;
 
 fn member(n: u8) -> Member {
-    let key = libp2p::identity::Keypair::ed25519_from_bytes([n; 32]).unwrap();
-    Member(key.public().to_peer_id())
+    Member(PeerId::from_bytes(&[0, 1, n]).unwrap())
 }
 
 fn log_id(term: u64, n: u8, index: u64) -> LogId {
@@ -26,7 +26,10 @@ fn pin() -> Pin {
         name: "name".into(),
         ..PinOptions::default()
     };
-    Pin::with_options(node_cid(b"pin"), options)
+    Pin {
+        timestamp: Time::ZERO,
+        ..Pin::with_options(node_cid(b"pin"), options)
+    }
 }
 
 fn batch() -> Batch {
@@ -34,7 +37,7 @@ fn batch() -> Batch {
     assert!(batch.is_empty());
     for change in [
         EncodedChange::pin(&pin()),
-        EncodedChange::unpin(&node_cid(b"gone")),
+        EncodedChange::unpin(&node_cid(b"gone")).on(&Condition::of(None)),
         EncodedChange::forget(&member(9).0),
     ] {
         batch.push(&change);
@@ -151,19 +154,45 @@ fn batch_round_trips() {
     assert!(matches!(&changes[2], Change::Forget(peer) if *peer == member(9).0));
 }
 
-#[test]
-fn snapshot_header_round_trips() {
-    let header = SnapshotHeader {
+fn snapshot_header() -> SnapshotHeader {
+    SnapshotHeader {
         vote: Vote::new_committed(5, member(1)),
         last: log_id(4, 1, 1000),
         membership: StoredMembership::new(Some(log_id(3, 2, 1)), membership()),
         recent: vec![(998, [1; 16]), (999, [2; 16])],
         first: Some([3; 16]),
+    }
+}
+
+#[test]
+fn snapshot_header_round_trips() {
+    let encoded = encode_snapshot_header(&snapshot_header());
+    assert_eq!(decode_snapshot_header(&encoded).unwrap(), snapshot_header());
+}
+
+/// `encodings.hex` has one line for each message, as release 0.4.0 encodes it. Entries, votes,
+/// memberships and snapshot headers are stored in the same form.
+#[test]
+fn messages_keep_the_bytes_of_0_4_0() {
+    let mut history = TermHistory::default();
+    history.on_applied(Some(log_id(1, 1, 8)), log_id(2, 2, 9), Some([7; 16]));
+    let lowest_vote = Request::Vote {
+        vote: Vote::default(),
+        last: None,
     };
-    assert_eq!(
-        decode_snapshot_header(&encode_snapshot_header(&header)).unwrap(),
-        header
-    );
+
+    let mut messages = vec![
+        encode_snapshot_header(&snapshot_header()),
+        history.encode(),
+        Status::Member(Box::default()).encode(),
+        encode_request(0, &lowest_vote),
+    ];
+    messages.extend(requests().iter().map(|request| encode_request(1, request)));
+    messages.extend(replies().iter().map(|reply| encode_reply(1, reply)));
+
+    let lines: Vec<String> = messages.iter().map(hex::encode).collect();
+    let expected: Vec<&str> = include_str!("encodings.hex").lines().collect();
+    assert_eq!(lines, expected);
 }
 
 /// The expected bytes follow the snapshot row format of the `dsstate` package in ipfs-cluster
