@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use cluster_types::{Multiaddr, PeerId};
 use net::Network;
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::Instant;
 use tracing::debug;
 

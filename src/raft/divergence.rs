@@ -85,14 +85,13 @@ fn can_share_a_log(one: &LogId, other: &LogId) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
 
     use super::*;
-    use crate::protocol::Member;
+    use crate::protocol::{Member, log_id};
 
     #[test]
     fn terms_never_fall_along_a_log() {
-        let id = |term, index| LogId::new(CommittedLeaderId::new(term, Member::default()), index);
+        let id = |term, index| log_id(term, Member::default(), index);
         let applied = id(3, 10);
 
         for possible in [id(2, 9), id(3, 9), applied, id(3, 11), id(4, 11)] {

@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use cluster_types::PeerId;
 use cluster_types::api::NO_LEADER;
-use openraft::error::Fatal;
+use openraft::errors::Fatal;
 use state::consensus;
 
 use super::GO_PEER_ADVICE;
-use crate::protocol::{ClusterIdentity, Member, Reply};
+use super::types::Types;
+use crate::protocol::{ClusterIdentity, Reply};
 
 /// Why a write to the Raft database failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -123,8 +124,8 @@ pub(super) enum LeaderError {
     #[error("{NO_LEADER}")]
     NoLeader,
     /// No leader replied before the deadline, and the local Raft engine has stopped.
-    #[error("{NO_LEADER}: this peer takes no part: {0}")]
-    EngineStopped(#[source] Arc<Fatal<Member>>),
+    #[error("{NO_LEADER}: this peer takes no part: {}", stop_reason(.0))]
+    EngineStopped(#[source] Arc<Fatal<Types>>),
     #[error("consensus is shutdown")]
     Shutdown,
     /// The link to the leader dropped the request.
@@ -141,6 +142,17 @@ pub(super) enum LeaderError {
     UnexpectedReply(Box<Reply>),
     #[error("this peer is behind the others and has not applied entry {index} within {timeout:?}")]
     Behind { index: u64, timeout: Duration },
+}
+
+/// Says why the engine has stopped. openraft puts debug output before the text of a storage error,
+/// which means nothing to an operator.
+pub(super) fn stop_reason(fatal: &Fatal<Types>) -> String {
+    let text = fatal.to_string();
+    let prefix = format!("{}: ", std::any::type_name::<io::Error>());
+    match text.split_once(&prefix) {
+        Some((_, cause)) => cause.to_owned(),
+        None => text,
+    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! Keeps the heartbeats to one member whose calls openraft has cancelled. If a round trip takes
-//! longer than the heartbeat interval, each call is answered by the reply to an earlier one.
+//! Keeps the unanswered heartbeats to one member.
 //!
-//! A read barrier never gets such a reply, because openraft makes new clients for each.
+//! openraft sends one heartbeat at a time, and counts its lease from the sending. On a link whose
+//! round trip takes half of the lease, it would reject writes. So each call ends after one heartbeat
+//! interval, and the reply to an earlier call may answer it.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll};
@@ -11,40 +12,25 @@ use tokio::sync::oneshot;
 
 use super::error::LinkError;
 use super::network::RpcResult;
-use crate::protocol::{LogId, Vote};
 
-/// Maximum number of unanswered heartbeats, which is about one heartbeat timeout's worth.
-const MAX_UNANSWERED: usize = 10;
+/// Maximum number of unanswered heartbeats. The oldest one is dropped first.
+const MAX_UNANSWERED: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Heartbeats {
-    /// The vote and the previous entry, on which the reply depends.
-    question: Option<(Vote, Option<LogId>)>,
     /// The oldest first.
     unanswered: VecDeque<oneshot::Receiver<RpcResult>>,
 }
 
 impl Heartbeats {
-    /// Waits for the reply to a heartbeat that was just sent, or to an equal one. Cancel safe.
-    pub(super) async fn reply(
-        &mut self,
-        question: (Vote, Option<LogId>),
-        sent: oneshot::Receiver<RpcResult>,
-    ) -> RpcResult {
-        if self.question.replace(question) != Some(question) {
-            self.clear();
-        }
+    /// Waits for the reply to a heartbeat that was just sent, or to an earlier one. Cancel safe.
+    pub(super) async fn reply(&mut self, sent: oneshot::Receiver<RpcResult>) -> RpcResult {
         if self.unanswered.len() == MAX_UNANSWERED {
             self.unanswered.pop_front();
         }
         self.unanswered.push_back(sent);
 
         std::future::poll_fn(|context| self.poll_newest(context)).await
-    }
-
-    /// Forgets the unanswered heartbeats, whose replies may be outdated.
-    pub(super) fn clear(&mut self) {
-        self.unanswered.clear();
     }
 
     fn poll_newest(&mut self, context: &mut Context<'_>) -> Poll<RpcResult> {

@@ -403,11 +403,11 @@ impl IncarnationGate {
 #[cfg(test)]
 mod tests {
     use base::task::Tasks;
-    use openraft::{CommittedLeaderId, Membership};
     use store::Db;
 
     use super::super::disk::Lmdb;
     use super::*;
+    use crate::protocol::{Membership, log_id};
 
     #[tokio::test]
     async fn rejoined_member_is_admitted_even_if_it_missed_a_later_membership() {
@@ -417,8 +417,8 @@ mod tests {
         let writes = WriteQueue::start(&disk, &tasks);
         let me = PeerId::random();
         let other = PeerId::random();
-        let at = |index| LogId::new(CommittedLeaderId::new(1, Member(me)), index);
-        let both = Membership::new(vec![[Member(me), Member(other)].into()], ());
+        let at = |index| log_id(1, Member(me), index);
+        let both = Membership::new_with_defaults(vec![[Member(me), Member(other)].into()], []);
         let members = |index| StoredMembership::new(Some(at(index)), both.clone());
         let unlisted = |incarnation: u8| {
             let identity = ClusterIdentity::default().encode();

@@ -31,7 +31,7 @@ use super::network::{RpcResult, Transport, call};
 use super::offline::imported_at;
 use super::restart::EngineDeps;
 use super::schema;
-use crate::protocol::{LogId, Reply, Request, Vote};
+use crate::protocol::{LogId, Reply, Request, Vote, first_log_id, lowest_vote};
 
 /// Backoff after a failed attempt to learn the minimum log id that leaders and candidates must
 /// reach. Without it, a leader's immediate retries would cause a busy loop.
@@ -67,7 +67,7 @@ impl JoinFence {
     pub(super) fn open(deps: &EngineDeps, config: &config::Raft) -> Result<Self, store::Error> {
         let min_log_id = kv::read(deps.disk.kv(), |view| match schema::last(view)? {
             Some(_) => Ok::<_, store::Error>(OnceLock::from(
-                schema::min_log_id(view)?.unwrap_or_default(),
+                schema::min_log_id(view)?.unwrap_or_else(first_log_id),
             )),
             None => Ok(OnceLock::new()),
         })?;
@@ -93,7 +93,7 @@ impl JoinFence {
     pub(super) fn is_reached_by(&self, last: Option<LogId>) -> bool {
         self.min_log_id
             .get()
-            .is_some_and(|min_log_id| last.unwrap_or_default() >= *min_log_id)
+            .is_some_and(|min_log_id| last.unwrap_or_else(first_log_id) >= *min_log_id)
     }
 
     /// Whether this node may accept entries and snapshots from the leader with this vote.
@@ -139,7 +139,7 @@ impl JoinFence {
         };
         let min_log_id = match confirmed {
             Some(min_log_id) => min_log_id,
-            None if self.is_founder(from).await => LogId::default(),
+            None if self.is_founder(from).await => first_log_id(),
             None => return tokio::time::sleep(RETRY_BACKOFF).await,
         };
         debug_assert!(
@@ -176,11 +176,11 @@ impl JoinFence {
         // The read index has no term, and belongs to the term of `vote` only if that term is still
         // current. To check that, send a request with the lowest possible vote: the leader always
         // rejects it, and the rejection reveals its current vote.
-        let lowest_vote = Request::Vote {
-            vote: Vote::default(),
+        let request = Request::Vote {
+            vote: lowest_vote(),
             last: None,
         };
-        let Ok(Reply::Voted { vote: current, .. }) = self.call(leader, lowest_vote).await else {
+        let Ok(Reply::Voted { vote: current, .. }) = self.call(leader, request).await else {
             return None;
         };
         if current.leader_id != vote.leader_id {

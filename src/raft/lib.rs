@@ -12,10 +12,11 @@
 //! - storage in LMDB: `log`, `unstable_log`, `state_machine`, `snapshot`, and group commit in
 //!   `disk`;
 //! - the transport: `network`, `link`, `server` and [`protocol`];
-//! - elections with pre-vote: `pre_vote`, and `runtime` for the timeout of a vote;
+//! - elections with pre-vote: `pre_vote`;
 //! - fencing of members that lost their state: `incarnation`, `join_fence` and `divergence`;
 //! - the decision to found, join or resume a cluster: `startup`;
-//! - batching and forwarding of writes, and linearizable reads: `propose` and `leader_client`.
+//! - batching and forwarding of writes, and linearizable reads: `propose`, `leader_client` and
+//!   `read_index`.
 //!
 //! Invariants:
 //! - An acknowledged write is on the disks of a quorum.
@@ -51,7 +52,6 @@ mod read_index;
 mod replace;
 mod restart;
 mod rng;
-mod runtime;
 mod schema;
 mod server;
 #[cfg(test)]
@@ -95,15 +95,14 @@ use self::restart::EngineDeps;
 pub use self::startup::{Startup, StartupArgs, forget_members, recorded_members};
 use self::types::Metrics;
 use self::unstable_log::UnstableLog;
-use crate::protocol::{EncodedChange, Entry, LogId, Member, Membership, Payload, Reply, Request};
+use crate::protocol::{
+    EncodedChange, Entry, Member, Membership, Payload, Reply, Request, first_log_id,
+};
 
 /// Error text that explains why a Go peer cannot be in the same Raft cluster as a Rust peer.
 pub(crate) const GO_PEER_ADVICE: &str = "runs the Go implementation in raft mode, whose log has \
     another format: restart all members of its cluster with ipfs-cluster-rs, which takes their \
     logs over";
-
-/// Maximum number of AppendEntries messages that are pipelined to one follower.
-const MESSAGES_IN_FLIGHT: u64 = 8;
 
 /// Interval at which a starting peer checks whether it has become a voter with a leader.
 const READY_POLL_EVERY: Duration = Duration::from_millis(20);
@@ -265,9 +264,6 @@ impl Raft {
             gate: Arc::clone(&gate),
             transport: Arc::clone(&transport),
             disk_stall_timeout: config.election_timeout.to_std(),
-            max_entries: usize::try_from(config.max_append_entries)
-                .unwrap_or(1)
-                .max(1),
             panic_guard: tasks.panic_guard("the Raft engine"),
         };
 
@@ -430,9 +426,12 @@ fn engine_config(config: &config::Raft) -> Config {
         election_timeout_min: lease - 1,
         election_timeout_max: lease,
         enable_elect: false,
+        // A restarted leader must pass the pre-vote and the join fence like any other candidate.
+        enable_leader_restore: Some(false),
+        // A slow pin tracker delays the state machine, which must not stop the heartbeats.
+        enable_unbounded_state_machine_buffer: Some(true),
         install_snapshot_timeout: millis(config.network_timeout),
-        max_payload_entries: u64::try_from(config.max_append_entries).unwrap_or(1).max(1)
-            * MESSAGES_IN_FLIGHT,
+        max_payload_entries: u64::try_from(config.max_append_entries).unwrap_or(1).max(1),
         // openraft's automatic snapshots are off, because `compact_log` decides when to take one.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: config.trailing_logs,
@@ -480,8 +479,8 @@ async fn bootstrap_log(
     );
 
     let entry = Entry {
-        log_id: LogId::default(),
-        payload: Payload::Membership(Membership::new(vec![members], ())),
+        log_id: first_log_id(),
+        payload: Payload::Membership(Membership::new_with_defaults(vec![members], [])),
     };
     let initial = writes.commit(move |t| {
         schema::put_entry(t, &entry)?;

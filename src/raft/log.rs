@@ -2,19 +2,19 @@
 //! memory.
 
 use std::fmt::Debug;
+use std::io;
 use std::ops::{Bound, ControlFlow, RangeBounds};
 use std::sync::Arc;
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{AnyError, LogState, RaftLogReader, StorageError, StorageIOError};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogIdOptionExt as _, LogState, RaftLogReader};
 use store::{KvRead, Table, kv};
-use tokio::sync::watch;
 
 use super::disk::{Disk, WriteQueue};
 use super::schema;
 use super::types::Types;
 use super::unstable_log::UnstableLog;
-use crate::protocol::{Entry, LogId, Member, Vote};
+use crate::protocol::{Entry, LogId, Vote};
 
 /// Maximum bytes of log entries that one replication read returns. A single larger entry is still
 /// returned.
@@ -26,19 +26,11 @@ pub(super) struct Log {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) writes: WriteQueue,
     pub(super) unstable: Arc<UnstableLog>,
-    /// The highest log index that may be purged. Entries up to this index are already in the pinset
-    /// or in a durable snapshot file.
-    pub(super) purgeable: watch::Receiver<u64>,
 }
 
-/// Converts a read failure into openraft's storage error.
-pub(super) fn unreadable(cause: impl std::fmt::Display) -> StorageError<Member> {
-    StorageIOError::read(AnyError::error(cause)).into()
-}
-
-/// Converts a write failure into openraft's storage error.
-pub(super) fn unwritable(cause: impl std::fmt::Display) -> StorageError<Member> {
-    StorageIOError::write(AnyError::error(cause)).into()
+/// Converts a failure into the error type of openraft's storage interface.
+pub(super) fn storage_error(cause: impl std::fmt::Display) -> io::Error {
+    io::Error::other(cause.to_string())
 }
 
 impl Log {
@@ -105,7 +97,7 @@ impl RaftLogReader<Types> for Log {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry>, StorageError<Member>> {
+    ) -> io::Result<Vec<Entry>> {
         let start = match range.start_bound() {
             Bound::Included(start) => *start,
             Bound::Excluded(before) => before.saturating_add(1),
@@ -117,27 +109,27 @@ impl RaftLogReader<Types> for Log {
             Bound::Unbounded => u64::MAX,
         };
 
-        self.read(start, end, usize::MAX).map_err(unreadable)
+        self.read(start, end, usize::MAX).map_err(storage_error)
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, StorageError<Member>> {
-        self.read(start, end, MAX_READ_BYTES).map_err(unreadable)
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.read(start, end, MAX_READ_BYTES).map_err(storage_error)
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        kv::read(self.disk.kv(), schema::vote).map_err(storage_error)
     }
 }
 
 impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError<Member>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let state = kv::read(self.disk.kv(), |view| {
             Ok((schema::purged(view)?, schema::last(view)?))
         });
         let (last_purged_log_id, last_log_id) =
-            state.map_err(|cause: store::Error| unreadable(cause))?;
+            state.map_err(|cause: store::Error| storage_error(cause))?;
         Ok(LogState {
             last_purged_log_id,
             last_log_id,
@@ -148,99 +140,70 @@ impl RaftLogStorage<Types> for Log {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError<Member>> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
         self.writes
             .commit(move |t| schema::put_vote(t, &vote))
             .await
-            .map_err(unwritable)
+            .map_err(storage_error)
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError<Member>> {
-        kv::read(self.disk.kv(), schema::vote).map_err(unreadable)
-    }
-
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<Types>,
-    ) -> Result<(), StorageError<Member>>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        if !entries.is_empty() {
-            self.unstable.begin_write(&entries);
-            let unstable = Arc::clone(&self.unstable);
-            let write = move |t: &mut dyn store::KvWrite| {
-                for entry in &entries {
-                    schema::put_entry(t, entry)?;
-                }
-                if let Some(last) = entries.last() {
-                    schema::put_last(t, Some(&last.log_id))?;
-                }
-                Ok(())
-            };
-            self.writes
-                .enqueue(write, move |outcome| unstable.finish_write(outcome))
-                .await
-                .map_err(unwritable)?;
-        }
+        let Some(last) = entries.last().map(|entry| entry.log_id) else {
+            callback.io_completed(Ok(()));
+            return Ok(());
+        };
 
-        // Report the entries as flushed before they are. `UnstableLog` waits for the disk wherever
-        // safety requires it.
-        callback.log_io_completed(Ok(()));
-        Ok(())
+        self.unstable.begin_write(&entries);
+        let write = move |t: &mut dyn store::KvWrite| {
+            for entry in &entries {
+                schema::put_entry(t, entry)?;
+            }
+            schema::put_last(t, Some(&last))
+        };
+
+        let unstable = Arc::clone(&self.unstable);
+        let queued = self.writes.enqueue(write, move |outcome| {
+            if outcome.is_ok() {
+                unstable.finish_write();
+            }
+            callback.io_completed(outcome.map_err(storage_error));
+        });
+        queued.await.map_err(storage_error)
     }
 
-    async fn truncate(&mut self, since: LogId) -> Result<(), StorageError<Member>> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let since = last.next_index();
         let truncated = self.writes.commit(move |t| {
-            remove(t, since.index, u64::MAX)?;
-            let last = match since.index.checked_sub(1) {
-                Some(index) => last_at(t.as_read(), index)?,
-                None => None,
-            };
+            remove(t, since, u64::MAX)?;
             schema::put_last(t, last.as_ref())
         });
-        truncated.await.map_err(unwritable)?;
+        truncated.await.map_err(storage_error)?;
 
-        self.unstable.truncate(since.index);
+        self.unstable.truncate(since);
         Ok(())
     }
 
-    /// Deletes the log entries up to `upto`, but first waits until the pinset or a durable snapshot
-    /// file includes them. openraft requests the purge while a snapshot is still being installed,
-    /// when a crash could lose both the entries and the snapshot.
-    async fn purge(&mut self, upto: LogId) -> Result<(), StorageError<Member>> {
-        let purgeable = self
-            .purgeable
-            .wait_for(|index| *index >= upto.index)
-            .await
-            .map(drop);
-        purgeable
-            .map_err(|_| unwritable("the pinset does not include what the log should forget"))?;
-
-        let purged = self.writes.commit(move |t| {
-            remove(t, 0, upto.index.saturating_add(1))?;
-            schema::put_purged(t, &upto)?;
-            // An installed snapshot may extend beyond the last entry of the log.
-            match schema::last(t.as_read())? {
-                Some(last) if last.index > upto.index => Ok(()),
-                _ => schema::put_last(t, Some(&upto)),
-            }
-        });
-        purged.await.map_err(unwritable)
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        let purged = self.writes.commit(move |t| purge(t, &upto));
+        purged.await.map_err(storage_error)
     }
 }
 
-/// Returns the log id of the entry at `index`, or the last purged log id if that entry is not in
-/// the log.
-fn last_at(view: &dyn KvRead, index: u64) -> Result<Option<LogId>, store::Error> {
-    let key = schema::key(index);
-    match view.get(Table::RaftLog, &key)? {
-        Some(row) => Ok(Some(schema::entry(&key, row)?.log_id)),
-        None => schema::purged(view),
+/// Deletes the log entries up to `upto`, which the pinset must include.
+pub(super) fn purge(t: &mut dyn store::KvWrite, upto: &LogId) -> Result<(), store::Error> {
+    remove(t, 0, upto.index.saturating_add(1))?;
+    schema::put_purged(t, upto)?;
+
+    // An installed snapshot may extend beyond the last entry of the log.
+    match schema::last(t.as_read())? {
+        Some(last) if last.index > upto.index => Ok(()),
+        _ => schema::put_last(t, Some(upto)),
     }
 }
 

@@ -1,23 +1,24 @@
 //! Membership changes, which the leader performs.
 //!
-//! A change takes several log entries. A new member starts as a learner, and the voter set changes
-//! through joint consensus. If the leader or the caller fails in between, the current leader
-//! completes the remaining steps.
+//! A change takes several log entries. A new member starts as a learner, and a voter leaves through
+//! joint consensus. If the leader or the caller fails in between, the current leader completes the
+//! remaining steps.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_types::PeerId;
-use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{ChangeMembers, EmptyNode, ServerState};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::{ChangeMembers, EmptyNode, Precondition, ServerState};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
 use super::network::call;
 use super::node::RaftNode;
 use super::rng;
-use super::types::Metrics;
-use crate::protocol::{BatchWriter, EncodedChange, Member, Membership, Reply, Request};
+use super::types::{Metrics, Types};
+use crate::protocol::{BatchWriter, EncodedChange, Member, Membership, Payload, Reply, Request};
 
 /// Error text for an attempt to remove the only voter. Go: `consensus/raft/raft.go`.
 const ONLY_MEMBER: &str = "cannot remove ourselves from a 1-peer cluster";
@@ -99,7 +100,7 @@ impl RaftNode {
         let learners: Vec<Member> = metrics
             .membership_config
             .membership()
-            .learner_ids()
+            .non_write_voter_ids()
             .collect();
 
         for learner in learners {
@@ -207,8 +208,27 @@ impl RaftNode {
             .unwrap_or(false)
     }
 
+    /// Removes a voter through joint consensus. openraft would write a single entry. If a leader
+    /// removed itself in that way while the only other member was offline, it would stop
+    /// campaigning, and its longer log would keep it from voting for that member.
     async fn remove(&self, member: Member) -> Result<(), Reply> {
-        self.change(ChangeMembers::RemoveVoters([member].into()))
+        let engine = self.engine();
+        let current = engine.with_raft_state(|state| state.membership_state.effective().clone());
+        let current = current.await.map_err(|cause| error_reply(cause.into()))?;
+
+        let old: BTreeSet<Member> = current.voter_ids().collect();
+        let new = &old - &BTreeSet::from([member]);
+        let nodes = current.nodes().map(|(node, _)| *node);
+        let joint = Membership::new_with_defaults(vec![old, new], nodes);
+
+        let is_unchanged = Precondition::LastMembershipLogId {
+            last_membership_log_id: *current.log_id(),
+        };
+        let entered = engine.append_membership(joint, Payload::Blank, [is_unchanged]);
+        entered.await.map_err(error_reply)?;
+
+        // Any change of the voters leaves joint consensus.
+        self.change(ChangeMembers::AddVoterIds(BTreeSet::new()))
             .await?;
         self.forget(&member).await;
         Ok(())
@@ -217,6 +237,11 @@ impl RaftNode {
     /// Commits an entry that makes all members forget `member`'s incarnation (data directory id),
     /// so that the peer id can rejoin with a new directory.
     async fn forget(&self, member: &Member) {
+        // A leader that has removed itself is about to step down, and might never get the response.
+        if member.0 == self.peer {
+            return;
+        }
+
         let mut batch = BatchWriter::default();
         batch.push(&EncodedChange::forget(&member.0));
         let batch = batch.finish(
@@ -224,8 +249,7 @@ impl RaftNode {
             self.contact.committed().max(*self.applied.borrow()),
         );
 
-        // The write fails if the leader has just removed itself. The failure is ignored, and the
-        // members then keep the removed peer's data directory id on record.
+        // If the write fails, the record is dropped when the peer is added again.
         let _ = self.engine().client_write(batch).await;
     }
 
@@ -258,7 +282,7 @@ impl RaftNode {
     async fn wait_until_caught_up(&self, member: &Member) {
         let mut metrics = self.engine().metrics();
         let caught_up = metrics
-            .wait_for(|metrics| metrics.replication.is_none() || has_caught_up(metrics, member));
+            .wait_until(|metrics| metrics.replication.is_none() || has_caught_up(metrics, member));
         // An error means that the Raft engine has stopped, which the caller's next step reports.
         let _ = caught_up.await;
     }
@@ -266,7 +290,7 @@ impl RaftNode {
     /// Waits briefly until the local membership no longer has a peer.
     pub(super) async fn wait_until_removed(&self, peer: PeerId) {
         let mut metrics = self.engine().metrics();
-        let removed = metrics.wait_for(|metrics| {
+        let removed = metrics.wait_until(|metrics| {
             let members = metrics.membership_config.membership();
             members.get_node(&Member(peer)).is_none()
         });
@@ -314,14 +338,20 @@ impl RaftNode {
     }
 }
 
-fn error_reply(cause: RaftError<Member, ClientWriteError<Member, EmptyNode>>) -> Reply {
+/// Converts the failure of a write or a membership change into a reply.
+pub(super) fn error_reply(cause: RaftError<Types, ClientWriteError<Types>>) -> Reply {
     match cause {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            Reply::NotLeader(forward.leader_id.map(|leader| leader.0))
-        }
+        RaftError::APIError(
+            ClientWriteError::ForwardToLeader(forward)
+            | ClientWriteError::LogEntryDiscarded(forward),
+        ) => Reply::NotLeader(forward.leader_id.map(|leader| leader.0)),
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::InProgress(_),
         )) => Reply::Failed("another change of the members is under way".into()),
+        // The leader's first entry is not committed yet. This reply makes the caller try again.
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::UncommittedLeaderLog(_),
+        )) => Reply::NotLeader(None),
         cause => Reply::Failed(cause.to_string()),
     }
 }

@@ -1,37 +1,36 @@
 //! openraft's network interface, implemented on top of a [`Transport`].
 //!
-//! openraft cancels an AppendEntries call after one heartbeat interval and then repeats it. The
-//! first message is still in flight at that point, so the repeated call waits for its reply instead
-//! of sending the entries again. A follower with a slow link or disk therefore still makes
-//! progress. A vote request has no timeout, and lasts as long as its election.
+//! openraft has separate clients for the log entries and the heartbeats of each member. Entries are
+//! pipelined. Pre-vote and leadership transfer are not implemented, because 0.4.0 lacks them.
 
-use std::future::Future;
+use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use base::task::PanicGuard;
 use cluster_types::PeerId;
-use openraft::error::{
-    NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, Fuse, FusedStream as _};
+use futures::{FutureExt as _, Stream, StreamExt as _};
+use openraft::EmptyNode;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{
+    Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
 };
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{AnyError, EmptyNode, Snapshot};
-use store::kv;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 use tracing::warn;
 
-use super::disk::Disk;
 use super::error::LinkError;
 use super::heartbeats::Heartbeats;
-use super::runtime::lift_timeout;
-use super::schema;
-use super::snapshot::TempFile;
-use super::types::{Metrics, Types};
-use super::unstable_log::UnstableLog;
+use super::snapshot::{SnapshotBody, TempFile};
+use super::types::{MetricsReceiver, Snapshot, Types};
+use super::unstable_log::{self, UnstableLog};
 use crate::protocol::{LogId, Member, Reply, Request, SnapshotHeader, Vote};
 
 /// The reply to a Raft request, or the transport error that prevented a reply.
@@ -56,180 +55,204 @@ pub(super) async fn call(
     request: Request,
     limit: Duration,
 ) -> RpcResult {
-    match tokio::time::timeout(limit, transport.send(to, request)).await {
+    match timeout(limit, transport.send(to, request)).await {
         Ok(response) => response.unwrap_or(Err(LinkError::Lost)),
         Err(_) => Err(LinkError::Timeout),
     }
 }
 
-/// How long a heartbeat waits for the leader's disk to store the committed entries. After this
-/// timeout the heartbeat carries an older commit index, and a later heartbeat reports the new one.
-const COMMIT_SYNC_TIMEOUT: Duration = Duration::from_millis(50);
+/// Maximum number of AppendEntries messages that are pipelined to one follower.
+const MAX_IN_FLIGHT: usize = 8;
+
+/// No further message is pipelined behind this many bytes, because heartbeats share the stream.
+const MAX_BYTES_IN_FLIGHT: usize = 256 << 10;
+
+/// How long a follower may take to store one message. While the leader waits, it cannot purge the
+/// entries that this follower lacks.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Backoff before openraft retries an unreachable member.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Creates a [`MemberClient`] whenever openraft needs a connection to another member.
+#[derive(Clone)]
 pub(super) struct ClientFactory {
     pub(super) transport: Arc<dyn Transport>,
-    pub(super) disk: Arc<dyn Disk>,
     pub(super) unstable: Arc<UnstableLog>,
     /// How long a log write may stall before the leader stops sending AppendEntries and so gives up
     /// its leadership.
     pub(super) disk_stall_timeout: Duration,
-    /// Maximum number of entries in one AppendEntries message.
-    pub(super) max_entries: usize,
     /// openraft's metrics, which are set once the engine has started.
-    pub(super) metrics: Arc<OnceLock<watch::Receiver<Metrics>>>,
-    pub(super) panic_guard: PanicGuard,
+    pub(super) metrics: Arc<OnceLock<MetricsReceiver>>,
+    pub(super) _panic_guard: PanicGuard,
 }
 
 impl RaftNetworkFactory<Types> for ClientFactory {
     type Network = MemberClient;
 
     async fn new_client(&mut self, target: Member, _: &EmptyNode) -> MemberClient {
-        let transport = Arc::clone(&self.transport);
-        let disk = Arc::clone(&self.disk);
-        let unstable = Arc::clone(&self.unstable);
         MemberClient {
-            transport,
-            disk,
-            unstable,
+            shared: self.clone(),
             target,
-            disk_stall_timeout: self.disk_stall_timeout,
-            max_entries: self.max_entries,
-            metrics: Arc::clone(&self.metrics),
-            committed: None,
-            pending: None,
+            is_for_heartbeats: false,
             heartbeats: Heartbeats::default(),
-            _panic_guard: self.panic_guard.clone(),
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: Member, node: &EmptyNode) -> MemberClient {
+        MemberClient {
+            is_for_heartbeats: true,
+            ..self.new_client(target, node).await
         }
     }
 }
 
 /// openraft's RPC client for one other member.
 pub(super) struct MemberClient {
-    transport: Arc<dyn Transport>,
-    disk: Arc<dyn Disk>,
-    unstable: Arc<UnstableLog>,
+    shared: ClientFactory,
     target: Member,
-    disk_stall_timeout: Duration,
-    max_entries: usize,
-    metrics: Arc<OnceLock<watch::Receiver<Metrics>>>,
-    /// The latest commit index that was found to be durable on this node's own disk.
-    committed: Option<LogId>,
-    pending: Option<InFlight>,
+    is_for_heartbeats: bool,
     heartbeats: Heartbeats,
-    _panic_guard: PanicGuard,
 }
 
-/// A pipelined series of AppendEntries messages that has been sent but not fully acknowledged.
-struct InFlight {
-    vote: Vote,
-    previous: Option<LogId>,
-    /// The messages that await a reply, each with the log id of its last entry.
-    sent: Vec<(LogId, oneshot::Receiver<RpcResult>)>,
-    /// The last entry that the follower has acknowledged.
-    confirmed: Option<LogId>,
-}
+type RpcError = RPCError<Types>;
 
-type RpcError = RPCError<Member, EmptyNode, RaftError<Member>>;
+/// A follower's response to AppendEntries, or the reason why there is none.
+type AppendOutcome = Result<AppendResult<Types>, RpcError>;
 
 fn unreachable(cause: impl std::fmt::Display) -> RpcError {
-    Unreachable::from(AnyError::error(cause)).into()
+    Unreachable::from_string(cause).into()
 }
 
 fn unexpected(reply: &Reply) -> RpcError {
-    NetworkError::from(AnyError::error(match reply {
+    NetworkError::from_string(match reply {
         Reply::Failed(text) => text.clone(),
         other => format!("unexpected reply {other:?}"),
-    }))
+    })
     .into()
 }
 
-impl MemberClient {
-    /// Returns the commit index that followers may be told. openraft counts the leader towards the
-    /// quorum before the leader's disk has the entry, so a commit index is withheld until the entry
-    /// is durable locally.
-    fn durable_commit(&mut self, committed: Option<LogId>) -> Option<LogId> {
-        if committed.is_some_and(|at| self.unstable.is_durable(at.index)) {
-            self.committed = committed;
+/// Sends AppendEntries requests to one follower without waiting for the earlier replies.
+struct Pipeline<'a, S> {
+    client: &'a MemberClient,
+    requests: Fuse<S>,
+    /// The oldest first.
+    in_flight: VecDeque<InFlight>,
+}
+
+/// An AppendEntries message that awaits its reply.
+struct InFlight {
+    vote: Vote,
+    previous: Option<LogId>,
+    last: Option<LogId>,
+    n_bytes: usize,
+    /// Whether an earlier message was unanswered when this one was sent.
+    is_pipelined: bool,
+    response: oneshot::Receiver<RpcResult>,
+}
+
+impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Pipeline<'_, S> {
+    /// Sends requests until the oldest one has an outcome. Returns `None` after the last.
+    async fn next(&mut self) -> Option<AppendOutcome> {
+        loop {
+            let may_send = self.has_space() && !self.requests.is_terminated();
+            let oldest = self.in_flight.front_mut();
+            let response = async { Some(timeout(APPEND_TIMEOUT, &mut oldest?.response).await) };
+
+            tokio::select! {
+                biased;
+                Some(response) = response => {
+                    let sent = self.in_flight.pop_front()?;
+                    let reply = match response {
+                        Ok(response) => response.unwrap_or(Err(LinkError::Lost)),
+                        Err(_) => Err(LinkError::Timeout),
+                    };
+                    return Some(self.on_reply(&sent, reply));
+                }
+                Some(rpc) = self.requests.next(), if may_send => {
+                    if let Err(cause) = self.send(rpc) {
+                        return Some(Err(cause));
+                    }
+                }
+                else => return None,
+            }
         }
-        self.committed
     }
 
-    /// Splits the entries into messages of at most `max_entries`, and sends them all without
-    /// waiting for replies.
-    fn start(&self, rpc: AppendEntriesRequest<Types>) -> InFlight {
-        let mut pending = InFlight {
+    fn has_space(&self) -> bool {
+        let n_bytes: usize = self.in_flight.iter().map(|sent| sent.n_bytes).sum();
+        self.in_flight.len() < MAX_IN_FLIGHT && n_bytes < MAX_BYTES_IN_FLIGHT
+    }
+
+    fn send(&mut self, rpc: AppendEntriesRequest<Types>) -> Result<(), RpcError> {
+        let sent = InFlight {
             vote: rpc.vote,
             previous: rpc.prev_log_id,
-            sent: Vec::new(),
-            confirmed: None,
+            last: rpc.last_log_id(),
+            n_bytes: rpc.entries.iter().map(unstable_log::len).sum(),
+            is_pipelined: !self.in_flight.is_empty(),
+            response: self.client.send_append(rpc)?,
         };
+        self.in_flight.push_back(sent);
+        Ok(())
+    }
 
-        let mut previous = rpc.prev_log_id;
-        let mut rest = rpc.entries;
-        loop {
-            let n_entries = self.max_entries.min(rest.len());
-            let Some(last) = rest[..n_entries].last().map(|entry| entry.log_id) else {
-                return pending;
-            };
-
-            let later = rest.split_off(n_entries);
-            let request = Request::Append {
-                vote: rpc.vote,
-                previous,
-                committed: rpc.leader_commit,
-                entries: rest,
-            };
-
-            let response = self.transport.send(self.target.0, request);
-            pending.sent.push((last, response));
-            previous = Some(last);
-            rest = later;
+    fn on_reply(&self, sent: &InFlight, reply: RpcResult) -> AppendOutcome {
+        match (reply.map_err(unreachable)?, sent.previous) {
+            (Reply::Appended, _) => Ok(Ok(sent.last)),
+            (Reply::HigherVote(vote), _) => Ok(Err(AppendError::HigherVote(vote))),
+            // A pipelined message may have overtaken an earlier one, so its conflict proves nothing.
+            (Reply::Conflict, Some(log_id)) if !sent.is_pipelined => {
+                if self.client.confirmed_by_target(sent.vote) >= Some(log_id) {
+                    return Ok(Err(self.client.on_lost_entries(sent.vote)));
+                }
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            (reply, _) => Err(unexpected(&reply)),
         }
     }
+}
 
-    /// Whether an AppendEntries request was built from the log as it was under the request's
-    /// leader. After this node is deposed, its replication task can run a moment longer while the
-    /// new leader already overwrites the log.
-    fn is_from_current_log(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
-        let vote = kv::read(self.disk.kv(), schema::vote).ok().flatten();
-        let next = rpc.prev_log_id.map_or(0, |at| at.index + 1);
-        vote.is_some_and(|vote| vote.leader_id == rpc.vote.leader_id)
-            && rpc
-                .entries
-                .first()
-                .is_some_and(|entry| entry.log_id.index == next)
+impl MemberClient {
+    fn send_append(
+        &self,
+        rpc: AppendEntriesRequest<Types>,
+    ) -> Result<oneshot::Receiver<RpcResult>, RpcError> {
+        if self
+            .shared
+            .unstable
+            .is_stuck(self.shared.disk_stall_timeout)
+        {
+            return Err(unreachable("this member's disk does not answer"));
+        }
+
+        let request = Request::Append {
+            vote: rpc.vote,
+            previous: rpc.prev_log_id,
+            committed: rpc.leader_commit,
+            entries: rpc.entries,
+        };
+        Ok(self.shared.transport.send(self.target.0, request))
     }
 
-    /// Returns the response for openraft when the follower's log does not contain the entry
-    /// `previous`.
+    /// Returns the response for openraft when the follower lacks an entry that it has acknowledged.
     ///
-    /// If the follower has acknowledged that entry before, it has lost data. openraft cannot
-    /// retract an acknowledgement, and with its `loosen-follower-log-revert` feature the follower
-    /// would still count towards the quorum. So this returns a made-up higher vote, which ends the
-    /// term. The next leader determines each follower's progress afresh.
-    fn on_conflict(&self, vote: Vote, previous: Option<LogId>) -> AppendEntriesResponse<Member> {
-        let confirmed = self.confirmed_by_target(vote);
-
-        if confirmed < previous {
-            return AppendEntriesResponse::Conflict;
-        }
-
+    /// With openraft's `allow_log_reversion`, the follower would still count towards the quorum for
+    /// the lost entries. So this returns a made-up higher vote, which ends the term. The next leader
+    /// determines each follower's progress afresh.
+    fn on_lost_entries(&self, vote: Vote) -> AppendError<Types> {
         warn!(
             target: "raft",
             "{} has lost entries that it had confirmed, as with a folder from a backup: it gets \
              them again after an election",
             self.target
         );
-        AppendEntriesResponse::HigherVote(Vote::new(vote.leader_id.term + 1, Member::default()))
+        AppendError::HigherVote(Vote::new(vote.leader_id.term + 1, Member::default()))
     }
 
     /// Returns the last entry that the follower has acknowledged to the leader with this vote.
     fn confirmed_by_target(&self, vote: Vote) -> Option<LogId> {
-        let metrics = self.metrics.get()?.borrow();
+        let metrics = self.shared.metrics.get()?.borrow_watched();
         if metrics.vote != vote {
             return None;
         }
@@ -238,7 +261,7 @@ impl MemberClient {
 
     /// Sends a request to the member and waits for its reply.
     async fn request(&self, request: Request) -> Result<Reply, RpcError> {
-        let response = self.transport.send(self.target.0, request).await;
+        let response = self.shared.transport.send(self.target.0, request).await;
         response
             .unwrap_or(Err(LinkError::Lost))
             .map_err(unreachable)
@@ -247,147 +270,77 @@ impl MemberClient {
     /// Resolves when the election for `vote` is won or superseded, or the engine has stopped.
     async fn wait_for_end_of_election(&self, vote: Vote) {
         // No election is started before the engine has published its metrics.
-        if let Some(mut metrics) = self.metrics.get().cloned() {
-            let _ = metrics.wait_for(|metrics| metrics.vote > vote).await;
+        if let Some(mut metrics) = self.shared.metrics.get().cloned() {
+            let _ = metrics.wait_until(|metrics| metrics.vote > vote).await;
         }
     }
+}
 
-    /// Shows a member that its leader is alive. openraft sends no heartbeats while entries are in
-    /// flight, so a member with a slow disk would start an election while it writes them.
-    fn send_keepalive(&self, vote: Vote) {
-        let request = Request::Append {
-            vote,
-            previous: None,
-            committed: None,
-            entries: Vec::new(),
-        };
+impl RaftNetworkV2<Types> for MemberClient {
+    type SnapshotData = SnapshotBody;
 
-        // The reply to the entries tells all that this one could.
-        drop(self.transport.send(self.target.0, request));
-    }
-
-    /// Sends an AppendEntries request that has no entries.
-    async fn send_heartbeat(
+    /// Sends a heartbeat, whose previous entry is one that the follower has acknowledged.
+    async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-    ) -> Result<AppendEntriesResponse<Member>, RpcError> {
-        let request = Request::Append {
-            vote: rpc.vote,
-            previous: rpc.prev_log_id,
-            committed: rpc.leader_commit,
-            entries: Vec::new(),
-        };
+        option: RPCOption,
+    ) -> AppendOutcome {
+        debug_assert!(rpc.entries.is_empty(), "entries must go through a pipeline");
+        let vote = rpc.vote;
+        let previous = rpc.prev_log_id;
 
-        let sent = self.transport.send(self.target.0, request);
-        let reply = self.heartbeats.reply((rpc.vote, rpc.prev_log_id), sent);
+        let sent = self.send_append(rpc)?;
+        let reply = timeout(option.hard_ttl(), self.heartbeats.reply(sent)).await;
 
-        match reply.await.map_err(unreachable)? {
-            Reply::Appended => Ok(AppendEntriesResponse::Success),
-            Reply::Conflict => Ok(self.on_conflict(rpc.vote, rpc.prev_log_id)),
-            Reply::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote)),
+        match reply
+            .unwrap_or(Err(LinkError::Timeout))
+            .map_err(unreachable)?
+        {
+            Reply::Appended => Ok(Ok(previous)),
+            Reply::Conflict => Ok(Err(self.on_lost_entries(vote))),
+            Reply::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote))),
             reply => Err(unexpected(&reply)),
         }
     }
 
-    /// Waits for the replies to all messages in flight. Cancel safe: replies that have arrived are
-    /// recorded in `pending`.
-    async fn finish(pending: &mut InFlight) -> Result<AppendEntriesResponse<Member>, RpcError> {
-        while let Some((last, response)) = pending.sent.first_mut() {
-            let reply = response
-                .await
-                .unwrap_or(Err(LinkError::Lost))
-                .map_err(unreachable);
-            let last = *last;
-            pending.sent.remove(0);
-
-            let outcome = match reply {
-                Ok(Reply::Appended) => {
-                    pending.confirmed = Some(last);
-                    continue;
-                }
-                Ok(Reply::HigherVote(vote)) => return Ok(AppendEntriesResponse::HigherVote(vote)),
-                Ok(Reply::Conflict) if pending.confirmed.is_none() => {
-                    Ok(AppendEntriesResponse::Conflict)
-                }
-                Ok(reply) => Err(unexpected(&reply)),
-                Err(cause) => Err(cause),
-            };
-
-            pending.sent.clear();
-            if pending.confirmed.is_none() {
-                return outcome;
-            }
-        }
-        Ok(AppendEntriesResponse::PartialSuccess(pending.confirmed))
-    }
-}
-
-impl RaftNetwork<Types> for MemberClient {
-    async fn append_entries(
-        &mut self,
-        mut rpc: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Member>, RpcError> {
-        if self.unstable.is_stuck(self.disk_stall_timeout) {
-            return Err(unreachable("this member's disk does not answer"));
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendOutcome>, RpcError>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
+    {
+        if self.is_for_heartbeats {
+            return stream_append_sequential(self, requests, option);
         }
 
-        let is_heartbeat = rpc.entries.is_empty();
-        if is_heartbeat && let Some(committed) = rpc.leader_commit {
-            let durable = self.unstable.wait_durable(committed.index);
-            let _ = tokio::time::timeout(COMMIT_SYNC_TIMEOUT, durable).await;
-        }
-        rpc.leader_commit = self.durable_commit(rpc.leader_commit);
-        if is_heartbeat {
-            return self.send_heartbeat(rpc).await;
-        }
-        self.heartbeats.clear();
-
-        let vote = rpc.vote;
-        let previous = rpc.prev_log_id;
-        let last = rpc.entries.last().map(|entry| entry.log_id);
-        let is_sent = self
-            .pending
-            .as_ref()
-            .is_some_and(|sent| sent.vote == rpc.vote && sent.previous == rpc.prev_log_id);
-        if is_sent {
-            self.send_keepalive(vote);
-        } else {
-            if !self.is_from_current_log(&rpc) {
-                return Err(unreachable("the log has changed"));
-            }
-            self.pending = Some(self.start(rpc));
-        }
-
-        // The messages in flight are stored in `self`, so they survive if openraft cancels this
-        // call.
-        let Some(pending) = &mut self.pending else {
-            return Err(unreachable(LinkError::Lost));
+        let pipeline = Pipeline {
+            client: self,
+            requests: requests.fuse(),
+            in_flight: VecDeque::new(),
         };
-        let responded = Self::finish(pending).await;
-        self.pending = None;
+        let outcomes = futures::stream::unfold(Some(pipeline), |pipeline| async {
+            let mut pipeline = pipeline?;
+            let outcome = pipeline.next().await?;
 
-        match responded {
-            // An earlier attempt may have sent more entries than the current request contains.
-            Ok(AppendEntriesResponse::PartialSuccess(confirmed)) if confirmed >= last => {
-                Ok(AppendEntriesResponse::Success)
-            }
-            Ok(AppendEntriesResponse::Conflict) => Ok(self.on_conflict(vote, previous)),
-            responded => responded,
-        }
+            // The stream ends with its first failure.
+            let rest = matches!(outcome, Ok(Ok(_))).then_some(pipeline);
+            Some((outcome, rest))
+        });
+        std::future::ready(Ok(outcomes.boxed())).boxed()
     }
 
     async fn vote(
         &mut self,
-        rpc: VoteRequest<Member>,
+        rpc: VoteRequest<Types>,
         _: RPCOption,
-    ) -> Result<VoteResponse<Member>, RpcError> {
+    ) -> Result<VoteResponse<Types>, RpcError> {
         let request = Request::Vote {
             vote: rpc.vote,
             last: rpc.last_log_id,
         };
 
-        lift_timeout();
         let reply = tokio::select! {
             biased;
             reply = self.request(request) => reply?,
@@ -409,14 +362,11 @@ impl RaftNetwork<Types> for MemberClient {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<Types>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<Member>, StreamingError<Types, openraft::error::Fatal<Member>>>
-    {
-        self.heartbeats.clear();
-        let failed =
-            |cause: String| StreamingError::from(Unreachable::from(AnyError::error(cause)));
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let failed = |cause: String| StreamingError::from(Unreachable::from_string(cause));
 
         let last = snapshot
             .meta
@@ -438,6 +388,7 @@ impl RaftNetwork<Types> for MemberClient {
                 .await
                 .map_err(|cause| failed(cause.to_string()))?;
             let reply = self
+                .shared
                 .transport
                 .send_snapshot(self.target.0, header, file)
                 .await;
@@ -457,7 +408,7 @@ impl RaftNetwork<Types> for MemberClient {
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(RETRY_BACKOFF))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(RETRY_BACKOFF)))
     }
 }

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster_types::PeerId;
-use openraft::error::{ClientWriteError, RaftError};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest};
-use openraft::{Snapshot, SnapshotMeta};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, VoteRequest};
+use openraft::{Instant as _, Snapshot, SnapshotMeta};
 use parking_lot::Mutex;
 use state::Pinset;
 use store::kv;
@@ -19,6 +19,7 @@ use super::disk::Disk;
 use super::divergence::Divergence;
 use super::incarnation::IncarnationGate;
 use super::join_fence::JoinFence;
+use super::membership::error_reply;
 use super::network::Transport;
 use super::schema;
 use super::snapshot::{SnapshotBody, TempFile};
@@ -163,7 +164,7 @@ impl RaftNode {
     }
 
     pub(super) fn metrics(&self) -> Metrics {
-        self.engine().metrics().borrow().clone()
+        self.engine().metrics().borrow_watched().clone()
     }
 
     /// Returns the id of the last log entry. Returns `None` if the log is empty or unreadable;
@@ -177,10 +178,10 @@ impl RaftNode {
     /// Returns the id of the last log entry after openraft has processed all requests that were
     /// submitted earlier.
     pub(super) async fn last_submitted(&self) -> Option<LogId> {
-        // openraft handles requests in order, so this no-op acts as a barrier. A stopped engine
-        // appends nothing more.
-        let _ = self.engine().with_raft_state(|_| ()).await;
-        self.last()
+        let engine = self.engine();
+        let last = engine.with_raft_state(|state| state.log_ids.last().copied());
+        // A stopped engine appends nothing more.
+        last.await.unwrap_or_else(|_| self.last())
     }
 
     /// Returns the number of entries that each member has not acknowledged. The list is empty
@@ -210,7 +211,7 @@ impl RaftNode {
         }
 
         let is_alone = metrics.membership_config.membership().voter_ids().count() == 1;
-        let quorum_silence = metrics.millis_since_quorum_ack.map(Duration::from_millis);
+        let quorum_silence = metrics.last_quorum_acked.map(|at| at.elapsed());
         let has_quorum =
             is_alone || quorum_silence.is_some_and(|silence| silence <= self.leader_lease);
         (metrics.state.is_leader() && has_quorum).then_some(leader)
@@ -299,8 +300,12 @@ impl RaftNode {
     /// refuses that request and all later ones.
     pub(super) fn on_term_history(&self, vote: Vote, leaders: &TermHistory) {
         let own = self.gate.term_history();
-        self.divergence
-            .check_history(&self.engine().metrics().borrow(), vote, leaders, &own);
+        self.divergence.check_history(
+            &self.engine().metrics().borrow_watched(),
+            vote,
+            leaders,
+            &own,
+        );
     }
 
     async fn on_vote(&self, vote: Vote, last: Option<LogId>) -> Reply {
@@ -332,15 +337,17 @@ impl RaftNode {
 
         let engine = self.engine();
         let ids = entries.iter().map(|entry| entry.log_id).chain(prev_log_id);
-        if self.divergence.check(&engine.metrics().borrow(), vote, ids) {
+        if self
+            .divergence
+            .check(&engine.metrics().borrow_watched(), vote, ids)
+        {
             return Reply::Failed(DIVERGED.into());
         }
 
-        if vote >= engine.metrics().borrow().vote {
+        if vote >= engine.metrics().borrow_watched().vote {
             self.contact.record(leader_commit.as_ref());
         }
 
-        let last = entries.last().map(|entry| entry.log_id).or(prev_log_id);
         let response = engine.append_entries(AppendEntriesRequest {
             vote,
             prev_log_id,
@@ -348,15 +355,9 @@ impl RaftNode {
             leader_commit,
         });
         match response.await {
-            Ok(AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) => {
-                let last_index = last.map_or(0, |last| last.index);
-                match self.unstable.wait_durable(last_index).await {
-                    Ok(()) => Reply::Appended,
-                    Err(cause) => Reply::Failed(cause.to_string()),
-                }
-            }
-            Ok(AppendEntriesResponse::Conflict) => Reply::Conflict,
-            Ok(AppendEntriesResponse::HigherVote(vote)) => Reply::HigherVote(vote),
+            Ok(Ok(_)) => Reply::Appended,
+            Ok(Err(AppendError::Conflict { .. })) => Reply::Conflict,
+            Ok(Err(AppendError::HigherVote(vote))) => Reply::HigherVote(vote),
             Err(cause) => Reply::Failed(cause.to_string()),
         }
     }
@@ -382,16 +383,10 @@ impl RaftNode {
         let meta = SnapshotMeta {
             last_log_id: Some(header.last),
             last_membership: header.membership,
-            snapshot_id: format!("{}-{}", header.last.leader_id.term, header.last.index),
         };
         let snapshot = Snapshot {
             meta,
-            snapshot: Box::new(SnapshotBody::received(
-                header.recent,
-                header.first,
-                history,
-                file,
-            )),
+            snapshot: SnapshotBody::received(header.recent, header.first, history, file),
         };
 
         match self
@@ -441,10 +436,7 @@ impl RaftNode {
         match self.engine().client_write(batch).await {
             Ok(written) if written.data == Applied::TooOld => Reply::Failed(TOO_OLD.into()),
             Ok(written) => Reply::Index(written.log_id.index),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
-                Reply::NotLeader(forward.leader_id.map(|leader| leader.0))
-            }
-            Err(cause) => Reply::Failed(cause.to_string()),
+            Err(cause) => error_reply(cause),
         }
     }
 }

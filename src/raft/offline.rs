@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use cluster_types::sort::Sorted;
 use cluster_types::{PeerId, Pin};
-use openraft::CommittedLeaderId;
 use state::consensus::import::{MAX_WRITE_BYTES, message};
 use state::consensus::{Error, Overrides, import};
 use store::backups::DataDirectory;
@@ -18,12 +17,14 @@ use store::{Db, KvRead, KvWrite, Staged, Table, backups, kv, orphan_candidates, 
 pub use self::unapplied::UnappliedPins;
 use super::identity::OriginDigest;
 use super::schema;
-use crate::protocol::{ClusterIdentity, LogId, Member, Membership, StoredMembership};
+use crate::protocol::{
+    ClusterIdentity, LogId, Member, Membership, StoredMembership, first_log_id, log_id,
+};
 
 /// Returns the log id that an imported pinset is given. As in the Go implementation, it is later
 /// than the first entry of a new log.
 pub(super) fn imported_at() -> LogId {
-    LogId::new(CommittedLeaderId::new(1, Member::default()), 2)
+    log_id(1, Member::default(), 2)
 }
 
 /// The Raft data directory of a peer.
@@ -296,8 +297,11 @@ fn fill<E: std::fmt::Display>(
         origin: digest.finish(),
         id: None,
     };
-    let initial = LogId::new(CommittedLeaderId::new(0, Member::default()), 0);
-    let members = StoredMembership::new(Some(initial), Membership::new(vec![voters], ()));
+    let initial = first_log_id();
+    let members = StoredMembership::new(
+        Some(initial),
+        Membership::new_with_defaults(vec![voters], []),
+    );
     let applied = imported_at();
     kv::write(db, |t| {
         schema::put_cluster(t, &cluster)?;

@@ -1,9 +1,11 @@
 //! The election timer with pre-vote, and logging of leader changes.
 //!
-//! openraft starts an election as soon as its own timer expires. A member that was partitioned or
-//! stalled then returns with a higher term and deposes a healthy leader. That timer is therefore
-//! disabled. A member first sends a pre-vote request (`Request::Probe`), which changes no term or
-//! vote, and starts an election only if a quorum has lost contact with the leader too.
+//! Without pre-vote, a member that was partitioned or stalled returns with a higher term and
+//! deposes a healthy leader. So a member first sends a pre-vote request (`Request::Probe`), which
+//! changes no term or vote, and starts an election only if a quorum has lost the leader too.
+//!
+//! openraft's own timer and pre-vote are off. Its timer knows nothing of the join fence, and
+//! members of 0.4.0 understand only our request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use std::time::Duration;
 use cluster_types::PeerId;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -20,6 +23,7 @@ use super::disk::WriteQueue;
 use super::incarnation::IncarnationGate;
 use super::network::{Transport, call};
 use super::node::RaftNode;
+use super::read_index::is_quorum;
 use super::rng;
 use super::types::Metrics;
 use crate::protocol::{Member, Reply, Request};
@@ -106,8 +110,7 @@ impl ElectionTimer {
                 continue;
             }
 
-            let configs = members.get_joint_config();
-            if is_alone || self.wins_pre_vote(configs, &metrics).await {
+            if is_alone || self.wins_pre_vote(&metrics).await {
                 info!(target: "raft", routine = true, "{} stands for election", self.local.peer);
                 self.campaign(metrics.current_term, election_timeout).await;
                 leader_timeout = self.randomized_leader_timeout();
@@ -132,7 +135,7 @@ impl ElectionTimer {
     /// would discard the votes of this one.
     async fn campaign(&self, term: u64, limit: Duration) {
         let engine = self.local.engine();
-        let _ = engine.trigger().elect().await;
+        let _ = engine.trigger().elect(false).await;
 
         // The limit counts from the requests for votes, which follow the sync of this node's own
         // vote. openraft handles requests in order, so this no-op waits for that sync.
@@ -140,7 +143,7 @@ impl ElectionTimer {
 
         let mut metrics = engine.metrics();
         let decided = metrics
-            .wait_for(|metrics| metrics.current_term > term && metrics.current_leader.is_some());
+            .wait_until(|metrics| metrics.current_term > term && metrics.current_leader.is_some());
         let has_ended = matches!(tokio::time::timeout(limit, decided).await, Ok(Err(_)));
         if has_ended {
             // The Raft engine has stopped, so wait for the restart task to replace it.
@@ -160,17 +163,13 @@ impl ElectionTimer {
 
     /// Runs a pre-vote round. Returns whether a majority of every voter set would vote for this
     /// node.
-    async fn wins_pre_vote(&self, configs: &[BTreeSet<Member>], metrics: &Metrics) -> bool {
+    async fn wins_pre_vote(&self, metrics: &Metrics) -> bool {
         let last = self.local.last();
         let me = Member(self.local.peer);
-        let others: BTreeSet<Member> = configs
-            .iter()
-            .flatten()
-            .copied()
-            .filter(|other| *other != me)
-            .collect();
+        let members = metrics.membership_config.membership();
+        let others = members.voter_ids().filter(|other| *other != me);
 
-        let pending = others.into_iter().map(|other| async move {
+        let pending = others.map(|other| async move {
             let limit = self.local.heartbeat_timeout / 2;
             let reply = call(&*self.transport, other.0, Request::Probe { last }, limit).await;
             (other, reply)
@@ -199,16 +198,14 @@ impl ElectionTimer {
 
             // Decide as soon as a quorum agrees, because the old leader may never respond. If the
             // local vote has changed meanwhile, a new leader may exist and must not be deposed.
-            let has_quorum = configs
-                .iter()
-                .all(|config| config.intersection(&granted).count() * 2 > config.len());
-            if has_quorum {
+            if is_quorum(members, &granted) {
                 let vote = self
                     .local
                     .engine()
                     .with_raft_state(|state| *state.vote_ref())
                     .await;
-                return vote.is_ok_and(|vote| vote == metrics.vote);
+                // The metrics of a restarted leader show its stored vote, which is higher.
+                return vote.is_ok_and(|vote| vote <= metrics.vote);
             }
         }
         false

@@ -7,14 +7,15 @@ use std::time::Duration;
 use base::task::PanicGuard;
 use cluster_types::PeerId;
 use openraft::Config;
+use openraft::async_runtime::WatchReceiver as _;
 use state::consensus::{Error, PinsetEvent};
 use state::index::Indexer;
-use store::kv;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use super::disk::{Disk, WriteQueue};
+use super::error::stop_reason;
 use super::incarnation::IncarnationGate;
 use super::log::Log;
 use super::network::{ClientFactory, Transport};
@@ -22,7 +23,7 @@ use super::schema;
 use super::state_machine::StateMachine;
 use super::types::Engine;
 use super::unstable_log::UnstableLog;
-use crate::protocol::{Member, Vote};
+use crate::protocol::Member;
 
 /// Interval between attempts to restart the Raft engine after a failure.
 const RESTART_BACKOFF: Duration = Duration::from_secs(5);
@@ -41,7 +42,6 @@ pub(super) struct EngineDeps {
     pub(super) gate: Arc<IncarnationGate>,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) disk_stall_timeout: Duration,
-    pub(super) max_entries: usize,
     /// A handle that is cloned into each of openraft's tasks, so that a panic in one of them stops
     /// the peer. After such a panic, the Raft state can no longer be trusted.
     pub(super) panic_guard: PanicGuard,
@@ -50,25 +50,21 @@ pub(super) struct EngineDeps {
 impl EngineDeps {
     pub(super) async fn start(&self) -> Result<Engine, Error> {
         self.unstable.reset();
-        self.step_down().await?;
 
         let state_machine = StateMachine::open(self).await?;
         let log = Log {
             disk: Arc::clone(&self.disk),
             writes: self.writes.clone(),
             unstable: Arc::clone(&self.unstable),
-            purgeable: state_machine.purgeable(),
         };
 
         let metrics = Arc::default();
         let factory = ClientFactory {
             metrics: Arc::clone(&metrics),
             transport: Arc::clone(&self.transport),
-            disk: Arc::clone(&self.disk),
             unstable: Arc::clone(&self.unstable),
             disk_stall_timeout: self.disk_stall_timeout,
-            max_entries: self.max_entries,
-            panic_guard: self.panic_guard.clone(),
+            _panic_guard: self.panic_guard.clone(),
         };
 
         let engine = Engine::new(
@@ -84,26 +80,6 @@ impl EngineDeps {
         Ok(engine)
     }
 
-    /// Keeps a former leader from resuming its term after a restart. Followers may hold entries of
-    /// that term that never reached the leader's disk, and new entries would reuse their log ids.
-    async fn step_down(&self) -> Result<(), Error> {
-        let Some(vote) = kv::read(self.disk.kv(), schema::vote)? else {
-            return Ok(());
-        };
-
-        let was_leader = vote.committed && vote.leader_id.node_id == Member(self.peer);
-        if was_leader {
-            let uncommitted = Vote {
-                committed: false,
-                ..vote
-            };
-            self.writes
-                .commit(move |t| schema::put_vote(t, &uncommitted))
-                .await?;
-        }
-        Ok(())
-    }
-
     /// Restarts the Raft engine whenever it fails, and publishes each new instance through
     /// `engines`.
     pub(super) async fn keep_running(
@@ -116,13 +92,6 @@ impl EngineDeps {
                 biased;
                 // During shutdown the engine stops too, which must not be logged as a failure.
                 () = stop.cancelled() => return,
-                cause = self.unstable.wait_for_failure() => {
-                    // openraft notices the failed log write only at its next write, so stop the
-                    // engine explicitly.
-                    let engine = engines.borrow().clone();
-                    let _ = engine.shutdown().await;
-                    cause.to_string()
-                }
                 cause = wait_until_stopped(&engines) => cause,
             };
             error!(
@@ -173,8 +142,8 @@ impl EngineDeps {
 async fn wait_until_stopped(engines: &watch::Sender<Engine>) -> String {
     let mut metrics = engines.borrow().metrics();
     loop {
-        if let Err(cause) = &metrics.borrow().running_state {
-            return cause.to_string();
+        if let Err(cause) = &metrics.borrow_watched().running_state {
+            return stop_reason(cause);
         }
         if metrics.changed().await.is_err() {
             return "it has ended".into();

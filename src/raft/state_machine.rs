@@ -7,12 +7,15 @@
 //! have been forgotten.
 
 use std::collections::{HashSet, VecDeque};
+use std::io;
 use std::sync::Arc;
 
 use base::task::PanicGuard;
 use cluster_types::{PeerId, Pin};
-use openraft::storage::RaftStateMachine;
-use openraft::{RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError};
+use futures::{Stream, TryStreamExt as _};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::SnapshotMetaOf;
+use openraft::{RaftSnapshotBuilder, SnapshotMeta};
 use parking_lot::Mutex;
 use state::consensus::{Error, PinsetEvent};
 use state::index::Indexer;
@@ -22,14 +25,14 @@ use wire::{key, pin_pb};
 
 use super::disk::{Disk, WriteQueue};
 use super::incarnation::IncarnationGate;
-use super::log::{unreadable, unwritable};
+use super::log::{self, storage_error};
 use super::restart::EngineDeps;
 use super::schema;
 use super::snapshot::{self, Merge, Metadata, SnapshotBody};
-use super::types::{Applied, Types};
+use super::types::{Applied, Snapshot, Types};
 use crate::protocol::{
-    Batch, BatchId, Change, LogId, Member, Payload, SnapshotHeader, StoredMembership, TermHistory,
-    Vote, decode_snapshot_header, encode_snapshot_header,
+    Batch, BatchId, Change, LogId, Payload, SnapshotHeader, StoredMembership, TermHistory,
+    decode_snapshot_header, encode_snapshot_header, lowest_vote,
 };
 
 /// Applies committed log entries to the pinset in the database.
@@ -43,8 +46,6 @@ pub(super) struct StateMachine {
     indexer: Indexer,
     /// Publishes the index of the last entry that is visible in the pinset.
     applied: Arc<watch::Sender<u64>>,
-    /// Publishes the highest index that the log may purge.
-    purgeable: watch::Sender<u64>,
     /// Notified whenever entries or a part of a snapshot have been applied.
     progress: Arc<watch::Sender<()>>,
     gate: Arc<IncarnationGate>,
@@ -136,7 +137,6 @@ impl StateMachine {
             events: deps.events.clone(),
             indexer: deps.indexer.clone(),
             applied: Arc::clone(&deps.applied),
-            purgeable: watch::Sender::new(0),
             progress: Arc::clone(&deps.progress),
             gate: Arc::clone(&deps.gate),
             _panic_guard: deps.panic_guard.clone(),
@@ -160,17 +160,11 @@ impl StateMachine {
         Ok(state_machine)
     }
 
-    /// Subscribes to the highest index that the log may purge.
-    pub(super) fn purgeable(&self) -> watch::Receiver<u64> {
-        self.purgeable.subscribe()
-    }
-
     fn publish_applied(&mut self, applied: Option<LogId>) {
         self.last_applied = applied;
         self.progress.send_replace(());
         if let Some(applied) = applied {
             raise(&self.applied, applied.index);
-            raise(&self.purgeable, applied.index);
         }
     }
 
@@ -216,6 +210,9 @@ impl StateMachine {
             }
             schema::put_members(t, &members)?;
             schema::put_applied(t, &last)?;
+            // openraft purges later. After a crash in between, it would keep a shorter log that
+            // ends in a higher term.
+            log::purge(t, &last)?;
             schema::put_installing(t, None)
         });
         finished.await?;
@@ -281,40 +278,34 @@ fn raise(sender: &watch::Sender<u64>, to: u64) {
     });
 }
 
-fn meta(metadata: &Metadata) -> SnapshotMeta<Member, openraft::EmptyNode> {
+fn meta(metadata: &Metadata) -> SnapshotMetaOf<Types> {
     SnapshotMeta {
         last_log_id: metadata.applied,
         last_membership: metadata.members.clone(),
-        snapshot_id: metadata
-            .applied
-            .map(|at| format!("{}-{}", at.leader_id.term, at.index))
-            .unwrap_or_default(),
     }
 }
 
 impl RaftStateMachine<Types> for StateMachine {
+    type SnapshotData = SnapshotBody;
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId>, StoredMembership), StorageError<Member>> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let state = kv::read(self.disk.kv(), |view| {
             Ok((schema::applied(view)?, schema::members(view)?))
         });
-        state.map_err(|cause: store::Error| unreadable(cause))
+        state.map_err(|cause: store::Error| storage_error(cause))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Applied>, StorageError<Member>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = crate::protocol::Entry> + Send,
-        I::IntoIter: Send,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
-        let mut outcomes = Vec::new();
+        let mut responses = Vec::new();
         let mut events = Vec::new();
         let mut update = Update::default();
         let mut last = None;
 
-        for entry in entries {
+        while let Some((entry, responder)) = entries.try_next().await? {
             let index = entry.log_id.index;
             let previous = last.replace(entry.log_id).or(self.last_applied);
             let outcome = match entry.payload {
@@ -323,11 +314,11 @@ impl RaftStateMachine<Types> for StateMachine {
                     update.members = Some(StoredMembership::new(Some(entry.log_id), members));
                     Applied::Done
                 }
-                Payload::Batch(batch) => self
+                Payload::Normal(batch) => self
                     .apply_batch(index, &batch, &mut update, &mut events)
-                    .map_err(|cause| unreadable(format!("entry {index} of the log: {cause}")))?,
+                    .map_err(|cause| storage_error(format!("entry {index} of the log: {cause}")))?,
             };
-            outcomes.push(outcome);
+            responses.extend(responder.map(|responder| (responder, outcome)));
 
             let batch = update.batch_at(index);
             if self.term_history.on_applied(previous, entry.log_id, batch) {
@@ -336,7 +327,7 @@ impl RaftStateMachine<Types> for StateMachine {
         }
 
         let Some(last) = last else {
-            return Ok(outcomes);
+            return Ok(());
         };
 
         update.forgotten = self
@@ -348,7 +339,7 @@ impl RaftStateMachine<Types> for StateMachine {
         self.writes
             .commit(move |t| update.write(t, &last))
             .await
-            .map_err(unwritable)?;
+            .map_err(storage_error)?;
 
         self.gate.learn_cluster_id(first);
         if let Some(history) = term_history {
@@ -359,29 +350,27 @@ impl RaftStateMachine<Types> for StateMachine {
         }
         self.publish_applied(Some(last));
         self.send(events).await;
-        Ok(outcomes)
+
+        for (responder, outcome) in responses {
+            responder.send(outcome);
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder(Arc::clone(&self.disk))
     }
 
-    async fn begin_receiving_snapshot(
-        &mut self,
-    ) -> Result<Box<SnapshotBody>, StorageError<Member>> {
-        Ok(Box::new(SnapshotBody::empty()))
-    }
-
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMeta<Member, openraft::EmptyNode>,
-        snapshot: Box<SnapshotBody>,
-    ) -> Result<(), StorageError<Member>> {
+        meta: &SnapshotMetaOf<Types>,
+        snapshot: SnapshotBody,
+    ) -> io::Result<()> {
         let last = meta
             .last_log_id
-            .ok_or_else(|| unwritable("a snapshot of nothing"))?;
+            .ok_or_else(|| storage_error("a snapshot of nothing"))?;
         let header = SnapshotHeader {
-            vote: Vote::default(),
+            vote: lowest_vote(),
             last,
             membership: meta.last_membership.clone(),
             recent: snapshot.recent.clone(),
@@ -390,32 +379,29 @@ impl RaftStateMachine<Types> for StateMachine {
 
         self.term_history.extend_to(last, &snapshot.term_history);
 
-        let file = snapshot.into_file().await.map_err(unwritable)?;
-        snapshot::persist(&file, &self.disk.directory()).map_err(unwritable)?;
+        let file = snapshot.into_file().await.map_err(storage_error)?;
+        snapshot::persist(&file, &self.disk.directory()).map_err(storage_error)?;
         let encoded = encode_snapshot_header(&header);
         let history = self.term_history.clone();
         let recorded = self.writes.commit(move |t| {
             schema::put_term_history(t, &history)?;
             schema::put_installing(t, Some(&encoded))
         });
-        recorded.await.map_err(unwritable)?;
+        recorded.await.map_err(storage_error)?;
         self.gate.set_term_history(self.term_history.clone());
 
-        raise(&self.purgeable, last.index);
-        self.install(&header).await.map_err(unwritable)
+        self.install(&header).await.map_err(storage_error)
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<Snapshot<Types>>, StorageError<Member>> {
-        let (metadata, body) = snapshot::capture(&self.disk).await.map_err(unreadable)?;
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        let (metadata, body) = snapshot::capture(&self.disk).await.map_err(storage_error)?;
         if metadata.applied.is_none() {
             return Ok(None);
         }
 
         Ok(Some(Snapshot {
             meta: meta(&metadata),
-            snapshot: Box::new(body),
+            snapshot: body,
         }))
     }
 }
@@ -487,7 +473,9 @@ impl Update {
 pub(super) struct SnapshotBuilder(Arc<dyn Disk>);
 
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError<Member>> {
+    type SnapshotData = SnapshotBody;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let metadata = kv::read(self.0.kv(), |view| {
             let applied = schema::applied(view)?;
             let members = schema::members(view)?;
@@ -497,11 +485,11 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
                 ..Metadata::default()
             })
         });
-        let metadata = metadata.map_err(|cause: store::Error| unreadable(cause))?;
+        let metadata = metadata.map_err(|cause: store::Error| storage_error(cause))?;
 
         Ok(Snapshot {
             meta: meta(&metadata),
-            snapshot: Box::new(SnapshotBody::empty()),
+            snapshot: SnapshotBody::empty(),
         })
     }
 }

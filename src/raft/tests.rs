@@ -14,7 +14,7 @@ use super::log::Log;
 use super::network::RpcResult;
 use super::snapshot::TempFile;
 use super::*;
-use crate::protocol::{ClusterIdentity, SnapshotHeader, StoredMembership};
+use crate::protocol::{ClusterIdentity, SnapshotHeader, StoredMembership, log_id};
 
 const MAP: u64 = 1 << 30;
 
@@ -152,6 +152,27 @@ async fn data_directory_reopens_only_for_its_owner() {
     member.stop().await;
 }
 
+/// An import leaves a state without a vote, whose log is purged completely.
+#[tokio::test(flavor = "multi_thread")]
+async fn imported_state_accepts_writes() {
+    let parent = TempDir::new().unwrap();
+    let directory = offline::RaftDirectory {
+        path: parent.path().join("raft"),
+        map_size_bytes: MAP,
+        n_backups: 1,
+    };
+    let peer = PeerId::random();
+    let pins = |_: &Db| Ok([Ok::<_, Error>(pin(0, "imported"))]);
+    offline::import(&directory, &[peer], pins, &Default::default()).unwrap();
+
+    let member = SingleMember::start(&directory.path, peer, config::Raft::default());
+    let member = member.await.unwrap();
+    member.raft.log_pin(pin(1, "new")).await.unwrap();
+
+    assert_eq!(member.db.len(Table::Values).unwrap(), 2);
+    member.stop().await;
+}
+
 /// Creates an `IncarnationGate`, which admits or refuses peers, on a new data directory.
 /// `cluster_and_index` gives the byte that fills the cluster id, and the membership's log index.
 async fn gate(
@@ -167,9 +188,9 @@ async fn gate(
     gate.bind(ClusterIdentity::default()).await.unwrap();
     if let Some((first, at)) = cluster_and_index {
         gate.learn_cluster_id(Some([first; 16]));
-        let leader = openraft::CommittedLeaderId::new(1, Member(members[0]));
-        let members = Membership::new(vec![members.iter().copied().map(Member).collect()], ());
-        let at = LogId::new(leader, at);
+        let at = log_id(1, Member(members[0]), at);
+        let members =
+            Membership::new_with_defaults(vec![members.iter().copied().map(Member).collect()], []);
         gate.update_membership(&StoredMembership::new(Some(at), members), &writes)
             .await
             .unwrap();
@@ -245,7 +266,6 @@ async fn read_error_names_the_damaged_entry() {
         disk,
         writes,
         unstable: Arc::new(UnstableLog::new()),
-        purgeable: watch::Sender::new(0).subscribe(),
     };
     assert_eq!(log.try_get_log_entries(0..3).await.unwrap().len(), 3);
     let error = log.try_get_log_entries(0..5).await.unwrap_err().to_string();
@@ -265,7 +285,9 @@ async fn engine_panic_is_reported_to_the_task_group() {
         .raft
         .local
         .engine()
-        .external_request(|_| panic!("a broken invariant"));
+        .external_request(|_| panic!("a broken invariant"))
+        .await
+        .unwrap();
     let name = tokio::time::timeout(GRACE, member.tasks.panicked())
         .await
         .unwrap();

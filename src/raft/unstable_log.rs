@@ -1,25 +1,15 @@
 //! The unstable log: the newest log entries, which are kept in memory while they are being written
 //! to disk.
 //!
-//! openraft is told that an entry is flushed as soon as its write is queued. Replication thus
-//! overlaps with the local write, and several appends can share one fsync. This breaks openraft's
-//! storage contract, so durability is enforced here:
-//! - A follower acknowledges an entry only once the entry is on its disk.
-//! - A leader announces a commit index only once that entry is on its own disk, because openraft
-//!   has already counted the leader towards the quorum.
-//! - A leader whose disk stalls stops sending heartbeats, so that the followers elect another
-//!   leader.
-//! - An entry is applied in the same transaction as its log write or in a later one, and the client
-//!   is answered after that.
+//! openraft replicates and applies an entry as soon as its write is queued, so the entry must be
+//! readable before it is on disk. Several appends can then share one fsync.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::error::DiskError;
 use crate::protocol::{Entry, LogId, Payload};
 
 /// Maximum number of entries that stay cached after they are durable, because they are replicated
@@ -34,8 +24,6 @@ pub(super) struct UnstableLog {
     /// The cached entries and pending writes. The lock is never held across an await or a disk
     /// write.
     state: Mutex<State>,
-    /// Notified whenever a log write completes or fails.
-    writes: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -45,15 +33,13 @@ struct State {
     n_bytes: usize,
     /// The first log index and the start time of each pending write, oldest first.
     writing: VecDeque<(u64, Instant)>,
-    /// The error of the first failed log write. Later writes are rejected, because they would leave
-    /// a gap in the log.
-    failure: Option<DiskError>,
 }
 
-fn len(entry: &Entry) -> usize {
+/// Returns the approximate size of an entry in bytes.
+pub(super) fn len(entry: &Entry) -> usize {
     ENTRY_BYTES
         + match &entry.payload {
-            Payload::Batch(batch) => batch.len(),
+            Payload::Normal(batch) => batch.len(),
             Payload::Blank | Payload::Membership(_) => 0,
         }
 }
@@ -91,7 +77,6 @@ impl UnstableLog {
     pub(super) fn new() -> Self {
         Self {
             state: Mutex::default(),
-            writes: watch::Sender::new(()),
         }
     }
 
@@ -100,8 +85,8 @@ impl UnstableLog {
         *self.state.lock() = State::default();
     }
 
-    /// Records that a write of `entries` is pending. Each call must be matched by a call of
-    /// [`UnstableLog::finish_write`], in order.
+    /// Records that a write of `entries` is pending. If it succeeds,
+    /// [`UnstableLog::finish_write`] must be called.
     pub(super) fn begin_write(&self, entries: &[Entry]) {
         let Some(first) = entries.first().map(|entry| entry.log_id.index) else {
             return;
@@ -124,19 +109,11 @@ impl UnstableLog {
         state.writing.push_back((first, Instant::now()));
     }
 
-    /// Records the result of the oldest pending write.
-    pub(super) fn finish_write(&self, outcome: Result<(), DiskError>) {
+    /// Records that the oldest pending write is durable.
+    pub(super) fn finish_write(&self) {
         let mut state = self.state.lock();
-        match outcome {
-            Ok(()) => {
-                state.writing.pop_front();
-                state.evict();
-            }
-            Err(cause) => state.failure = state.failure.take().or(Some(cause)),
-        }
-
-        drop(state);
-        self.writes.send_replace(());
+        state.writing.pop_front();
+        state.evict();
     }
 
     /// Drops the cached entries from index `since` onwards.
@@ -173,11 +150,6 @@ impl UnstableLog {
         (wanted.cloned().collect(), first)
     }
 
-    /// Whether all log entries up to `index` are durable.
-    pub(super) fn is_durable(&self, index: u64) -> bool {
-        index < self.state.lock().first_unstable()
-    }
-
     /// Whether the oldest pending write has been waiting for at least `limit`.
     pub(super) fn is_stuck(&self, limit: Duration) -> bool {
         self.state
@@ -185,36 +157,5 @@ impl UnstableLog {
             .writing
             .front()
             .is_some_and(|(_, since)| since.elapsed() >= limit)
-    }
-
-    /// Waits until all log entries up to `index` are durable. Returns the disk's error if their
-    /// write fails.
-    pub(super) async fn wait_durable(&self, index: u64) -> Result<(), DiskError> {
-        let mut writes = self.writes.subscribe();
-        loop {
-            {
-                let state = self.state.lock();
-                if index < state.first_unstable() {
-                    return Ok(());
-                }
-                if let Some(cause) = &state.failure {
-                    return Err(cause.clone());
-                }
-            }
-
-            // `changed` cannot fail, because `self` owns the sender.
-            let _ = writes.changed().await;
-        }
-    }
-
-    /// Waits until a log write fails, and returns the error.
-    pub(super) async fn wait_for_failure(&self) -> DiskError {
-        let mut writes = self.writes.subscribe();
-        loop {
-            if let Some(cause) = self.state.lock().failure.clone() {
-                return cause;
-            }
-            let _ = writes.changed().await;
-        }
     }
 }

@@ -61,7 +61,7 @@ impl UnappliedPins {
     }
 
     fn add_entry(&mut self, key: &[u8], row: &[u8]) -> Result<(), Error> {
-        let Payload::Batch(batch) = schema::entry(key, row)?.payload else {
+        let Payload::Normal(batch) = schema::entry(key, row)?.payload else {
             return Ok(());
         };
 
@@ -77,11 +77,10 @@ impl UnappliedPins {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
     use store::Mem;
 
     use super::*;
-    use crate::protocol::{BatchWriter, EncodedChange, Entry, LogId, Member};
+    use crate::protocol::{BatchWriter, EncodedChange, Entry, Member, log_id};
 
     fn pin(n: u8, name: &str) -> Pin {
         let mut pin = Pin::new(wire::crdt_pb::node_cid(&[n]));
@@ -91,7 +90,7 @@ mod tests {
 
     #[test]
     fn later_entries_add_and_replace_pins_but_remove_none() {
-        let at = |index| LogId::new(CommittedLeaderId::new(1, Member::default()), index);
+        let at = |index| log_id(1, Member::default(), index);
         let changes = [
             EncodedChange::pin(&pin(0, "applied")),
             EncodedChange::pin(&pin(1, "edited")),
@@ -106,7 +105,7 @@ mod tests {
             batch.push(change);
             let entry = Entry {
                 log_id: at(index),
-                payload: Payload::Batch(batch.finish(&[0; 16], 0)),
+                payload: Payload::Normal(batch.finish(&[0; 16], 0)),
             };
             kv::write(&db, |t| schema::put_entry(t, &entry)).unwrap();
         }

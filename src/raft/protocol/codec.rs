@@ -1,15 +1,14 @@
 //! Protobuf encoding of log ids, votes, memberships and log entries. The wire and the disk use the
 //! same encoding.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cluster_types::PeerId;
-use openraft::{CommittedLeaderId, EmptyNode};
 use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 
-use super::{Batch, Entry, LogId, Member, Membership, Payload, Vote};
+use super::{Batch, Entry, LogId, Member, Membership, Payload, Vote, log_id};
 
 /// Encodes a log entry.
 pub fn encode_entry(entry: &Entry) -> Vec<u8> {
@@ -17,7 +16,7 @@ pub fn encode_entry(entry: &Entry) -> Vec<u8> {
     put_log_id(&mut out, 1, Some(&entry.log_id));
     match &entry.payload {
         Payload::Blank => {}
-        Payload::Batch(batch) => put_bytes(&mut out, 2, &batch.0),
+        Payload::Normal(batch) => put_bytes(&mut out, 2, &batch.0),
         Payload::Membership(membership) => put_bytes(&mut out, 3, &encode_membership(membership)),
     }
     out
@@ -31,7 +30,7 @@ pub fn decode_entry(message: &Bytes) -> Result<Entry, Error> {
     while let Some(field) = fields.next()? {
         match field {
             (1, Value::Bytes(bytes)) => log_id = Some(decode_log_id(bytes)?),
-            (2, Value::Bytes(bytes)) => payload = Payload::Batch(Batch(message.slice_ref(bytes))),
+            (2, Value::Bytes(bytes)) => payload = Payload::Normal(Batch(message.slice_ref(bytes))),
             (3, Value::Bytes(bytes)) => payload = Payload::Membership(decode_membership(bytes)?),
             _ => {}
         }
@@ -72,7 +71,7 @@ pub fn encode_log_id(log_id: &LogId) -> Vec<u8> {
 /// Decodes a log id.
 pub fn decode_log_id(message: &[u8]) -> Result<LogId, Error> {
     let (term, member, index) = decode_leader_and_number(message)?;
-    Ok(LogId::new(CommittedLeaderId::new(term, member), index))
+    Ok(log_id(term, member, index))
 }
 
 /// Encodes a membership.
@@ -95,19 +94,17 @@ pub fn encode_membership(membership: &Membership) -> Vec<u8> {
 /// Decodes a membership.
 pub fn decode_membership(message: &[u8]) -> Result<Membership, Error> {
     let mut configs = Vec::new();
-    let mut nodes = BTreeMap::new();
+    let mut nodes = Vec::new();
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
             (1, Value::Bytes(bytes)) => configs.push(decode_voters(bytes)?),
-            (2, Value::Bytes(peer)) => {
-                nodes.insert(decode_member(peer)?, EmptyNode::new());
-            }
+            (2, Value::Bytes(peer)) => nodes.push(decode_member(peer)?),
             _ => {}
         }
     }
 
-    Ok(Membership::new(configs, nodes))
+    Ok(Membership::new_with_defaults(configs, nodes))
 }
 
 fn decode_voters(message: &[u8]) -> Result<BTreeSet<Member>, Error> {

@@ -1,10 +1,10 @@
 //! The messages that Raft members exchange, and the format of log entries. Go peers do not speak
 //! this protocol.
 //!
-//! Log ids, votes and memberships are openraft's types. Each frame holds one request or reply, and
-//! a number that matches the reply to its request. The pins in a [`Batch`] use the RPC encoding,
-//! which keeps all of their options. The state machine stores them in the shorter protobuf form
-//! that the CRDT uses too.
+//! Entries, log ids, votes and memberships are openraft's types. Each frame holds one request or
+//! reply, and a number that matches the reply to its request. The pins in a [`Batch`] use the RPC
+//! encoding, which keeps all of their options. The state machine stores them in the shorter
+//! protobuf form that the CRDT uses too.
 //!
 //! The schemas are in `docs/protocols/raft*.proto`. The codecs do not use `prost`, for three reasons:
 //! - A batch depends on the order of its fields, which `prost` does not keep.
@@ -64,14 +64,35 @@ pub const MAX_FRAME_BYTES: usize = 16 << 20;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member(pub PeerId);
 
+/// A term and a member that leads it, or tries to.
+pub type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, Member>;
 /// Identifies a log entry by its leader's term, its leader and its index.
-pub type LogId = openraft::LogId<Member>;
+pub type LogId = openraft::LogId<LeaderId>;
 /// A term and the candidate or leader that a member supports in that term.
-pub type Vote = openraft::Vote<Member>;
+pub type Vote = openraft::Vote<LeaderId>;
 /// The voter sets and learners of a cluster.
 pub type Membership = openraft::Membership<Member, EmptyNode>;
 /// A membership and the log id of the entry that established it.
-pub type StoredMembership = openraft::StoredMembership<Member, EmptyNode>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+/// An entry of the Raft log.
+pub type Entry = openraft::Entry<LeaderId, Payload>;
+/// The content of an entry: a batch, a membership, or nothing at the start of a term.
+pub type Payload = openraft::EntryPayload<Batch, Membership>;
+
+/// Returns the id of the entry that the leader `node_id` wrote at `index` in `term`.
+pub fn log_id(term: u64, node_id: Member, index: u64) -> LogId {
+    LogId::new(LeaderId { term, node_id }, index)
+}
+
+/// Returns the id of every log's first entry, which is the lowest log id.
+pub fn first_log_id() -> LogId {
+    log_id(0, Member::default(), 0)
+}
+
+/// Returns a vote that is lower than that of any member.
+pub fn lowest_vote() -> Vote {
+    Vote::new(0, Member::default())
+}
 
 impl Default for Member {
     /// Returns the placeholder id that stands for the leader of a log's first entry.
@@ -94,29 +115,15 @@ impl fmt::Display for Member {
     }
 }
 
-/// An entry of the Raft log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
-    /// The term, leader and index of the entry.
-    pub log_id: LogId,
-    /// The content of the entry.
-    pub payload: Payload,
-}
-
-/// The content of an entry.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Payload {
-    /// The no-op entry with which a new leader starts its term.
-    Blank,
-    /// A batch of changes to the pinset.
-    Batch(Batch),
-    /// A new cluster membership.
-    Membership(Membership),
-}
-
 /// An encoded sequence of changes that are committed together as one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch(Bytes);
+
+impl fmt::Display for Batch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a batch of {} bytes", self.len())
+    }
+}
 
 /// One change to the replicated state.
 #[derive(Debug, Clone)]
@@ -289,7 +296,7 @@ impl Batch {
 }
 
 /// A request from one Raft member to another.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum Request {
     /// Raft's AppendEntries request. Without entries it is a heartbeat.
     Append {

@@ -6,8 +6,8 @@ use cluster_types::PeerId;
 use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 
-use super::LogId;
 use super::codec::{decode_log_id, decode_member, put_log_id};
+use super::{LogId, first_log_id};
 
 /// The status protocol. The client sends one frame, [`STARTING`] or empty, and the server responds
 /// with a [`Status`].
@@ -148,7 +148,7 @@ impl Offer {
 }
 
 /// The state of a cluster according to one peer's log.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterView {
     /// The identity of the cluster.
     pub cluster: ClusterIdentity,
@@ -175,6 +175,24 @@ pub struct ClusterView {
     pub invites_requester: bool,
     /// Whether the responder's log began with an import or with the log of a Go peer.
     pub is_imported: bool,
+}
+
+impl Default for ClusterView {
+    fn default() -> Self {
+        Self {
+            cluster: ClusterIdentity::default(),
+            members: Vec::new(),
+            members_at: first_log_id(),
+            last: first_log_id(),
+            n_pins: 0,
+            leader: None,
+            requester_incarnation: None,
+            requester_seen_at: first_log_id(),
+            is_requester_running: false,
+            invites_requester: false,
+            is_imported: false,
+        }
+    }
 }
 
 /// Writes the list of members, which every kind of status has in the same field.
@@ -269,11 +287,10 @@ impl Status {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
     use rand::rngs::StdRng;
     use rand::{RngExt as _, SeedableRng as _};
 
-    use super::super::Member;
+    use super::super::{Member, log_id};
     use super::*;
 
     fn random_peer(rng: &mut StdRng) -> PeerId {
@@ -303,12 +320,8 @@ mod tests {
                 is_founding: rng.random(),
             });
         }
-        let [members_at, last, requester_seen_at] = [(); 3].map(|()| {
-            LogId::new(
-                CommittedLeaderId::new(rng.random(), Member(random_peer(rng))),
-                rng.random(),
-            )
-        });
+        let [members_at, last, requester_seen_at] =
+            [(); 3].map(|()| log_id(rng.random(), Member(random_peer(rng)), rng.random()));
         Status::Member(Box::new(ClusterView {
             cluster: ClusterIdentity {
                 origin: rng.random(),

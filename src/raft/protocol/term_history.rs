@@ -124,17 +124,16 @@ fn decode_sampled_entry(message: &[u8]) -> Result<(LogId, Option<BatchId>), Erro
 #[cfg(test)]
 mod tests {
     use cluster_types::testing::chance::Chance;
-    use openraft::CommittedLeaderId;
 
     use super::*;
-    use crate::protocol::{Member, Request, decode_request, encode_request};
+    use crate::protocol::{Member, Request, decode_request, encode_request, log_id};
 
     /// Returns the history of terms that each have a blank entry and nine batches.
     fn history_of(n_terms: u64) -> TermHistory {
         let mut history = TermHistory::default();
         let mut previous = None;
         for index in 0..n_terms * 10 {
-            let at = LogId::new(CommittedLeaderId::new(index / 10, Member::default()), index);
+            let at = log_id(index / 10, Member::default(), index);
             let batch = (index % 10 > 0).then(|| u128::from(index).to_be_bytes());
             history.on_applied(previous.replace(at), at, batch);
         }

@@ -3,7 +3,6 @@
 
 use cluster_types::PinOptions;
 use cluster_types::go::time::Time;
-use openraft::CommittedLeaderId;
 use wire::crdt_pb::node_cid;
 
 use super::*;
@@ -13,12 +12,12 @@ fn member(n: u8) -> Member {
 }
 
 fn log_id(term: u64, n: u8, index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(term, member(n)), index)
+    super::log_id(term, member(n), index)
 }
 
 fn membership() -> Membership {
     let configs = vec![[member(1), member(2)].into(), [member(2), member(3)].into()];
-    Membership::new(configs, std::collections::BTreeSet::from([member(4)]))
+    Membership::new_with_defaults(configs, [member(4)])
 }
 
 fn pin() -> Pin {
@@ -48,7 +47,7 @@ fn batch() -> Batch {
 fn entries() -> Vec<Entry> {
     vec![
         Entry {
-            log_id: LogId::default(),
+            log_id: first_log_id(),
             payload: Payload::Membership(membership()),
         },
         Entry {
@@ -57,7 +56,7 @@ fn entries() -> Vec<Entry> {
         },
         Entry {
             log_id: log_id(300, 2, u64::MAX),
-            payload: Payload::Batch(batch()),
+            payload: Payload::Normal(batch()),
         },
     ]
 }
@@ -176,8 +175,8 @@ fn snapshot_header_round_trips() {
 fn messages_keep_the_bytes_of_0_4_0() {
     let mut history = TermHistory::default();
     history.on_applied(Some(log_id(1, 1, 8)), log_id(2, 2, 9), Some([7; 16]));
-    let lowest_vote = Request::Vote {
-        vote: Vote::default(),
+    let vote_request = Request::Vote {
+        vote: lowest_vote(),
         last: None,
     };
 
@@ -185,7 +184,7 @@ fn messages_keep_the_bytes_of_0_4_0() {
         encode_snapshot_header(&snapshot_header()),
         history.encode(),
         Status::Member(Box::default()).encode(),
-        encode_request(0, &lowest_vote),
+        encode_request(0, &vote_request),
     ];
     messages.extend(requests().iter().map(|request| encode_request(1, request)));
     messages.extend(replies().iter().map(|reply| encode_reply(1, reply)));

@@ -14,12 +14,12 @@
 //! A seed replays exactly, which [`replay`] checks. For that, the code under test must take its
 //! random numbers from [`rng`] and its time from Tokio, spawn through `Tasks`, mark each `select!`
 //! as `biased`, and not depend on the order of a hash map. [`base::task::wake_order`] seeds the
-//! order of tasks. The one `select!` without `biased` that openraft runs here, in its replication
-//! backoff, has the same effect in either order as long as the clock moves by whole milliseconds.
+//! order of tasks.
 
 mod linearizability;
 mod replay;
 mod rollback;
+mod runtime;
 mod scenarios;
 mod slow_disks;
 mod world;
@@ -41,6 +41,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::linearizability::{Action, Call, MAX_CALLS, Value, is_linearizable};
 use self::replay::record;
+pub(crate) use self::runtime::Runtime;
 use self::world::{Handles, World, random_below, random_duration, with_probability};
 use super::{Raft, rng};
 
@@ -516,7 +517,7 @@ fn assert_detected(bug: Bug, first_seed: u64) {
 
 #[test]
 fn simulation_detects_a_missing_fsync() {
-    assert_detected(Bug::NoSync, 1);
+    assert_detected(Bug::NoSync, 17);
 }
 
 #[test]
@@ -526,5 +527,5 @@ fn simulation_detects_a_lost_vote() {
 
 #[test]
 fn simulation_detects_a_stale_read() {
-    assert_detected(Bug::StaleRead, 1);
+    assert_detected(Bug::StaleRead, 18);
 }

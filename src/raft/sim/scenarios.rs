@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::super::{Raft, rng};
 use super::world::World;
 use super::{CONVERGENCE_TIMEOUT, value_of};
+use crate::error::stop_reason;
 use crate::protocol::Member;
 
 pub(super) fn member(world: &World, n: usize) -> Arc<Raft> {
@@ -78,7 +79,7 @@ async fn wiped_member_does_not_follow_a_leader_that_missed_its_removal() {
         .local
         .engine()
         .trigger()
-        .elect()
+        .elect(false)
         .await
         .unwrap();
     wait_until(async || world.leader() == Some(0)).await;
@@ -199,6 +200,77 @@ async fn member_does_not_follow_a_leader_that_a_restored_member_has_elected() {
         let noticed = timeout(CONVERGENCE_TIMEOUT, diverged.local.divergence.wait()).await;
         assert!(noticed.is_ok(), "the divergence went unnoticed");
         assert_eq!(value_of(&diverged, &cid(2)), Some(2));
+        world.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarted_leader_needs_a_pre_vote_and_a_new_term() {
+    let (mut world, [leader, other, third]) = running_cluster(1).await;
+    let term = member(&world, leader).local.metrics().current_term;
+    for n in [leader, other, third] {
+        world.crash(n).await;
+    }
+
+    world.launch(leader, false).await;
+    sleep(Duration::from_secs(5)).await;
+    let restarted = member(&world, leader);
+    assert_eq!(world.leader(), None);
+    assert_eq!(restarted.local.metrics().current_term, term);
+
+    // The other member has just started, so the former leader's timer expires first.
+    world.launch(other, false).await;
+    wait_until(async || world.leader() == Some(leader)).await;
+    assert!(restarted.local.metrics().current_term > term);
+    world.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_can_remove_itself() {
+    let (world, [leader, other, _]) = running_cluster(1).await;
+    let removed = world.nodes[leader].peer;
+
+    member(&world, leader).rm_peer(removed).await.unwrap();
+
+    let other = member(&world, other);
+    other.log_pin(pin(1, "2")).await.unwrap();
+    assert!(!other.members().contains(&removed));
+    world.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_members_recover_from_an_interrupted_removal_of_the_leader() {
+    let (mut world, [leader, other, third]) = running_cluster(1).await;
+    let raft = member(&world, leader);
+    raft.rm_peer(world.nodes[third].peer).await.unwrap();
+    world.wipe(third).await;
+
+    world.crash(other).await;
+    raft.rm_peer(world.nodes[leader].peer).await.unwrap_err();
+    world.crash(leader).await;
+
+    world.launch(leader, false).await;
+    world.launch(other, false).await;
+    wait_until(async || member(&world, other).members().len() == 1).await;
+    wait_until(async || member(&world, other).log_pin(pin(1, "2")).await.is_ok()).await;
+    world.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_stops_after_a_failed_write_and_returns_with_its_disk() {
+    for role in [0, 1] {
+        let (world, members) = running_cluster(1).await;
+        let failing = member(&world, members[role]);
+        let writer = member(&world, members[2]);
+
+        world.fail_writes(members[role], true);
+        wait_until(async || writer.log_pin(pin(1, "2")).await.is_ok()).await;
+        sleep(Duration::from_secs(1)).await;
+        let cause = failing.local.metrics().running_state.unwrap_err();
+        assert_eq!(stop_reason(&cause), "database: the disk is full");
+
+        world.fail_writes(members[role], false);
+        wait_until(async || value_of(&failing, &cid(1)) == Some(2)).await;
         world.stop().await;
     }
 }

@@ -36,8 +36,13 @@ async fn cluster_with(timers: Timers, seed: u64) -> (World, [usize; 3]) {
         world.launch(n, false).await;
     }
 
-    wait_until(async || member(&world, 0).log_pin(pin(0, "1")).await.is_ok()).await;
-    sleep(Duration::from_secs(2)).await;
+    // A rival candidate with a slow sync can still depose the first leader.
+    wait_until(async || {
+        let written = member(&world, 0).log_pin(pin(0, "1")).await;
+        sleep(Duration::from_secs(2)).await;
+        written.is_ok() && world.leader().is_some()
+    })
+    .await;
     let leader = world.leader().unwrap();
     (world, [0, 1, 2].map(|n| (leader + n) % 3))
 }

@@ -11,7 +11,6 @@ use base::task::Tasks;
 use base::task::wake_order::SeededWakeOrder;
 use cluster_config as config;
 use cluster_types::PeerId;
-use openraft::LeaderId;
 use state::Pinset;
 use state::index::Indexer;
 use store::{Kv, KvRead, Mem, Reads};
@@ -27,7 +26,7 @@ use super::super::{Raft, RunArgs, rng};
 use super::Bug;
 use super::replay::record;
 use crate::error::LinkError;
-use crate::protocol::{ClusterIdentity, LogId, Member, Reply, Request, SnapshotHeader};
+use crate::protocol::{ClusterIdentity, LeaderId, LogId, Reply, Request, SnapshotHeader};
 
 const NETWORK_TIMEOUT_MILLIS: u16 = 3000;
 
@@ -48,7 +47,7 @@ pub(super) fn random_duration(limit: Duration) -> Duration {
 }
 
 /// A follower's peer id, and the leader and term that it follows.
-type Following = (PeerId, LeaderId<Member>);
+type Following = (PeerId, LeaderId);
 
 /// The simulated network, which all nodes share.
 pub(super) struct Net {
@@ -281,6 +280,7 @@ struct CrashableKv {
     kv: Mem,
     /// A copy of all rows from before the unsynced writes, which a crash restores.
     undo: Mutex<Option<Vec<Row>>>,
+    is_full: AtomicBool,
 }
 
 type Row = (store::Table, Vec<u8>, Option<Vec<u8>>);
@@ -338,6 +338,9 @@ impl Kv for CrashableKv {
         &self,
         job: &mut dyn FnMut(&mut dyn store::KvWrite) -> store::Outcome,
     ) -> Result<(), store::Error> {
+        if self.is_full.load(Ordering::Relaxed) {
+            return Err(store::Error::Database("the disk is full".into()));
+        }
         self.kv.with_transaction(job)
     }
 }
@@ -527,6 +530,11 @@ impl World {
     /// Takes a backup of node `n`'s disk, which the node's next crash restores.
     pub(super) fn back_up(&self, n: usize) {
         self.nodes[n].kv.begin_unsynced();
+    }
+
+    /// Makes all writes to node `n`'s disk fail, or succeed again.
+    pub(super) fn fail_writes(&self, n: usize, is_full: bool) {
+        self.nodes[n].kv.is_full.store(is_full, Ordering::Relaxed);
     }
 
     /// Stops all nodes.

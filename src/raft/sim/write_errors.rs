@@ -95,18 +95,21 @@ async fn writes_without_quorum_fail_in_time_and_report_whether_they_may_apply() 
 
 #[tokio::test(start_paused = true)]
 async fn in_doubt_write_is_visible_after_waiting_for_pending_writes() {
-    let (world, [leader, follower, _]) = running_cluster(1).await;
+    let (world, [leader, follower, third]) = running_cluster(1).await;
     let raft = member(&world, follower);
-    // The leader receives the write, but the follower is partitioned before the response arrives.
-    world.nodes[leader]
-        .is_disk_stuck
-        .store(true, Ordering::Relaxed);
+    let set_disks_stuck = |is_stuck| {
+        for n in [leader, third] {
+            world.nodes[n]
+                .is_disk_stuck
+                .store(is_stuck, Ordering::Relaxed);
+        }
+    };
+    // The leader receives the write, but the follower is partitioned before it is committed.
+    set_disks_stuck(true);
     let unstick = async {
         sleep(Duration::from_millis(30)).await;
         isolate(&world, follower);
-        world.nodes[leader]
-            .is_disk_stuck
-            .store(false, Ordering::Relaxed);
+        set_disks_stuck(false);
     };
     let (error, ()) = tokio::join!(expect_no_leader(raft.log_pin(pin(1, "2"))), unstick);
     assert!(error.may_take_effect(), "{error}");

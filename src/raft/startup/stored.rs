@@ -12,7 +12,7 @@ use super::super::schema;
 use super::decision::{OwnLog, State};
 use super::member_file::MemberRecord;
 use super::succession::GoLog;
-use crate::protocol::{ClusterView, LogId, Offer, Payload, StoredMembership};
+use crate::protocol::{ClusterView, LogId, Offer, Payload, StoredMembership, first_log_id};
 
 /// A summary of a database that has a log.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ impl Summary {
             && let Some(row) = tables.get(Table::RaftLog, &schema::key(0))?
             && let Payload::Membership(first) = schema::entry(&schema::key(0), row)?.payload
         {
-            committed = StoredMembership::new(Some(LogId::default()), first);
+            committed = StoredMembership::new(Some(first_log_id()), first);
         }
 
         let n_pins = tables.len(Table::Values)?;
@@ -50,7 +50,7 @@ impl Summary {
         let mut incarnations = BTreeMap::new();
         for member in &members {
             if let Some(incarnation) = schema::incarnation_of(tables, &member.to_bytes())? {
-                let seen_at = schema::seen_at(tables, &incarnation)?.unwrap_or_default();
+                let seen_at = schema::seen_at(tables, &incarnation)?.unwrap_or_else(first_log_id);
                 incarnations.insert(*member, (incarnation, seen_at));
             }
         }
@@ -85,7 +85,7 @@ impl Summary {
         let is_alone = self.view.members.len() == 1 && self.view.members_at.index == 0;
         ClusterView {
             requester_incarnation,
-            requester_seen_at: seen_at.unwrap_or_default(),
+            requester_seen_at: seen_at.unwrap_or_else(first_log_id),
             invites_requester: self.view.is_imported && is_alone && bootstrap.contains(requester),
             ..self.view.clone()
         }
@@ -229,11 +229,11 @@ fn scan_log(tables: &dyn KvRead) -> Result<(Option<StoredMembership>, bool), sto
         let at = Some(entry.log_id);
         match entry.payload {
             Payload::Membership(members) => latest = Some(StoredMembership::new(at, members)),
-            Payload::Batch(batch) if at > applied => {
+            Payload::Normal(batch) if at > applied => {
                 let is_empty = batch.read().is_ok_and(|(_, _, changes)| changes.is_empty());
                 has_unapplied_writes |= !is_empty;
             }
-            Payload::Batch(_) | Payload::Blank => {}
+            Payload::Normal(_) | Payload::Blank => {}
         }
         ControlFlow::Continue(())
     })?;
@@ -244,6 +244,6 @@ fn scan_log(tables: &dyn KvRead) -> Result<(Option<StoredMembership>, bool), sto
 fn unpack(membership: &StoredMembership) -> (Vec<PeerId>, LogId) {
     (
         membership.nodes().map(|(member, _)| member.0).collect(),
-        membership.log_id().unwrap_or_default(),
+        membership.log_id().unwrap_or_else(first_log_id),
     )
 }

@@ -1,10 +1,8 @@
 //! Table-driven tests of the start-up decision. The deciding peer is B; peer A has a lower id and
 //! peer C a higher one.
 
-use openraft::CommittedLeaderId;
-
 use super::*;
-use crate::protocol::Member;
+use crate::protocol::{Member, log_id};
 
 const A: u8 = 1;
 const B: u8 = 2;
@@ -39,10 +37,7 @@ fn peers(numbers: &[u8]) -> Vec<PeerId> {
 }
 
 fn entry(index: u64) -> LogId {
-    LogId::new(
-        CommittedLeaderId::new(index.min(1), Member::default()),
-        index,
-    )
+    log_id(index.min(1), Member::default(), index)
 }
 
 /// Returns the view of a cluster that has pins and whose membership was set at log index `at`.
