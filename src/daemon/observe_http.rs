@@ -10,7 +10,7 @@ use http::header::CONTENT_LENGTH;
 
 /// Wraps `handler` so that each request is counted and gets a span, which is the parent of its
 /// outgoing calls.
-pub fn layer(handler: Handler) -> Handler {
+pub(super) fn layer(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         traced::request_started(request.method().as_str());
         let header = |name: &str| request.headers().get(name)?.to_str().ok();

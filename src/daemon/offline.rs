@@ -76,11 +76,6 @@ impl Offline {
         })
     }
 
-    /// Closes the database, and returns the configuration that it was opened with.
-    pub(crate) fn close(self) -> config::Config {
-        self.config
-    }
-
     /// Returns a handle for reading the pinset.
     pub fn pinset(&self) -> Pinset {
         self.pinset.clone()
