@@ -63,20 +63,32 @@ impl Page {
     /// Adds the process-wide metrics of [`metrics`] and [`traced`].
     pub fn add_process_wide(&mut self) {
         self.families.extend(metrics::collect());
-        self.families.extend(traced::collect());
+        let traced = traced::collect().into_iter();
+        self.families.extend(traced.filter(has_samples));
     }
 
-    /// Returns the families that have samples, in the Prometheus text format 0.0.4.
+    /// Returns the page in the Prometheus text format 0.0.4.
     #[expect(
         clippy::expect_used,
         reason = "the encoder refuses only empty names and families"
     )]
-    pub fn into_text(mut self) -> String {
-        self.families
-            .retain(|family| !family.get_metric().is_empty());
-        let text = TextEncoder::new().encode_to_string(&self.families);
-        text.expect("each family has a name and a sample")
+    pub fn into_text(self) -> String {
+        let (filled, empty): (Vec<_>, Vec<_>) = self.families.into_iter().partition(has_samples);
+        let text = TextEncoder::new().encode_to_string(&filled);
+        let mut text = text.expect("each family has a name and a sample");
+
+        // A metric whose value is not known yet is still named, so that operators can find it.
+        for family in empty {
+            let name = family.name();
+            let kind = format!("{:?}", family.get_field_type()).to_lowercase();
+            text += &format!("# HELP {name} {}\n# TYPE {name} {kind}\n", family.help());
+        }
+        text
     }
+}
+
+fn has_samples(family: &MetricFamily) -> bool {
+    !family.get_metric().is_empty()
 }
 
 fn label((name, value): &(&str, &str)) -> LabelPair {
@@ -104,6 +116,7 @@ mod tests {
 
         assert!(!text.contains("_total "), "{text}");
         for expected in [
+            "\n# TYPE without_samples gauge\n",
             "\nipfscluster_pins_pin_add 0\n",
             "_by_method{http_method=\"other\"} 1\n",
             "_by_status_code{http_status=\"other\"} 1\n",
