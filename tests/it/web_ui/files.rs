@@ -235,10 +235,10 @@ async fn link_to_an_entry_does_not_reveal_its_directory() {
     let fragment = format!("#/files/{file_cid}{query}");
     assert!(link.ends_with(&format!("/ui/{fragment}")), "{link}");
 
-    // Earlier releases have made such links with another beginning.
+    // The link also works for content that is not pinned.
     ctl(&demo, &["pin", "rm", &file_cid]);
     browser.go("#/trash");
-    browser.go(&fragment.replace("files", "browse"));
+    browser.go(&fragment);
     browser.wait("document.querySelector('pre').textContent === 'sand'");
     assert_eq!(
         browser.eval("document.getElementById('viewer-title').innerText"),
