@@ -135,8 +135,12 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
         }
     }
 
-    if let Some(line) = invalid_line {
-        check_names(&text, line, &labels, listing)?;
+    if let Some(line) = invalid_line
+        && let Err(cause) = check_names(&text, line, &labels, listing)
+    {
+        // What is listed gets imported, and a second import would not correct a damaged name.
+        *listing = Listing::default();
+        return Err(cause);
     }
 
     name_fields(&labels, listing, note);

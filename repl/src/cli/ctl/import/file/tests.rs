@@ -161,6 +161,14 @@ fn latin1_name_fails_the_file_with_its_line() {
 }
 
 #[test]
+fn latin1_name_leaves_nothing_to_import() {
+    let mut listing = Listing::default();
+    parse(latin1("@1 a\n@2 Büro"), &mut listing, &mut |_| {}).unwrap_err();
+
+    assert!(listing.entries().is_empty());
+}
+
+#[test]
 fn saved_pins_must_be_utf8() {
     let export = latin1("\n{\"cid\": \"@1\", \"type\": \"pin\", \"metadata\": {\"a\": \"Büro\"}}");
 
