@@ -167,7 +167,7 @@ impl Credentials {
     /// Verifies a JWT at the Unix time `now` (in seconds) and returns its issuer.
     fn verify(&self, token: &[u8], now: f64) -> Result<String, JwtError> {
         // The issuer selects the key. The crate refuses an empty one, with which anybody can sign.
-        let unverified: Claims = insecure_decode_claims(token)?;
+        let unverified = Claims::parse(insecure_decode_claims(token)?)?;
         let password = self.passwords.get(&unverified.iss);
         let password = password.ok_or(ErrorKind::InvalidIssuer)?;
         let key = DecodingKey::from_secret(password.as_bytes())?;
@@ -180,7 +180,7 @@ impl Credentials {
             validate_exp: false,
             ..Validation::default()
         };
-        let claims: Claims = jsonwebtoken::decode(token, &key, &validation)?.claims;
+        let claims = Claims::parse(jsonwebtoken::decode(token, &key, &validation)?.claims)?;
 
         let is_future = |time: f64| now < time.floor();
         if !claims.exp.is_none_or(is_future) {
@@ -201,6 +201,15 @@ struct Claims {
     exp: Option<f64>,
     nbf: Option<f64>,
     iat: Option<f64>,
+}
+
+impl Claims {
+    /// Ignores the case of names, as Go does. Otherwise a token with `Exp` would never expire.
+    fn parse(claims: BTreeMap<String, serde_json::Value>) -> serde_json::Result<Self> {
+        let claims = claims.into_iter();
+        let claims = claims.map(|(name, value)| (name.to_ascii_lowercase(), value));
+        serde_json::from_value(claims.collect())
+    }
 }
 
 /// Returns a [`Reject`] whose responses have a body built by `document`, a challenge and the

@@ -187,6 +187,7 @@ fn times_of_tokens_are_checked_to_the_second() {
         r#""exp":1000000001.9"#,
         r#""exp":1e17"#,
         r#""exp":null"#,
+        r#""EXP":1000000001"#,
         r#""nbf":1000000000,"iat":1000000000"#,
         r#""nbf":1000000000.9"#,
         r#""iat":-5"#,
@@ -201,6 +202,7 @@ fn times_of_tokens_are_checked_to_the_second() {
         r#""exp":1000000000"#,
         r#""exp":1000000000.9"#,
         r#""exp":0"#,
+        r#""Exp":0"#,
         r#""exp":-1"#,
         r#""exp":1e999"#,
         r#""exp":"soon""#,
@@ -224,7 +226,6 @@ fn times_of_tokens_are_checked_to_the_second() {
         "not json",
         "",
         r#"{"iss":"user""#,
-        r#"{"ISS":"user"}"#,
         "\u{feff}{}",
     ] {
         assert!(verified(claims).is_err(), "{claims}");
