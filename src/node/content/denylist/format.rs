@@ -175,6 +175,8 @@ fn check_header(header: &[u8], end: usize) -> Result<(), LineError> {
 
 /// Adds the rule of a line, if it has one. As in Kubo, the words after the rule have no effect.
 fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> Result<(), String> {
+    // Lists that were joined have byte-order marks in the middle.
+    let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
     let mut words = line
         .split(u8::is_ascii_whitespace)
         .filter(|word| !word.is_empty());

@@ -217,6 +217,12 @@ fn line_that_names_a_cid_applies_or_is_reported() {
 }
 
 #[test]
+fn joined_lists_with_byte_order_marks_apply() {
+    let rules = load("\u{feff}/ipns/a.example\n\u{feff}/ipns/b.example\n").unwrap();
+    assert!(is_denied(&rules, "/ipns/a.example") && is_denied(&rules, "/ipns/b.example"));
+}
+
+#[test]
 fn lists_in_utf16_or_with_carriage_returns_apply() {
     let list = "# reported\r\n/ipns/a.example\r\n/ipns/b.example\r\n";
     let utf16: Vec<u8> = format!("\u{feff}{list}")
