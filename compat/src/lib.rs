@@ -76,8 +76,6 @@ mod server;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod text;
-#[cfg(feature = "servers")]
-mod ui;
 
 #[doc(inline)]
 pub use cluster_types::backup;

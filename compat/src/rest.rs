@@ -13,7 +13,6 @@ pub use cluster_rest::OtherServers;
 pub use cluster_rest::links;
 
 use crate::server::server_methods;
-use crate::ui;
 
 /// The REST API server.
 #[derive(Clone)]

@@ -12,7 +12,7 @@
 
 #[path = "../../src/node/content/denylist/format.rs"]
 mod denylist;
-#[path = "../../repl/src/cli/ctl/import/scan.rs"]
+#[path = "../../src/ctl/import/scan.rs"]
 mod scan;
 #[path = "../../src/node/gateway/sniff/mod.rs"]
 mod sniff;

@@ -7,7 +7,7 @@ use cluster_types::go::size;
 use cluster_types::text::counted;
 use cluster_types::{Headline, HealthState, HealthSummary, Id, Summary};
 
-use crate::escape::clean;
+use ctl::escape::clean;
 
 /// Maximum number of problems that the banner lists.
 const MAX_PROBLEMS: usize = 3;

@@ -9,7 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::banner;
-use crate::escape::clean;
+use ctl::escape::clean;
 use crate::session::Session;
 use crate::shell::editor::{CompletionState, Input, Line};
 use crate::shell::parse;

@@ -11,10 +11,10 @@ use cluster_types::go::time::Time;
 use futures::FutureExt as _;
 use tokio::runtime::{Handle, Runtime};
 
-use crate::cli::ctl::{blame_host_variable, connect, host_list};
-use crate::cli::exit::{self, Failure};
-use crate::cli::table::Values;
-use crate::cli::{complete, empty, man, offers};
+use ctl::{blame_host_variable, connect, host_list};
+use args::exit::{self, Failure};
+use args::table::Values;
+use args::{complete, empty, man, offers};
 use crate::interactive;
 use crate::session::{Session, SessionArgs};
 use crate::shell::commands::connect::is_same_host;
@@ -216,7 +216,7 @@ fn mode(flags: &Values, args: &[OsString]) -> Result<Way, String> {
 
 /// Creates an API client for an address, using the default values of ctl's flags.
 pub async fn client_of(address: Address, dialer: DialerOf) -> Result<RestClient, String> {
-    connector(&Values::defaults(&crate::cli::ctl::app().flags), dialer)(address).await
+    connector(&Values::defaults(&ctl::app().flags), dialer)(address).await
 }
 
 /// Creates an API client from the global flags. Errors are messages for the user.

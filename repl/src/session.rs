@@ -18,12 +18,12 @@ use cluster_types::go::time::Time;
 use cluster_types::text::one_line;
 use tokio::task::JoinSet;
 
-use crate::cli::complete;
-use crate::cli::ctl::folders::remove::Targets;
-use crate::cli::ctl::folders::search;
-use crate::cli::ctl::until_interrupted;
-use crate::cli::table::{App, Run};
-use crate::render::view::{View, excerpt};
+use args::complete;
+use ctl::folders::remove::Targets;
+use ctl::folders::search;
+use ctl::until_interrupted;
+use args::table::{App, Run};
+use ctl::render::view::{View, excerpt};
 use crate::shell::catalog::{self, Action};
 use crate::shell::commands::errors::ErrorGroup;
 use crate::shell::commands::watch::{Watch, WatchArgs};

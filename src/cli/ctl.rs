@@ -4,7 +4,7 @@
 //! arguments ─ app (table) ─ connect ─ run_command ─ RestClient ─ Output ─ exit code
 //! ```
 //!
-//! The command table, the commands and their output are in `cluster_repl::cli::ctl`, because the
+//! The command table, the commands and their output are in `::ctl`, because the
 //! shell runs them too. This module sets up the process: arguments, logging, runtime and exit code.
 
 mod libp2p;
@@ -14,9 +14,9 @@ use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use base::observe::log;
-use cluster_repl::cli::arity;
-use cluster_repl::cli::ctl::output::{Failure, Output, advice};
-use cluster_repl::cli::ctl::{
+use args::arity;
+use ::ctl::output::{Failure, Output, advice};
+use ::ctl::{
     app, blame_host_variable, connect, is_from_go, run_archive, run_command,
 };
 

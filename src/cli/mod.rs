@@ -14,15 +14,15 @@
 //!   same tables.
 //!
 //! The tables and the commands of `ipfs-cluster-ctl` are shared with the shell, and are defined in
-//! `cluster_repl::cli`.
+//! `args`.
 //!
 //! This module contains no cluster logic.
 
 use std::path::Path;
 use std::process::ExitCode;
 
-use cluster_repl::cli::{complete, help, man, offers};
-pub use cluster_repl::cli::{exit, table};
+use args::{complete, help, man, offers};
+pub use args::{exit, table};
 
 pub mod ctl;
 pub mod follow;

@@ -86,7 +86,7 @@ fn help_page(app: &App, args: Vec<OsString>) -> String {
 
 #[test]
 fn ctl_and_service_document_every_command_and_flag() {
-    for app in [cluster_repl::cli::ctl::app(), service::app(Path::new("/x"))] {
+    for app in [::ctl::app(), service::app(Path::new("/x"))] {
         let documents = Documents {
             help: &|path| help_page(&app, help_args(path)),
             manual: super::man::page(&app),
@@ -117,7 +117,7 @@ fn follower_documents_every_command_and_flag() {
 #[test]
 fn help_on_a_group_lists_its_commands() {
     let page = help_page(
-        &cluster_repl::cli::ctl::app(),
+        &::ctl::app(),
         vec!["help".into(), "peers".into()],
     );
     assert!(page.contains("\n   drain "), "{page}");

@@ -14,10 +14,10 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::cli::ctl::lookup::labels;
-use crate::cli::ctl::lookup::peer_names::{expired_names, member_names, ping_names};
-use crate::escape::clean;
-use crate::render::view::Names;
+use ctl::lookup::labels;
+use ctl::lookup::peer_names::{expired_names, member_names, ping_names};
+use ctl::escape::clean;
+use ctl::render::view::Names;
 
 /// Maximum number of pins cached for completion. Each takes about 150 bytes.
 pub(crate) const MAX_PINS: usize = 10_000;

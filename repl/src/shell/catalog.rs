@@ -3,13 +3,13 @@
 
 use std::ffi::OsString;
 
-use crate::cli::arity::Surplus;
-use crate::cli::ctl::folders::{remove, search};
-use crate::cli::declare::command;
-use crate::cli::habits::hints;
-use crate::cli::table::{App, Argument, Command, Flag, Run, Stop, Values, nearest, parse_flags};
-use crate::cli::{ctl, empty};
-use crate::render::view::excerpt;
+use args::arity::Surplus;
+use ctl::folders::{remove, search};
+use args::declare::command;
+use args::habits::hints;
+use args::table::{App, Argument, Command, Flag, Run, Stop, Values, nearest, parse_flags};
+use args::{ctl, empty};
+use ctl::render::view::excerpt;
 use crate::shell::parse::Word;
 
 /// The name of the shell's executable.
@@ -677,8 +677,8 @@ mod tests {
             path.iter().chain(&["--help"]).map(OsString::from).collect(),
             &|_| None,
         ) {
-            crate::cli::table::Parsed::Done(done) => done.stdout,
-            crate::cli::table::Parsed::Run(run) => panic!("{run:?}"),
+            args::table::Parsed::Done(done) => done.stdout,
+            args::table::Parsed::Run(run) => panic!("{run:?}"),
         };
         assert!(page(&[]).contains("COMMANDS:\n\n Store and get back:\n   add  "));
         for (path, _) in leaves(&ctl) {

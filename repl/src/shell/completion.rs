@@ -5,9 +5,9 @@ use std::path::Path;
 use cluster_types::TrackerStatus;
 use cluster_types::text::is_control;
 
-use crate::cli::table::{App, Argument, Command, Flag, Kind};
-use crate::escape::quote;
-use crate::render::view::truncate_middle;
+use args::table::{App, Argument, Command, Flag, Kind};
+use ctl::escape::quote;
+use ctl::render::view::truncate_middle;
 use crate::shell::cache::CacheSnapshot;
 use crate::shell::catalog;
 use crate::shell::filter::FIELDS;

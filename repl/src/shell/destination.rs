@@ -10,7 +10,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 
 use cluster_types::go::time::Time;
 
-use crate::render::view::excerpt;
+use ctl::render::view::excerpt;
 use crate::shell::pager::Pager;
 use crate::shell::parse::Redirect;
 use crate::shell::screen::{Program, Screen};

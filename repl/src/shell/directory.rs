@@ -4,11 +4,11 @@ use std::ffi::OsStr;
 
 use cluster_types::{FileKind, parse_cid};
 
-use crate::cli::ctl::folders::search;
-use crate::cli::ctl::lookup::names;
-use crate::cli::ctl::output::{Failure, Output};
-use crate::cli::table::{Argument, Run};
-use crate::render::view::excerpt;
+use ctl::folders::search;
+use ctl::lookup::names;
+use ctl::output::{Failure, Output};
+use args::table::{Argument, Run};
+use ctl::render::view::excerpt;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::host::Host;
 use crate::shell::pipe::Pipe;

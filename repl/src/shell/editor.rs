@@ -15,7 +15,7 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Editor, Helper};
 use tokio::runtime::Handle;
 
-use crate::render::colour::Tone;
+use ctl::render::colour::Tone;
 use crate::shell::cache::Cache;
 use crate::shell::completion::{self, Context};
 use crate::shell::directory::Directory;
@@ -39,7 +39,7 @@ pub(crate) struct CompletionState {
 
 /// The rustyline helper that provides completion, hints and multi-line input.
 struct ShellHelper {
-    app: crate::cli::table::App,
+    app: args::table::App,
     /// The data for tab completion, shared with [`Line`]. The lock is held only to copy or replace
     /// the value.
     completion_state: Arc<Mutex<CompletionState>>,

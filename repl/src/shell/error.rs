@@ -2,10 +2,10 @@
 
 use cluster_client::{self as client, TransportFailure};
 
-use crate::answer::essence;
-use crate::cli::ctl::lookup::names::NameError;
-use crate::cli::ctl::lookup::peer_names::Unresolved;
-use crate::cli::ctl::output::Failure;
+use ctl::answer::essence;
+use ctl::lookup::names::NameError;
+use ctl::lookup::peer_names::Unresolved;
+use ctl::output::Failure;
 
 /// The exit codes with which ctl reports the result of a check.
 const FINDING_CODES: std::ops::RangeInclusive<u8> = 4..=9;

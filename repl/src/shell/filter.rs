@@ -24,8 +24,8 @@ use regex::Regex;
 
 pub(crate) use self::certainty::Responses;
 use self::certainty::Truth;
-use crate::cli::ctl::lookup::labels::every_name;
-use crate::render::view::{Names, excerpt};
+use ctl::lookup::labels::every_name;
+use ctl::render::view::{Names, excerpt};
 use crate::shell::parse::Word;
 use crate::shell::pipe::expression;
 

@@ -4,9 +4,9 @@ use cluster_client::RestClient;
 use cluster_types::text::counted;
 use cluster_types::{parse_cid, parse_peer_id};
 
-use crate::cli::ctl::lookup::labels;
-use crate::cli::table::{App, Run};
-use crate::render::view::{Names, excerpt};
+use ctl::lookup::labels;
+use args::table::{App, Run};
+use ctl::render::view::{Names, excerpt};
 use crate::shell::catalog::{self, Action};
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::parse::Word;
@@ -209,7 +209,7 @@ impl Confirmer<'_> {
             .iter()
             .filter_map(|arg| parse_cid(&arg.to_string_lossy()).ok())
         {
-            if let Some(question) = crate::cli::ctl::tokens_question(client, &run.flags, cid).await
+            if let Some(question) = ctl::tokens_question(client, &run.flags, cid).await
             {
                 self.confirm(&excerpt(&question, 400))?;
             }

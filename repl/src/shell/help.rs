@@ -1,9 +1,9 @@
 //! The shell's help pages, generated from its command table.
 
-use crate::cli::help;
-use crate::cli::table::{App, Command};
-use crate::render::table::wrap;
-use crate::render::view::{excerpt, width};
+use args::help;
+use args::table::{App, Command};
+use ctl::render::table::wrap;
+use ctl::render::view::{excerpt, width};
 use crate::shell::catalog;
 use crate::shell::error::CommandError;
 use crate::shell::pipe::STAGES;
@@ -77,7 +77,7 @@ fn unwrapped_page(app: &App, path: &[String], joins_lines: bool) -> Result<Strin
                 return Ok(format!("| {name} {usage}\n{about}\n"));
             }
             let near =
-                crate::cli::table::nearest(name, commands.iter().map(|command| command.name));
+                args::table::nearest(name, commands.iter().map(|command| command.name));
             let near = near
                 .map(|near| format!("; did you mean {near}?"))
                 .unwrap_or_default();

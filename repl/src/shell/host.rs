@@ -9,7 +9,7 @@ use super::cache::Cache;
 use super::directory::Directory;
 use super::error::{CommandError, CommandResult};
 use super::pipe::Pipe;
-use crate::cli::ctl::omissions;
+use ctl::omissions;
 
 /// A function that creates an API client for an address.
 pub type Connector =

@@ -9,11 +9,11 @@ use cluster_types::text::is_control;
 use cluster_types::{FileKind, FilePin, PinQuery};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 
-use crate::answer::{Answer, Sink, Wants};
-use crate::cli::ctl::lookup::{labels, names};
-use crate::cli::ctl::output::Output;
-use crate::cli::table::Argument;
-use crate::escape::quote;
+use ctl::answer::{Answer, Sink, Wants};
+use ctl::lookup::{labels, names};
+use ctl::output::Output;
+use args::table::Argument;
+use ctl::escape::quote;
 use crate::shell::completion::MAX_SHOWN;
 use crate::shell::directory::Directory;
 use crate::shell::parse::unquote;

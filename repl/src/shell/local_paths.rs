@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-use crate::cli::table::{Argument, Run};
-use crate::render::view::excerpt;
+use args::table::{Argument, Run};
+use ctl::render::view::excerpt;
 use crate::shell::error::CommandError;
 use crate::shell::parse::Word;
 

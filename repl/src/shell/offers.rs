@@ -1,5 +1,5 @@
 //! Dynamic completion of flag values, pins and peers. The scripts from
-//! [`complete`](crate::cli::complete) run the program to get these candidates when the user presses
+//! [`complete`](args::complete) run the program to get these candidates when the user presses
 //! Tab.
 //!
 //! Pins and peers are fetched from the peer that the command line selects. If that peer does not
@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use cluster_client::RestClient;
 
-use crate::cli::ctl::{DialerOf, connect};
-use crate::cli::exit::{self, Failure};
-use crate::cli::table::{App, Argument, Flag, Kind};
+use ctl::{DialerOf, connect};
+use args::exit::{self, Failure};
+use args::table::{App, Argument, Flag, Kind};
 use crate::shell::cache::{CacheSnapshot, MAX_PINS};
 use crate::shell::completion::{self, Context, typed};
 use crate::shell::directory::Directory;
@@ -205,8 +205,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::cli::ctl;
-
+    
     const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
     const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 

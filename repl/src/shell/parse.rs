@@ -11,7 +11,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use crate::render::view::excerpt;
+use ctl::render::view::excerpt;
 use crate::shell::filter::ends_in_field;
 use crate::shell::local_paths::with_home;
 
@@ -381,7 +381,7 @@ fn variable_name(rest: &str) -> (&str, usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::escape::quote;
+    use ctl::escape::quote;
 
     fn read(line: &str) -> Result<Vec<Statement>, Error> {
         let known = |name: &str| match name {

@@ -10,12 +10,12 @@ use cluster_types::{
 };
 use regex::Regex;
 
-use crate::answer::{Cell, Rows};
-use crate::cli::ctl::lookup::labels;
-use crate::cli::ctl::pinset::owners;
-use crate::cli::table::Run;
-use crate::escape::quote;
-use crate::render::view::View;
+use ctl::answer::{Cell, Rows};
+use ctl::lookup::labels;
+use ctl::pinset::owners;
+use args::table::Run;
+use ctl::escape::quote;
+use ctl::render::view::View;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::parse::Word;
 use crate::shell::pipe::expression;

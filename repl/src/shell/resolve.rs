@@ -3,11 +3,11 @@
 
 use cluster_types::Cid;
 
-use crate::cli::ctl::lookup::names::{Lookup, NameError, find_pin, given_name};
-use crate::cli::ctl::lookup::peer_names::PeerResolver;
-use crate::cli::ctl::output::{Failure, Output};
-use crate::cli::table::Run;
-use crate::render::view::excerpt;
+use ctl::lookup::names::{Lookup, NameError, find_pin, given_name};
+use ctl::lookup::peer_names::PeerResolver;
+use ctl::output::{Failure, Output};
+use args::table::Run;
+use ctl::render::view::excerpt;
 use crate::shell::error::CommandError;
 use crate::shell::host::Host;
 use crate::shell::parse::Word;
@@ -86,7 +86,7 @@ async fn resolve_pin(
 mod tests {
     use cluster_types::{cid_begins, parse_cid};
 
-    use crate::render::view::truncate_middle;
+    use ctl::render::view::truncate_middle;
 
     #[test]
     fn abbreviated_cid_matches_by_prefix_and_suffix() {

@@ -13,9 +13,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-use crate::escape::clean;
-use crate::render::colour::Tone;
-use crate::render::view::terminal_columns;
+use ctl::escape::clean;
+use ctl::render::colour::Tone;
+use ctl::render::view::terminal_columns;
 
 /// Terminal height to assume if it cannot be detected.
 const DEFAULT_LINES: usize = 24;

@@ -7,7 +7,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use cluster_repl::cli::empty;
+use args::empty;
 
 use super::pages::{self, Page};
 use crate::cli::service::VERSION;

@@ -30,7 +30,7 @@ use base::observe::log::{LogArgs, Program};
 use cluster_compat::client::{Options, RestClient};
 use cluster_compat::config::{Config, Env, Error, Identity};
 use cluster_compat::types::{Multiaddr, parse_multiaddr};
-use cluster_repl::cli::arity;
+use args::arity;
 
 use self::app::{Action, NAME, Request};
 use super::exit::{self, Failure, failed, print};

@@ -36,7 +36,7 @@ use std::process::ExitCode;
 
 use base::observe::log::{LogArgs, Program};
 use cluster_compat::config::{Config, Env, Error, Identity, Lmdb, make_folder};
-use cluster_repl::cli::arity;
+use args::arity;
 
 use super::exit::{self, Failure, failed};
 use super::table::{App, Command, Flag, Parsed, Run, Values};

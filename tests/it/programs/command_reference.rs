@@ -29,7 +29,7 @@ fn manual(program: &str, argument: &str) -> Vec<Section> {
     sections(&roff[roff.find(".SH DESCRIPTION").unwrap()..])
 }
 
-/// Converts the roff requests that `cluster_repl::cli::man` writes.
+/// Converts the roff requests that `args::man` writes.
 fn sections(roff: &str) -> Vec<Section> {
     let mut sections = Vec::new();
     let mut lines = roff.lines();

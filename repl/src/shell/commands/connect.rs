@@ -6,8 +6,8 @@ use cluster_client::without_credentials;
 use cluster_types::parse_multiaddr;
 use percent_encoding::percent_decode_str;
 
-use crate::cli::table::Values;
-use crate::render::view::excerpt;
+use args::table::Values;
+use ctl::render::view::excerpt;
 use crate::shell::error::CommandError;
 use crate::shell::host::{Address, Connector, Host};
 use crate::shell::pipe::Pipe;

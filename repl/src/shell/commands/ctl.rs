@@ -8,9 +8,9 @@ use std::time::Duration;
 use cluster_client::RestClient;
 use cluster_types::{TrackerStatus, parse_cid};
 
-use crate::cli::ctl::output::{Failure, Output};
-use crate::cli::ctl::run_command;
-use crate::cli::table::Run;
+use ctl::output::{Failure, Output};
+use ctl::run_command;
+use args::table::Run;
 use crate::shell::catalog;
 use crate::shell::error::CommandResult;
 use crate::shell::host::Host;

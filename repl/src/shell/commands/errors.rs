@@ -10,11 +10,11 @@ use cluster_types::text::one_line;
 use cluster_types::{Cid, HealthState, TrackerStatus};
 use futures::{StreamExt as _, stream};
 
-use crate::answer::{Answer, Cell, Rows, Sink as _};
-use crate::cli::ctl::cluster::headlines;
-use crate::cli::table::Run;
-use crate::escape::{clean, quote};
-use crate::render::view::{excerpt, relative};
+use ctl::answer::{Answer, Cell, Rows, Sink as _};
+use ctl::cluster::headlines;
+use args::table::Run;
+use ctl::escape::{clean, quote};
+use ctl::render::view::{excerpt, relative};
 use crate::shell::catalog::DRY_RUN;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::guard::Confirmer;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cluster_types::{Drain, HealthPeer, Id, PeerId};
 use futures::StreamExt as _;
 
-use crate::answer::{Answer, Cell, Rows, Sink as _};
+use ctl::answer::{Answer, Cell, Rows, Sink as _};
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::health;
 use crate::shell::host::Host;
@@ -88,7 +88,7 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
         pipe.warn(&format!(
             "The drain of {name} cannot move {} of its pins: {}",
             drain.stuck,
-            crate::escape::clean(&drain.reason)
+            ctl::escape::clean(&drain.reason)
         ));
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::render::view::excerpt;
+use ctl::render::view::excerpt;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::host::Host;
 use crate::shell::pipe::{Format, Pipe};

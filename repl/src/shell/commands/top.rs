@@ -25,10 +25,10 @@ use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::cli::ctl::lookup::peer_names::ping_names;
-use crate::escape::clean;
-use crate::render::colour::Tone;
-use crate::render::view::{relative, width};
+use ctl::lookup::peer_names::ping_names;
+use ctl::escape::clean;
+use ctl::render::colour::Tone;
+use ctl::render::view::{relative, width};
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::health;
 use crate::shell::screen::Screen;

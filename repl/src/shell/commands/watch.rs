@@ -16,10 +16,10 @@ use crossterm::terminal::{
 use crossterm::{cursor, execute, queue};
 use regex::Regex;
 
-use crate::answer::Sink as _;
-use crate::cli::table::Run;
-use crate::escape::clean;
-use crate::render::view::{View, excerpt, truncate};
+use ctl::answer::Sink as _;
+use args::table::Run;
+use ctl::escape::clean;
+use ctl::render::view::{View, excerpt, truncate};
 use crate::shell::commands::refresh_trigger::RefreshTrigger;
 use crate::shell::destination::Delivery;
 use crate::shell::error::{CommandError, CommandResult};

@@ -6,9 +6,9 @@ use cluster_client::TransportFailure;
 use cluster_types::parse_cid;
 
 use super::pins::show;
-use crate::cli::ctl::pinset::private;
-use crate::cli::ctl::pinset::why::{Report, lines, page, progress, with_labels};
-use crate::render::view::{View, excerpt};
+use ctl::pinset::private;
+use ctl::pinset::why::{Report, lines, page, progress, with_labels};
+use ctl::render::view::{View, excerpt};
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
 use crate::shell::host::Host;
 use crate::shell::pipe::{Format, Pipe};

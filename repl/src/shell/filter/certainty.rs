@@ -8,7 +8,7 @@ use std::ops::Not;
 use cluster_types::{GlobalPinInfo, PinInfoShort, TrackerStatus};
 
 use super::{Comparison, Field, Filter, NameOf, Node, Subject, Value, n_replicas};
-use crate::cli::ctl::omissions::is_silent;
+use ctl::omissions::is_silent;
 
 /// A value of Kleene's logic. In this order, `and` is the minimum and `or` is the maximum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

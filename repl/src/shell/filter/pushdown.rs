@@ -5,7 +5,7 @@ use cluster_types::PinQuery;
 use cluster_types::go::time::Time;
 
 use super::{Comparison, Field, Filter, Node, Op, Value};
-use crate::render::view::Names;
+use ctl::render::view::Names;
 
 impl Filter {
     /// Returns an index query whose result includes every match of the filter, or `None` if all

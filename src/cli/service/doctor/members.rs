@@ -188,7 +188,7 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
     };
 
     let mut client = RestClient::new(options).await?;
-    let token = cluster_repl::cli::ctl::token_from_env()?;
+    let token = ::ctl::token_from_env()?;
     if !token.is_empty() {
         client = client.with_token(&token)?;
     }

@@ -1,0 +1,93 @@
+//! The next step after errors whose own words are fixed by the Go implementation.
+
+use std::io::IsTerminal as _;
+use std::net::SocketAddr;
+
+use cluster_client::{TransportFailure, parse_path};
+
+use super::Failure;
+use crate::is_from_go;
+use args::table::Run;
+
+const START_PEER: &str = "No peer responds there. Start one with \"ipfs-cluster-service up\", or choose another with --host.";
+
+const OPEN_PORT: &str = "By default, a peer accepts only its own machine. Run \"ipfs-cluster-service \
+    config set api.remote.listen_multiaddress /ip4/0.0.0.0/tcp/9093\" there, restart it, and use \
+    port 9093 with a token.";
+
+/// Returns what to try after a failed command. A script that runs one of Go's commands gets only
+/// Go's text.
+pub fn advice(run: &Run, failure: &Failure) -> Option<&'static str> {
+    let is_script = !std::io::stderr().is_terminal() || super::is_quiet(run);
+    if is_from_go(&run.path) && is_script {
+        return None;
+    }
+
+    match failure {
+        Failure::Call(error) => about_connection(&error.message),
+        Failure::Line(failure) => about_connection(&failure.line).or_else(|| about_arguments(run)),
+        Failure::Gone => None,
+    }
+}
+
+fn about_connection(message: &str) -> Option<&'static str> {
+    let TransportFailure::Dial { cause } = TransportFailure::of(message)? else {
+        return None;
+    };
+    let (address, _reason) = cause.split_once(": ")?;
+    let address: SocketAddr = address.parse().ok()?;
+
+    Some(if address.ip().is_loopback() {
+        START_PEER
+    } else {
+        OPEN_PORT
+    })
+}
+
+fn about_arguments(run: &Run) -> Option<&'static str> {
+    let mut paths = run.args.iter().map(std::path::Path::new);
+    match run.path[..] {
+        ["add"] if !run.flags.bool("recursive") && paths.any(|path| path.is_dir()) => {
+            Some("To store a directory, run \"add -r PATH\".")
+        }
+        ["archive", "restore"] if run.args.first().is_some_and(|arg| arg == "latest") => Some(
+            "The archive comes first, and its latest run is the default: \"archive restore ARCHIVE\".",
+        ),
+        ["pin", "add"] if paths.any(|path| parse_path(&path.to_string_lossy()).is_err()) => Some(
+            "pin add takes a CID. \"add FILE\" stores a file, and \"pin edit NAME\" changes the \
+             options of a pin.",
+        ),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use args::table::Parsed;
+
+    #[test]
+    fn refused_connection_gets_the_advice_for_its_machine() {
+        for (address, expected) in [("127.0.0.1:9094", START_PEER), ("10.0.0.1:9094", OPEN_PORT)] {
+            let message = format!("Get \"/id\": dial tcp {address}: connect: connection refused");
+            assert_eq!(about_connection(&message), Some(expected));
+        }
+        assert_eq!(about_connection("not found"), None);
+    }
+
+    #[test]
+    fn only_a_mistaken_argument_gets_advice() {
+        for (line, is_mistaken) in [
+            ("add .", true),
+            ("add -r .", false),
+            ("pin add a.txt", true),
+            ("pin add bafkqaaa", false),
+        ] {
+            let args = line.split(' ').map(Into::into).collect();
+            let Parsed::Run(run) = crate::app().parse(args, &|_| None) else {
+                panic!("{line}");
+            };
+            assert_eq!(about_arguments(&run).is_some(), is_mistaken, "{line}");
+        }
+    }
+}
