@@ -2,7 +2,7 @@
 
 use cluster_types::{Cid, PinMode, PinOptions};
 
-use crate::{ClusterApi, ErrorKind, Result};
+use crate::{ClusterApi, Result};
 
 /// Turns a request for a direct pin into one for a recursive pin, if only the users have pinned
 /// `cid`, and recursively. The depth of a shared pin follows from its claims.
@@ -18,7 +18,7 @@ pub async fn keep_recursive(
     match api.allocation_for_write(cid).await {
         Ok(existing) if existing.options.has_marks() => {}
         Ok(existing) => options.mode = existing.options.mode,
-        Err(cause) if cause.kind == ErrorKind::NotFound => {}
+        Err(cause) if cause.is_not_found() => {}
         Err(cause) => return Err(cause),
     }
     Ok(())

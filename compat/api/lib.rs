@@ -40,7 +40,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 pub use cluster_types::api::{
-    CONTENT_DENIED, Class, DaemonResponse, Entry, EntryKind, Error, ErrorKind, FetchLimits,
+    CONTENT_DENIED, Code, DaemonResponse, Entry, EntryKind, Error, ErrorKind, FetchLimits,
     FetchProgress, Items, LocalBlocks, MfsWrite, NO_DESTINATION, NO_LEADER, NO_SPACE, NOT_APPLIED,
     PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_REASONS, PinRequest, Requester, Result, SpaceRemedy,
     Upload, is_no_space, no_space_message, split_reason, with_reason,
@@ -113,7 +113,7 @@ fn no_tokens<T>() -> Result<T> {
 pub async fn composed_why<A: ClusterApi + ?Sized>(api: &A, cid: Cid) -> Result<Why> {
     let pin = match api.allocation(cid).await {
         Ok(pin) => Some(pin),
-        Err(error) if error.kind == ErrorKind::NotFound => None,
+        Err(error) if error.is_not_found() => None,
         Err(error) => return Err(error),
     };
     let status = api.status(cid, false).await?;
@@ -236,7 +236,7 @@ pub trait ClusterApi: Send + Sync + 'static {
         let mut pin = request.pin;
         match self.allocation_for_write(pin.cid).await {
             Ok(existing) => pin.options.inherit(&existing.options),
-            Err(error) if error.kind == ErrorKind::NotFound => {}
+            Err(error) if error.is_not_found() => {}
             Err(error) => return Err(error),
         }
         pin.options.expire_at = expire_at;
@@ -364,7 +364,7 @@ pub trait ClusterApi: Send + Sync + 'static {
         for cid in cids {
             let pin = match self.allocation(*cid).await {
                 Ok(pin) => pin,
-                Err(error) if error.kind == ErrorKind::NotFound => continue,
+                Err(error) if error.is_not_found() => continue,
                 Err(error) => return Err(error),
             };
 
@@ -610,10 +610,7 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Subscribes to the events after the ID `after`, or to new events only if `after` is `None`.
     async fn events(&self, _after: Option<u64>) -> Result<EventFeed> {
         let message = "events are not offered by this peer";
-        Err(Error {
-            kind: ErrorKind::NotFound,
-            message: message.into(),
-        })
+        Err(Error::absent(message))
     }
 
     /// Returns facts about this peer that a user interface needs to decide which actions to offer.
@@ -710,10 +707,7 @@ pub trait ClusterApi: Send + Sync + 'static {
 
     /// Returns the operations on published names.
     fn names(&self) -> Result<Arc<dyn NameApi>> {
-        Err(Error {
-            kind: ErrorKind::NotFound,
-            message: "this peer has no published names".into(),
-        })
+        Err(Error::absent("this peer has no published names"))
     }
     /// Creates a token with the scope `own`. The scope of the request is not used.
     async fn create_own_token(

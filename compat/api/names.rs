@@ -75,7 +75,7 @@ pub trait NameApi: Send + Sync {
             Ok(_) => Err(Error::internal(format!(
                 "no version of {name} has its replicas yet; `names ls {name}` lists the versions"
             ))),
-            Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -385,10 +385,7 @@ async fn why_falls_back_to_other_calls_if_route_is_missing() {
     // Simulate a Go peer, which lacks the `why` route and responds with a plain 404.
     cluster.fail(
         "why",
-        api::Error {
-            kind: api::ErrorKind::NotFound,
-            message: "404 page not found".into(),
-        },
+        api::Error::absent("404 page not found"),
     );
     let why = api::ClusterApi::why(&client, cid).await.unwrap();
     assert!(why.pin.is_some() && why.choice.is_none());

@@ -4,7 +4,7 @@ mod lines;
 
 use cluster_api::rpc::add::rest_options;
 use cluster_api::server::ReplacesConfigured;
-use cluster_api::{self as api, ErrorKind, Items, LocalBlocks, PREFERS_REASONS};
+use cluster_api::{self as api, Items, LocalBlocks, PREFERS_REASONS};
 use cluster_http::collected::CollectedArray;
 use cluster_http::multipart::Multipart;
 use cluster_http::relay::{Relay, STREAM_END, prefers};
@@ -98,7 +98,7 @@ async fn start_stream(head: &Parts, outputs: Items<ImportEvent>) -> Answer {
     // other error, if a reverse proxy would drop the trailer.
     match lines.next().await {
         Some(Line::Failure { error, .. })
-            if hides_errors || error.kind == ErrorKind::BadRequest =>
+            if hides_errors || error.is_bad_request() =>
         {
             Err(error.into())
         }
@@ -130,7 +130,7 @@ async fn buffered(mut outputs: Items<ImportEvent>) -> Answer {
                 json::write_into(&mut element, &Entry::of(&output));
                 array.push(&element).await?;
             }
-            Err(error) if error.kind == ErrorKind::BadRequest => return Err(error.into()),
+            Err(error) if error.is_bad_request() => return Err(error.into()),
             Err(error) => {
                 let is_forbidden = error.status() == StatusCode::FORBIDDEN;
                 let status = if is_forbidden {

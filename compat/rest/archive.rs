@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{ArchiveApi, Error, ErrorKind};
+use cluster_api::{ArchiveApi, Error};
 use cluster_http::respond;
 use cluster_types::excerpt;
 use cluster_types::go::quote::quote;
@@ -16,10 +16,7 @@ const MAX_RUN_ID_BYTES: usize = 64;
 
 fn api(call: &Call) -> Result<Arc<dyn ArchiveApi>, Error> {
     let message = "this peer keeps no record of archives";
-    call.api.archive().ok_or_else(|| Error {
-        kind: ErrorKind::NotFound,
-        message: message.into(),
-    })
+    call.api.archive().ok_or_else(|| Error::absent(message))
 }
 
 /// Handles `GET /archive`.

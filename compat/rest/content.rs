@@ -6,7 +6,7 @@
 //!   trailers.
 
 use bytes::Bytes;
-use cluster_api::{self as api, Class, ClusterApi, Items};
+use cluster_api::{self as api, Code, ClusterApi, Items};
 use cluster_http::conn::Request;
 use cluster_http::mux;
 use cluster_http::range::{self, ByteRange};
@@ -322,7 +322,7 @@ pub(super) fn attachment(
 }
 
 pub(super) fn failure(error: api::Error) -> Failure {
-    if error.class() == Class::Denied {
+    if error.code == Code::Denied {
         Failure::gone(error.message)
     } else {
         error.into()

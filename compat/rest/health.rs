@@ -1,7 +1,6 @@
 //! Handlers for cluster health (connections, alerts, metrics, bandwidth) and for garbage
 //! collection.
 
-use cluster_api::ErrorKind;
 use cluster_http::respond;
 use cluster_types::go::time::Time;
 use cluster_types::{HealthReport, Summary};
@@ -75,7 +74,7 @@ pub(super) async fn summary(call: Call) -> Answer {
             report.archived_at = archived_at;
             report
         }
-        Err(error) if error.kind == ErrorKind::NotFound => {
+        Err(error) if error.is_not_found() => {
             let summary = call.api.summary().await.map_err(|_| error)?;
             return Ok(respond::json(StatusCode::OK, &summary));
         }

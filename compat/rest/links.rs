@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::access::{self, Caller, Reject};
-use cluster_api::{ClusterApi, ErrorKind, admission};
+use cluster_api::{ClusterApi, admission};
 use cluster_http::admission::allow_pauses;
 use cluster_http::conn::{Handler, PeerAddr, Request};
 use cluster_http::respond::{self, Body, Response};
@@ -119,7 +119,7 @@ async fn open(cluster: Arc<dyn ClusterApi>, mut request: Request, peer: PeerAddr
 
     let (session, path) = match links.open(&target.secret).await {
         Ok(opened) => opened,
-        Err(cause) if matches!(cause.kind, ErrorKind::Unauthorized | ErrorKind::NotFound) => {
+        Err(cause) if cause.is_unauthorized() || cause.is_not_found() => {
             debug!(target: "restapi", "refusing a link: {cause}");
             return text(StatusCode::NOT_FOUND, ENDED);
         }

@@ -2,7 +2,7 @@
 //! orphans (IPFS daemon pins that are not allocated to the daemon's peer).
 
 use cluster_api::access::Caller;
-use cluster_api::{self as api, ClusterApi, ErrorKind, resolve_allocations};
+use cluster_api::{self as api, ClusterApi, resolve_allocations};
 use cluster_http::respond;
 use cluster_types::go::path::ContentPath;
 use cluster_types::{
@@ -111,7 +111,7 @@ async fn unpinned(api: &dyn ClusterApi, pin: Pin) -> Answer {
 async fn with_remaining_claims(api: &dyn ClusterApi, pin: Pin) -> Answer {
     let mut kept_for = match api.submitted_allocation(pin.cid).await {
         Ok(left) => left.claims(),
-        Err(cause) if cause.kind == ErrorKind::NotFound => {
+        Err(cause) if cause.is_not_found() => {
             return Ok(respond::json(StatusCode::OK, &pin));
         }
         Err(cause) => return Err(cause.into()),

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Class, ClusterApi, Error, Items, Result};
+use cluster_api::{Code, ClusterApi, Error, Items, Result};
 use cluster_http::respond::{self, X_FILTERED, X_NEXT_CURSOR};
 use cluster_types::{
     Cid, Document, FilePin, FileQuery, GlobalPinInfo, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery,
@@ -193,7 +193,7 @@ impl Source {
                 Ok(pin) => shortlist.push(pin),
                 // The CID still has a status because it is being unpinned, but it has already left
                 // the pinset.
-                Err(error) if error.class() == Class::PinNotFound => {}
+                Err(error) if error.code == Code::PinNotFound => {}
                 Err(error) => return Err(error),
             }
             tokio::task::consume_budget().await;

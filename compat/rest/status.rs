@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use cluster_api::ErrorKind;
 use cluster_http::respond;
 use cluster_types::api::failure::{ExplainedFailure, FAILED};
 use cluster_types::go::quote::quote;
@@ -95,7 +94,7 @@ async fn status_cids(call: &Call, cids: &str) -> Answer {
         .filter(|status| {
             let is_hidden = status
                 .as_ref()
-                .is_err_and(|cause| cause.kind == ErrorKind::NotFound);
+                .is_err_and(|cause| cause.is_not_found());
             future::ready(!is_hidden)
         })
         .boxed();

@@ -13,10 +13,7 @@ use super::{Answer, Call};
 
 /// Returns the API. An implementation without it responds like a peer that lacks the routes.
 pub(super) fn api(call: &Call) -> Result<Arc<dyn UsageApi>, Error> {
-    call.api.usage().ok_or_else(|| Error {
-        message: "not found".into(),
-        ..Error::not_found()
-    })
+    call.api.usage().ok_or_else(|| Error::absent("not found"))
 }
 
 /// Reads the parameter `quota`.

@@ -1,6 +1,6 @@
 //! Why work on a folder has failed.
 
-use cluster_types::api::{self, ErrorKind};
+use cluster_types::api::{self};
 use ipld::read;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -19,10 +19,7 @@ impl Error {
     }
 
     pub(crate) fn absent(message: impl Into<String>) -> Self {
-        Self::Api(api::Error {
-            kind: ErrorKind::NotFound,
-            message: message.into(),
-        })
+        Self::Api(api::Error::absent(message))
     }
 }
 

@@ -725,10 +725,7 @@ impl ClusterApi for Cluster {
         members.retain(|member| member.cancelled > 0);
 
         match cid {
-            Some(cid) if members.is_empty() => Err(Error {
-                message: format!("{cid} is not being moved"),
-                ..Error::not_found()
-            }),
+            Some(cid) if members.is_empty() => Err(Error::absent(format!("{cid} is not being moved"))),
             _ => Ok(members),
         }
     }

@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_api::listing::{self, Confirmations, PinsetOutline};
 use cluster_api::{
-    ClusterApi, Error, ErrorKind, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload,
+    ClusterApi, Error, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload,
     UsageApi,
 };
 use cluster_types::go::time::Duration;
@@ -155,7 +155,7 @@ impl OwnView {
     /// Like [`Self::own`], but a pin that has been refused is found too.
     fn own_or_refused(&self, cid: &Cid, read: Result<Pin>) -> Result<Pin> {
         match self.own(read) {
-            Err(cause) if cause.kind == ErrorKind::NotFound => {
+            Err(cause) if cause.is_not_found() => {
                 let refused = self.0.inner.undo.refused_pin(&self.0.party, cid)?;
                 self.own(refused.ok_or(cause))
             }

@@ -157,10 +157,7 @@ impl PeerCommands {
         };
         let is_any_offline = context.membership.members().iter().any(is_offline);
         if !self.is_drained(&peer) && !is_any_offline {
-            return Err(Error {
-                message: format!("{peer} is not drained"),
-                ..Error::not_found()
-            });
+            return Err(Error::absent(format!("{peer} is not drained")));
         }
 
         for drain in self.context.reports.foreign_drains() {

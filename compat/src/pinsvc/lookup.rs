@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use cluster_api::listing::in_batches;
-use cluster_api::{ClusterApi, ErrorKind, Items, Result};
+use cluster_api::{ClusterApi, Items, Result};
 use cluster_types::{Cid, GlobalPinInfo, Party, PartyKind, Pin, ReplicaCount};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -82,7 +82,7 @@ impl Lookup {
             match info {
                 Ok(info) => found.push(self.judge(info, pin).await),
                 // The client's claim has just been removed.
-                Err(cause) if cause.kind == ErrorKind::NotFound => {}
+                Err(cause) if cause.is_not_found() => {}
                 Err(cause) => return Err(cause),
             }
         }
@@ -149,7 +149,7 @@ impl Lookup {
 pub(super) fn visible(read: Result<Pin>) -> Result<Option<Pin>> {
     match read {
         Ok(pin) => Ok(Some(pin).filter(|pin| !pin.is_internal())),
-        Err(cause) if cause.kind == ErrorKind::NotFound => Ok(None),
+        Err(cause) if cause.is_not_found() => Ok(None),
         Err(cause) => Err(cause),
     }
 }

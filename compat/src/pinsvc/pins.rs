@@ -1,6 +1,6 @@
 //! Handlers for a single pin: add, get, replace and remove.
 
-use cluster_api::{self as api, ErrorKind, Requester};
+use cluster_api::{self as api, Requester};
 use cluster_http::admission;
 use cluster_http::conn::{Request, body_error};
 use cluster_http::respond::{self, Response};
@@ -80,7 +80,7 @@ pub(super) async fn replace(call: Call) -> Answer {
     match api.release_pin_for(old, cid, Requester::User).await {
         Ok(()) => {}
         // Another client has removed the old pin in the meantime.
-        Err(failure) if failure.kind == ErrorKind::NotFound => {}
+        Err(failure) if failure.is_not_found() => {}
         Err(failure) => return Err(failure.after_other_writes().into()),
     }
 

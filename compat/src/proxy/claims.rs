@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_api::access::Caller;
-use cluster_api::{ClusterApi, ErrorKind, PinRequest, Requester, Result};
+use cluster_api::{ClusterApi, PinRequest, Requester, Result};
 use cluster_http::conn::Request;
 use cluster_types::{Cid, Party, Pin, PinMode, PinOptions, PinType, Scope, parse_cid};
 
@@ -99,7 +99,7 @@ pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
         ..
     } = context;
     let released = api.release_pin(cid, *requester).await.map(drop);
-    let has_failed = matches!(&released, Err(cause) if cause.kind != ErrorKind::NotFound);
+    let has_failed = matches!(&released, Err(cause) if !cause.is_not_found());
     if *requester != Requester::UpperCluster || has_failed {
         return released;
     }
@@ -115,7 +115,7 @@ pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
     }
 
     match shared.api.release_pin(cid, *requester).await {
-        Err(cause) if cause.kind == ErrorKind::NotFound => released,
+        Err(cause) if cause.is_not_found() => released,
         released => released.map(drop),
     }
 }

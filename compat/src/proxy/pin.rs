@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use cluster_api::Class;
-use cluster_api::{ClusterApi, Error, ErrorKind, Items, PinRequest, Requester};
+use cluster_api::{ClusterApi, Error, Items, PinRequest, Requester};
 use cluster_http::conn::Request;
 use cluster_http::respond::{self, BodyError, Lines, Response, X_STREAM_ERROR};
 use cluster_types::go::json;
@@ -136,7 +136,7 @@ async fn remove(context: &Context, path: &str, recursive: Option<bool>) -> Resul
         // An upper cluster unpins every CID on all of its peers, and tolerates only Kubo's message
         // for a missing pin.
         Err(cause)
-            if cause.kind == ErrorKind::NotFound
+            if cause.is_not_found()
                 && context.requester == Requester::UpperCluster =>
         {
             Err(Error::internal(NOT_PINNED))
@@ -161,7 +161,7 @@ async fn check_direct(api: &dyn ClusterApi, cid: Cid) -> Result<(), Error> {
         Ok(pin) if mode(&pin) == PinMode::Recursive => {
             Err(Error::internal(format!("{cid} is pinned recursively")))
         }
-        Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
+        Err(cause) if !cause.is_not_found() => Err(cause),
         Ok(_) | Err(_) => Ok(()),
     }
 }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{self as api, ClusterApi, ErrorKind};
+use cluster_api::{self as api, ClusterApi};
 use cluster_http::respond::{self, Lines, Response, X_STREAM_ERROR};
 use cluster_types::go::json;
 use cluster_types::go::query::Query;
@@ -92,7 +92,7 @@ async fn count(api: Arc<dyn ClusterApi>, info: GlobalPinInfo) -> api::Result<Opt
     let Some(cid) = info.cid else { return Ok(None) };
     let listed = match api.allocation(cid).await {
         Ok(pin) => api.listed_replica_count(&pin, &info).await,
-        Err(cause) if cause.kind == ErrorKind::NotFound => return Ok(None),
+        Err(cause) if cause.is_not_found() => return Ok(None),
         Err(cause) => return Err(cause),
     };
     if listed.has(Threshold::One) {

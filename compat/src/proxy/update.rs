@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_api::{ClusterApi, ErrorKind, PinRequest, Requester};
+use cluster_api::{ClusterApi, PinRequest, Requester};
 use cluster_types::backoff::Policy;
 use cluster_types::go::query::Query;
 use cluster_types::{Cid, Pin, PinOptions, Purpose, Threshold, TrackerStatus};
@@ -82,7 +82,7 @@ async fn perform(
     };
     let pin = |options| api.merge_pin(PinRequest::new(Pin::with_options(to, options), *requester));
     match pin(options).await {
-        Err(cause) if cause.kind == ErrorKind::NotFound && is_shortcut(context, keeps) => {
+        Err(cause) if cause.is_not_found() && is_shortcut(context, keeps) => {
             pin(PinOptions::default()).await?
         }
         pinned => pinned?,
@@ -115,7 +115,7 @@ async fn release_old(context: &Context, from: Cid, to: Cid) -> cluster_api::Resu
     match claims::release(context, from).await {
         // A restricted secret may give up its claim only for a successor. A pin that only published
         // names keep cannot be unpinned, but it can be updated.
-        Err(cause) if matches!(cause.kind, ErrorKind::Unauthorized | ErrorKind::BadRequest) => {
+        Err(cause) if cause.is_unauthorized() || cause.is_bad_request() => {
             context
                 .api
                 .release_pin_after(from, to, context.requester)

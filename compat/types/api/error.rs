@@ -1,8 +1,10 @@
 //! The error type of `ClusterApi`, and the messages that clients recognise.
 
+use std::fmt::Display;
+
 use http::StatusCode;
 
-use super::Class;
+use super::Code;
 
 /// Error message for a CID that is not in the pinset. The HTTP APIs return it with 404. Go:
 /// `state/interface.go`.
@@ -10,6 +12,10 @@ pub const PIN_NOT_FOUND: &str = "pin is not part of the pinset";
 
 /// Error message for content that a denylist withholds. The REST API returns it with 410.
 pub const CONTENT_DENIED: &str = "this content is on the peer's denylist";
+
+/// The message of [`Error::follower`]. Go: `cluster.go`.
+pub(super) const FOLLOWER: &str =
+    "this peer is configured to be in follower mode. Write operations are disabled";
 
 /// Prefix of the message of [`Error::forbidden`].
 pub(super) const FORBIDDEN: &str = "forbidden: ";
@@ -20,118 +26,111 @@ pub(super) const TOO_MANY_REQUESTS: &str = "too many requests: ";
 /// Prefix of the message of [`Error::over_quota`].
 pub(super) const OVER_QUOTA: &str = "over quota: ";
 
-/// The category of an [`Error`], which determines the HTTP status.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ErrorKind {
-    /// The request is invalid (400).
-    BadRequest,
-    /// The caller is not authenticated or lacks permission (401).
-    Unauthorized,
-    /// The pin does not exist ([`PIN_NOT_FOUND`]), or the request does not apply to this cluster
-    /// (404).
-    NotFound,
-    /// The peer failed to carry out the request (500).
-    Internal,
-}
-
-impl ErrorKind {
-    /// Returns the HTTP status for this kind of error.
-    pub const fn status(self) -> StatusCode {
-        match self {
-            Self::BadRequest => StatusCode::BAD_REQUEST,
-            Self::Unauthorized => StatusCode::UNAUTHORIZED,
-            Self::NotFound => StatusCode::NOT_FOUND,
-            Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
-        }
-    }
-}
-
 /// The error of a `ClusterApi` call. Messages that clients can see match those
 /// of the Go implementation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// The category of the error.
-    pub kind: ErrorKind,
+    /// What the error means.
+    pub code: Code,
     /// The message shown to the client.
     pub message: String,
 }
 
 impl Error {
-    /// Creates an error for an invalid request.
-    pub fn bad_request(message: impl Into<String>) -> Self {
+    /// Creates an error with any code.
+    pub fn new(code: Code, message: impl Display) -> Self {
         Self {
-            kind: ErrorKind::BadRequest,
-            message: message.into(),
+            code,
+            message: message.to_string(),
         }
+    }
+
+    /// Creates an error for an invalid request.
+    pub fn bad_request(message: impl Display) -> Self {
+        Self::new(Code::BadRequest, message)
     }
 
     /// Creates an error for an authenticated caller that lacks the required permission.
-    pub fn forbidden(reason: impl std::fmt::Display) -> Self {
-        Self {
-            kind: ErrorKind::Unauthorized,
-            message: format!("{FORBIDDEN}{reason}"),
-        }
+    pub fn forbidden(reason: impl Display) -> Self {
+        Self::new(Code::Forbidden, format_args!("{FORBIDDEN}{reason}"))
     }
 
     /// Creates an error for a caller that has exceeded a rate, and may repeat its request later.
-    pub fn too_many_requests(reason: impl std::fmt::Display) -> Self {
-        Self::bad_request(format!("{TOO_MANY_REQUESTS}{reason}"))
+    pub fn too_many_requests(reason: impl Display) -> Self {
+        let message = format_args!("{TOO_MANY_REQUESTS}{reason}");
+        Self::new(Code::TooManyRequests, message)
     }
 
     /// Creates an error for a guest whose request exceeds her quota.
-    pub fn over_quota(reason: impl std::fmt::Display) -> Self {
-        Self::bad_request(format!("{OVER_QUOTA}{reason}"))
-    }
-
-    /// Returns the HTTP status: 403 for [`Error::forbidden`], 409 for [`Error::over_quota`], 429
-    /// for [`Error::too_many_requests`], and otherwise [`ErrorKind::status`].
-    pub fn status(&self) -> StatusCode {
-        match self.class() {
-            Class::Forbidden => StatusCode::FORBIDDEN,
-            Class::OverQuota => StatusCode::CONFLICT,
-            Class::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
-            _ => self.kind.status(),
-        }
+    pub fn over_quota(reason: impl Display) -> Self {
+        Self::new(Code::OverQuota, format_args!("{OVER_QUOTA}{reason}"))
     }
 
     /// Creates the error for a CID that is not in the pinset.
     pub fn not_found() -> Self {
-        Self {
-            kind: ErrorKind::NotFound,
-            message: PIN_NOT_FOUND.into(),
-        }
+        Self::new(Code::PinNotFound, PIN_NOT_FOUND)
+    }
+
+    /// Creates an error for anything else that does not exist.
+    pub fn absent(message: impl Display) -> Self {
+        Self::new(Code::NotFound, message)
+    }
+
+    /// Creates the error with which a follower refuses every write.
+    pub fn follower() -> Self {
+        Self::new(Code::Follower, FOLLOWER)
     }
 
     /// Creates the error for a Raft request to a cluster that does not use Raft.
     pub fn not_raft() -> Self {
-        let message = "this cluster has no raft log: its consensus is another one";
-        Self {
-            kind: ErrorKind::NotFound,
-            message: message.into(),
-        }
+        Self::absent("this cluster has no raft log: its consensus is another one")
     }
 
     /// Creates the error for a peer that does not compute a health summary, such as a Go peer.
     pub fn no_health_summary() -> Self {
-        let message = "this peer does not report the health of its cluster; ask a peer that runs a \
-            current ipfs-cluster-rs";
-        Self {
-            kind: ErrorKind::NotFound,
-            message: message.into(),
-        }
+        Self::absent(
+            "this peer does not report the health of its cluster; ask a peer that runs a current \
+             ipfs-cluster-rs",
+        )
     }
 
-    /// Creates an internal error. As in Go, the message [`PIN_NOT_FOUND`] gets the kind
-    /// [`ErrorKind::NotFound`].
-    pub fn internal(message: impl Into<String>) -> Self {
-        let message = message.into();
-        let kind = if message == PIN_NOT_FOUND {
-            ErrorKind::NotFound
-        } else {
-            ErrorKind::Internal
-        };
-        Self { kind, message }
+    /// Creates an internal error. Calls between peers fail with only a text, so Go's words in it
+    /// get their code: [`PIN_NOT_FOUND`] is reported with 404, as in Go.
+    pub fn internal(message: impl Display) -> Self {
+        let message = message.to_string();
+        let code = Code::of_text(StatusCode::INTERNAL_SERVER_ERROR, &message);
+        Self { code, message }
+    }
+
+    /// Returns the HTTP status.
+    pub const fn status(&self) -> StatusCode {
+        self.code.status()
+    }
+
+    /// Returns whether something that the request names does not exist.
+    pub fn is_not_found(&self) -> bool {
+        self.status() == StatusCode::NOT_FOUND
+    }
+
+    /// Returns whether the request was refused for what it asks, including a quota or a rate.
+    pub const fn is_bad_request(&self) -> bool {
+        matches!(
+            self.code,
+            Code::BadRequest | Code::NoParts | Code::OverQuota | Code::TooManyRequests
+        )
+    }
+
+    /// Returns whether the caller lacks credentials or a permission.
+    pub const fn is_unauthorized(&self) -> bool {
+        matches!(self.code, Code::Unauthorized | Code::Forbidden)
+    }
+
+    /// Returns the words of an IPFS daemon, without those that Go's format puts around them.
+    pub fn daemon_message(&self) -> Option<&str> {
+        let details = self.message.strip_prefix("IPFS error (")?;
+        let (_call, words) = details.split_once(" Message: ")?;
+        Some(words)
     }
 
     /// Changes the error message from "not applied" ([`NOT_APPLIED`]) to "may have been applied in

@@ -3,7 +3,7 @@
 //! The trait itself is in `cluster_api`, which re-exports these items. They are defined here for
 //! the crates that pass them on without calling a cluster.
 
-mod class;
+mod code;
 mod error;
 pub mod failure;
 pub mod phrases;
@@ -13,9 +13,9 @@ mod upload;
 
 use futures::stream::BoxStream;
 
-pub use self::class::Class;
+pub use self::code::Code;
 pub use self::error::{
-    CONTENT_DENIED, Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED,
+    CONTENT_DENIED, Error, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED,
     PIN_NOT_FOUND, PREFERS_REASONS, split_reason, with_reason,
 };
 pub use self::proxied::{

@@ -314,7 +314,7 @@ pub(crate) async fn published(client: &RestClient, name: &str) -> Result<Option<
 
     match names.current(name).await {
         // A token with the scope `own` has no published names.
-        Err(cause) if cause.kind == cluster_api::ErrorKind::Unauthorized => Ok(None),
+        Err(cause) if cause.is_unauthorized() => Ok(None),
         current => current.map_err(|cause| Failure::new(ERROR_CONTEXT, cause)),
     }
 }

@@ -100,10 +100,7 @@ impl Cluster {
             )
         );
         if needs_source {
-            return Err(Error {
-                message: format!("there is no folder {name:?}"),
-                ..Error::not_found()
-            });
+            return Err(Error::absent(format!("there is no folder {name:?}")));
         }
 
         self.inner.names.check_room_for_name()?;

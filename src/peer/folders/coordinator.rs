@@ -151,8 +151,8 @@ impl Coordinators {
         let applied = self.queue.apply(&name, request).await;
         let reply = match applied.and_then(|applied| Outcome::of(&applied)) {
             Ok(outcome) => Reply::Applied(Box::new(outcome)),
-            Err(cause) if cause.kind == ErrorKind::BadRequest => Reply::Refused(cause.message),
-            Err(cause) if cause.kind == ErrorKind::NotFound => Reply::Absent(cause.message),
+            Err(cause) if cause.is_bad_request() => Reply::Refused(cause.message),
+            Err(cause) if cause.is_not_found() => Reply::Absent(cause.message),
             Err(cause) => Reply::Failed(cause.message),
         };
         Some(wire::daemon::encode_bytes(&json::to_vec(&reply)))

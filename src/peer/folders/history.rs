@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_api::{Error, ErrorKind, Result};
+use cluster_api::{Error, Result};
 use cluster_types::backoff::Policy;
 use cluster_types::{
     ChangedFolder, ContentEntry, FileKind, FolderChange, FolderMoment, FolderRequest, PathVersion,
@@ -53,7 +53,7 @@ impl Cluster {
     async fn describe(&self, found: Found) -> Result<PathVersion> {
         let entry = match self.inner.content.stat(self.reading(), &found.source).await {
             // The content is denied or out of reach, as in the list of a directory.
-            Err(cause) if cause.kind == ErrorKind::NotFound => {
+            Err(cause) if cause.is_not_found() => {
                 ContentEntry::new(b"", found.cid, FileKind::Unknown, 0)
             }
             entry => entry?,
@@ -93,7 +93,7 @@ impl Cluster {
             expect: String::new(),
         }]);
         let changed = match self.apply_changes(name, removal, None).await {
-            Err(cause) if cause.kind == ErrorKind::NotFound => {
+            Err(cause) if cause.is_not_found() => {
                 self.latest_if_in_history(name, &path).await?.ok_or(cause)?
             }
             changed => changed?,

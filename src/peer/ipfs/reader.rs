@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_api::{self as api, CONTENT_DENIED, ErrorKind, Items};
+use cluster_api::{self as api, CONTENT_DENIED, Items};
 use cluster_types::go::query::path_escape_raw;
 use cluster_types::go::time::Time;
 use cluster_types::{Block, Cid, ContentEntry, ContentFormat, ContentPath, FileKind, byte_text};
@@ -321,10 +321,7 @@ fn items<T>(items: impl Stream<Item = Result<T, Error>> + Send + 'static) -> Ite
 }
 
 fn api_error(cause: Error) -> api::Error {
-    let not_found = |message| api::Error {
-        kind: ErrorKind::NotFound,
-        message,
-    };
+    let not_found = |message| api::Error::absent(message);
     match cause {
         Error::NotFound(cid) => not_found(format!("no online peer has the block {cid}")),
         Error::NoPath(message) => not_found(message),

@@ -7,7 +7,6 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use cluster_api::ErrorKind;
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -108,7 +107,7 @@ impl Expiry {
             // edited it meanwhile.
             let request = Request::new(listed.cid, Party::users(), Change::Expire(due));
             if let Err(cause) = self.writer.apply(request).await
-                && cause.kind != ErrorKind::NotFound
+                && !cause.is_not_found()
             {
                 error!(target: "cluster", "unpinning expired {}: {cause}", listed.cid);
             }

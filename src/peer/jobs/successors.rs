@@ -225,7 +225,7 @@ impl Successors {
 
     async fn apply(&self, cid: Cid, party: Party, change: Change) -> Result<()> {
         match self.writer.apply(Request::new(cid, party, change)).await {
-            Err(cause) if cause.kind != cluster_api::ErrorKind::NotFound => Err(cause),
+            Err(cause) if !cause.is_not_found() => Err(cause),
             _ => Ok(()),
         }
     }

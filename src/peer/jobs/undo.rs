@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_api::{Error, ErrorKind, Items, Result};
+use cluster_api::{Error, Items, Result};
 use cluster_config as config;
 use cluster_types::go::time::{self, Time};
 use cluster_types::{
@@ -336,7 +336,7 @@ impl Undo {
             async move {
                 Ok(match this.restore(&restorer, record.pin.cid).await {
                     Ok(restored) => Some(restored),
-                    Err(cause) if cause.kind == ErrorKind::NotFound => None,
+                    Err(cause) if cause.is_not_found() => None,
                     Err(cause) => Some(RestoredPin::failed(record.pin, cause.message)),
                 })
             }
@@ -509,11 +509,8 @@ fn nothing_to_restore(cid: &Cid, is_pinned: bool) -> Error {
     if is_pinned {
         return Error::bad_request(format!("{cid} is pinned, so there is nothing to restore"));
     }
-    Error {
-        message: format!(
+    Error::absent(format!(
             "this peer does not remember a removed pin of {cid}; unless it was forgotten, a peer \
              that has been a member for longer may"
-        ),
-        ..Error::not_found()
-    }
+        ))
 }

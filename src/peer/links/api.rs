@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_api::{ClusterApi, Error, ErrorKind, LinkApi, Result, Session};
+use cluster_api::{ClusterApi, Error, LinkApi, Result, Session};
 use cluster_types::{
     ContentEntry, ContentPath, CreatedLink, CreatedToken, FileKind, LINK_PREFIX, LinkRequest, Pin,
     Scope, TokenRequest, check_token_name, link_segment,
@@ -61,7 +61,7 @@ impl Cluster {
     /// or directory.
     async fn check_shareable(&self, path: &ContentPath) -> Result<(Pin, ContentEntry)> {
         let pin = match self.submitted_allocation(path.root).await {
-            Err(cause) if cause.kind == ErrorKind::NotFound => {
+            Err(cause) if cause.is_not_found() => {
                 return Err(Error::bad_request(format!(
                     "{} is not pinned; share a pin, or PIN/PATH for something in it",
                     path.root

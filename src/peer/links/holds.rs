@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::task::spawn_blocking;
-use cluster_api::{ErrorKind, Result};
+use cluster_api::{Result};
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Claim, Party, Pin, PinOptions, Token};
 use futures::TryStreamExt as _;
@@ -64,7 +64,7 @@ impl Holds {
         let party = Party::link(&hold.name, &hold.token_id);
         let request = Request::new(hold.cid, party, Change::Release);
         match operation(self.writer.apply(request)).await {
-            Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
+            Err(cause) if !cause.is_not_found() => Err(cause),
             _ => Ok(()),
         }
     }

@@ -386,7 +386,7 @@ impl Links {
                     continue;
                 };
                 match self.content.find(&hold.cid.into()).await {
-                    Err(cause) if cause.kind == ErrorKind::NotFound => continue,
+                    Err(cause) if cause.is_not_found() => continue,
                     found => found?,
                 };
 

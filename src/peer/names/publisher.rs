@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_api::{Error, ErrorKind, Result};
+use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -323,7 +323,7 @@ impl Publisher {
     pub(crate) async fn change(&self, request: Request) -> Result<()> {
         let cid = request.cid;
         match self.writer.apply(request).await {
-            Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
+            Err(cause) if !cause.is_not_found() => Err(cause),
             _ => self.writer.reader.get_submitted(&cid).await.map(drop),
         }
     }
@@ -340,8 +340,5 @@ fn to_micros(time: Time) -> u64 {
 pub(super) fn unknown_name(name: &str) -> Error {
     let message =
         format!("nothing is published under the name {name:?}; `names ls` lists the names");
-    Error {
-        kind: ErrorKind::NotFound,
-        message,
-    }
+    Error::absent(message)
 }

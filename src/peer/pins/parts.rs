@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use cluster_api::{ErrorKind, Result};
+use cluster_api::{Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
     Cid, Claim, Party, Pin, PinEdit, PinOptions, PinType, is_mark, larger_factors,
@@ -360,7 +360,7 @@ pub(crate) async fn remove_unused(writer: &PinWriter, parts: Vec<Cid>) -> Result
 
         let request = Request::new(part.cid, Party::users(), Change::RemovePart(Box::new(part)));
         if let Err(cause) = writer.apply(request).await
-            && cause.kind != ErrorKind::NotFound
+            && !cause.is_not_found()
         {
             return Err(cause);
         }

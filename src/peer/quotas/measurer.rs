@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::{ErrorKind, Result};
+use cluster_api::{Result};
 use cluster_types::{Cid, Claim, ClaimSize, Excess, Party, PeerId, Pin, PinType};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, future};
@@ -109,7 +109,7 @@ impl Measurer {
     /// Measures a claim if it is this peer's turn, and otherwise postpones it. Returns its guest.
     async fn attempt(&self, guest: Party, (cid, n_attempts): (Cid, u32)) -> Party {
         if let Err(cause) = self.measure(&guest, cid, n_attempts).await
-            && cause.kind != ErrorKind::NotFound
+            && !cause.is_not_found()
         {
             debug!(target: "cluster", "cannot measure {cid} for {guest} yet: {cause}");
         }

@@ -4,7 +4,7 @@
 //! creates a further one with the name of the existing token. Claims and quotas belong to the name,
 //! so all devices share them, and revoking the name ends them all.
 
-use cluster_api::{Error, ErrorKind, Result};
+use cluster_api::{Error, Result};
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{CreatedToken, Scope, TokenRequest, token_id_of};
 use tracing::info;
@@ -97,8 +97,5 @@ fn for_device(original: &Record) -> (Record, String) {
 }
 
 fn ended() -> Error {
-    Error {
-        kind: ErrorKind::NotFound,
-        message: "this sign-in link has been used or has expired; ask for a new one".to_owned(),
-    }
+    Error::absent("this sign-in link has been used or has expired; ask for a new one")
 }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use base::task::Tasks;
 use cluster_api::acknowledgement::Notice;
-use cluster_api::{self as api, ErrorKind, Items, LocalBlocks, Upload};
+use cluster_api::{self as api, Items, LocalBlocks, Upload};
 use cluster_types::{
     AddParams, Cid, ClaimSize, FileInfo, Format, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party,
     PeerId, Pin, PinOptions, PinType,
@@ -213,7 +213,7 @@ impl Uploads {
             info!(target: "adder", "releasing {cid}: its add has failed");
             let request = Request::new(*cid, party.clone(), Change::Release);
             if let Err(cause) = self.writer.apply(request).await
-                && cause.kind != ErrorKind::NotFound
+                && !cause.is_not_found()
             {
                 return Err(cause);
             }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use cluster_api::{Error, ErrorKind, Result};
+use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -142,7 +142,7 @@ impl PinWriter {
     ) -> Result<Option<Pin>> {
         // The coordinator's refusal would reach the client as a server error.
         if let Err(cause) = Box::pin(self.plan(request)).await
-            && cause.kind == ErrorKind::BadRequest
+            && cause.is_bad_request()
         {
             return Err(cause);
         }

@@ -1,7 +1,7 @@
 //! Drains, moves and rebalances. A replica exists on its new peer before it leaves the old one,
 //! whichever peer receives the command and whichever peer stops in the meantime.
 
-use cluster_compat::api::{ClusterApi as _, ErrorKind};
+use cluster_compat::api::{ClusterApi as _};
 use cluster_compat::types::{HealthState, PinMove, PinOptions, ProblemKind};
 use futures::TryStreamExt as _;
 use tokio::time::sleep;
@@ -115,7 +115,7 @@ fn replica_moves_to_a_named_peer_and_stays_if_the_target_fails() {
         ] {
             let refusal = sim.peer(2).move_pin(staying, to, from).await.unwrap_err();
             assert!(
-                refusal.kind == ErrorKind::BadRequest && refusal.message.contains(expected),
+                refusal.is_bad_request() && refusal.message.contains(expected),
                 "{refusal}"
             );
         }
@@ -124,7 +124,7 @@ fn replica_moves_to_a_named_peer_and_stays_if_the_target_fails() {
             .move_pin(Content::new(9).cid, "n1", None)
             .await
             .unwrap_err();
-        assert_eq!(unknown.kind, ErrorKind::NotFound);
+        assert!(unknown.is_not_found());
     });
 }
 
@@ -182,7 +182,7 @@ fn cancelled_move_leaves_the_replica_in_place() {
             .cancel_moves(Some(Content::new(1).cid))
             .await
             .unwrap_err();
-        assert_eq!(unknown.kind, ErrorKind::NotFound);
+        assert!(unknown.is_not_found());
         assert_eq!(
             sim.peer(2).cancel_moves(None).await.unwrap()[0].cancelled,
             1

@@ -146,7 +146,7 @@ pub(super) async fn commit_batch(api: &dyn ClusterApi, cid: Cid) {
 fn found(lookup: cluster_api::Result<Pin>) -> Result<Option<Pin>, Failure> {
     match lookup {
         Ok(pin) => Ok(Some(pin).filter(is_visible)),
-        Err(cause) if cause.kind == cluster_api::ErrorKind::NotFound => Ok(None),
+        Err(cause) if cause.is_not_found() => Ok(None),
         Err(cause) => Err(cause.into()),
     }
 }

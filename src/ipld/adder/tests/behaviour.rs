@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_types::api::{self, ErrorKind};
+use cluster_types::api::{self};
 use cluster_types::{PinMode, PinOptions};
 use futures::StreamExt;
 
@@ -246,7 +246,7 @@ async fn upload_without_parts_is_a_bad_request() {
     let host = Arc::new(FakeHost::new());
     let (events, error) = add(params(), MemoryUpload::of(&[]), &host).await;
     assert_eq!(events, []);
-    assert_eq!(api::Error::from(error.unwrap()).kind, ErrorKind::BadRequest);
+    assert!(api::Error::from(error.unwrap()).is_bad_request());
     assert_eq!(host.recorded().puts, []);
 }
 

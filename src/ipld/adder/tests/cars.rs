@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use cluster_types::api::{self, EntryKind, ErrorKind};
+use cluster_types::api::{self, EntryKind};
 use cluster_types::{AddParams, Cid, Format};
 use serde_json::Value;
 use test_recipes::Data;
@@ -93,7 +93,7 @@ async fn car_with_one_raw_block_is_imported() {
     host.assert_complete(cid);
     // A CAR file with only a header is a bad request.
     let (_, error) = add(car_params(), upload("x", car[..59].to_vec().into()), &host).await;
-    assert_eq!(api::Error::from(error.unwrap()).kind, ErrorKind::BadRequest);
+    assert!(api::Error::from(error.unwrap()).is_bad_request());
 }
 
 #[tokio::test]

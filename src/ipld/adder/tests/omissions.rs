@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster_types::AddParams;
-use cluster_types::api::{self, EntryKind, ErrorKind};
+use cluster_types::api::{self, EntryKind};
 
 use super::{FakeHost, MemoryUpload, add, entry, file, params, pinned};
 
@@ -68,7 +68,7 @@ async fn part_below_a_folder_marker_is_named_in_the_error() {
     let (_, error) = add(params(), upload, &host).await;
 
     let error = api::Error::from(error.unwrap());
-    assert_eq!(error.kind, ErrorKind::BadRequest);
+    assert!(error.is_bad_request());
     assert!(error.to_string().contains("\"album/photo\""), "{error}");
 }
 

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::api::{self, ErrorKind};
+use cluster_types::api::{self};
 use cluster_types::{AddParams, AddedOutput, Cid, Pin, PinType};
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
@@ -377,7 +377,7 @@ async fn sharded_directory_must_be_contiguous_in_the_upload() {
     let items = [file("d/a", "a"), file("f", "f"), file("d/b", "b")];
     let (_, error) = add(sharded(1000), MemoryUpload::of(&items), &host).await;
     let error = api::Error::from(error.unwrap());
-    assert_eq!(error.kind, ErrorKind::BadRequest);
+    assert!(error.is_bad_request());
     assert_eq!(
         error.message,
         "the parts of d must follow each other in an upload with shard=true"

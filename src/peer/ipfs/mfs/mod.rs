@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_api::{Error, ErrorKind, MfsWrite, Result};
+use cluster_api::{Error, MfsWrite, Result};
 use cluster_config as config;
 use cluster_types::api::phrases::MFS_GAPS_KEY;
 use cluster_types::backoff::Policy;
@@ -740,7 +740,7 @@ impl MfsReplicator {
     async fn apply(&self, cid: Cid, party: &Party, change: Change) -> Result<()> {
         let request = Request::new(cid, party.clone(), change);
         match self.writer.apply(request).await {
-            Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
+            Err(cause) if !cause.is_not_found() => Err(cause),
             _ => Ok(()),
         }
     }
