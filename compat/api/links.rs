@@ -1,7 +1,7 @@
 //! The operations on links that share one file or directory, or sign a device in.
 
 use async_trait::async_trait;
-use cluster_types::{ContentPath, CreatedLink, CreatedToken, LinkRequest};
+use cluster_types::{ContentPath, CreatedShare, CreatedToken, ShareRequest};
 
 use super::{Error, Result, Session};
 
@@ -9,7 +9,7 @@ use super::{Error, Result, Session};
 #[async_trait]
 pub trait LinkApi: Send + Sync {
     /// Creates a link and its token. Fails if the peer has no address that others can reach.
-    async fn create(&self, request: LinkRequest, creator: &str) -> Result<CreatedLink>;
+    async fn create(&self, request: ShareRequest, creator: &str) -> Result<CreatedShare>;
 
     /// Verifies the secret of a link, and that the link has not ended. Returns the path below
     /// which the caller must keep the session's reads.
@@ -27,7 +27,7 @@ pub trait LinkApi: Send + Sync {
         _token_name: &str,
         _reached_at: &str,
         _creator: &str,
-    ) -> Result<CreatedLink> {
+    ) -> Result<CreatedShare> {
         Err(no_sign_in())
     }
 

@@ -159,7 +159,7 @@ impl Server {
         let handler: Handler = match links {
             None => api,
             Some(links) => Arc::new(move |request: Request, peer| {
-                if cluster_types::is_link_path(request.uri().path()) {
+                if cluster_types::is_share_path(request.uri().path()) {
                     links(request, peer)
                 } else {
                     api(request, peer)

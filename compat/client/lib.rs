@@ -21,7 +21,7 @@ mod dry_run;
 mod failure;
 mod file_info;
 mod folders;
-mod links;
+mod shares;
 #[cfg(feature = "in-process")]
 mod local;
 mod methods;

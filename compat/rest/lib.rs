@@ -22,7 +22,7 @@ mod events;
 mod file_info;
 mod folders;
 mod health;
-pub mod links;
+pub mod shares;
 mod moves;
 mod names;
 pub mod openapi;
@@ -475,7 +475,7 @@ pub fn server(
     others: OtherServers,
 ) -> Result<Server, Error> {
     let cluster = Some(Arc::clone(&api));
-    let links = Some(links::handler(Arc::clone(&api)));
+    let links = Some(shares::handler(Arc::clone(&api)));
     let site = Site {
         facility: Facility::RestApi,
         routes: &ROUTES,

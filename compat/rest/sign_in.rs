@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_api::LinkApi;
 use cluster_api::access::Caller;
-use cluster_types::CreatedLink;
+use cluster_types::CreatedShare;
 use http::header::AUTHORIZATION;
 use qrcodegen::{QrCode, QrCodeEcc};
 use serde::Serialize;
@@ -16,7 +16,7 @@ use super::{Answer, Call};
 #[derive(Serialize)]
 struct Created {
     #[serde(flatten)]
-    link: CreatedLink,
+    link: CreatedShare,
     /// The rows of the link's QR code, with `1` for each dark module.
     qr_code: Vec<String>,
 }

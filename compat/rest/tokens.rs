@@ -7,7 +7,7 @@ use cluster_types::api::phrases::OPEN_API;
 use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
 use cluster_types::{
-    CreatedToken, LinkRequest, Scope, TokenRequest, excerpt, parse_content_path, parse_lifetime,
+    CreatedToken, ShareRequest, Scope, TokenRequest, excerpt, parse_content_path, parse_lifetime,
 };
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
@@ -36,7 +36,7 @@ pub(super) async fn list(call: Call) -> Answer {
 pub(super) async fn create(call: Call) -> Answer {
     let query = &call.query;
     if query.contains("share") {
-        return create_link(call).await;
+        return create_share(call).await;
     }
     refuse_unknown(query, &["name", "scope", "publish", "expire-in", "quota"])?;
 
@@ -100,7 +100,7 @@ pub(super) async fn create(call: Call) -> Answer {
 }
 
 /// Handles `POST /tokens?share=PATH`: creates a link.
-async fn create_link(call: Call) -> Answer {
+async fn create_share(call: Call) -> Answer {
     let query = &call.query;
     let known = [
         "share",
@@ -122,7 +122,7 @@ async fn create_link(call: Call) -> Answer {
     })?;
     let lifetime = parse_lifetime(query.get("expire-in")).map_err(Failure::bad_request)?;
 
-    let mut request = LinkRequest::new(path);
+    let mut request = ShareRequest::new(path);
     request.expire_in = lifetime.unwrap_or(request.expire_in);
     request.token_name = query.get("name").to_owned();
     request.file_name = query.get("filename").to_owned();

@@ -10,7 +10,7 @@ use cluster_config::HttpApi;
 use cluster_http::conn::Layer;
 pub use cluster_rest::OtherServers;
 #[doc(hidden)]
-pub use cluster_rest::links;
+pub use cluster_rest::shares;
 
 use crate::server::server_methods;
 

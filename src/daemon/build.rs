@@ -280,7 +280,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         tokens: Some(tokens.map_err(Error::step("setting up API tokens"))?),
         admission: Some(admission),
         settings: Some(super::settings::of(config)),
-        link_addresses: Some(super::links::addresses(config, node.as_ref())),
+        share_addresses: Some(super::shares::addresses(config, node.as_ref())),
         denylist_fault: super::embedded::denylist_fault(config, node.as_ref()),
         ..Parts::default()
     };
@@ -377,7 +377,7 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), E
     let forecast = peer::upload_forecast_of(cluster);
     node.store().set_forecast(Box::new(forecast));
     node.set_collection_gate(Box::new(cluster.collection_gate()));
-    super::links::serve_on_gateway(cluster, node);
+    super::shares::serve_on_gateway(cluster, node);
     Ok(())
 }
 

@@ -24,7 +24,7 @@ pub mod demo;
 mod embedded;
 pub(crate) mod exposure;
 pub(crate) mod judgement;
-mod links;
+mod shares;
 pub mod lock;
 mod members_file;
 mod metrics;

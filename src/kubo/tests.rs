@@ -101,10 +101,10 @@ async fn ping_is_broken_only_if_it_was_sent_and_has_failed() {
             after_start(r#"{"Success":true,"Time":1,"Text":""}"#),
             Link::Works,
         ),
-        (after_start(""), Link::Broken(LinkFault::NoResponse)),
+        (after_start(""), Link::Broken(ConnectionFault::NoResponse)),
         (
             after_start(r#"{"Text":"Ping error: stream reset"}"#),
-            Link::Broken(LinkFault::Closed),
+            Link::Broken(ConnectionFault::Closed),
         ),
         (
             after_start(r#"{"Text":"Ping error: stream reset by peer: error 4098"}"#),

@@ -513,7 +513,7 @@ impl Node {
 
     /// Sets the handler to which the gateway passes the cluster peer's links. Only the first call
     /// has an effect.
-    pub fn set_link_handler(&self, handler: conn::Handler) {
+    pub fn set_share_handler(&self, handler: conn::Handler) {
         let _ = self.core.shared_links.set(handler);
     }
 
@@ -702,7 +702,7 @@ impl Listeners {
 fn with_links(core: &Arc<Core>, gateway: conn::Handler) -> conn::Handler {
     let core = Arc::clone(core);
     Arc::new(move |request: conn::Request, peer| {
-        let is_link = cluster_types::is_link_path(request.uri().path());
+        let is_link = cluster_types::is_share_path(request.uri().path());
         let links = core.shared_links.get().filter(|_| is_link);
         links.unwrap_or(&gateway)(request, peer)
     })

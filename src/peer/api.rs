@@ -175,14 +175,14 @@ impl ClusterApi for Cluster {
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
-        self.write(Request::claim(self.party.clone(), pin, Options::Replace))
+        self.write(Request::claim(self.party.clone(), pin, Existing::Replace))
             .await
     }
 
     async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
         self.write(Request {
             source: Source::LocalBlock,
-            ..Request::claim(self.party.clone(), pin, Options::Replace)
+            ..Request::claim(self.party.clone(), pin, Existing::Replace)
         })
         .await
     }
@@ -230,7 +230,7 @@ impl ClusterApi for Cluster {
         };
 
         let party = self.party_of(request.requester);
-        let claim = Request::claim(party, request.pin, Options::Merge);
+        let claim = Request::claim(party, request.pin, Existing::Merge);
         self.write_with(Request { source, ..claim }, brought).await
     }
 
@@ -317,7 +317,7 @@ impl ClusterApi for Cluster {
             .directory
             .keep_surplus_version(&mut pin)
             .await?;
-        let client = self.client(Options::Keep, LocalBlocks::IfAllocated);
+        let client = self.client(Existing::Keep, LocalBlocks::IfAllocated);
         self.inner.uploads.restore(pin, client, car).await
     }
 
@@ -892,7 +892,7 @@ impl ClusterApi for Cluster {
         self.inner.uploads.add(
             params,
             options,
-            self.client(Options::Replace, LocalBlocks::IfAllocated),
+            self.client(Existing::Replace, LocalBlocks::IfAllocated),
             upload,
         )
     }
@@ -906,7 +906,7 @@ impl ClusterApi for Cluster {
     ) -> Items<ImportEvent> {
         self.inner
             .uploads
-            .add(params, options, self.client(Options::Merge, local), upload)
+            .add(params, options, self.client(Existing::Merge, local), upload)
     }
 
     fn import_keeping_options(
@@ -918,7 +918,7 @@ impl ClusterApi for Cluster {
         self.inner.uploads.add(
             params,
             options,
-            self.client(Options::Keep, LocalBlocks::IfAllocated),
+            self.client(Existing::Keep, LocalBlocks::IfAllocated),
             upload,
         )
     }

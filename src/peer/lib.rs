@@ -53,7 +53,7 @@ mod acknowledgement;
 mod api;
 mod archive;
 mod feed;
-mod files;
+mod file_info;
 mod folders;
 mod handles;
 mod health;
@@ -98,7 +98,7 @@ use tracker::Tracker;
 
 pub use self::health::diagnosis::problem_codes;
 pub use self::jobs::undo::{TrashedDag, provisional_pins_of, trash_of, upload_forecast_of};
-pub use self::links::LinkAddresses;
+pub use self::links::ShareAddresses;
 pub use self::names::PublishedNames;
 pub use self::parts::Parts;
 use self::wiring::Components;
@@ -228,7 +228,7 @@ pub struct Cluster {
     /// Whether the caller's token has the scope `own`.
     is_own_only: bool,
     /// What the caller's token shares, if it is a link.
-    link: Option<Arc<links::OpenLink>>,
+    link: Option<Arc<links::OpenShare>>,
 }
 
 impl Cluster {

@@ -10,7 +10,7 @@ use members::TrustMonitor;
 
 use crate::Cluster;
 use crate::health::reports::{FaultReporter, StoreReporter};
-use crate::links::AddressFinder;
+use crate::shares::AddressFinder;
 use crate::storage_probe::NodeProbe;
 use crate::tokens::Tokens;
 
@@ -26,7 +26,7 @@ pub struct Parts {
     /// The settings of this peer's configuration that an archive names.
     pub settings: Option<ClusterSettings>,
     /// Finds the addresses of links.
-    pub link_addresses: Option<AddressFinder>,
+    pub share_addresses: Option<AddressFinder>,
     /// Tells which parts of the denylists are not in force.
     pub denylist_fault: Option<FaultReporter>,
     /// The addresses of the embedded node's gateway.
@@ -52,7 +52,7 @@ impl Parts {
         peer.links.on_change(None);
         fill(&peer.admission, self.admission.map(Arc::new));
         fill(&peer.archives.configured, self.settings);
-        fill(&peer.link_addresses, self.link_addresses);
+        fill(&peer.share_addresses, self.share_addresses);
         fill(&peer.gateways, self.gateways);
         fill(&peer.files.public_hosts, self.public_hosts);
         fill(&peer.storage_probe.node, self.store_probe);

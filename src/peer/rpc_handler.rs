@@ -21,7 +21,7 @@ use wire::msgpack::{Reader, Writer};
 use wire::status_page;
 
 use super::acknowledgement::serve_merge;
-use super::files::Exchange;
+use super::file_info::Exchange;
 use super::health::Health;
 use super::ipfs::daemons::Daemons;
 use super::ipfs::orphans::Orphans;
@@ -183,9 +183,9 @@ impl Handler for RpcHandler {
             Call::PinForUpper => self.on_pin_for_upper(&argument).await,
             Call::Forget => self.on_forget(&argument).await,
             Call::Files => {
-                let received = wire::files::decode(&argument)?;
+                let received = wire::file_info::decode(&argument)?;
                 let known = self.file_exchange.merge(received).await.map_err(method)?;
-                Ok(wire::files::encode(&known))
+                Ok(wire::file_info::encode(&known))
             }
             Call::Archive => self.archives.serve(&argument).await.map_err(method),
             Call::Holds => {
@@ -358,7 +358,7 @@ impl RpcHandler {
         let request = if is_release {
             Request::new(pin.cid, party, Change::Release)
         } else {
-            Request::claim(party, pin, Options::Merge)
+            Request::claim(party, pin, Existing::Merge)
         };
 
         let written = self

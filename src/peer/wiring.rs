@@ -14,7 +14,7 @@ use state::consensus::Consensus;
 
 use super::archive::Archives;
 use super::feed::Feed;
-use super::files::{self, Files};
+use super::file_info::{self, Files};
 use super::handles::Handles;
 use super::health::Health;
 use super::ipfs::content::Content;
@@ -64,7 +64,7 @@ use super::writes::fetch::PinFetcher;
 use super::{DEFAULT_LIST_MEMORY_BYTES, PeerArgs};
 use crate::acknowledgement::Acknowledger;
 use crate::folders::{ClusterHost, Folders};
-use crate::links::Links;
+use crate::shares::Shares;
 use crate::memory::Memory;
 use crate::tokens::Tokens;
 
@@ -96,7 +96,7 @@ pub(super) struct Components {
     pub(super) names: Arc<Publisher>,
     pub(super) daemons: Arc<Daemons>,
     pub(super) content: Arc<Content>,
-    pub(super) links: Arc<Links>,
+    pub(super) links: Arc<Shares>,
     pub(super) folders: Folders,
     pub(super) fetcher: Arc<PinFetcher>,
     pub(super) mfs: Arc<MfsReplicator>,
@@ -119,7 +119,7 @@ pub(super) struct Components {
     /// The gateway addresses of the embedded IPFS node. Set once during startup.
     pub(super) gateways: OnceLock<Vec<Multiaddr>>,
     /// Set once during startup.
-    pub(super) link_addresses: OnceLock<crate::links::AddressFinder>,
+    pub(super) share_addresses: OnceLock<crate::shares::AddressFinder>,
     /// The admission control of the HTTP APIs. Set once during startup.
     pub(super) admission: OnceLock<Arc<Admission>>,
     /// Set once during startup, unless the peer is a follower or uses Raft.
@@ -215,7 +215,7 @@ impl Components {
         let daemons = Daemons::new(&handles, &members);
         let shards = ShardedPins::new(&handles, &daemons);
         let (records, file_exchange, learner) =
-            files::start(&handles, args.db.clone(), &members, &daemons);
+            file_info::start(&handles, args.db.clone(), &members, &daemons);
         let acknowledger =
             Acknowledger::start(&handles, &members, &allocator, &daemons, &file_exchange);
         let writer = PinWriter::new(
@@ -235,7 +235,7 @@ impl Components {
         let successors = Successors::start(&handles, &writer);
         let name_directory = NameDirectory::start(&handles);
         let names = Publisher::start(&handles, &name_directory, &writer);
-        let links = Links::start(&handles, &writer, &name_directory, &content);
+        let links = Shares::start(&handles, &writer, &name_directory, &content);
         let undo = Undo::start(
             &handles,
             args.undo,
@@ -408,7 +408,7 @@ impl Components {
             ipfs: handles.ipfs,
             ipns: handles.ipns,
             followed: handles.followed,
-            link_addresses: OnceLock::new(),
+            share_addresses: OnceLock::new(),
             writer,
             successors,
             names,

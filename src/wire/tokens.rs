@@ -37,7 +37,7 @@ pub struct Record {
     pub share: String,
     /// What keeps a link alive. The records that earlier releases have stored lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub link: Option<LinkState>,
+    pub link: Option<ShareState>,
     /// The quota of the token's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quota>,
@@ -54,18 +54,18 @@ pub struct Quota {
 
 /// What keeps a link alive, and whether it has ended. Of two states, the greater one wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LinkState {
+pub struct ShareState {
     /// Counts the changes. It is 0 if another peer than the link's creator has derived the state.
     pub revision: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ending: Option<LinkEnding>,
-    pub source: LinkSource,
+    pub ending: Option<ShareEnding>,
+    pub source: ShareSource,
 }
 
 /// What a link was shared from.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum LinkSource {
+pub enum ShareSource {
     /// A pin, which the party `owner` or the users must keep.
     Pin { owner: Party },
     /// A version of a name. A claim of the link keeps the shared file or directory, whose CID is
@@ -88,7 +88,7 @@ pub struct NameMark(pub u64, pub u64);
 /// The removal that has ended a link, so that undoing it can bring the link back.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum LinkEnding {
+pub enum ShareEnding {
     /// The pin that kept the content was removed.
     Pin,
     /// The versions with these IDs and those between them were removed.

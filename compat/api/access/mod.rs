@@ -454,7 +454,7 @@ impl Guard {
 
 /// Passes the request of a link to `handler` like that of any other token, which ends with it.
 #[doc(hidden)]
-pub async fn handle_link(
+pub async fn handle_share(
     session: Session,
     request: Request,
     peer: PeerAddr,

@@ -34,7 +34,7 @@ mod info;
 mod ipns_status;
 mod length;
 mod lineage;
-mod link;
+mod share;
 mod memo;
 mod metric;
 mod misc;
@@ -107,8 +107,8 @@ pub use self::ipns_status::IpnsStatus;
 pub use self::length::{MAX_ID_BYTES, check_id_length, excerpt};
 #[doc(hidden)]
 pub use self::lineage::{FolderHold, LINEAGE_KEY, Lineage, VersionVector};
-pub use self::link::{
-    CreatedLink, DEFAULT_LINK_LIFETIME, LINK_PREFIX, LinkRequest, is_link_path, link_segment,
+pub use self::share::{
+    CreatedShare, DEFAULT_SHARE_LIFETIME, SHARE_PREFIX, ShareRequest, is_share_path, share_segment,
     parse_content_path,
 };
 pub use self::metric::{Alert, Metric};

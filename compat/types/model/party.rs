@@ -149,7 +149,7 @@ impl Party {
 
     /// Returns the beginning of the metadata keys that mark the claims of links.
     #[doc(hidden)]
-    pub fn link_key_prefix() -> String {
+    pub fn share_key_prefix() -> String {
         format!("{}{LINK}", crate::CLAIM_PREFIX)
     }
 

@@ -1,7 +1,7 @@
 //! The `share` command, which creates a link to one file or directory.
 
 use cluster_types::go::time::Time;
-use cluster_types::{CreatedLink, LinkRequest, parse_cid, parse_lifetime, text};
+use cluster_types::{CreatedShare, ShareRequest, parse_cid, parse_lifetime, text};
 
 use super::source;
 use crate::cluster::tokens::withdraw;
@@ -52,7 +52,7 @@ pub(in crate) async fn share(
     let (path, name) = source(request, 1, |path, _| format!("share {path}"), output).await?;
 
     let is_top = path.segments.is_empty();
-    let mut wanted = LinkRequest::new(path);
+    let mut wanted = ShareRequest::new(path);
     wanted.expire_in = lifetime.unwrap_or(wanted.expire_in);
     wanted.address = request.flags.string("address").to_owned();
     wanted.is_latest = request.flags.bool("latest");
@@ -64,7 +64,7 @@ pub(in crate) async fn share(
         wanted.file_name = name.into_owned();
     }
 
-    let created = request.client.create_link(&wanted).await;
+    let created = request.client.create_share(&wanted).await;
     // On standard output, the error would pass for the link.
     let created = created.map_err(|error| super::local_failure("sharing", &error, ""))?;
     if let Err(failure) = output.show(&created) {
@@ -88,7 +88,7 @@ async fn published_name(request: &Request<'_>) -> Result<Option<String>, Failure
     Ok(current.map(|_| first.to_owned()))
 }
 
-fn describe(created: &CreatedLink) -> String {
+fn describe(created: &CreatedShare) -> String {
     let token = &created.details;
     let until = token.expires_at.unwrap_or_default().truncate_to_secs();
     let warning = match created.warning.as_str() {
@@ -102,7 +102,7 @@ fn describe(created: &CreatedLink) -> String {
 }
 
 /// Prints only the link, so that a script can capture it. A table might truncate it.
-impl Text for CreatedLink {
+impl Text for CreatedShare {
     fn text(&self, _: Time, out: &mut Lines) {
         out.line(&self.link);
     }

@@ -75,7 +75,7 @@ impl Cluster {
         }
 
         self.acknowledge(&outcome, &wanted, staged.as_ref()).await?;
-        self.end_links(outcome, &wanted.changes).await
+        self.end_shares(outcome, &wanted.changes).await
     }
 
     /// Reads a folder. If it does not exist, checks that these changes may create it.
@@ -207,7 +207,7 @@ impl Cluster {
             .destinations(placement.factors, &placement.peers)
             .await?;
 
-        let client = self.client(Options::Replace, LocalBlocks::IfAllocated);
+        let client = self.client(Existing::Replace, LocalBlocks::IfAllocated);
         Box::pin(self.inner.uploads.stage_files(upload, client, destinations)).await
     }
 
@@ -252,7 +252,7 @@ impl Cluster {
         acknowledger.wait(write, &Notice::current()).await
     }
 
-    async fn end_links(&self, outcome: Outcome, changes: &[FolderChange]) -> Result<ChangedFolder> {
+    async fn end_shares(&self, outcome: Outcome, changes: &[FolderChange]) -> Result<ChangedFolder> {
         let mut removed = Vec::new();
         for change in changes {
             if let FolderChange::Remove { path, .. } = change {

@@ -15,7 +15,7 @@ use strum::{EnumString, IntoStaticStr, VariantNames};
 
 use super::headlines::files_have;
 use super::problem::{Step, Subject, Words, enumerate};
-use crate::ipfs::daemon_link::REMEDY;
+use crate::ipfs::daemon_connection::REMEDY;
 use crate::ipfs::download_watch::NO_BLOCKS_REMEDY;
 
 /// The cause of a problem. The problem itself has the peer and the affected pins.
@@ -47,7 +47,7 @@ pub(super) enum Diagnosis {
     ReplicasMoving,
     LinkBroken {
         others: Vec<String>,
-        failures: Vec<LinkFailure>,
+        failures: Vec<ConnectionFailure>,
     },
 
     PeerOffline,
@@ -113,7 +113,7 @@ pub(super) enum Fault {
 
 /// Why one direction of a link between two daemons fails.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct LinkFailure {
+pub(super) struct ConnectionFailure {
     pub(super) from: String,
     pub(super) to: String,
     pub(super) cause: String,
@@ -287,7 +287,7 @@ impl Diagnosis {
                 let replicas = counted(n_pins, "replica is", "replicas are");
                 Words::only(format!("{replicas} moving to other peers."))
             }
-            Self::LinkBroken { others, failures } => link_words(name, others, failures),
+            Self::LinkBroken { others, failures } => connection_words(name, others, failures),
 
             Self::PeerOffline => Words::with_command(
                 format!("Peer {name} is offline."),
@@ -478,7 +478,7 @@ fn in_brackets(error: &str) -> String {
     }
 }
 
-fn link_words(name: &str, others: &[String], failures: &[LinkFailure]) -> Words {
+fn connection_words(name: &str, others: &[String], failures: &[ConnectionFailure]) -> Words {
     let pronoun = if others.len() == 1 { "that" } else { "those" };
     let statement = format!(
         "The IPFS daemon of {name} cannot exchange content with {pronoun} of {}.",
@@ -486,7 +486,7 @@ fn link_words(name: &str, others: &[String], failures: &[LinkFailure]) -> Words 
     );
 
     let mut advice = String::new();
-    for LinkFailure {
+    for ConnectionFailure {
         from, to, cause, ..
     } in failures
     {

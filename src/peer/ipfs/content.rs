@@ -15,7 +15,7 @@ use super::daemons::{Daemons, returns_content, run_on};
 use super::holders::{Fetchable, Holders};
 use super::reader::{Reader, zip_of};
 use crate::handles::Handles;
-use crate::links::OpenLink;
+use crate::shares::OpenShare;
 use crate::memory::{Memory, Share};
 use crate::pins::reader::PinReader;
 use crate::transfers::holding;
@@ -28,7 +28,7 @@ const READ_BYTES: u64 = 8 << 20;
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Caller<'a> {
     pub(crate) token: Option<&'a Token>,
-    pub(crate) link: Option<&'a OpenLink>,
+    pub(crate) link: Option<&'a OpenShare>,
 }
 
 /// The content of the cluster's daemons.

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tracing::debug;
 use wire::health::UnreachableDaemon;
 
-use super::daemon_link::{DaemonLink, LinkDeps};
+use super::daemon_connection::{DaemonConnection, ConnectionDeps};
 use super::daemons::Daemons;
 use super::download_watch::{DownloadWatch, NO_BLOCKS};
 use crate::handles::Handles;
@@ -47,10 +47,10 @@ pub(crate) struct DaemonConnector {
     connect_daemons: Arc<Notify>,
     members: Arc<MemberClient>,
     directory: Arc<PeerDirectory>,
-    link_deps: Arc<LinkDeps>,
+    connection_deps: Arc<ConnectionDeps>,
     downloads: Arc<DownloadWatch>,
     /// The links to the daemons of the trusted members. The lock is never held across an await.
-    links: Mutex<BTreeMap<PeerId, DaemonLink>>,
+    links: Mutex<BTreeMap<PeerId, DaemonConnection>>,
 }
 
 impl DaemonConnector {
@@ -69,7 +69,7 @@ impl DaemonConnector {
             connect_daemons: Arc::clone(&handles.connect_daemons),
             members: Arc::clone(members),
             directory: Arc::clone(directory),
-            link_deps: LinkDeps::new(handles, members),
+            connection_deps: ConnectionDeps::new(handles, members),
             downloads: DownloadWatch::new(handles, members, daemons),
             links: Mutex::default(),
         })
@@ -107,7 +107,7 @@ impl DaemonConnector {
     /// Returns the members whose daemons the local one cannot reach, or cannot download from.
     pub(crate) fn unreachable(&self) -> Vec<UnreachableDaemon> {
         let mut unreachable = Vec::new();
-        if !self.link_deps.is_monitoring() {
+        if !self.connection_deps.is_monitoring() {
             return unreachable;
         }
 
@@ -154,7 +154,7 @@ impl DaemonConnector {
             self.links
                 .lock()
                 .entry(member)
-                .or_insert_with(|| DaemonLink::start(&self.link_deps, member))
+                .or_insert_with(|| DaemonConnection::start(&self.connection_deps, member))
                 .request_check(route);
         }
         true
@@ -174,7 +174,7 @@ impl DaemonConnector {
 
         stream::iter(daemons)
             .for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, |daemon| async move {
-                if let Err(cause) = self.ipfs.renew_link(&daemon, &[]).await {
+                if let Err(cause) = self.ipfs.renew_connection(&daemon, &[]).await {
                     debug!(target: "ipfshttp", "reconnecting to the daemon {daemon}: {cause}");
                 }
             })

@@ -5,7 +5,7 @@ pub(super) mod block_survey;
 pub(super) mod collection_gate;
 pub(super) mod content;
 pub(super) mod daemon_connector;
-pub(super) mod daemon_link;
+pub(super) mod daemon_connection;
 pub(super) mod daemons;
 pub(super) mod download_watch;
 pub(super) mod gc_windows;

@@ -19,7 +19,7 @@ use crate::files::Learner;
 use crate::handles::Handles;
 use crate::health::Health;
 use crate::ipfs::mfs::MfsReplicator;
-use crate::links::Links;
+use crate::shares::Shares;
 use crate::names::directory::NameDirectory;
 use crate::quotas::Quotas;
 use crate::writes::pending::PendingWrites;
@@ -36,7 +36,7 @@ pub(crate) struct EventDispatcher {
     learner: Arc<Learner>,
     successors: Arc<Successors>,
     names: Arc<NameDirectory>,
-    links: Arc<Links>,
+    links: Arc<Shares>,
     quotas: Arc<Quotas>,
     tasks: Tasks,
     conflicts: Conflicts,
@@ -53,7 +53,7 @@ impl EventDispatcher {
         writer: &Arc<PinWriter>,
         learner: &Arc<Learner>,
         successors: &Arc<Successors>,
-        links: &Arc<Links>,
+        links: &Arc<Shares>,
     ) -> Arc<Self> {
         Arc::new(Self {
             ipfs: handles.ipfs.clone(),

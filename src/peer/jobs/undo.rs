@@ -33,7 +33,7 @@ pub(crate) use self::trash::trim_to_quotas;
 use self::trim::Class;
 use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;
-use crate::links::Links;
+use crate::shares::Shares;
 use crate::membership::members::MemberClient;
 use crate::names::directory::NameDirectory;
 use crate::pins::parts;
@@ -75,7 +75,7 @@ pub(crate) struct Undo {
     daemons: Arc<Daemons>,
     writer: Arc<PinWriter>,
     names: Arc<NameDirectory>,
-    links: Arc<Links>,
+    links: Arc<Shares>,
     ipfs: kubo::Client,
     quotas: Arc<Quotas>,
     /// Whether the daemon has collected garbage since the last search for content that is gone.
@@ -90,7 +90,7 @@ impl Undo {
         members: &Arc<MemberClient>,
         daemons: &Arc<Daemons>,
         writer: &Arc<PinWriter>,
-        links: &Arc<Links>,
+        links: &Arc<Shares>,
     ) -> Arc<Self> {
         let this = Arc::new(Self {
             peer: handles.peer,

@@ -113,7 +113,7 @@ impl NameApi for Cluster {
                 if self.inner.reader.get_local(&pin.cid)?.is_none() {
                     draft.prefer_holders(&mut pin.options);
                 }
-                let request = Request::claim(self.party.clone(), *pin, Options::Replace);
+                let request = Request::claim(self.party.clone(), *pin, Existing::Replace);
                 let pin = draft
                     .write(Request {
                         author: self.author(),
@@ -141,7 +141,7 @@ impl NameApi for Cluster {
 
                 let draft = Draft::begin(publisher, name, keep, &params.options).await?;
                 draft.prefer_holders(&mut params.options);
-                let client = self.client(Options::Replace, LocalBlocks::IfAllocated);
+                let client = self.client(Existing::Replace, LocalBlocks::IfAllocated);
                 let client = Client {
                     draft: Some(Arc::clone(&draft)),
                     ..client

@@ -273,7 +273,7 @@ impl Follower {
 
         draft.prefer_holders(&mut options);
         let pin = Pin::with_options(cid, options);
-        let request = Request::claim(Party::users(), pin, Options::Replace);
+        let request = Request::claim(Party::users(), pin, Existing::Replace);
         draft.write(request).await?;
 
         let source = &self.subscription.source;

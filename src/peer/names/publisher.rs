@@ -221,7 +221,7 @@ impl Publisher {
                 ..options
             },
         );
-        let request = Request::claim(claim.party(&pin.cid), pin, Options::Replace);
+        let request = Request::claim(claim.party(&pin.cid), pin, Existing::Replace);
         let request = Request { author, ..request };
         let lineage = self.lineage_for(Some(&found), claim.stamp, None).await?;
         let (_, version) = self.write_whole(claim, request, lineage).await?;

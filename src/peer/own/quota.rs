@@ -34,7 +34,7 @@ impl OwnView {
     }
 
     async fn write_claim(&self, pin: Pin, size: ClaimSize) -> Result<Pin> {
-        let request = Request::claim(self.0.party.clone(), pin, Options::Replace);
+        let request = Request::claim(self.0.party.clone(), pin, Existing::Replace);
         self.0.write(Request { size, ..request }).await
     }
 

@@ -8,7 +8,7 @@
 //! - A peer accepts records only from the peers whose writes to the pinset it accepts.
 //! - A change is durable on this peer before it is acknowledged.
 
-mod links;
+mod shares;
 mod quotas;
 mod registry;
 mod revocations;
@@ -36,7 +36,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::info;
 use wire::tokens::Record;
 
-pub(crate) use self::links::NewLink;
+pub(crate) use self::shares::NewShare;
 use self::registry::Registry;
 use self::revocations::Revocations;
 pub(crate) use self::set::{MAX_SHARE_BYTES, is_own_only, publishable_names};
@@ -158,7 +158,7 @@ impl Tokens {
         let (_, warning) = self
             .change(move |set| {
                 check_room_for(&record.token.name, set)?;
-                links::check_room_for(&record, set)?;
+                shares::check_room_for(&record, set)?;
                 Ok(vec![record])
             })
             .await?;

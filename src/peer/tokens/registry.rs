@@ -13,7 +13,7 @@ use wire::tokens::{Quota, Record};
 
 use super::revocations::Revocations;
 use super::set::TokenSet;
-use crate::links::Link;
+use crate::shares::Share;
 
 /// An immutable version of the token set, with its digest.
 pub(super) struct Snapshot {
@@ -36,7 +36,7 @@ pub(super) struct Registry {
 
 impl Snapshot {
     fn of(set: TokenSet) -> Arc<Self> {
-        let links = set.records().filter_map(Link::of);
+        let links = set.records().filter_map(Share::of);
         Arc::new(Self {
             digest: set.digest(),
             linked: links.filter_map(|link| link.anchor()).collect(),

@@ -22,7 +22,7 @@ pub(super) const OWN: &str = "(own)";
 const OWN_SUFFIX: &str = "own";
 
 /// The end of the secret of a link. It is not hexadecimal either.
-const LINK_SUFFIX: &str = "link";
+const SHARE_SUFFIX: &str = "link";
 
 /// Stands for a sign-in link in the list of names of a token's record.
 pub(super) const SIGN_IN: &str = "(sign-in)";
@@ -91,8 +91,8 @@ pub(super) fn issue(
 }
 
 /// Turns a new token without limits into a link to `path`.
-pub(super) fn into_link((record, secret): (Record, String), path: String) -> (Record, String) {
-    let secret = format!("{secret}_{LINK_SUFFIX}");
+pub(super) fn into_share((record, secret): (Record, String), path: String) -> (Record, String) {
+    let secret = format!("{secret}_{SHARE_SUFFIX}");
     let record = Record {
         sha256: hash(&secret),
         share: path,
@@ -119,7 +119,7 @@ pub(super) fn signs_in_as(secret: &str) -> Option<&str> {
 
 /// Returns whether a secret is that of a link. The hash covers that too.
 pub(super) fn is_link(secret: &str) -> bool {
-    encoded_names(secret) == Some(LINK_SUFFIX)
+    encoded_names(secret) == Some(SHARE_SUFFIX)
 }
 
 /// Returns whether the token of a verified secret has the scope `own`. The hash covers that too.
@@ -162,7 +162,7 @@ fn plain_creator(creator: &str) -> String {
 fn hash(secret: &str) -> String {
     let domain = match encoded_names(secret) {
         Some(OWN_SUFFIX) => "own:",
-        Some(LINK_SUFFIX) => "link:",
+        Some(SHARE_SUFFIX) => "link:",
         Some(_) if signs_in_as(secret).is_some() => "sign-in:",
         Some(_) => "publish:",
         None => "",
@@ -329,7 +329,7 @@ mod tests {
     #[test]
     fn link_is_no_token_without_its_suffix_or_on_an_earlier_release() {
         let plain = issued(&mut StdRng::seed_from_u64(1), "7d");
-        let (record, secret) = into_link(plain.clone(), "bafkqaaa".into());
+        let (record, secret) = into_share(plain.clone(), "bafkqaaa".into());
         let mut set = TokenSet::default();
         set.merge(vec![record.clone()], NOW);
 

@@ -741,7 +741,7 @@ impl Host for UploadHost {
         Some(Arc::new(LocalDestination {
             ingest: Ingest::new(uploads.ipfs.clone(), uploads.tasks.clone()),
             is_alone: AtomicBool::new(false),
-            needs_pin: self.client.options == Options::Merge && is_kubo_mode,
+            needs_pin: self.client.options == Existing::Merge && is_kubo_mode,
             guards: Arc::clone(&self.guards),
             holders: Arc::clone(&self.holders),
             staging: self.staging.clone(),

@@ -116,7 +116,7 @@ impl PinFetcher {
         let pin = &request.pin;
         let limits = request.limits;
         let started_at = Instant::now();
-        let mut write = Request::claim(request.party.clone(), pin.clone(), Options::Merge);
+        let mut write = Request::claim(request.party.clone(), pin.clone(), Existing::Merge);
         let may_forward = matches!(origin, Origin::Client(_));
         if let Origin::Client(author) = origin {
             write.author = author;

@@ -206,7 +206,7 @@ impl PinWriter {
                 }
                 _ => None,
             };
-            let tokens = self.tokens.get().filter(|tokens| tokens.has_links_to(&cid));
+            let tokens = self.tokens.get().filter(|tokens| tokens.has_shares_to(&cid));
             let linked = tokens.and_then(|tokens| Some((tokens, existing?.clone())));
             if !self.commit(request, read, &pin, action).await? {
                 continue;
@@ -214,7 +214,7 @@ impl PinWriter {
             self.quotas.on_change(&cid);
             if let Some((tokens, before)) = linked {
                 let after = (!is_removal).then_some(&pin);
-                Box::pin(tokens.end_links_of_pin(&before, after)).await?;
+                Box::pin(tokens.end_shares_of_pin(&before, after)).await?;
             }
 
             // A guest's claim is marked as given up first, and ends in the next round.
@@ -305,7 +305,7 @@ impl PinWriter {
 
         // The users' new pin does not depend on what it replaces, so it need not wait for a quorum
         // or a batch. But an upload must not weaken a pin that is still in a batch.
-        let is_independent = matches!(request.change, Change::Claim(_, Options::Replace))
+        let is_independent = matches!(request.change, Change::Claim(_, Existing::Replace))
             && request.party.kind() == PartyKind::Users
             && !(request.is_upload() && self.pending.is_written(cid));
         if read.is_some() || !is_independent || self.pending.has_marks(cid) {

@@ -25,7 +25,7 @@ use peer::Cluster;
 use tokio::time::{Instant, sleep};
 
 use self::consensus::Roster;
-pub(crate) use self::daemon::{Blocks, Content, DiskFault, Ipfs, LinkFault, NO_SPACE, Repo, Shape};
+pub(crate) use self::daemon::{Blocks, Content, DiskFault, Ipfs, ConnectionFault, NO_SPACE, Repo, Shape};
 pub(crate) use self::disk::Disk;
 pub(crate) use self::log::has_warned;
 use self::machine::{Machine, Process};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_compat::types::HealthState;
 use tokio::time::sleep;
 
-use crate::harness::{LinkFault, Lower, Sim, mins, secs, simulate};
+use crate::harness::{ConnectionFault, Lower, Sim, mins, secs, simulate};
 
 /// Returns the messages about unreachable daemons in a peer's summary.
 pub(super) async fn alarms(sim: &Sim, via: usize) -> Vec<String> {
@@ -26,10 +26,10 @@ pub(super) async fn assert_no_alarm(sim: &Sim, via: usize, span: Duration) {
 #[test]
 fn every_member_reports_a_broken_link_until_it_works_again() {
     for (fault, cause) in [
-        (LinkFault::Rejects, "the connection is refused"),
-        (LinkFault::Drops, "there is no response"),
-        (LinkFault::Closes, "the connection is closed at once"),
-        (LinkFault::Relayed, "only through a relay"),
+        (ConnectionFault::Rejects, "the connection is refused"),
+        (ConnectionFault::Drops, "there is no response"),
+        (ConnectionFault::Closes, "the connection is closed at once"),
+        (ConnectionFault::Relayed, "only through a relay"),
     ] {
         simulate(0, async {
             let sim = Sim::started(3).await;
@@ -59,15 +59,15 @@ fn stalled_pings_raise_an_alarm_only_once_the_connection_has_closed() {
     simulate(0, async {
         let sim = Sim::started(2).await;
 
-        sim.ipfs.break_link(0, 1, LinkFault::Stalled);
+        sim.ipfs.break_link(0, 1, ConnectionFault::Stalled);
         assert_no_alarm(&sim, 0, mins(5)).await;
 
-        sim.ipfs.break_link(0, 1, LinkFault::Drops);
+        sim.ipfs.break_link(0, 1, ConnectionFault::Drops);
         sleep(mins(1)).await;
         assert_eq!(alarms(&sim, 0).await.len(), 1);
 
         // The backlog of pins fills the link as soon as it works again.
-        sim.ipfs.break_link(0, 1, LinkFault::Stalled);
+        sim.ipfs.break_link(0, 1, ConnectionFault::Stalled);
         sleep(mins(2)).await;
         assert_no_alarm(&sim, 0, mins(1)).await;
     });
@@ -80,7 +80,7 @@ fn daemon_that_nobody_reaches_is_one_problem_even_beside_a_go_peer() {
         sim.make_go(5);
         sim.start_all(&[0, 1, 2, 3, 4, 5]).await;
         for other in 0..5 {
-            sim.ipfs.break_link(5, other, LinkFault::Drops);
+            sim.ipfs.break_link(5, other, ConnectionFault::Drops);
         }
 
         sleep(mins(1)).await;
@@ -97,7 +97,7 @@ fn more_broken_links_than_concurrent_checks_do_not_delay_the_alarm() {
         let sim = Sim::started(36).await;
         for left in 0..18 {
             for right in 18..36 {
-                sim.ipfs.break_link(left, right, LinkFault::Drops);
+                sim.ipfs.break_link(left, right, ConnectionFault::Drops);
             }
         }
 
@@ -115,7 +115,7 @@ fn short_faults_and_outages_raise_no_alarm() {
         sim.start_all(&[0, 1, 2]).await;
 
         for _ in 0..5 {
-            sim.ipfs.break_link(0, 1, LinkFault::Rejects);
+            sim.ipfs.break_link(0, 1, ConnectionFault::Rejects);
             assert_no_alarm(&sim, 0, secs(20)).await;
             sim.ipfs.repair_links();
             assert_no_alarm(&sim, 0, secs(13)).await;
@@ -145,7 +145,7 @@ fn shared_daemon_raises_no_alarm() {
         sim.share_daemon(1, 0);
         sim.start_all(&[0, 1]).await;
 
-        sim.ipfs.break_link(0, 0, LinkFault::Rejects);
+        sim.ipfs.break_link(0, 0, ConnectionFault::Rejects);
         assert_no_alarm(&sim, 0, mins(2)).await;
     });
 }
@@ -160,7 +160,7 @@ fn lower_cluster_raises_no_alarm() {
         sim.stack(1, 2, Lower::Rust);
         sim.start_all(&[2, 0, 1]).await;
 
-        sim.ipfs.break_link(0, 2, LinkFault::Rejects);
+        sim.ipfs.break_link(0, 2, ConnectionFault::Rejects);
         assert_no_alarm(&sim, 0, mins(2)).await;
     });
 }

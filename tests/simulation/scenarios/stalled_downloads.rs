@@ -8,7 +8,7 @@ use cluster_compat::types::HealthState;
 use tokio::time::sleep;
 
 use super::daemon_links::{alarms, assert_no_alarm};
-use crate::harness::{Blocks, Content, LinkFault, Shape, Sim, mins, on, replicas, secs, simulate};
+use crate::harness::{Blocks, Content, ConnectionFault, Shape, Sim, mins, on, replicas, secs, simulate};
 
 /// The time in which a deaf connection is renewed, and a small download ends.
 const CURE_TIME: Duration = secs(12);
@@ -83,7 +83,7 @@ fn deaf_connection_is_renewed_beside_pins_that_nobody_has_and_other_downloads() 
         pin_from(&sim, 1, &[2, 1]).await;
         sleep(secs(20)).await;
 
-        sim.ipfs.break_link(0, 1, LinkFault::Deaf);
+        sim.ipfs.break_link(0, 1, ConnectionFault::Deaf);
         let content = pin_from(&sim, 0, &[0, 1]).await;
         until_held(&sim, &content, 1, CURE_TIME).await;
         assert_eq!(sim.ipfs.n_disconnects(), 1);
@@ -157,7 +157,7 @@ fn health_reports_a_link_that_passes_pings_but_no_blocks() {
     simulate(0, async {
         let sim = Sim::started_without_repair(3).await;
         sim.until_health(0, HealthState::Healthy, mins(1)).await;
-        sim.ipfs.break_link(0, 1, LinkFault::NoBlocks);
+        sim.ipfs.break_link(0, 1, ConnectionFault::NoBlocks);
         let content = pin_from(&sim, 0, &[0, 1]).await;
 
         // The report lasts through the pauses between the pin's attempts.
@@ -184,7 +184,7 @@ fn health_reports_a_link_that_passes_pings_but_no_blocks() {
 fn report_of_a_link_ends_after_its_blocks_are_no_longer_wanted() {
     simulate(0, async {
         let sim = Sim::started(2).await;
-        sim.ipfs.break_link(0, 1, LinkFault::NoBlocks);
+        sim.ipfs.break_link(0, 1, ConnectionFault::NoBlocks);
         let content = pin_from(&sim, 0, &[0, 1]).await;
         sleep(mins(1)).await;
         assert_eq!(alarms(&sim, 0).await.len(), 1);

@@ -16,7 +16,7 @@ use super::{Finding, local};
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Timeout for the test of one connection. It covers a dial and a ping.
-const LINK_TIMEOUT: Duration = Duration::from_secs(30);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a finding for each other member that responds and has a working daemon.
 pub(super) async fn check(config: &Config, own_id: PeerId, client: &RestClient) -> Vec<Finding> {
@@ -61,7 +61,7 @@ async fn connection(
     addrs: &[Multiaddr],
 ) -> Finding {
     let addrs = &addrs[..addrs.len().min(MAX_ADDRS)];
-    match timeout(LINK_TIMEOUT, ipfs.test_link(&daemon, addrs)).await {
+    match timeout(CONNECTION_TIMEOUT, ipfs.test_connection(&daemon, addrs)).await {
         Ok(Link::Works) => Finding::ok(
             "network",
             format!("the IPFS node is connected to that of {peer}"),

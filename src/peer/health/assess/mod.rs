@@ -2,7 +2,7 @@
 //! function.
 
 mod cluster;
-mod links;
+mod connections;
 mod members;
 mod notes;
 mod pins;
@@ -11,7 +11,7 @@ use cluster_api::SpaceRemedy;
 use cluster_types::{HealthPeer, HealthReport, HealthState, HealthSummary, Severity};
 
 use self::cluster::cluster_problems;
-use self::links::link_problems;
+use self::connections::connection_problems;
 use self::members::member_problems;
 use self::notes::notes;
 use self::pins::pin_problems;
@@ -32,7 +32,7 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthRepo
 
     let mut problems = pin_problems(facts, &replicas);
     problems.extend(cluster_problems(facts, &replicas));
-    problems.extend(link_problems(&members));
+    problems.extend(connection_problems(&members));
     for (member, peer) in members.iter().zip(&peers) {
         // An untrusted peer that the cluster does not rely on must not be able to raise problems.
         if member.is_trusted || replicas.n_allocated.get(&member.id).is_some_and(|n| *n > 0) {

@@ -251,7 +251,7 @@ impl DownloadWatch {
              the block {block}"
         );
         self.request_block(*block);
-        if let Err(cause) = self.ipfs.renew_link(daemon, &addresses).await {
+        if let Err(cause) = self.ipfs.renew_connection(daemon, &addresses).await {
             warn!(target: "ipfshttp", "cannot close the connection to {daemon}: {cause}");
         }
         Renewal::Tried

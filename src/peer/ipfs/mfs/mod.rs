@@ -728,7 +728,7 @@ impl MfsReplicator {
         let request = Request::claim(
             party.clone(),
             Pin::with_options(root, options),
-            Options::Merge,
+            Existing::Merge,
         );
         let written = self.writer.apply(Request { source, ..request }).await;
         let pin = written.inspect_err(|cause| self.progress.lock().fault = cause.to_string())?;

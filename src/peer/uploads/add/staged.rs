@@ -101,7 +101,7 @@ impl Uploads {
             party: Party::users(),
             author: String::new(),
             is_own_only: false,
-            options: Options::Replace,
+            options: Existing::Replace,
             local: LocalBlocks::IfAllocated,
             draft: None,
         });

@@ -48,7 +48,7 @@ impl Claiming<'_> {
 
     /// Returns whether the request replaces the users' claim, as in the Go implementation.
     fn replaces(&self) -> bool {
-        self.options == Options::Replace && is_users(self.party)
+        self.options == Existing::Replace && is_users(self.party)
     }
 
     /// Returns whether the pin becomes a copy of the one that its `pin_update` names, and so gets
@@ -131,7 +131,7 @@ pub(super) fn claim(
         .next()
         .is_some();
     let is_placed =
-        options != Options::Keep && (wanted.options.factors() != (0, 0) || has_named_peers);
+        options != Existing::Keep && (wanted.options.factors() != (0, 0) || has_named_peers);
     // An upper cluster repeats a request to have its pin retried, so that pin is written again.
     let is_renewed =
         is_users(party) || claiming.is_alone() && party.kind() == PartyKind::UpperCluster;
@@ -313,13 +313,13 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
 
     if let Some(earlier) = own.filter(|_| !claiming.replaces()) {
         let given = pin.options.clone();
-        if options == Options::Keep {
+        if options == Existing::Keep {
             pin.options = PinOptions {
                 mode: given.mode,
                 ..earlier.clone()
             };
         }
-        pin.options.inherit(if options == Options::Keep {
+        pin.options.inherit(if options == Existing::Keep {
             &given
         } else {
             earlier

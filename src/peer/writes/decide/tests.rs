@@ -81,16 +81,16 @@ impl Record {
 #[test]
 fn users_replace_or_merge_their_options_and_a_merge_drops_the_expiry() {
     for (options, query, expected) in [
-        (Options::Replace, "", ("", 2, false)),
-        (Options::Merge, "", ("a", 3, false)),
-        (Options::Merge, "name=b", ("b", 3, false)),
-        (Options::Keep, "name=b", ("a", 3, false)),
+        (Existing::Replace, "", ("", 2, false)),
+        (Existing::Merge, "", ("a", 3, false)),
+        (Existing::Merge, "name=b", ("b", 3, false)),
+        (Existing::Keep, "name=b", ("a", 3, false)),
     ] {
         let mut record = Record::default();
         record.claim(
             Party::users(),
             "name=a&replication=3&expire-in=1h",
-            Options::Replace,
+            Existing::Replace,
         );
         record.claim(Party::users(), query, options);
         assert_eq!(record.shown(), expected, "{options:?}");
@@ -122,7 +122,7 @@ fn no_upload_weakens_a_claim_and_each_keeps_it_until_its_name_is_removed() {
             let wanted = pin(&format!(
                 "name={name}&expire-in={expiry}&replication={factor}"
             ));
-            let options = [Options::Replace, Options::Merge, Options::Keep][chance.below(3)];
+            let options = [Existing::Replace, Existing::Merge, Existing::Keep][chance.below(3)];
             let party = if !is_guest && chance.one_in(3) {
                 ci()
             } else {
@@ -156,11 +156,11 @@ fn no_upload_weakens_a_claim_and_each_keeps_it_until_its_name_is_removed() {
 fn restricted_party_weakens_neither_the_claims_of_others_nor_its_own() {
     for owner in [Party::users(), Party::secret("other"), upper(), ci()] {
         let mut record = Record::default();
-        record.claim(owner.clone(), "name=a&replication=3", Options::Replace);
+        record.claim(owner.clone(), "name=a&replication=3", Existing::Replace);
         record.claim(
             ci(),
             "name=b&replication=1&expire-in=2s&mode=direct",
-            Options::Replace,
+            Existing::Replace,
         );
         assert_eq!(
             record.shown(),
@@ -194,11 +194,11 @@ fn pin_of_the_users_is_stored_as_before_once_the_other_claims_have_ended() {
         record.claim(
             Party::users(),
             "name=a&meta-k=v&replication=1&expire-in=1h",
-            Options::Replace,
+            Existing::Replace,
         );
         let before = encode(record.0.as_ref().unwrap());
         assert_eq!(
-            record.claim(party.clone(), "", Options::Merge),
+            record.claim(party.clone(), "", Existing::Merge),
             Action::AllocateClaims { is_required: false }
         );
         assert_eq!(record.shown(), ("a", 2, false));
@@ -211,7 +211,7 @@ fn pin_of_the_users_is_stored_as_before_once_the_other_claims_have_ended() {
 fn release_by_the_users_spares_an_upper_cluster_and_a_removal_spares_only_new_links() {
     let mut record = Record::default();
     for party in [Party::users(), ci(), upper()] {
-        record.claim(party.clone(), &format!("name={party}"), Options::Merge);
+        record.claim(party.clone(), &format!("name={party}"), Existing::Merge);
     }
     record.apply(Party::users(), Change::Release).unwrap();
     assert_eq!(
@@ -239,12 +239,12 @@ fn release_by_the_users_spares_an_upper_cluster_and_a_removal_spares_only_new_li
 fn metadata_neither_forges_nor_removes_a_claim() {
     let mut record = Record::default();
     let forged = "meta-pinned-for:token/x=true";
-    record.claim(upper(), "", Options::Merge);
-    record.claim(Party::users(), forged, Options::Replace);
+    record.claim(upper(), "", Existing::Merge);
+    record.claim(Party::users(), forged, Existing::Replace);
     assert_eq!(record.parties(), [Party::users(), upper()]);
     assert_eq!(
         record
-            .apply(ci(), Change::Claim(Box::new(pin(forged)), Options::Merge))
+            .apply(ci(), Change::Claim(Box::new(pin(forged)), Existing::Merge))
             .unwrap_err()
             .status(),
         403
@@ -265,8 +265,8 @@ fn metadata_neither_forges_nor_removes_a_claim() {
 fn successor_ends_only_the_claims_that_were_not_renewed() {
     let mut record = Record::default();
     let successor = wire::crdt_pb::node_cid(b"new");
-    record.claim(Party::users(), "", Options::Replace);
-    record.claim(ci(), "", Options::Replace);
+    record.claim(Party::users(), "", Existing::Replace);
+    record.claim(ci(), "", Existing::Replace);
     record
         .apply(
             Party::users(),
@@ -276,7 +276,7 @@ fn successor_ends_only_the_claims_that_were_not_renewed() {
             },
         )
         .unwrap();
-    record.claim(ci(), "", Options::Replace);
+    record.claim(ci(), "", Existing::Replace);
     record
         .apply(Party::successor(successor), Change::Succeed)
         .unwrap();
@@ -287,7 +287,7 @@ fn successor_ends_only_the_claims_that_were_not_renewed() {
 fn second_replacement_by_the_same_successor_does_not_shorten_the_first() {
     let mut record = Record::default();
     let successor = wire::crdt_pb::node_cid(b"new");
-    record.claim(Party::users(), "replication=3", Options::Replace);
+    record.claim(Party::users(), "replication=3", Existing::Replace);
     record
         .apply(
             Party::users(),
@@ -318,8 +318,8 @@ fn second_replacement_by_the_same_successor_does_not_shorten_the_first() {
 #[test]
 fn edit_renames_only_the_lead_claim() {
     let mut record = Record::default();
-    record.claim(ci(), "name=first", Options::Replace);
-    record.claim(Party::secret("other"), "name=second", Options::Replace);
+    record.claim(ci(), "name=first", Existing::Replace);
+    record.claim(Party::secret("other"), "name=second", Existing::Replace);
     let edit = PinEdit::from_query(&Query::parse("name=edited&expire-in=1h")).unwrap();
     record.apply(Party::users(), Change::Edit(edit)).unwrap();
     assert_eq!(record.shown(), ("edited", 2, true));
@@ -357,7 +357,7 @@ fn edit_of_the_expiry_shortens_no_claim_of_an_upper_cluster_or_of_mfs() {
     for party in [upper(), Party::mfs(peer(1), 7)] {
         let mut record = Record::default();
         let soon = Time::now().add(Duration::from_hours(1));
-        record.claim(party.clone(), "", Options::Merge);
+        record.claim(party.clone(), "", Existing::Merge);
         let edit = PinEdit {
             expire_at: Some(soon),
             ..PinEdit::default()
@@ -379,7 +379,7 @@ fn pin_returns_to_its_peers_after_a_claim_on_every_peer() {
         allocations: Some(vec![peer(3)]),
         ..pin("replication=1")
     }));
-    record.claim(ci(), "replication=-1&expire-in=2s", Options::Replace);
+    record.claim(ci(), "replication=-1&expire-in=2s", Existing::Replace);
     let request = Request::new(
         Cid::default(),
         Party::users(),
@@ -410,7 +410,7 @@ fn sharded_upload_of_a_restricted_party_joins_an_ordinary_pin() {
         ..pin("")
     };
     record
-        .apply(ci(), Change::Claim(Box::new(meta), Options::Replace))
+        .apply(ci(), Change::Claim(Box::new(meta), Existing::Replace))
         .unwrap();
     assert_eq!(
         (record.parties(), record.0.unwrap().pin_type),
@@ -456,11 +456,11 @@ fn held_by(party: Party, mut pin: Pin) -> Pin {
 #[test]
 fn options_of_a_claim_depend_on_the_party_and_on_how_they_combine() {
     for (party, options, may_remove, expected) in [
-        (Party::users(), Options::Replace, false, ("", 1)),
-        (Party::users(), Options::Merge, false, ("a", 1)),
-        (Party::users(), Options::Keep, false, ("a", 3)),
-        (ci(), Options::Replace, false, ("a", 3)),
-        (ci(), Options::Replace, true, ("a", 1)),
+        (Party::users(), Existing::Replace, false, ("", 1)),
+        (Party::users(), Existing::Merge, false, ("a", 1)),
+        (Party::users(), Existing::Keep, false, ("a", 3)),
+        (ci(), Existing::Replace, false, ("a", 3)),
+        (ci(), Existing::Replace, true, ("a", 1)),
     ] {
         let existing = held_by(party.clone(), pin("name=a&replication=3"));
         let claims = existing.claims();
@@ -513,7 +513,7 @@ fn sharded_pin_serves_a_claim_only_while_its_shards_can_be_relied_on() {
         (ci(), Unavailable, Source::Upload, None),
     ] {
         let claims = existing.claims();
-        let base = claiming(&party, Options::Replace, &claims, Some(&existing));
+        let base = claiming(&party, Existing::Replace, &claims, Some(&existing));
         let shaped = claim::shape(
             claim::Claiming {
                 source,
@@ -541,7 +541,7 @@ fn allocation_is_required_only_for_a_new_pin_or_a_request_about_replication() {
     for (is_new, options, query, peers, is_placed, expected) in [
         (
             true,
-            Options::Merge,
+            Existing::Merge,
             "replication=2",
             None,
             false,
@@ -549,7 +549,7 @@ fn allocation_is_required_only_for_a_new_pin_or_a_request_about_replication() {
         ),
         (
             true,
-            Options::Merge,
+            Existing::Merge,
             "replication=2",
             Some(vec![peer(1)]),
             false,
@@ -557,7 +557,7 @@ fn allocation_is_required_only_for_a_new_pin_or_a_request_about_replication() {
         ),
         (
             true,
-            Options::Merge,
+            Existing::Merge,
             "replication=-1",
             None,
             true,
@@ -565,7 +565,7 @@ fn allocation_is_required_only_for_a_new_pin_or_a_request_about_replication() {
         ),
         (
             false,
-            Options::Merge,
+            Existing::Merge,
             "replication=2",
             None,
             false,
@@ -573,7 +573,7 @@ fn allocation_is_required_only_for_a_new_pin_or_a_request_about_replication() {
         ),
         (
             false,
-            Options::Merge,
+            Existing::Merge,
             "replication=2",
             None,
             true,
@@ -581,7 +581,7 @@ fn allocation_is_required_only_for_a_new_pin_or_a_request_about_replication() {
         ),
         (
             false,
-            Options::Replace,
+            Existing::Replace,
             "replication=2",
             None,
             false,
@@ -608,14 +608,14 @@ fn marks_that_are_posted_back_are_ignored_and_similar_keys_are_kept() {
     record.claim(
         Party::users(),
         "meta-pinned-review=soon&meta-pinned-for:ann=1&expire-in=1h",
-        Options::Replace,
+        Existing::Replace,
     );
-    record.claim(ci(), "", Options::Replace);
+    record.claim(ci(), "", Existing::Replace);
     let shown = record.0.clone().unwrap();
     record
         .apply(
             ci(),
-            Change::Claim(Box::new(shown.clone()), Options::Replace),
+            Change::Claim(Box::new(shown.clone()), Existing::Replace),
         )
         .unwrap();
     assert_eq!(record.parties(), [Party::users(), ci()]);
@@ -633,7 +633,7 @@ fn restore_activates_a_pending_version_that_the_archive_has_as_active() {
     };
     let mut record = Record::default();
     let mut archived = pin("");
-    record.claim(party(false), "", Options::Replace);
+    record.claim(party(false), "", Existing::Replace);
     archived.set_claims(vec![Claim::new(party(true), PinOptions::default())]);
     record
         .apply(Party::users(), Change::Restore(Box::new(archived)))
@@ -648,7 +648,7 @@ fn token_with_the_scope_own_cannot_test_for_the_mark_of_another_party() {
         let guess = Request::claim(
             ci(),
             pin("meta-pinned-for:secret/other=true"),
-            Options::Replace,
+            Existing::Replace,
         );
         let mut request = Request {
             may_remove: true,
@@ -662,7 +662,7 @@ fn token_with_the_scope_own_cannot_test_for_the_mark_of_another_party() {
 fn update_inherits_only_an_expiry_that_has_not_passed() {
     let old = pin("replication=1&expire-in=2h");
     for (hours_later, expected) in [(1, old.options.expire_at), (3, Time::ZERO)] {
-        for options in [Options::Replace, Options::Merge] {
+        for options in [Existing::Replace, Existing::Merge] {
             let facts = Facts {
                 existing: None,
                 updated: Some(&old),

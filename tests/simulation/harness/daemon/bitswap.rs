@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use super::{Blocks, Ipfs, LinkFault, Response, World, body, error};
+use super::{Blocks, Ipfs, ConnectionFault, Response, World, body, error};
 use crate::harness::Content;
 
 /// How many bytes pass between two looks at a connection that carries blocks, and at an idle one.
@@ -30,8 +30,8 @@ impl World {
     /// nothing.
     pub(super) fn withheld(&self, at: usize, dag: &str) -> Blocks {
         let is_silent = |other: &usize| {
-            let fault = self.link_fault(at, *other);
-            matches!(fault, Some(LinkFault::Deaf | LinkFault::NoBlocks))
+            let fault = self.connection_fault(at, *other);
+            matches!(fault, Some(ConnectionFault::Deaf | ConnectionFault::NoBlocks))
         };
         let others = (0..self.daemons.len()).filter(is_silent);
         Blocks::union(others.map(|other| self.daemons[other].repo.stored(dag)))
@@ -58,7 +58,7 @@ impl World {
             let can_send = |other: &usize| {
                 let daemon = &self.daemons[*other];
                 let has_block = daemon.works() && daemon.repo.stored(dag).contains(*block);
-                has_block && self.link_fault(to, *other).is_none()
+                has_block && self.connection_fault(to, *other).is_none()
             };
             (0..self.daemons.len()).find(can_send) == Some(from)
         })

@@ -15,7 +15,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A reason why two running daemons cannot exchange blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LinkFault {
+pub(crate) enum ConnectionFault {
     /// A dial fails at once.
     Rejects,
     /// A dial times out.
@@ -35,18 +35,18 @@ pub(crate) enum LinkFault {
 
 impl Ipfs {
     /// Separates two daemons. Their peers stay connected.
-    pub(crate) fn break_link(&self, a: usize, b: usize, fault: LinkFault) {
+    pub(crate) fn break_link(&self, a: usize, b: usize, fault: ConnectionFault) {
         let mut world = self.0.lock();
         world.link_faults.insert((a, b), fault);
         world.link_faults.insert((b, a), fault);
     }
 
-    /// Makes the present connections of a daemon [deaf](LinkFault::Deaf). It still serves blocks.
+    /// Makes the present connections of a daemon [deaf](ConnectionFault::Deaf). It still serves blocks.
     pub(crate) fn deafen(&self, at: usize) {
         let mut world = self.0.lock();
         for other in (0..world.daemons.len()).filter(|other| *other != at) {
             let fault = world.link_faults.entry((at, other));
-            fault.or_insert(LinkFault::Deaf);
+            fault.or_insert(ConnectionFault::Deaf);
         }
     }
 
@@ -61,12 +61,12 @@ impl Ipfs {
 }
 
 impl World {
-    pub(super) fn link_fault(&self, from: usize, to: usize) -> Option<LinkFault> {
+    pub(super) fn connection_fault(&self, from: usize, to: usize) -> Option<ConnectionFault> {
         if self.apart.contains(&from) != self.apart.contains(&to) {
-            return Some(LinkFault::Drops);
+            return Some(ConnectionFault::Drops);
         }
         if self.daemons[to].run.is_cancelled() {
-            return Some(LinkFault::Rejects);
+            return Some(ConnectionFault::Rejects);
         }
         self.link_faults.get(&(from, to)).copied()
     }
@@ -77,22 +77,22 @@ impl World {
         self.daemons.iter().position(|daemon| daemon.repo.id == id)
     }
 
-    /// Like [`Self::link_fault`], for a daemon's ID or escaped address.
-    fn fault_towards(&self, from: usize, target: &str) -> Option<LinkFault> {
+    /// Like [`Self::connection_fault`], for a daemon's ID or escaped address.
+    fn fault_towards(&self, from: usize, target: &str) -> Option<ConnectionFault> {
         match self.find_daemon(target) {
-            Some(to) => self.link_fault(from, to),
-            None => Some(LinkFault::Rejects),
+            Some(to) => self.connection_fault(from, to),
+            None => Some(ConnectionFault::Rejects),
         }
     }
 
     pub(super) fn list_peers(&self, at: usize) -> Response {
         let mut peers = Vec::new();
         for (other, daemon) in self.daemons.iter().enumerate() {
-            let addr = match self.link_fault(at, other) {
-                None | Some(LinkFault::Stalled | LinkFault::Deaf | LinkFault::NoBlocks) => {
+            let addr = match self.connection_fault(at, other) {
+                None | Some(ConnectionFault::Stalled | ConnectionFault::Deaf | ConnectionFault::NoBlocks) => {
                     "/ip4/192.0.2.1/tcp/4001"
                 }
-                Some(LinkFault::Relayed) => "/ip4/192.0.2.1/tcp/4001/p2p-circuit",
+                Some(ConnectionFault::Relayed) => "/ip4/192.0.2.1/tcp/4001/p2p-circuit",
                 Some(_) => continue,
             };
             peers.push(json!({ "Addr": addr, "Peer": daemon.repo.id.to_string() }));
@@ -102,8 +102,8 @@ impl World {
 
     pub(super) fn connect(&self, at: usize, target: &str) -> BoxFuture<'static, Response> {
         match self.fault_towards(at, target) {
-            Some(LinkFault::Rejects) => future::ready(error("connection refused")).boxed(),
-            Some(LinkFault::Drops) => sleep(DIAL_TIMEOUT).map(|()| error("i/o timeout")).boxed(),
+            Some(ConnectionFault::Rejects) => future::ready(error("connection refused")).boxed(),
+            Some(ConnectionFault::Drops) => sleep(DIAL_TIMEOUT).map(|()| error("i/o timeout")).boxed(),
             _ => future::ready(body(200, "{}".into())).boxed(),
         }
     }
@@ -115,21 +115,21 @@ impl World {
         if let Some(other) = self.find_daemon(target) {
             let closed = [(at, other), (other, at)];
             self.link_faults
-                .retain(|link, fault| *fault != LinkFault::Deaf || !closed.contains(link));
+                .retain(|link, fault| *fault != ConnectionFault::Deaf || !closed.contains(link));
         }
         body(200, "{}".into())
     }
 
     pub(super) fn ping(&self, at: usize, target: &str) -> Response {
         match self.fault_towards(at, target) {
-            None | Some(LinkFault::Relayed | LinkFault::Deaf | LinkFault::NoBlocks) => {
+            None | Some(ConnectionFault::Relayed | ConnectionFault::Deaf | ConnectionFault::NoBlocks) => {
                 body(200, r#"{"Success":true,"Time":1}"#.into())
             }
-            Some(LinkFault::Rejects | LinkFault::Closes) => body(
+            Some(ConnectionFault::Rejects | ConnectionFault::Closes) => body(
                 200,
                 r#"{"Success":false,"Text":"Ping error: stream reset"}"#.into(),
             ),
-            Some(LinkFault::Drops | LinkFault::Stalled) => {
+            Some(ConnectionFault::Drops | ConnectionFault::Stalled) => {
                 let first = Bytes::from(r#"{"Success":true,"Text":"PING x."}"#);
                 Ok((
                     200,

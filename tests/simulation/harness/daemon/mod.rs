@@ -28,7 +28,7 @@ use self::api::Api;
 pub(super) use self::api::{Response, body, error};
 pub(crate) use self::blocks::{Blocks, Content, Shape};
 pub(crate) use self::hardware::DiskFault;
-pub(crate) use self::links::LinkFault;
+pub(crate) use self::links::ConnectionFault;
 use self::single_blocks::BlockName;
 use super::peer_id;
 
@@ -169,7 +169,7 @@ impl Daemon {
 struct World {
     daemons: Vec<Daemon>,
     apart: BTreeSet<usize>,
-    link_faults: BTreeMap<(usize, usize), LinkFault>,
+    link_faults: BTreeMap<(usize, usize), ConnectionFault>,
     n_disconnects: usize,
     /// The bytes that one daemon has sent to another.
     traffic: BTreeMap<(usize, usize), u64>,
@@ -208,7 +208,7 @@ impl World {
             return shape.blocks();
         }
 
-        let is_near = |other: &usize| self.link_fault(at, *other).is_none();
+        let is_near = |other: &usize| self.connection_fault(at, *other).is_none();
         let sources = self
             .daemons
             .iter()

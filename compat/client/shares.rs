@@ -1,7 +1,7 @@
 //! The [`RestClient`] method that creates a link.
 
 use cluster_types::go::query::Query;
-use cluster_types::{CreatedLink, LinkRequest};
+use cluster_types::{CreatedShare, ShareRequest};
 use http::Method;
 
 use super::{RestClient, Result};
@@ -9,7 +9,7 @@ use super::{RestClient, Result};
 impl RestClient {
     /// Creates a link to a file or directory (`POST /tokens`). Unless the request has a
     /// `reached_at`, the URL of this client's only host is sent.
-    pub async fn create_link(&self, request: &LinkRequest) -> Result<CreatedLink> {
+    pub async fn create_share(&self, request: &ShareRequest) -> Result<CreatedShare> {
         let reached_at = match &self.endpoints[..] {
             [endpoint] if request.reached_at.is_empty() => endpoint.url(""),
             _ => request.reached_at.clone(),

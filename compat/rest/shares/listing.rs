@@ -5,7 +5,7 @@ use cluster_api::Items;
 use cluster_http::html::escape;
 use cluster_http::mux;
 use cluster_types::go::size;
-use cluster_types::{ContentEntry, FileKind, link_segment};
+use cluster_types::{ContentEntry, FileKind, share_segment};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 const STYLE: &str = include_str!("listing.css");
@@ -64,7 +64,7 @@ fn is_photo(entry: &ContentEntry) -> bool {
 
 fn tile(entry: &ContentEntry, is_eager: bool) -> String {
     let name = escape(&entry.name);
-    let target = link_segment(&entry.name_bytes());
+    let target = share_segment(&entry.name_bytes());
     let picture = if is_eager {
         format!("<img class=\"picture\" src=\"./{target}\" alt=\"\">")
     } else {
@@ -75,7 +75,7 @@ fn tile(entry: &ContentEntry, is_eager: bool) -> String {
 
 fn row(entry: &ContentEntry) -> String {
     let name = format!("<bdi>{}</bdi>", escape(&entry.name));
-    let target = link_segment(&entry.name_bytes());
+    let target = share_segment(&entry.name_bytes());
     match entry.kind {
         FileKind::Directory => {
             let icon = icon(FOLDER_ICON);

@@ -6,17 +6,17 @@ use cluster_types::go::time::Time;
 use cluster_types::{
     Cid, Claim, ContentPath, Party, Pin, PublishedName, Token, parse_cid, parse_content_path,
 };
-use wire::tokens::{LinkEnding, LinkSource, LinkState, NameMark, Record};
+use wire::tokens::{ShareEnding, ShareSource, ShareState, NameMark, Record};
 
 use super::holds::Hold;
 use crate::tokens::MAX_SHARE_BYTES;
 
 /// A link.
 #[derive(Debug, Clone)]
-pub(crate) struct Link {
+pub(crate) struct Share {
     pub(crate) token: Token,
     /// `None` if an earlier release has stored the link.
-    pub(crate) state: Option<LinkState>,
+    pub(crate) state: Option<ShareState>,
     pub(super) root: Root,
     /// The names that lead from the root to what is shared.
     pub(super) segments: Vec<Vec<u8>>,
@@ -31,13 +31,13 @@ pub(super) enum Root {
 }
 
 /// What the visitor of a link may read.
-pub(crate) struct OpenLink {
+pub(crate) struct OpenShare {
     pub(super) path: ContentPath,
     /// The CID at `path`, if the link keeps it by a claim.
     pub(super) content: Option<Cid>,
 }
 
-impl OpenLink {
+impl OpenShare {
     /// Returns where to find a path below the shared one, if the pin of its root is gone.
     pub(crate) fn stored_path(&self, path: &ContentPath) -> ContentPath {
         let below = path.segments.strip_prefix(&self.path.segments[..]);
@@ -51,7 +51,7 @@ impl OpenLink {
     }
 }
 
-impl Link {
+impl Share {
     /// Returns `None` if the record is not that of a link.
     pub(crate) fn of(record: &Record) -> Option<Self> {
         let share = record.share.as_str();
@@ -72,35 +72,35 @@ impl Link {
     }
 
     /// Returns what the link was shared from. Until a peer has derived more, that is its pin.
-    pub(super) fn source(&self) -> LinkSource {
+    pub(super) fn source(&self) -> ShareSource {
         match (&self.state, &self.root) {
             (Some(state), _) => state.source.clone(),
-            (None, Root::Name(name)) => LinkSource::Latest {
+            (None, Root::Name(name)) => ShareSource::Latest {
                 name: name.clone(),
                 since: NameMark::default(),
             },
-            (None, Root::Cid(_)) => LinkSource::Pin {
+            (None, Root::Cid(_)) => ShareSource::Pin {
                 owner: Party::users(),
             },
         }
     }
 
-    pub(crate) fn ending(&self) -> Option<&LinkEnding> {
+    pub(crate) fn ending(&self) -> Option<&ShareEnding> {
         self.state.as_ref()?.ending.as_ref()
     }
 
     /// Returns the published name with which the link ends.
     pub(super) fn name(&self) -> Option<String> {
         match self.source() {
-            LinkSource::Pin { .. } => None,
-            LinkSource::Version { name, .. } | LinkSource::Latest { name, .. } => Some(name),
+            ShareSource::Pin { .. } => None,
+            ShareSource::Version { name, .. } | ShareSource::Latest { name, .. } => Some(name),
         }
     }
 
     /// Returns whether a name is the one that the link was made for. A name that was removed and used
     /// again has only later versions, which are numbered from 1.
     pub(super) fn belongs_to(&self, name: &PublishedName) -> bool {
-        let (LinkSource::Version { since, .. } | LinkSource::Latest { since, .. }) = self.source()
+        let (ShareSource::Version { since, .. } | ShareSource::Latest { since, .. }) = self.source()
         else {
             return false;
         };
@@ -114,7 +114,7 @@ impl Link {
     /// Returns the CID that the link keeps by a claim of its own.
     pub(super) fn content(&self) -> Option<Cid> {
         match &self.state.as_ref()?.source {
-            LinkSource::Version { content, .. } => parse_cid(content).ok(),
+            ShareSource::Version { content, .. } => parse_cid(content).ok(),
             _ => None,
         }
     }
@@ -148,12 +148,12 @@ impl Link {
     pub(super) fn claims_on(&self, pin: &Pin) -> Vec<Claim> {
         let mut claims = pin.claims();
         match self.state.as_ref().map(|state| &state.source) {
-            Some(LinkSource::Pin { owner }) => claims.retain(|claim| is_owner(claim, owner)),
-            Some(LinkSource::Version { name, .. }) => {
+            Some(ShareSource::Pin { owner }) => claims.retain(|claim| is_owner(claim, owner)),
+            Some(ShareSource::Version { name, .. }) => {
                 let own = Party::link(name, &self.token.id);
                 claims.retain(|claim| claim.party == own);
             }
-            Some(LinkSource::Latest { .. }) => claims.clear(),
+            Some(ShareSource::Latest { .. }) => claims.clear(),
             None => {}
         }
         claims
@@ -164,9 +164,9 @@ impl Link {
     }
 
     /// Returns the link with the state that follows its present one.
-    pub(crate) fn with_ending(self, ending: Option<LinkEnding>) -> (Self, LinkState) {
+    pub(crate) fn with_ending(self, ending: Option<ShareEnding>) -> (Self, ShareState) {
         let revision = self.state.as_ref().map_or(0, |state| state.revision);
-        let state = LinkState {
+        let state = ShareState {
             // The creator's own state, which may still arrive, has the revision 1.
             revision: revision.max(1).saturating_add(1),
             ending,
@@ -191,8 +191,8 @@ fn is_owner(claim: &Claim, owner: &Party) -> bool {
 }
 
 /// Returns when the expiry of `pin` ends a link, if it does.
-pub(super) fn expiry_of(source: &LinkSource, pin: &Pin) -> Option<Time> {
-    let LinkSource::Pin { owner } = source else {
+pub(super) fn expiry_of(source: &ShareSource, pin: &Pin) -> Option<Time> {
+    let ShareSource::Pin { owner } = source else {
         return None;
     };
 
@@ -205,9 +205,9 @@ pub(super) fn expiry_of(source: &LinkSource, pin: &Pin) -> Option<Time> {
 }
 
 /// Returns the text by which a record says what its link shares.
-pub(super) fn share_text(source: &LinkSource, path: &ContentPath) -> Result<String> {
+pub(super) fn share_text(source: &ShareSource, path: &ContentPath) -> Result<String> {
     let root = match source {
-        LinkSource::Latest { name, .. } => name.clone(),
+        ShareSource::Latest { name, .. } => name.clone(),
         _ => path.root.to_string(),
     };
 
@@ -261,15 +261,15 @@ mod tests {
             }
             name
         };
-        let link_to = |name: &PublishedName| Link {
+        let link_to = |name: &PublishedName| Share {
             token: serde_json::from_str(
                 r#"{"id":"","name":"","scope":"read","created_at":"2027-01-01T00:00:00Z"}"#,
             )
             .unwrap(),
-            state: Some(LinkState {
+            state: Some(ShareState {
                 revision: 1,
                 ending: None,
-                source: LinkSource::Latest {
+                source: ShareSource::Latest {
                     name: name.name.clone(),
                     since: mark_of(Some(name)),
                 },
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn long_path_is_read_as_it_was_written() {
-        let source = LinkSource::Pin {
+        let source = ShareSource::Pin {
             owner: Party::users(),
         };
         let mut chance = Chance::new(134);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_types::{Multiaddr, PeerId};
-use kubo::{Link, LinkFault, Route};
+use kubo::{Link, ConnectionFault, Route};
 use net::SharedNetwork;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep};
@@ -41,7 +41,7 @@ const PING_LIFETIME: Duration = Duration::from_secs(15);
 const MAX_CONCURRENT_CHECKS: usize = 16;
 
 /// What the links of one peer share.
-pub(super) struct LinkDeps {
+pub(super) struct ConnectionDeps {
     peer: PeerId,
     is_follower: bool,
     network: SharedNetwork,
@@ -51,7 +51,7 @@ pub(super) struct LinkDeps {
     slots: Semaphore,
 }
 
-impl LinkDeps {
+impl ConnectionDeps {
     pub(super) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -73,13 +73,13 @@ impl LinkDeps {
 
 /// The link to one member's daemon. It has a task of its own, so that a slow check does not hold up
 /// other links. The task ends after this value is dropped.
-pub(super) struct DaemonLink {
+pub(super) struct DaemonConnection {
     route: watch::Sender<Option<Route>>,
-    fault: watch::Receiver<Option<LinkFault>>,
+    fault: watch::Receiver<Option<ConnectionFault>>,
 }
 
-impl DaemonLink {
-    pub(super) fn start(deps: &Arc<LinkDeps>, member: PeerId) -> Self {
+impl DaemonConnection {
+    pub(super) fn start(deps: &Arc<ConnectionDeps>, member: PeerId) -> Self {
         let (route, routes) = watch::channel(None);
         let (fault_tx, fault) = watch::channel(None);
 
@@ -101,15 +101,15 @@ impl DaemonLink {
     }
 
     /// Returns why the member's daemon is unreachable, if it is.
-    pub(super) fn fault(&self) -> Option<LinkFault> {
+    pub(super) fn fault(&self) -> Option<ConnectionFault> {
         self.fault.borrow().clone()
     }
 }
 
 struct Worker {
-    deps: Arc<LinkDeps>,
+    deps: Arc<ConnectionDeps>,
     member: PeerId,
-    fault: watch::Sender<Option<LinkFault>>,
+    fault: watch::Sender<Option<ConnectionFault>>,
     /// The start of the last check, if it succeeded.
     worked_at: Option<Instant>,
     /// If calls to the member fail, the arrival time of its last ping metric before the first one.
@@ -169,7 +169,7 @@ impl Worker {
             let ips = self.deps.network.ips_of(&self.member);
             addresses.extend(net::guessed_addresses(&addresses, ips.into_iter()));
             let began_at = *first_test_at.get_or_insert_with(Instant::now);
-            let link = self.deps.ipfs.test_link(&daemon, &addresses).await;
+            let link = self.deps.ipfs.test_connection(&daemon, &addresses).await;
 
             let may_retry = !self.is_unreachable() && began_at.elapsed() < GRACE_PERIOD;
             match link {

@@ -8,6 +8,6 @@ mod lifetime;
 mod link;
 
 pub(crate) use self::address::AddressFinder;
-pub use self::address::LinkAddresses;
-pub(crate) use self::lifetime::Links;
-pub(crate) use self::link::{Link, OpenLink};
+pub use self::address::ShareAddresses;
+pub(crate) use self::lifetime::Shares;
+pub(crate) use self::link::{Share, OpenShare};

@@ -8,10 +8,10 @@ use super::{ContentPath, TOKEN_PREFIX, Token, parse_cid};
 use crate::go::time::Duration;
 
 /// The start of the path of every link. The secret, a name and any path below it follow.
-pub const LINK_PREFIX: &str = "/share/";
+pub const SHARE_PREFIX: &str = "/share/";
 
 /// How long a link works unless its creator says otherwise.
-pub const DEFAULT_LINK_LIFETIME: Duration = Duration::from_hours(7 * 24);
+pub const DEFAULT_SHARE_LIFETIME: Duration = Duration::from_hours(7 * 24);
 
 /// The bytes that are escaped in a link. Mail and chat programs end a link at many others than
 /// URLs do.
@@ -20,7 +20,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 /// A request to share content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct LinkRequest {
+pub struct ShareRequest {
     /// A pin, or a file or directory in one.
     pub path: ContentPath,
     /// The name at the end of the link. If it is empty, the content's own name is used.
@@ -40,14 +40,14 @@ pub struct LinkRequest {
     pub is_latest: bool,
 }
 
-impl LinkRequest {
+impl ShareRequest {
     /// Creates a request with the default settings.
     pub const fn new(path: ContentPath) -> Self {
         Self {
             path,
             file_name: String::new(),
             token_name: String::new(),
-            expire_in: DEFAULT_LINK_LIFETIME,
+            expire_in: DEFAULT_SHARE_LIFETIME,
             address: String::new(),
             reached_at: String::new(),
             published_name: String::new(),
@@ -59,7 +59,7 @@ impl LinkRequest {
 /// A new link. It cannot be retrieved again later.
 #[derive(Clone, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct CreatedLink {
+pub struct CreatedShare {
     /// The URL.
     pub link: String,
     /// The secret, which is also a part of the URL.
@@ -72,7 +72,7 @@ pub struct CreatedLink {
     pub warning: String,
 }
 
-impl CreatedLink {
+impl CreatedShare {
     /// Combines a link with its token.
     pub const fn new(link: String, token: String, details: Token, warning: String) -> Self {
         Self {
@@ -85,13 +85,13 @@ impl CreatedLink {
 }
 
 /// Returns whether the path of a request is that of a link.
-pub fn is_link_path(path: &str) -> bool {
-    let rest = path.strip_prefix(LINK_PREFIX);
+pub fn is_share_path(path: &str) -> bool {
+    let rest = path.strip_prefix(SHARE_PREFIX);
     rest.is_some_and(|rest| rest.starts_with(TOKEN_PREFIX))
 }
 
 /// Escapes a file name for the path of a link.
-pub fn link_segment(name: &[u8]) -> String {
+pub fn share_segment(name: &[u8]) -> String {
     percent_encode(name, ESCAPED).to_string()
 }
 

@@ -7,26 +7,26 @@ use cluster_types::go::time::Time;
 use cluster_types::{Cid, CreatedToken, Pin, Token, TokenRequest};
 use tokio::sync::watch;
 use tracing::info;
-use wire::tokens::{LinkEnding, LinkState, Record};
+use wire::tokens::{ShareEnding, ShareState, Record};
 
 use super::registry::Snapshot;
 use super::set::{self, MAX_SHARE_BYTES, MAX_TOKENS, TokenSet};
 use super::{Tokens, issue, unauthorized};
-use crate::links::Link;
+use crate::shares::Share;
 
 /// The most that the state of a link adds to its record.
 const MAX_STATE_BYTES: usize = 350;
 
 /// The token of a link that is not stored yet.
-pub(crate) struct NewLink {
+pub(crate) struct NewShare {
     record: Record,
     secret: String,
 }
 
-impl NewLink {
+impl NewShare {
     /// Creates a token that can do nothing but read `share`.
     pub(crate) fn issue(request: &TokenRequest, share: String, creator: &str) -> Self {
-        let (record, secret) = set::into_link(issue(request, &[], creator), share);
+        let (record, secret) = set::into_share(issue(request, &[], creator), share);
         Self { record, secret }
     }
 
@@ -47,10 +47,10 @@ impl TokenChanges {
 }
 
 impl Tokens {
-    pub(crate) async fn create_link(
+    pub(crate) async fn create_share(
         &self,
-        NewLink { mut record, secret }: NewLink,
-        state: LinkState,
+        NewShare { mut record, secret }: NewShare,
+        state: ShareState,
     ) -> Result<CreatedToken> {
         let share = record.share.clone();
         record.link = Some(state);
@@ -61,7 +61,7 @@ impl Tokens {
     }
 
     /// Like [`Self::verify`], for nothing but a link.
-    pub(crate) async fn verify_link(&self, secret: &str) -> Result<Link> {
+    pub(crate) async fn verify_share(&self, secret: &str) -> Result<Share> {
         if !set::is_link(secret) {
             return Err(unauthorized("this is not the secret of a link"));
         }
@@ -71,23 +71,23 @@ impl Tokens {
             .ok_or_else(|| unauthorized("this peer does not know what the link shares"))
     }
 
-    pub(crate) fn link(&self, id: &str) -> Option<Link> {
-        Link::of(self.registry.snapshot().set.record(id)?)
+    pub(crate) fn link(&self, id: &str) -> Option<Share> {
+        Share::of(self.registry.snapshot().set.record(id)?)
     }
 
     /// Returns the links that are neither revoked nor expired.
-    pub(crate) fn active_links(&self) -> Vec<Link> {
+    pub(crate) fn active_shares(&self) -> Vec<Share> {
         let now = Time::now();
         let snapshot = self.registry.snapshot();
         let records = snapshot.set.records();
         records
             .filter(|record| record.token.is_active(now))
-            .filter_map(Link::of)
+            .filter_map(Share::of)
             .collect()
     }
 
     /// Returns whether a link depends on the pin of a CID.
-    pub(crate) fn has_links_to(&self, cid: &Cid) -> bool {
+    pub(crate) fn has_shares_to(&self, cid: &Cid) -> bool {
         self.registry.snapshot().linked.contains(cid)
     }
 
@@ -105,7 +105,7 @@ impl Tokens {
     }
 
     /// Gives links other states. A link whose revision has changed since it was read is skipped.
-    pub(crate) async fn set_link_states(&self, changes: Vec<(Link, LinkState)>) -> Result<()> {
+    pub(crate) async fn set_share_states(&self, changes: Vec<(Share, ShareState)>) -> Result<()> {
         if changes.is_empty() {
             return Ok(());
         }
@@ -126,9 +126,9 @@ impl Tokens {
     }
 
     /// Ends the links that a change of a pin has left without their content.
-    pub(crate) async fn end_links_of_pin(&self, before: &Pin, after: Option<&Pin>) -> Result<()> {
+    pub(crate) async fn end_shares_of_pin(&self, before: &Pin, after: Option<&Pin>) -> Result<()> {
         let mut changes = Vec::new();
-        for link in self.active_links() {
+        for link in self.active_shares() {
             let is_lost = link.anchor() == Some(before.cid)
                 && link.is_kept_by(before)
                 && !after.is_some_and(|after| link.is_kept_by(after));
@@ -138,13 +138,13 @@ impl Tokens {
 
             // Only the latest removal of a pin can be undone.
             let ending = match link.ending() {
-                None => LinkEnding::Pin,
-                Some(LinkEnding::Pin) => LinkEnding::Final,
+                None => ShareEnding::Pin,
+                Some(ShareEnding::Pin) => ShareEnding::Final,
                 Some(_) => continue,
             };
             changes.push(link.with_ending(Some(ending)));
         }
-        self.set_link_states(changes).await
+        self.set_share_states(changes).await
     }
 }
 

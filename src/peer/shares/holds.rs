@@ -71,7 +71,7 @@ impl Holds {
 
     pub(super) async fn list(&self) -> Result<Vec<Hold>> {
         let pinset = self.consensus.pinset();
-        let indexed = spawn_blocking(move || pinset.with_key_prefix(&Party::link_key_prefix()));
+        let indexed = spawn_blocking(move || pinset.with_key_prefix(&Party::share_key_prefix()));
         let indexed = indexed.await.map_err(internal_error)?;
         if let Some(pins) = indexed.map_err(internal_error)? {
             return Ok(pins.iter().flat_map(holds_on).collect());

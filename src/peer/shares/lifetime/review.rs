@@ -8,16 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::Result;
-use cluster_types::{Cid, LinkRequest, PeerId};
+use cluster_types::{Cid, ShareRequest, PeerId};
 use members::{PinsetSync, PinsetUse};
 use placement::{Placement, n_closer};
 use tokio::time::sleep;
 use tracing::{debug, info};
-use wire::tokens::{LinkEnding, LinkSource, LinkState};
+use wire::tokens::{ShareEnding, ShareSource, ShareState};
 
 use super::super::holds::Hold;
-use super::super::link::{Link, Root, mark_of};
-use super::{Links, has_lost_name};
+use super::super::link::{Share, Root, mark_of};
+use super::{Shares, has_lost_name};
 use crate::handles::Handles;
 use crate::names::publisher::now_micros;
 use crate::tokens::Tokens;
@@ -32,7 +32,7 @@ pub(super) struct Review {
     peer: PeerId,
     placement: Placement,
     sync: Arc<PinsetSync>,
-    links: Arc<Links>,
+    links: Arc<Shares>,
     /// The IDs of the links whose steps were left to another member before the last delay.
     overdue: HashSet<String>,
     /// The IDs of those whose steps the present round has left.
@@ -42,7 +42,7 @@ pub(super) struct Review {
 }
 
 impl Review {
-    pub(super) fn new(handles: &Handles, links: &Arc<Links>) -> Self {
+    pub(super) fn new(handles: &Handles, links: &Arc<Shares>) -> Self {
         Self {
             peer: handles.peer,
             placement: handles.placement.clone(),
@@ -111,14 +111,14 @@ impl Review {
     async fn adopt_all(&mut self, tokens: &Tokens, holds: &[Hold]) -> Result<()> {
         let mut result = Ok(());
         let mut adopted = Vec::new();
-        for link in tokens.active_links() {
+        for link in tokens.active_shares() {
             if link.state.is_some() {
                 continue;
             }
 
             match self.derive_source(&link, holds).await {
                 Ok(Some(source)) => {
-                    let state = LinkState {
+                    let state = ShareState {
                         revision: 0,
                         ending: None,
                         source,
@@ -129,17 +129,17 @@ impl Review {
                 Err(cause) => result = Err(cause),
             }
         }
-        result.and(tokens.set_link_states(adopted).await)
+        result.and(tokens.set_share_states(adopted).await)
     }
 
     /// Finds out what a link was shared from, and makes its claim if it needs one.
-    async fn derive_source(&mut self, link: &Link, holds: &[Hold]) -> Result<Option<LinkSource>> {
+    async fn derive_source(&mut self, link: &Share, holds: &[Hold]) -> Result<Option<ShareSource>> {
         let Root::Cid(root) = link.root else {
             return Ok(Some(link.source()));
         };
         if let Some(hold) = holds.iter().find(|hold| hold.token_id == link.token.id) {
             let latest = self.links.latest_version(&hold.name).await?;
-            return Ok(Some(LinkSource::Version {
+            return Ok(Some(ShareSource::Version {
                 name: hold.name.clone(),
                 content: hold.cid.to_string(),
                 stamp: latest.map_or(0, |(_, stamp)| stamp),
@@ -160,13 +160,13 @@ impl Review {
         }
 
         // A name outlasts a pin that somebody has added to keep one of its versions.
-        let mut request = LinkRequest::new(path);
+        let mut request = ShareRequest::new(path);
         let latest = pin.version_claims().max_by_key(|claim| claim.stamp);
         request.published_name = latest.map(|claim| claim.name).unwrap_or_default();
 
         let links = &self.links;
         let source = links.source_for(&request, &pin, content).await?;
-        if let LinkSource::Version { name, .. } = &source {
+        if let ShareSource::Version { name, .. } = &source {
             links.holds.make(&link.token, name, content, &pin).await?;
         }
         Ok(Some(source))
@@ -174,7 +174,7 @@ impl Review {
 
     /// Ends the links whose pin or name is gone.
     async fn end_orphans(&mut self, tokens: &Tokens) -> Result<()> {
-        let mut links = tokens.active_links();
+        let mut links = tokens.active_shares();
         links.retain(|link| link.ending().is_none());
         let ids: HashSet<&String> = links.iter().map(|link| &link.token.id).collect();
         self.seen.retain(|id| ids.contains(id));
@@ -189,7 +189,7 @@ impl Review {
         }
 
         // A link can arrive before its pin, which any member may have.
-        let is_unseen = |link: &Link| !self.seen.contains(&link.token.id);
+        let is_unseen = |link: &Share| !self.seen.contains(&link.token.id);
         if orphans.iter().any(is_unseen) && !self.has_changes_of_all().await {
             for link in orphans.extract_if(.., |link| is_unseen(link)) {
                 debug!(target: "cluster", "the link {} waits for its pin", link.token.name);
@@ -214,7 +214,7 @@ impl Review {
                 ended.push(link.with_ending(Some(ending)));
             }
         }
-        tokens.set_link_states(ended).await
+        tokens.set_share_states(ended).await
     }
 
     /// Returns whether every member that can write has confirmed that this peer has its changes.
@@ -228,7 +228,7 @@ impl Review {
     }
 
     /// Returns the removal that a link has lost its content to, by the names that were announced.
-    async fn find_loss(&self, link: &Link) -> Result<Option<LinkEnding>> {
+    async fn find_loss(&self, link: &Share) -> Result<Option<ShareEnding>> {
         let is_announced = |name: &String| {
             let names = self.links.names.all.borrow();
             !has_lost_name(link, names.get(name))
@@ -240,9 +240,9 @@ impl Review {
     }
 
     /// Like [`Self::find_loss`], by the pinset itself.
-    async fn confirm_loss(&self, link: &Link) -> Result<Option<LinkEnding>> {
+    async fn confirm_loss(&self, link: &Share) -> Result<Option<ShareEnding>> {
         if has_lost_name(link, self.links.name_of(link).await?.as_ref()) {
-            return Ok(Some(LinkEnding::Versions {
+            return Ok(Some(ShareEnding::Versions {
                 first: 0,
                 last: now_micros(),
             }));
@@ -250,21 +250,21 @@ impl Review {
         self.find_lost_pin(link).await
     }
 
-    async fn find_lost_pin(&self, link: &Link) -> Result<Option<LinkEnding>> {
+    async fn find_lost_pin(&self, link: &Share) -> Result<Option<ShareEnding>> {
         let Some(anchor) = link.anchor() else {
             return Ok(None);
         };
 
         let pin = self.links.reader.get_submitted(&anchor).await?;
         let is_kept = pin.is_some_and(|pin| link.is_kept_by(&pin));
-        Ok((!is_kept).then_some(LinkEnding::Pin))
+        Ok((!is_kept).then_some(ShareEnding::Pin))
     }
 
     async fn apply_rollbacks(&self, tokens: &Tokens) -> Result<()> {
         let linked: HashSet<String> = tokens
-            .active_links()
+            .active_shares()
             .iter()
-            .filter_map(Link::name)
+            .filter_map(Share::name)
             .collect();
         self.links
             .applied_rollbacks

@@ -14,7 +14,7 @@ use tracing::debug;
 use super::json::{self, Documents, Text};
 use super::request::Limit;
 use super::upload::Outgoing;
-use super::{Client, Error, LinkFault, Route};
+use super::{Client, Error, ConnectionFault, Route};
 
 /// Time after which the daemon gives up a dial. It is go-libp2p's timeout for one address.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -43,7 +43,7 @@ pub enum Link {
     /// The other daemon responds.
     Works,
     /// The daemon has tried to reach the other one, and has failed.
-    Broken(LinkFault),
+    Broken(ConnectionFault),
     /// A ping has timed out, but its connection is still open. Either the ping waits behind blocks,
     /// or the connection is dead and the daemon will soon close it.
     Stalled,
@@ -53,10 +53,10 @@ pub enum Link {
 
 impl Client {
     /// Tests the connection to `daemon`. Dials its `addresses` if there is no direct connection.
-    pub async fn test_link(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Link {
+    pub async fn test_connection(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Link {
         if self.route_to(daemon).await == Some(Route::Direct) {
             let link = self.ping(daemon).await;
-            let is_stalled = link == Link::Broken(LinkFault::NoResponse)
+            let is_stalled = link == Link::Broken(ConnectionFault::NoResponse)
                 && self.route_to(daemon).await == Some(Route::Direct);
             return if is_stalled { Link::Stalled } else { link };
         }
@@ -64,15 +64,15 @@ impl Client {
         // If the dial fails, the other daemon may still have connected in the meantime.
         let dialled = self.dial(daemon, addresses).await;
         match self.route_to(daemon).await {
-            Some(Route::Relayed) => Link::Broken(LinkFault::OnlyRelayed),
+            Some(Route::Relayed) => Link::Broken(ConnectionFault::OnlyRelayed),
             None if dialled != Link::Works => dialled,
             Some(Route::Direct) | None => self.ping(daemon).await,
         }
     }
 
     /// Closes the connections to `daemon`, and dials its `addresses`. Fails if they stay open. A
-    /// dial that fails is left for [`Client::test_link`] to find.
-    pub async fn renew_link(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Result<(), Error> {
+    /// dial that fails is left for [`Client::test_connection`] to find.
+    pub async fn renew_connection(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Result<(), Error> {
         let path = format!("swarm/disconnect?arg=%2Fp2p%2F{daemon}");
         self.inner.daemon.call(&path, self.request_limit()).await?;
 
@@ -164,7 +164,7 @@ impl Client {
         if errors.is_empty() {
             return Link::Unknown;
         }
-        Link::Broken(LinkFault::from_message(&errors.join("\n")))
+        Link::Broken(ConnectionFault::from_message(&errors.join("\n")))
     }
 }
 
@@ -174,12 +174,12 @@ impl PingLine<'_> {
         let text = &*self.text.0;
         if text.starts_with("PING ") {
             // The ping is on its way. If it times out, no further line follows.
-            *link = Link::Broken(LinkFault::NoResponse);
+            *link = Link::Broken(ConnectionFault::NoResponse);
         } else if STREAM_LIMIT.iter().any(|code| text.contains(code)) {
             *link = Link::Unknown;
         } else if let Some(error) = text.strip_prefix("Ping error: ") {
             debug!(target: "ipfshttp", "pinging another daemon: {error}");
-            *link = Link::Broken(LinkFault::from_message(error));
+            *link = Link::Broken(ConnectionFault::from_message(error));
         } else if self.is_success && text.is_empty() {
             *link = Link::Works;
         }

@@ -4,21 +4,21 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cluster_types::PeerId;
 
-use crate::health::diagnosis::{Diagnosis, LinkFailure};
+use crate::health::diagnosis::{Diagnosis, ConnectionFailure};
 use crate::health::facts::Member;
 use crate::health::problem::Problem;
 
 /// Returns problems that cover each broken link once. The member with the most broken links comes
 /// first, so a daemon that nobody reaches is one problem.
-pub(super) fn link_problems(members: &[&Member]) -> Vec<Problem> {
+pub(super) fn connection_problems(members: &[&Member]) -> Vec<Problem> {
     let mut members = members.to_vec();
-    members.retain(|member| needs_links(member));
-    let mut broken = broken_links(&members);
+    members.retain(|member| needs_connections(member));
+    let mut broken = broken_connections(&members);
 
     let mut problems = Vec::new();
     while let Some((&worst, others)) = broken.iter().rev().max_by_key(|(_, others)| others.len()) {
         let others: Vec<&Member> = others.iter().map(|other| members[*other]).collect();
-        problems.push(link_problem(members[worst], &others));
+        problems.push(connection_problem(members[worst], &others));
 
         broken.retain(|member, others| {
             others.remove(&worst);
@@ -30,14 +30,14 @@ pub(super) fn link_problems(members: &[&Member]) -> Vec<Problem> {
 
 /// Returns whether a member's broken links are a problem of their own. A lower cluster has more
 /// daemons than the one that was tested.
-fn needs_links(member: &Member) -> bool {
+fn needs_connections(member: &Member) -> bool {
     let is_reported_already = !member.works() || member.is_exposed || member.is_isolated;
     member.is_trusted && !is_reported_already && !member.is_drained() && !member.has_lower_cluster
 }
 
 /// Maps the index of each member with broken links to the indexes of their other ends. The report
 /// of one end is enough, because Go peers report nothing.
-fn broken_links(members: &[&Member]) -> BTreeMap<usize, BTreeSet<usize>> {
+fn broken_connections(members: &[&Member]) -> BTreeMap<usize, BTreeSet<usize>> {
     let indexes: HashMap<PeerId, usize> = members.iter().map(|member| member.id).zip(0..).collect();
 
     let mut broken = BTreeMap::<usize, BTreeSet<usize>>::new();
@@ -56,7 +56,7 @@ fn broken_links(members: &[&Member]) -> BTreeMap<usize, BTreeSet<usize>> {
     broken
 }
 
-fn link_problem(member: &Member, others: &[&Member]) -> Problem {
+fn connection_problem(member: &Member, others: &[&Member]) -> Problem {
     // Often only one end knows the cause, such as its own address filter.
     let outbound = others.iter().find_map(|other| failure(member, other));
     let inbound = others.iter().find_map(|other| failure(other, member));
@@ -68,11 +68,11 @@ fn link_problem(member: &Member, others: &[&Member]) -> Problem {
 }
 
 /// Returns the failure that the starting end of a link reports.
-fn failure(from: &Member, to: &Member) -> Option<LinkFailure> {
+fn failure(from: &Member, to: &Member) -> Option<ConnectionFailure> {
     let unreachable = &from.report()?.unreachable;
     let daemon = unreachable.iter().find(|daemon| daemon.member == to.id)?;
 
-    Some(LinkFailure {
+    Some(ConnectionFailure {
         from: from.label(),
         to: to.label(),
         cause: daemon.cause.clone(),

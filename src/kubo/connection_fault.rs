@@ -5,16 +5,16 @@ const MAX_ERROR_CHARS: usize = 200;
 
 /// The words of Kubo and of the embedded node for each fault, in lower case. A dial fails in its
 /// own way at each address, so the faults that say most come first.
-const WORDS: [(LinkFault, &[&str]); 9] = [
-    (LinkFault::Banned, &["banned"]),
-    (LinkFault::Offline, &["online mode"]),
+const WORDS: [(ConnectionFault, &[&str]); 9] = [
+    (ConnectionFault::Banned, &["banned"]),
+    (ConnectionFault::Offline, &["online mode"]),
     (
-        LinkFault::Handshake,
+        ConnectionFault::Handshake,
         &["security protocol", "handshake failed", "swarm key"],
     ),
-    (LinkFault::NoResponse, &["keepalive timeout", "no answer"]),
+    (ConnectionFault::NoResponse, &["keepalive timeout", "no answer"]),
     (
-        LinkFault::Closed,
+        ConnectionFault::Closed,
         &[
             "reset",
             "closed",
@@ -24,9 +24,9 @@ const WORDS: [(LinkFault, &[&str]); 9] = [
             "connection failed",
         ],
     ),
-    (LinkFault::Refused, &["connection refused"]),
+    (ConnectionFault::Refused, &["connection refused"]),
     (
-        LinkFault::NoResponse,
+        ConnectionFault::NoResponse,
         &[
             "timeout",
             "timed out",
@@ -35,9 +35,9 @@ const WORDS: [(LinkFault, &[&str]); 9] = [
             "unreachable",
         ],
     ),
-    (LinkFault::Filtered, &["gater disallows", "address_filters"]),
+    (ConnectionFault::Filtered, &["gater disallows", "address_filters"]),
     (
-        LinkFault::NoAddress,
+        ConnectionFault::NoAddress,
         &["no addresses", "no good addresses", "routing: not found"],
     ),
 ];
@@ -47,7 +47,7 @@ const WRONG_MACHINE: [&str; 3] = ["/ip4/127.", "/ip6/::1/", "peer id mismatch"];
 
 /// Why a daemon cannot exchange content with another. It only chooses the words for the operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LinkFault {
+pub enum ConnectionFault {
     /// The embedded node has banned the other daemon.
     #[error("the daemon has banned the other one")]
     Banned,
@@ -80,7 +80,7 @@ pub enum LinkFault {
     Other(String),
 }
 
-impl LinkFault {
+impl ConnectionFault {
     /// Classifies a daemon's error, which has a line for each address that was dialled.
     pub(super) fn from_message(message: &str) -> Self {
         let lower = message.to_lowercase();
@@ -110,29 +110,29 @@ mod tests {
     #[test]
     fn errors_are_classified_by_the_address_that_says_most() {
         let loopback = "all dials failed\n  * [/ip4/127.0.0.1/tcp/4001] connection refused";
-        assert_eq!(LinkFault::from_message(loopback), LinkFault::Refused);
+        assert_eq!(ConnectionFault::from_message(loopback), ConnectionFault::Refused);
 
         for (error, fault) in [
-            ("gater disallows connection to peer", LinkFault::Filtered),
+            ("gater disallows connection to peer", ConnectionFault::Filtered),
             (
                 "Handshake with the remote timed out.",
-                LinkFault::NoResponse,
+                ConnectionFault::NoResponse,
             ),
             (
                 "connection closed: keepalive timeout",
-                LinkFault::NoResponse,
+                ConnectionFault::NoResponse,
             ),
             (
                 "failed to negotiate security protocol: context deadline exceeded",
-                LinkFault::Handshake,
+                ConnectionFault::Handshake,
             ),
             (
                 "that IPFS node probably has another swarm key, or none",
-                LinkFault::Handshake,
+                ConnectionFault::Handshake,
             ),
         ] {
             let message = format!("{loopback}\n  * [/ip4/10.0.0.1/tcp/4001] {error}");
-            assert_eq!(LinkFault::from_message(&message), fault, "{error}");
+            assert_eq!(ConnectionFault::from_message(&message), fault, "{error}");
         }
     }
 }

@@ -19,7 +19,7 @@ use cluster_http::conn::{Handler, PeerAddr, Request};
 use cluster_http::respond::{self, Body, Response};
 use cluster_http::{file_type, mux};
 use cluster_types::go::query::Query;
-use cluster_types::{ContentFormat, ContentPath, FileKind, LINK_PREFIX, link_segment};
+use cluster_types::{ContentFormat, ContentPath, FileKind, SHARE_PREFIX, share_segment};
 use futures::FutureExt as _;
 use http::header::{
     ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY,
@@ -66,7 +66,7 @@ struct Target {
 impl Target {
     fn of(request: &Request) -> Option<Self> {
         let path = mux::decoded_path(request.uri());
-        let rest = path.strip_prefix(LINK_PREFIX.as_bytes())?;
+        let rest = path.strip_prefix(SHARE_PREFIX.as_bytes())?;
         let mut parts = rest.splitn(3, |byte| *byte == b'/');
 
         Some(Self {
@@ -97,7 +97,7 @@ impl Shared {
     }
 }
 
-/// Returns the handler of the requests for which [`cluster_types::is_link_path`] holds.
+/// Returns the handler of the requests for which [`cluster_types::is_share_path`] holds.
 pub fn handler(cluster: Arc<dyn ClusterApi>) -> Handler {
     Arc::new(move |request, peer| {
         let opened = open(Arc::clone(&cluster), request, peer);
@@ -137,7 +137,7 @@ async fn open(cluster: Arc<dyn ClusterApi>, mut request: Request, peer: PeerAddr
         async { answer.await.unwrap_or_else(|cause| refuse(&cause)) }.boxed()
     });
     let reject: Reject = Arc::new(|_| text(StatusCode::NOT_FOUND, ENDED));
-    access::handle_link(session, request, peer, &serve, &reject).await
+    access::handle_share(session, request, peer, &serve, &reject).await
 }
 
 async fn answer(api: Arc<dyn ClusterApi>, mut request: Request, visitor: PeerAddr) -> Answer {
@@ -216,7 +216,7 @@ fn with_media_type(mut response: Response, name: &[u8]) -> Response {
 /// Adds the final slash that the relative links of a listing need.
 fn redirect_into(name: &[u8]) -> Response {
     let mut response = respond::empty(StatusCode::TEMPORARY_REDIRECT);
-    if let Ok(location) = HeaderValue::try_from(format!("./{}/", link_segment(name))) {
+    if let Ok(location) = HeaderValue::try_from(format!("./{}/", share_segment(name))) {
         response.headers_mut().insert(LOCATION, location);
     }
     response

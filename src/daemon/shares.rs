@@ -6,12 +6,12 @@ use std::sync::Arc;
 use cluster_compat::config::Config;
 use cluster_compat::http::listen::is_local;
 use cluster_compat::http::respond;
-use cluster_compat::rest::links;
+use cluster_compat::rest::shares;
 use cluster_compat::types::Multiaddr;
 use futures::FutureExt as _;
 use libp2p::multiaddr::Protocol;
 use node::Node;
-use peer::{Cluster, LinkAddresses};
+use peer::{Cluster, ShareAddresses};
 
 /// An address from the range for documentation. It only selects a route, and gets no packet.
 const ANY_OUTSIDE_HOST: &str = "192.0.2.1:9";
@@ -19,12 +19,12 @@ const ANY_OUTSIDE_HOST: &str = "192.0.2.1:9";
 pub(super) fn addresses(
     config: &Config,
     node: Option<&Node>,
-) -> Box<dyn Fn() -> LinkAddresses + Send + Sync> {
+) -> Box<dyn Fn() -> ShareAddresses + Send + Sync> {
     let has_gateway = node.is_some_and(|node| !node.gateways().is_empty());
     let public = public_url(config).filter(|_| has_gateway);
     let may_have_domain = node.is_some_and(|node| !node.has_swarm_key());
     let listener = remote_listener(config);
-    Box::new(move || LinkAddresses {
+    Box::new(move || ShareAddresses {
         public: public.clone(),
         may_have_domain,
         // The machine's address may have changed since the start.
@@ -36,8 +36,8 @@ pub(super) fn addresses(
 
 pub(super) fn serve_on_gateway(cluster: &Cluster, node: &Node) {
     let api = cluster.weak_api();
-    node.set_link_handler(Arc::new(move |request, peer| match api() {
-        Some(api) => links::handler(api)(request, peer),
+    node.set_share_handler(Arc::new(move |request, peer| match api() {
+        Some(api) => shares::handler(api)(request, peer),
         None => async { respond::empty(http::StatusCode::SERVICE_UNAVAILABLE) }.boxed(),
     }));
 }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use cluster_api::{ClusterApi, Error, LinkApi, Result, Session};
 use cluster_types::{
-    ContentEntry, ContentPath, CreatedLink, CreatedToken, FileKind, LINK_PREFIX, LinkRequest, Pin,
-    Scope, TokenRequest, check_token_name, link_segment,
+    ContentEntry, ContentPath, CreatedShare, CreatedToken, FileKind, SHARE_PREFIX, ShareRequest, Pin,
+    Scope, TokenRequest, check_token_name, share_segment,
 };
 use macros::outline_futures;
-use wire::tokens::{LinkSource, LinkState};
+use wire::tokens::{ShareSource, ShareState};
 
 use super::address::{self, Reach};
 use super::link::{expiry_of, share_text};
 use crate::ipfs::content::Caller;
-use crate::tokens::NewLink;
+use crate::tokens::NewShare;
 use crate::{Cluster, refuse_follower};
 
 /// Maximum number of characters of a file name in the name of a token.
@@ -36,7 +36,7 @@ impl Cluster {
     }
 
     /// Returns the name at the end of a link, from which a browser takes the type of a file.
-    async fn link_name(&self, request: &LinkRequest, is_file: bool) -> Result<Vec<u8>> {
+    async fn link_name(&self, request: &ShareRequest, is_file: bool) -> Result<Vec<u8>> {
         let path = &request.path;
         let given = request.file_name.as_str();
         if !path.segments.is_empty() && given.is_empty() {
@@ -83,9 +83,9 @@ impl Cluster {
 #[async_trait]
 #[outline_futures]
 impl LinkApi for Cluster {
-    async fn create(&self, request: LinkRequest, creator: &str) -> Result<CreatedLink> {
+    async fn create(&self, request: ShareRequest, creator: &str) -> Result<CreatedShare> {
         refuse_follower(&self.inner.config)?;
-        let (address, reach) = address::choose(&request, self.inner.link_addresses.get())?;
+        let (address, reach) = address::choose(&request, self.inner.share_addresses.get())?;
         let (pin, entry) = self.check_shareable(&request.path).await?;
         let links = &self.inner.links;
         let source = links.source_for(&request, &pin, entry.cid).await?;
@@ -103,24 +103,24 @@ impl LinkApi for Cluster {
             expire_in: Some(request.expire_in),
         };
         let tokens = self.token_registry()?;
-        let new = NewLink::issue(&wanted, share_text(&source, &request.path)?, creator);
+        let new = NewShare::issue(&wanted, share_text(&source, &request.path)?, creator);
 
         // A token without its claim would look like a link whose content has been removed.
-        if let LinkSource::Version { name, .. } = &source {
+        if let ShareSource::Version { name, .. } = &source {
             links.holds.make(new.token(), name, entry.cid, &pin).await?;
         }
         let pin_ends_at = expiry_of(&source, &pin);
-        let state = LinkState {
+        let state = ShareState {
             revision: 1,
             ending: None,
             source,
         };
-        let created = tokens.create_link(new, state).await?;
+        let created = tokens.create_share(new, state).await?;
 
         let secret = created.token;
-        let segment = link_segment(&file_name);
+        let segment = share_segment(&file_name);
         let end = if is_file { "" } else { "/" };
-        let link = format!("{address}{LINK_PREFIX}{secret}/{segment}{end}");
+        let link = format!("{address}{SHARE_PREFIX}{secret}/{segment}{end}");
 
         let mut warnings = Vec::new();
         if reach != Reach::Internet && request.address.is_empty() {
@@ -130,7 +130,7 @@ impl LinkApi for Cluster {
             let at = at.truncate_to_secs();
             warnings.push(format!("it ends earlier, when its pin expires at {at}"));
         }
-        Ok(CreatedLink::new(
+        Ok(CreatedShare::new(
             link,
             secret,
             created.details,
@@ -139,7 +139,7 @@ impl LinkApi for Cluster {
     }
 
     async fn open(&self, secret: &str) -> Result<(Session, ContentPath)> {
-        let link = self.token_registry()?.verify_link(secret).await?;
+        let link = self.token_registry()?.verify_share(secret).await?;
         let token = link.token.clone();
         let opened = self.inner.links.open(link).await?;
         let path = opened.path.clone();
@@ -154,7 +154,7 @@ impl LinkApi for Cluster {
     }
 
     fn has_address(&self) -> bool {
-        address::is_reachable(self.inner.link_addresses.get())
+        address::is_reachable(self.inner.share_addresses.get())
     }
 
     async fn create_sign_in(
@@ -162,9 +162,9 @@ impl LinkApi for Cluster {
         token_name: &str,
         reached_at: &str,
         creator: &str,
-    ) -> Result<CreatedLink> {
+    ) -> Result<CreatedShare> {
         refuse_follower(&self.inner.config)?;
-        let addresses = self.inner.link_addresses.get();
+        let addresses = self.inner.share_addresses.get();
         let (address, reach) = address::choose_for_web_ui(reached_at, addresses)?;
         let tokens = self.token_registry()?;
         let created = tokens.create_sign_in(token_name, creator).await?;
@@ -176,7 +176,7 @@ impl LinkApi for Cluster {
             Reach::LocalNetwork => "the link works only in your own network",
             Reach::Internet => "",
         };
-        Ok(CreatedLink::new(
+        Ok(CreatedShare::new(
             link,
             created.token,
             created.details,

@@ -2,12 +2,12 @@
 
 use cluster_api::{Error, Result};
 use cluster_types::go::quote::quote;
-use cluster_types::{LinkRequest, excerpt};
+use cluster_types::{ShareRequest, excerpt};
 use http::Uri;
 
 /// The URLs at which the configuration lets others open a peer's links.
 #[derive(Debug, Clone, Default)]
-pub struct LinkAddresses {
+pub struct ShareAddresses {
     /// The public domain of the gateway.
     pub public: Option<String>,
     /// Whether `up --domain` could give the peer a public domain.
@@ -16,8 +16,8 @@ pub struct LinkAddresses {
     pub remote: Option<String>,
 }
 
-/// Finds the present [`LinkAddresses`].
-pub(crate) type AddressFinder = Box<dyn Fn() -> LinkAddresses + Send + Sync>;
+/// Finds the present [`ShareAddresses`].
+pub(crate) type AddressFinder = Box<dyn Fn() -> ShareAddresses + Send + Sync>;
 
 /// Who can reach the host of a URL.
 #[derive(PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(super) enum Reach {
 /// Chooses the URL with which a link starts. The one that the client uses is known to work from
 /// another machine, so it is better than that of a network interface.
 pub(super) fn choose(
-    request: &LinkRequest,
+    request: &ShareRequest,
     find: Option<&AddressFinder>,
 ) -> Result<(String, Reach)> {
     if !request.address.is_empty() {

@@ -12,16 +12,16 @@ use std::sync::{Arc, OnceLock};
 use cluster_api::{Error, ErrorKind, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
-    ChangedFolder, Cid, ContentPath, LinkRequest, ListedToken, NameVersion, PartyKind, Pin,
+    ChangedFolder, Cid, ContentPath, ShareRequest, ListedToken, NameVersion, PartyKind, Pin,
     PublishedName, VersionClaim,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::debug;
-use wire::tokens::{LinkEnding, LinkSource, LinkState};
+use wire::tokens::{ShareEnding, ShareSource, ShareState};
 
 use super::holds::Holds;
-use super::link::{Link, OpenLink, Root, mark_of};
+use super::link::{Share, OpenShare, Root, mark_of};
 use crate::handles::Handles;
 use crate::ipfs::content::Content;
 use crate::names::directory::NameDirectory;
@@ -30,7 +30,7 @@ use crate::tokens::Tokens;
 use crate::writes::PinWriter;
 
 /// The lifetimes of links.
-pub(crate) struct Links {
+pub(crate) struct Shares {
     tokens: Arc<OnceLock<Tokens>>,
     is_follower: bool,
     reader: Arc<PinReader>,
@@ -43,7 +43,7 @@ pub(crate) struct Links {
     changed: Notify,
 }
 
-impl Links {
+impl Shares {
     pub(crate) fn start(
         handles: &Handles,
         writer: &Arc<PinWriter>,
@@ -71,7 +71,7 @@ impl Links {
     /// Records that a pin has changed. `None` means that anything may have.
     pub(crate) fn on_change(&self, cid: Option<&Cid>) {
         let tokens = self.tokens.get();
-        if tokens.is_some_and(|tokens| cid.is_none_or(|cid| tokens.has_links_to(cid))) {
+        if tokens.is_some_and(|tokens| cid.is_none_or(|cid| tokens.has_shares_to(cid))) {
             self.changed.notify_one();
         }
     }
@@ -79,10 +79,10 @@ impl Links {
     /// Returns what a new link belongs to. `content` is the CID at its path in `pin`.
     pub(super) async fn source_for(
         &self,
-        request: &LinkRequest,
+        request: &ShareRequest,
         pin: &Pin,
         content: Cid,
-    ) -> Result<LinkSource> {
+    ) -> Result<ShareSource> {
         let wanted = request.published_name.as_str();
         let mut claims = pin.claims();
         claims.retain(|claim| claim.party.kind() != PartyKind::Name && !claim.is_given_up());
@@ -99,18 +99,18 @@ impl Links {
                 let found = self.names.get(&name).await?;
                 let since = mark_of(found.as_ref());
                 if request.is_latest {
-                    return Ok(LinkSource::Latest { name, since });
+                    return Ok(ShareSource::Latest { name, since });
                 }
 
                 let current = found.and_then(|found| found.current);
-                Ok(LinkSource::Version {
+                Ok(ShareSource::Version {
                     name,
                     content: content.to_string(),
                     stamp: current.map_or(0, |current| current.stamp),
                     since,
                 })
             }
-            (_, Some(owner)) if !needs_name => Ok(LinkSource::Pin { owner }),
+            (_, Some(owner)) if !needs_name => Ok(ShareSource::Pin { owner }),
             _ if wanted.is_empty() => Err(Error::bad_request(format!(
                 "{} belongs to no published name, so it has no latest version",
                 pin.cid
@@ -123,7 +123,7 @@ impl Links {
     }
 
     /// Returns what a link's visitor may read. Fails with [`ErrorKind::NotFound`] if it has ended.
-    pub(super) async fn open(&self, link: Link) -> Result<OpenLink> {
+    pub(super) async fn open(&self, link: Share) -> Result<OpenShare> {
         let name = self.name_of(&link).await?;
         let link = match (&name, self.tokens.get()) {
             (Some(name), Some(tokens)) => {
@@ -147,7 +147,7 @@ impl Links {
                 shown.ok_or_else(Error::not_found)?.cid
             }
         };
-        Ok(OpenLink {
+        Ok(OpenShare {
             path: link.path_in(root),
             content: link.content(),
         })
@@ -179,7 +179,7 @@ impl Links {
         Ok(())
     }
 
-    async fn name_of(&self, link: &Link) -> Result<Option<PublishedName>> {
+    async fn name_of(&self, link: &Share) -> Result<Option<PublishedName>> {
         match link.name() {
             Some(name) => self.names.get(&name).await,
             None => Ok(None),
@@ -187,7 +187,7 @@ impl Links {
     }
 
     /// Returns whether a link works. `name` is its published name, if that exists.
-    async fn works(&self, link: &Link, name: Option<&PublishedName>) -> Result<bool> {
+    async fn works(&self, link: &Share, name: Option<&PublishedName>) -> Result<bool> {
         if link.ending().is_some() || has_lost_name(link, name) {
             return Ok(false);
         }
@@ -215,7 +215,7 @@ impl Links {
 
         let claims = removed.iter().flat_map(|version| &version.claims);
         let ids = claims.map(|claim| claim.id);
-        let ending = LinkEnding::Versions {
+        let ending = ShareEnding::Versions {
             first: ids.clone().min().unwrap_or(0),
             last: ids.max().unwrap_or(0),
         };
@@ -240,8 +240,8 @@ impl Links {
     ) -> Result<()> {
         let mut links = self.links_of(&changed.version.name);
         links.retain(|link| link.ending().is_none());
-        let is_removed = |link: &mut Link| paths.iter().any(|it| link.segments.starts_with(it));
-        let ended: Vec<Link> = links.extract_if(.., is_removed).collect();
+        let is_removed = |link: &mut Share| paths.iter().any(|it| link.segments.starts_with(it));
+        let ended: Vec<Share> = links.extract_if(.., is_removed).collect();
 
         for link in links {
             if self.shows_any(&link, paths).await {
@@ -250,7 +250,7 @@ impl Links {
         }
 
         changed.ended_links = ended.iter().map(|link| link.token.name.clone()).collect();
-        let ending = LinkEnding::Path {
+        let ending = ShareEnding::Path {
             from: parent.to_owned(),
             stamp: changed.version.stamp,
         };
@@ -258,7 +258,7 @@ impl Links {
     }
 
     /// Returns whether a link into a version may show one of these paths of its name.
-    async fn shows_any(&self, link: &Link, paths: &[Vec<Vec<u8>>]) -> bool {
+    async fn shows_any(&self, link: &Share, paths: &[Vec<Vec<u8>>]) -> bool {
         let below = paths
             .iter()
             .filter_map(|it| it.strip_prefix(&link.segments[..]));
@@ -280,18 +280,18 @@ impl Links {
     /// Brings back the links that the removal of a pin had ended. `restored` has only the claims
     /// that were removed.
     pub(crate) async fn on_restored(&self, restored: &Pin) -> Result<()> {
-        let is_undone = |link: &Link| match link.ending() {
-            Some(LinkEnding::Pin) => {
+        let is_undone = |link: &Share| match link.ending() {
+            Some(ShareEnding::Pin) => {
                 link.anchor() == Some(restored.cid)
                     && (link.content().is_some() || link.is_kept_by(restored))
             }
-            Some(LinkEnding::Versions { first, last }) => restored.version_claims().any(|claim| {
+            Some(ShareEnding::Versions { first, last }) => restored.version_claims().any(|claim| {
                 (*first..=*last).contains(&claim.id) && link.name() == Some(claim.name)
             }),
             _ => false,
         };
 
-        let links = self.tokens.get().map(Tokens::active_links);
+        let links = self.tokens.get().map(Tokens::active_shares);
         let links = links.into_iter().flatten().filter(is_undone);
         self.revive(links.collect()).await
     }
@@ -308,8 +308,8 @@ impl Links {
         }
 
         let mut links = self.links_of(&name.name);
-        let is_undone = |link: &mut Link| {
-            matches!(link.ending(), Some(LinkEnding::Path { from, stamp })
+        let is_undone = |link: &mut Share| {
+            matches!(link.ending(), Some(ShareEnding::Path { from, stamp })
                 if *from == current.id && *stamp < current.stamp)
         };
         let undone = links.extract_if(.., is_undone).collect();
@@ -319,7 +319,7 @@ impl Links {
         let earlier = earlier.filter(|version| version.stamp < current.stamp);
         if let Some(left) = earlier.max_by_key(|version| version.stamp) {
             links.retain(|link| {
-                matches!(link.source(), LinkSource::Version { stamp, .. } if stamp < current.stamp)
+                matches!(link.source(), ShareSource::Version { stamp, .. } if stamp < current.stamp)
             });
             Box::pin(self.end_dropped(links, left, current)).await?;
         }
@@ -332,7 +332,7 @@ impl Links {
     /// Ends those of `links` whose path the version `left` has, and `current` has not.
     async fn end_dropped(
         &self,
-        links: Vec<Link>,
+        links: Vec<Share>,
         left: &NameVersion,
         current: &NameVersion,
     ) -> Result<()> {
@@ -344,42 +344,42 @@ impl Links {
             }
         }
 
-        let ending = LinkEnding::Path {
+        let ending = ShareEnding::Path {
             from: left.id.clone(),
             stamp: current.stamp,
         };
         self.end(dropped, &ending).await
     }
 
-    fn links_of(&self, name: &str) -> Vec<Link> {
+    fn links_of(&self, name: &str) -> Vec<Share> {
         let mut links = self
             .tokens
             .get()
-            .map(Tokens::active_links)
+            .map(Tokens::active_shares)
             .unwrap_or_default();
         links.retain(|link| link.name().as_deref() == Some(name));
         links
     }
 
     /// Ends those of `links` that have not ended yet, and lets their content go.
-    async fn end(&self, mut links: Vec<Link>, ending: &LinkEnding) -> Result<()> {
+    async fn end(&self, mut links: Vec<Share>, ending: &ShareEnding) -> Result<()> {
         links.retain(|link| link.ending().is_none());
         let ended = links.iter().cloned();
         let ended = ended.map(|link| link.with_ending(Some(ending.clone())));
         self.set_states(ended.collect()).await?;
 
-        for hold in links.iter().filter_map(Link::hold) {
+        for hold in links.iter().filter_map(Share::hold) {
             self.holds.release(&hold).await?;
         }
         Ok(())
     }
 
     /// Makes links work again, unless their content or their name is gone.
-    async fn revive(&self, links: Vec<Link>) -> Result<()> {
+    async fn revive(&self, links: Vec<Share>) -> Result<()> {
         let mut revived = Vec::new();
         for link in links {
             let (link, mut state) = link.with_ending(None);
-            if let (Some(hold), LinkSource::Version { stamp, .. }) =
+            if let (Some(hold), ShareSource::Version { stamp, .. }) =
                 (link.hold(), &mut state.source)
             {
                 let Some((pin, latest_stamp)) = self.latest_version(&hold.name).await? else {
@@ -411,15 +411,15 @@ impl Links {
         Ok(pin.map(|pin| (pin, latest.stamp)))
     }
 
-    async fn set_states(&self, changes: Vec<(Link, LinkState)>) -> Result<()> {
+    async fn set_states(&self, changes: Vec<(Share, ShareState)>) -> Result<()> {
         match self.tokens.get() {
-            Some(tokens) => tokens.set_link_states(changes).await,
+            Some(tokens) => tokens.set_share_states(changes).await,
             None => Ok(()),
         }
     }
 }
 
 /// Returns whether a link needs a name, and `found` is not that.
-fn has_lost_name(link: &Link, found: Option<&PublishedName>) -> bool {
+fn has_lost_name(link: &Share, found: Option<&PublishedName>) -> bool {
     link.name().is_some() && !found.is_some_and(|name| link.belongs_to(name))
 }
