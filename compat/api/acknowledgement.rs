@@ -1,7 +1,8 @@
 //! Tells a client that no second machine has confirmed its write.
 //!
-//! The results of [`ClusterApi`](crate::ClusterApi) have no field for that.
-//! So a server runs each handler with a [`Notice`], which the peer sets.
+//! A server creates a [`Notice`] for each request, and gives it to
+//! [`ClusterApi::reporting_to`](crate::ClusterApi::reporting_to). One request can make many writes,
+//! and can stream its results, so the notice is no part of a write's result.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,11 +14,7 @@ use futures::future::BoxFuture;
 use http::HeaderValue;
 use tokio::time::Instant;
 
-tokio::task_local! {
-    static CURRENT: Notice;
-}
-
-/// Whether a write of one request may be on one machine only.
+/// Whether a write of one request may be on one machine only. Clones share that state.
 #[derive(Debug, Clone, Default)]
 pub struct Notice {
     is_set: Arc<AtomicBool>,
@@ -32,16 +29,6 @@ impl Notice {
             is_set: Arc::default(),
             wait_until: deadline,
         }
-    }
-
-    /// Returns the notice of the request that the current task handles, or else a new one.
-    pub fn current() -> Self {
-        CURRENT.try_with(Self::clone).unwrap_or_default()
-    }
-
-    /// Makes this the current notice of a future, which may be polled after its handler has ended.
-    pub fn scope<F: Future>(&self, request: F) -> impl Future<Output = F::Output> + use<F> {
-        CURRENT.scope(self.clone(), request)
     }
 
     /// Returns when the wait for a second machine fails, if the request has a timeout.
@@ -60,14 +47,13 @@ impl Notice {
     }
 }
 
-/// Runs a handler that has not been polled, and adds [`ONE_MACHINE`] to its response if it sets
-/// `notice`.
+/// Runs a handler, and adds [`ONE_MACHINE`] to its response if it sets `notice`.
 pub fn around(
     notice: Notice,
     handler: BoxFuture<'static, Response>,
 ) -> BoxFuture<'static, Response> {
     async move {
-        let mut response = notice.scope(handler).await;
+        let mut response = handler.await;
         if notice.is_set() {
             let value = HeaderValue::from_static("true");
             response.headers_mut().insert(ONE_MACHINE, value);

@@ -1,20 +1,19 @@
 //! The operations on published names.
 
 use async_trait::async_trait;
-use cluster_types::go::time::Duration;
 use cluster_types::{
-    AddParams, ChangedFolder, Cid, CreatedToken, FolderMoment, FolderRequest, ImportOptions,
-    NameVersion, PathVersion, Pin, PublishedName, RemovedPath, check_published_name,
+    AddParams, ChangedFolder, Cid, FolderMoment, FolderRequest, ImportOptions, NameVersion,
+    PathVersion, Pin, PublishedName, RemovedPath,
 };
 
-use super::{Error, ErrorKind, Result, Upload};
+use super::{Result, Upload};
 
 /// The content of a new version.
 #[non_exhaustive]
 pub enum Publication {
     /// Content that the IPFS daemons have or can fetch, with the options of its pin.
     Cid(Box<Pin>),
-    /// Files that are imported as by [`ClusterApi::import`](super::ClusterApi::import). They must
+    /// Files that are imported as by [`ClusterApi::add`](super::ClusterApi::add). They must
     /// have one root.
     Upload(Box<AddParams>, ImportOptions, Box<dyn Upload>),
 }
@@ -41,44 +40,14 @@ impl FolderUpload {
     }
 }
 
-fn no_folders() -> Error {
-    Error::bad_request("this peer has no folders")
-}
-
-/// Published names, as returned by [`ClusterApi::names`](super::ClusterApi::names).
+/// Published names and folders, as returned by [`Files::names`](super::Files::names).
 #[async_trait]
 pub trait NameApi: Send + Sync {
     /// Lists all names in alphabetical order.
     async fn list(&self) -> Result<Vec<PublishedName>>;
 
-    /// Returns a name with its versions, or an error of the kind [`ErrorKind::NotFound`].
+    /// Returns a name with its versions, or an error with the status 404.
     async fn get(&self, name: &str) -> Result<PublishedName>;
-
-    /// Returns the CID to which a name points, or `None` if the text is not a published name. For a
-    /// folder, that is the version with the latest changes.
-    async fn current(&self, name: &str) -> Result<Option<Cid>> {
-        if check_published_name(name).is_err() {
-            return Ok(None);
-        }
-
-        match self.get(name).await {
-            Ok(
-                PublishedName {
-                    latest: Some(version),
-                    ..
-                }
-                | PublishedName {
-                    current: Some(version),
-                    ..
-                },
-            ) => Ok(Some(version.cid)),
-            Ok(_) => Err(Error::internal(format!(
-                "no version of {name} has its replicas yet; `names ls {name}` lists the versions"
-            ))),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
 
     /// Adds a version, which becomes current once it has its minimum of replicas. Without `keep`,
     /// the name keeps as many versions as before.
@@ -100,47 +69,25 @@ pub trait NameApi: Send + Sync {
     /// folder.
     async fn change_folder(
         &self,
-        _name: &str,
-        _request: FolderRequest,
-        _upload: Option<FolderUpload>,
-    ) -> Result<ChangedFolder> {
-        Err(no_folders())
-    }
+        name: &str,
+        request: FolderRequest,
+        upload: Option<FolderUpload>,
+    ) -> Result<ChangedFolder>;
 
     /// Returns the contents that a path in a folder has had, the latest first, or only that of one
     /// moment.
     async fn path_versions(
         &self,
-        _name: &str,
-        _path: &str,
-        _moment: Option<FolderMoment>,
-    ) -> Result<Vec<PathVersion>> {
-        Err(no_folders())
-    }
+        name: &str,
+        path: &str,
+        moment: Option<FolderMoment>,
+    ) -> Result<Vec<PathVersion>>;
 
     /// Returns the paths that were removed from a folder and can be brought back, the latest first.
-    async fn removed_paths(&self, _name: &str) -> Result<Vec<RemovedPath>> {
-        Err(no_folders())
-    }
+    async fn removed_paths(&self, name: &str) -> Result<Vec<RemovedPath>>;
 
     /// Removes a path from a folder and from all its versions. A directory with entries needs
     /// `is_recursive`.
-    async fn purge_path(
-        &self,
-        _name: &str,
-        _path: &str,
-        _is_recursive: bool,
-    ) -> Result<ChangedFolder> {
-        Err(no_folders())
-    }
-
-    /// Creates a token that can only publish, list and roll back the given names. A remote peer
-    /// determines the creator itself.
-    async fn create_publish_token(
-        &self,
-        token_name: &str,
-        names: &[String],
-        expire_in: Option<Duration>,
-        creator: &str,
-    ) -> Result<CreatedToken>;
+    async fn purge_path(&self, name: &str, path: &str, is_recursive: bool)
+    -> Result<ChangedFolder>;
 }

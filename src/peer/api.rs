@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster_api::listing::{Confirmations, PinsetOutline};
-use cluster_api::{
+use cluster_api::{Existing, 
     ClusterApi, DaemonResponse, Error, EventFeed, FetchLimits, FetchProgress, Items, LocalBlocks,
     MfsWrite, PinRequest, Requester, Result, Session, Upload,
 };
@@ -33,7 +33,7 @@ use super::membership::removal::LastBlocks;
 use super::memory::charging_large_pins;
 use super::uploads::add::Client;
 use super::writes::fetch::Origin;
-use super::writes::{Change, Guests, Options, Request, Source};
+use super::writes::{Change, Guests, Request, Source};
 use super::{Cluster, LIST_BYTES, VERSION, internal_error, refuse_follower, with_memory};
 
 /// Additional memory reserved per pin while the lost pins are listed.
@@ -108,7 +108,7 @@ impl Cluster {
         Ok(pin)
     }
 
-    pub(super) fn client(&self, options: Options, local: LocalBlocks) -> Client {
+    pub(super) fn client(&self, options: Existing, local: LocalBlocks) -> Client {
         Client {
             party: self.party.clone(),
             author: self.author(),

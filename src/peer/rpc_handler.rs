@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use base::task::Tasks;
 use bytes::Bytes;
+use cluster_api::Existing;
 use cluster_config as config;
 use cluster_types::{Cid, Party, PeerId, Pin, PinInfo, TrackerStatus, Version};
 use futures::stream::BoxStream;
@@ -33,7 +34,7 @@ use super::reports::diagnostics::Diagnostics;
 use super::reports::status::StatusQueries;
 use super::uploads::received::{RECEIPT, store_blocks};
 use super::writes::fetch::{Origin, PinFetcher};
-use super::writes::{Change, Options, PinWriter, Request};
+use super::writes::{Change, PinWriter, Request};
 use super::{VERSION, refuse_follower};
 
 /// The reply of a method without a result: an empty MessagePack map.

@@ -22,7 +22,7 @@ pub use self::proxied::{
     DaemonResponse, FetchLimits, FetchProgress, LocalBlocks, MfsWrite, PinRequest, Requester,
 };
 pub use self::space::{NO_SPACE, SpaceRemedy, is_no_space, no_space_message};
-pub use self::upload::{Entry, EntryKind, Upload};
+pub use self::upload::{Entry, EntryKind, Existing, Import, Upload};
 
 /// The result of a `ClusterApi` call.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -3,7 +3,8 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::Result;
+use super::{LocalBlocks, Result};
+use crate::model::{AddParams, ImportOptions};
 use crate::model::FileMetadata;
 
 /// The type of an entry in an uploaded file tree.
@@ -47,4 +48,41 @@ pub trait Upload: Send {
     fn size_hint(&self) -> Option<u64> {
         None
     }
+}
+
+/// How the files of an upload are imported and pinned.
+#[derive(Debug, Clone)]
+pub struct Import {
+    /// The parameters of the Go implementation's `add`.
+    pub params: AddParams,
+    /// The options of Kubo's `add` that [`AddParams`] lacks.
+    pub options: ImportOptions,
+    /// What happens to the options of a root that is pinned already.
+    pub existing: Existing,
+    /// Whether this peer's daemon receives the blocks.
+    pub local: LocalBlocks,
+}
+
+impl Import {
+    /// Returns the import that the Go implementation makes of these parameters.
+    pub fn new(params: AddParams) -> Self {
+        Self {
+            params,
+            options: ImportOptions::default(),
+            existing: Existing::Replace,
+            local: LocalBlocks::IfAllocated,
+        }
+    }
+}
+
+/// How the options of a request combine with those of the party's existing claim. With none of them
+/// does an upload weaken that claim.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Existing {
+    /// The request's options replace them, as in the Go implementation.
+    Replace,
+    /// Options that the request does not set are kept, as in Kubo. The expiry is not.
+    Merge,
+    /// The existing options take precedence, apart from the expiry.
+    Keep,
 }

@@ -2,7 +2,7 @@
 //! a version, and waits for a second machine.
 
 use cluster_api::acknowledgement::Notice;
-use cluster_api::{Error, FolderUpload, LocalBlocks, Result};
+use cluster_api::{Existing, Error, FolderUpload, LocalBlocks, Result};
 use cluster_types::{
     ChangedFolder, Cid, FileQuery, FolderChange, FolderRequest, Format, MAX_KEEP, NameMatch,
     PartyKind, PeerId, Pin, PinMode, PinOptions, PinQuery, check_published_name,
@@ -14,7 +14,6 @@ use super::coordinator::Outcome;
 use super::copies::Copies;
 use crate::acknowledgement::{Brought, Content, Write};
 use crate::uploads::add::Staged;
-use crate::writes::Options;
 use crate::{Cluster, refuse_follower};
 
 /// Number of pins that are examined for each way in which they can have a name.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_api::{Error, FolderUpload, LocalBlocks, NameApi, Publication, Result};
+use cluster_api::{Existing, Error, FolderUpload, LocalBlocks, NameApi, Publication, Result};
 use cluster_types::go::time::Duration;
 use cluster_types::{
     ChangedFolder, Cid, CreatedToken, FolderMoment, FolderRequest, Format, NameVersion,
@@ -17,7 +17,7 @@ use state::consensus::operation;
 use super::draft::{Draft, refuse};
 use super::publisher::unknown_name;
 use crate::uploads::add::Client;
-use crate::writes::{Options, Request};
+use crate::writes::{Request};
 use crate::{Cluster, refuse_follower};
 
 impl Cluster {

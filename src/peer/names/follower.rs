@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_api::Existing;
 use cluster_config as config;
 use cluster_types::backoff::Policy;
 use cluster_types::go::size;
@@ -30,7 +31,7 @@ use super::source::{LastSeen, SourceMemory, Unresolved};
 use super::switcher::TURN;
 use crate::Cluster;
 use crate::ipfs::ipns::describe;
-use crate::writes::{Options, Request};
+use crate::writes::{Request};
 
 /// The first pause after a failed check. It grows to the interval, and a success resets it.
 const FIRST_RETRY: Duration = Duration::from_secs(5);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_api::{Error, Result};
+use cluster_api::{Existing, Error, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -21,7 +21,7 @@ use super::directory::NameDirectory;
 use super::switcher::Switcher;
 use crate::handles::Handles;
 use crate::refuse_follower;
-use crate::writes::{Change, Options, PinWriter, Request};
+use crate::writes::{Change, PinWriter, Request};
 
 /// How long a request waits for a peer that has just started to know the pinset.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_api::{ClusterApi as _, Error, Items, Requester, Result};
+use cluster_api::{Existing, ClusterApi as _, Error, Items, Requester, Result};
 use cluster_types::{
     AuditPeer, Cid, ClaimSize, GlobalPinInfo, Pin, PinInfoShort, PinSort, Replica, ReplicaCount,
     ReplicaReport, TrackerStatus,
@@ -15,7 +15,7 @@ use state::removed::Log;
 use tracing::debug;
 
 use super::OwnView;
-use crate::writes::{Options, Request};
+use crate::writes::{Request};
 
 /// Maximum number of refused pins in a list. The most recent ones are chosen.
 const MAX_LISTED_REFUSALS: usize = 1000;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use base::task::Tasks;
 use cluster_api::acknowledgement::Notice;
-use cluster_api::{self as api, Items, LocalBlocks, Upload};
+use cluster_api::{Existing, self as api, Items, LocalBlocks, Upload};
 use cluster_types::{
     AddParams, Cid, ClaimSize, FileInfo, Format, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party,
     PeerId, Pin, PinOptions, PinType,
@@ -51,7 +51,7 @@ use crate::pins::allocate::{PinAllocator, SentBytes};
 use crate::pins::parts;
 use crate::quotas::{Hold as QuotaHold, Quotas};
 use crate::writes::protection::Protection;
-use crate::writes::{Change, Options, PinWriter, Request, Source, check_round_trip, check_size};
+use crate::writes::{Change, PinWriter, Request, Source, check_round_trip, check_size};
 
 /// Imports uploads and pins their roots.
 pub(crate) struct Uploads {
@@ -230,7 +230,7 @@ pub(crate) struct Client {
     pub(crate) author: String,
     /// Whether the client has a token with the scope `own`.
     pub(crate) is_own_only: bool,
-    pub(crate) options: Options,
+    pub(crate) options: Existing,
     /// The role of the local daemon.
     pub(crate) local: LocalBlocks,
     /// The version that claims the root in place of the party, if the upload is published.

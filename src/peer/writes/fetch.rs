@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_api::rpc::lines::documents;
-use cluster_api::{Error, FetchLimits, FetchProgress, Items, Result};
+use cluster_api::{Existing, Error, FetchLimits, FetchProgress, Items, Result};
 use cluster_types::{Cid, PeerId, Pin, TrackerStatus};
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
@@ -26,7 +26,7 @@ use tracker::Tracker;
 use wire::daemon::FetchRequest;
 
 use super::protection::Protection;
-use super::{Options, PinWriter, Request, Source};
+use super::{PinWriter, Request, Source};
 use crate::acknowledgement::Brought;
 use crate::handles::Handles;
 use crate::internal_error;

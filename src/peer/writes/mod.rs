@@ -29,6 +29,6 @@ mod writer;
 
 pub(super) use self::decide::{UPLOAD_LIFETIME, covers};
 pub(super) use self::request::{
-    Change, Guests, Options, Request, Source, check_round_trip, check_size,
+    Change, Guests, Request, Source, check_round_trip, check_size,
 };
 pub(super) use self::writer::PinWriter;

@@ -1,6 +1,6 @@
 //! The one type of request that changes a pin, and its authorisation.
 
-use cluster_api::{Error, Result};
+use cluster_api::{Existing, Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
     CLAIM_PREFIX, Cid, ClaimSize, Party, Pin, PinEdit, REVIEW_KEY, is_mark, is_reserved,
@@ -37,7 +37,7 @@ pub(crate) struct Request {
 /// What a [`Request`] does.
 pub(crate) enum Change {
     /// Makes or renews the party's claim.
-    Claim(Box<Pin>, Options),
+    Claim(Box<Pin>, Existing),
     /// Writes a shard or a cluster DAG, with a claim of the running upload that needs it.
     ClaimPart(Box<Pin>, Party),
     /// Adds the party's claim, without options, to a pin that exists.
@@ -102,18 +102,6 @@ pub(crate) enum Guests {
     Spared,
 }
 
-/// How the options of a request combine with those of the party's existing claim. With none of them
-/// does an [upload](Request::is_upload) weaken that claim.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Options {
-    /// The request's options replace them, as in the Go implementation.
-    Replace,
-    /// Options that the request does not set are kept, as in Kubo. The expiry is not.
-    Merge,
-    /// The existing options take precedence, apart from the expiry.
-    Keep,
-}
-
 /// Where the content of a pin comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
@@ -147,7 +135,7 @@ impl Request {
         }
     }
 
-    pub(crate) fn claim(party: Party, pin: Pin, options: Options) -> Self {
+    pub(crate) fn claim(party: Party, pin: Pin, options: Existing) -> Self {
         Self::new(pin.cid, party, Change::Claim(Box::new(pin), options))
     }
 

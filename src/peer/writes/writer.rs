@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use cluster_api::{Error, Result};
+use cluster_api::{Existing, Error, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -23,7 +23,7 @@ use super::decide::{Action, Facts, ShardState, decide};
 use super::pending::PendingWrites;
 use super::protection::{Protection, Protector};
 use super::rate_limit::{RateLimit, Write};
-use super::request::{Change, Guests, Options, Request, Source};
+use super::request::{Change, Guests, Request, Source};
 use super::slow_clock::ClockCheck;
 use crate::acknowledgement::Acknowledger;
 use crate::handles::Handles;

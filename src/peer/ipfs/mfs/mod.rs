@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_api::{Error, MfsWrite, Result};
+use cluster_api::{Existing, Error, MfsWrite, Result};
 use cluster_config as config;
 use cluster_types::api::phrases::MFS_GAPS_KEY;
 use cluster_types::backoff::Policy;
@@ -42,7 +42,7 @@ use self::rollback::Rival;
 use super::daemons::Daemons;
 use crate::handles::Handles;
 use crate::internal_error;
-use crate::writes::{Change, Options, PinWriter, Request, Source};
+use crate::writes::{Change, PinWriter, Request, Source};
 
 /// The root is pinned once there has been no write for this long, but at the latest after
 /// [`MAX_DEBOUNCE`].

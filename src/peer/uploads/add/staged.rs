@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Error, FolderUpload, LocalBlocks, Result};
+use cluster_api::{Existing, Error, FolderUpload, LocalBlocks, Result};
 use cluster_types::{Block, Cid, Party, PeerId, PinOptions};
 use futures::{TryStreamExt as _, future};
 use ipld::adder::{Guard, Host as _};
@@ -11,7 +11,6 @@ use tokio::sync::mpsc;
 
 use super::{Client, Uploads};
 use crate::uploads::holders::Holders;
-use crate::writes::Options;
 
 /// Number of blocks that are sent together.
 const BATCH_BLOCKS: usize = 16;

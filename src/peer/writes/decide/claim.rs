@@ -1,14 +1,14 @@
 //! Decides what a claim does to a pin, in three steps: the options of the claim, the shape of the
 //! pin, and its allocation. Go: `cluster.go`, `pin`.
 
-use cluster_api::{Error, Result};
+use cluster_api::{Existing, Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
     Claim, ClaimSize, MAX_FILE_NAMES, Party, PartyKind, Pin, PinMode, PinOptions, PinType,
     larger_factors, later_expiry,
 };
 
-use super::super::request::{Options, Request, Source};
+use super::super::request::{Request, Source};
 use super::{
     Action, Decision, Facts, ShardState, budget, check_growth, check_repin, complete_factors,
     has_replicas, is_shared, is_users, names, new_claim, with_claims,
@@ -18,7 +18,7 @@ use super::{
 #[derive(Clone, Copy)]
 pub(super) struct Claiming<'a> {
     pub(super) party: &'a Party,
-    pub(super) options: Options,
+    pub(super) options: Existing,
     pub(super) source: Source,
     /// Whether a restricted party may weaken its own claim.
     pub(super) may_remove: bool,
@@ -68,7 +68,7 @@ impl Claiming<'_> {
 pub(super) fn claim(
     request: &Request,
     wanted: &Pin,
-    options: Options,
+    options: Existing,
     facts: Facts<'_>,
 ) -> Decision {
     let party = &request.party;

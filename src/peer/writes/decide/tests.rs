@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster_api::Existing;
 use cluster_types::go::query::Query;
 use cluster_types::testing::chance::{Chance, histories};
 use cluster_types::testing::samples::peer;
@@ -9,7 +10,7 @@ use cluster_types::{Cid, larger_factors, later_expiry};
 
 use cluster_types::PinEdit;
 
-use super::super::request::{Guests, Options};
+use super::super::request::{Guests};
 use super::removal::add_successor;
 use super::*;
 
@@ -54,7 +55,7 @@ impl Record {
         Ok(action)
     }
 
-    fn claim(&mut self, party: Party, query: &str, options: Options) -> Action {
+    fn claim(&mut self, party: Party, query: &str, options: Existing) -> Action {
         self.apply(party, Change::Claim(Box::new(pin(query)), options))
             .unwrap()
     }
@@ -420,7 +421,7 @@ fn sharded_upload_of_a_restricted_party_joins_an_ordinary_pin() {
 
 fn claiming<'a>(
     party: &'a Party,
-    options: Options,
+    options: Existing,
     claims: &'a [Claim],
     existing: Option<&'a Pin>,
 ) -> claim::Claiming<'a> {
