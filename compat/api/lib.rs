@@ -35,10 +35,10 @@ pub mod space;
 pub mod testing;
 
 pub use cluster_types::api::{
-    CONTENT_DENIED, Code, DaemonResponse, Entry, EntryKind, Error, Existing, FetchLimits, Import,
-    FetchProgress, Items, LocalBlocks, MfsWrite, NO_DESTINATION, NO_LEADER, NO_SPACE, NOT_APPLIED,
-    PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_REASONS, PinRequest, Requester, Result, SpaceRemedy,
-    Upload, is_no_space, no_space_message, split_reason, with_reason,
+    CONTENT_DENIED, Code, DaemonResponse, Entry, EntryKind, Error, Existing, FetchLimits,
+    FetchProgress, Import, Items, LocalBlocks, MfsWrite, NO_DESTINATION, NO_LEADER, NO_SPACE,
+    NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_REASONS, PinRequest, Requester, Result,
+    SpaceRemedy, Upload, is_no_space, no_space_message, split_reason, with_reason,
 };
 use cluster_types::{Cid, Id, ImportEvent, NOT_UTF8, Page, Pin, PinQuery, Shortlist, Why};
 use futures::future;

@@ -21,7 +21,6 @@ mod dry_run;
 mod failure;
 mod file_info;
 mod folders;
-mod shares;
 #[cfg(feature = "in-process")]
 mod local;
 mod methods;
@@ -31,6 +30,7 @@ mod removed;
 mod replicas;
 mod request;
 mod restore;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod transport;

@@ -383,10 +383,7 @@ async fn why_falls_back_to_other_calls_if_route_is_missing() {
     let cid = cluster_types::parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
     cluster.insert_pin(cluster_types::Pin::new(cid));
     // Simulate a Go peer, which lacks the `why` route and responds with a plain 404.
-    cluster.fail(
-        "why",
-        api::Error::absent("404 page not found"),
-    );
+    cluster.fail("why", api::Error::absent("404 page not found"));
     let why = api::ClusterApi::why(&client, cid).await.unwrap();
     assert!(why.pin.is_some() && why.choice.is_none());
     assert_eq!(

@@ -97,9 +97,7 @@ async fn start_stream(head: &Parts, outputs: Items<ImportEvent>) -> Answer {
     // A client error that occurs before the first result gets a normal error response. So does any
     // other error, if a reverse proxy would drop the trailer.
     match lines.next().await {
-        Some(Line::Failure { error, .. })
-            if hides_errors || error.is_bad_request() =>
-        {
+        Some(Line::Failure { error, .. }) if hides_errors || error.is_bad_request() => {
             Err(error.into())
         }
         first => Ok(streamed(stream::iter(first).chain(lines))),

@@ -6,7 +6,7 @@
 //!   trailers.
 
 use bytes::Bytes;
-use cluster_api::{self as api, Code, ClusterApi, Items};
+use cluster_api::{self as api, ClusterApi, Code, Items};
 use cluster_http::conn::Request;
 use cluster_http::mux;
 use cluster_http::range::{self, ByteRange};

@@ -22,7 +22,9 @@ const MAX_CIDS: usize = 100;
 
 /// Returns the API. An implementation without it responds like a peer that lacks the routes.
 fn api(call: &Call) -> Result<Arc<dyn FileInfoApi>, Error> {
-    call.api.file_info().ok_or_else(|| Error::absent("not found"))
+    call.api
+        .file_info()
+        .ok_or_else(|| Error::absent("not found"))
 }
 
 /// Handles `GET /files`: lists pins with their sizes, kinds and file names.

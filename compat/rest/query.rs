@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Code, ClusterApi, Error, Items, Result};
+use cluster_api::{ClusterApi, Code, Error, Items, Result};
 use cluster_http::respond::{self, X_FILTERED, X_NEXT_CURSOR};
 use cluster_types::{
     Cid, Document, FilePin, FileQuery, GlobalPinInfo, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery,

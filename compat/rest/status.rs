@@ -92,9 +92,7 @@ async fn status_cids(call: &Call, cids: &str) -> Answer {
         .buffer_unordered(n_at_a_time.min(MAX_CONCURRENT))
         // A token with the scope `own` gets no status of a CID that it has not pinned.
         .filter(|status| {
-            let is_hidden = status
-                .as_ref()
-                .is_err_and(|cause| cause.is_not_found());
+            let is_hidden = status.as_ref().is_err_and(|cause| cause.is_not_found());
             future::ready(!is_hidden)
         })
         .boxed();

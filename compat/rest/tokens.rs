@@ -7,7 +7,7 @@ use cluster_types::api::phrases::OPEN_API;
 use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
 use cluster_types::{
-    CreatedToken, ShareRequest, Scope, TokenRequest, excerpt, parse_content_path, parse_lifetime,
+    CreatedToken, Scope, ShareRequest, TokenRequest, excerpt, parse_content_path, parse_lifetime,
 };
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};

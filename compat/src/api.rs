@@ -3,8 +3,10 @@
 #[doc(hidden)]
 pub use cluster_api::acknowledgement;
 pub use cluster_api::{
-    Access, CONTENT_DENIED, ClusterApi, Code, Existing, Files, Import, Limit, Operations, DaemonResponse, Entry, EntryKind, Error, EventFeed, FetchLimits, FetchProgress, Items, LocalBlocks, MfsWrite,
-    NO_DESTINATION, NO_LEADER, NO_SPACE, NOT_APPLIED, NameApi, PARTLY_APPLIED, PIN_NOT_FOUND,
-    PREFERS_REASONS, PinRequest, PublicHosts, Publication, Requester, Result, Session, SpaceRemedy,
-    Upload, is_no_space, no_space_message, page_among, split_reason, with_reason, without_reasons,
+    Access, CONTENT_DENIED, ClusterApi, Code, DaemonResponse, Entry, EntryKind, Error, EventFeed,
+    Existing, FetchLimits, FetchProgress, Files, Import, Items, Limit, LocalBlocks, MfsWrite,
+    NO_DESTINATION, NO_LEADER, NO_SPACE, NOT_APPLIED, NameApi, Operations, PARTLY_APPLIED,
+    PIN_NOT_FOUND, PREFERS_REASONS, PinRequest, PublicHosts, Publication, Requester, Result,
+    Session, SpaceRemedy, Upload, is_no_space, no_space_message, page_among, split_reason,
+    with_reason, without_reasons,
 };

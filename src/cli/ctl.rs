@@ -13,12 +13,10 @@ use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
-use base::observe::log;
-use args::arity;
 use ::ctl::output::{Failure, Output, advice};
-use ::ctl::{
-    app, blame_host_variable, connect, is_from_go, run_archive, run_command,
-};
+use ::ctl::{app, blame_host_variable, connect, is_from_go, run_archive, run_command};
+use args::arity;
+use base::observe::log;
 
 pub(in crate::cli) use self::libp2p::dialer;
 use crate::cli::table::Parsed;

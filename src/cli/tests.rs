@@ -116,10 +116,7 @@ fn follower_documents_every_command_and_flag() {
 
 #[test]
 fn help_on_a_group_lists_its_commands() {
-    let page = help_page(
-        &::ctl::app(),
-        vec!["help".into(), "peers".into()],
-    );
+    let page = help_page(&::ctl::app(), vec!["help".into(), "peers".into()]);
     assert!(page.contains("\n   drain "), "{page}");
 }
 

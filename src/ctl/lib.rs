@@ -78,10 +78,10 @@ use self::pinset::{backup, hand_over, owners, pin, removed, status, unpin, why};
 use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
 use self::upload::{add, publish, put};
+use crate::escape::quote;
 use args::arity::Surplus;
 use args::exit;
 use args::table::{Run, Values};
-use crate::escape::quote;
 
 /// How long a peer may take to show that the address in `CLUSTER_HOST` is its own.
 const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);

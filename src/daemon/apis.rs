@@ -15,7 +15,7 @@ use cluster_compat::proxy::{self, Proxy};
 use cluster_compat::rest::Rest;
 use cluster_compat::types::Multiaddr;
 use net::Network;
-use peer::Cluster;
+use requests::Cluster;
 
 use super::exposure::other_servers;
 use super::tunnel::Tunnel;

@@ -120,7 +120,7 @@ fn warn_of_other_daemons(config: &Config) {
 }
 
 /// Returns the list of the removed pins that the embedded node keeps while it has room.
-pub(super) fn trash(cluster: &peer::Cluster) -> blockstore::gc::TrashList {
+pub(super) fn trash(cluster: &requests::Cluster) -> blockstore::gc::TrashList {
     let list = peer::trash_of(cluster);
     let to_removal = |dag: peer::TrashedDag| blockstore::gc::Removal {
         root: dag.root,
@@ -131,7 +131,7 @@ pub(super) fn trash(cluster: &peer::Cluster) -> blockstore::gc::TrashList {
 }
 
 /// Returns the embedded node's view of the pinset and the members.
-pub(super) fn cluster_view(cluster: &peer::Cluster) -> node::ClusterView {
+pub(super) fn cluster_view(cluster: &requests::Cluster) -> node::ClusterView {
     let daemons = cluster.daemons_by_member();
     let member = |(peer, daemon, is_trusted)| node::Member::new(peer, daemon, is_trusted);
     node::ClusterView::new(cluster.peer(), cluster.pin_lookup(), move || {

@@ -24,7 +24,6 @@ pub mod demo;
 mod embedded;
 pub(crate) mod exposure;
 pub(crate) mod judgement;
-mod shares;
 pub mod lock;
 mod members_file;
 mod metrics;
@@ -32,6 +31,7 @@ mod names;
 pub(crate) mod observe_http;
 mod peerstore;
 pub(crate) mod salvage;
+mod shares;
 
 pub mod notify;
 pub mod offline;

@@ -9,7 +9,8 @@ use cluster_compat::config::{Config, Env, Names, read_text};
 use cluster_compat::types::Cid;
 use futures::future::BoxFuture;
 use node::{CurrentVersions, Node};
-use peer::{Cluster, PublishedNames};
+use peer::PublishedNames;
+use requests::Cluster;
 use tracing::{info, warn};
 
 /// Interval at which the configuration file is checked for changes of the followed names.

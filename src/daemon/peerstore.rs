@@ -9,7 +9,7 @@ use cluster_compat::config::{Consensus, peerstore};
 use members::SavedMember;
 use net::Network;
 use parking_lot::Mutex;
-use peer::Cluster;
+use requests::Cluster;
 use tracing::error;
 
 use super::{RunArgs, members_file};

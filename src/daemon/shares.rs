@@ -11,7 +11,8 @@ use cluster_compat::types::Multiaddr;
 use futures::FutureExt as _;
 use libp2p::multiaddr::Protocol;
 use node::Node;
-use peer::{Cluster, ShareAddresses};
+use peer::ShareAddresses;
+use requests::Cluster;
 
 /// An address from the range for documentation. It only selects a route, and gets no packet.
 const ANY_OUTSIDE_HOST: &str = "192.0.2.1:9";

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::internal::RepoUsage;
 use cluster_types::{
     CLAIM_PREFIX, Cid, Claim, ClusterUsage, ContentState, GuestUsage, Party, PartyKind, Pin,
@@ -13,16 +13,15 @@ use cluster_types::{
 };
 use futures::TryStreamExt as _;
 
-use crate::internal_error;
-use crate::wiring::Components;
+use peer::Peer;
 
 /// Returns what takes the space of the cluster.
-pub(super) async fn of_cluster(peer: &Components) -> Result<SpaceUsage> {
+pub(super) async fn of_cluster(peer: &Peer) -> Result<SpaceUsage> {
     let repos = peer.health.repo_usages().await;
     let mut census = Census::new(peer, &repos).await?;
 
     let mut pages = peer.consensus.pinset().pages();
-    while let Some(page) = pages.try_next().await.map_err(internal_error)? {
+    while let Some(page) = pages.try_next().await.map_err(Error::internal)? {
         for pin in page {
             census.add(pin)?;
         }
@@ -50,7 +49,7 @@ pub(super) async fn of_cluster(peer: &Components) -> Result<SpaceUsage> {
 }
 
 /// Returns what one guest uses, without what she shares with others.
-pub(crate) async fn of_guest(peer: &Components, party: &Party) -> Result<GuestUsage> {
+pub(crate) async fn of_guest(peer: &Peer, party: &Party) -> Result<GuestUsage> {
     let mut guest = GuestUsage::default();
     party.id().clone_into(&mut guest.name);
     guest.quota_bytes = peer.quotas.limit_of(party);
@@ -74,7 +73,7 @@ pub(crate) async fn of_guest(peer: &Components, party: &Party) -> Result<GuestUs
 
 /// The sizes that the pins state, with all their replicas.
 struct Census<'a> {
-    peer: &'a Components,
+    peer: &'a Peer,
     n_peers: u64,
     /// The current versions of the published names and the folders.
     current: HashSet<Cid>,
@@ -86,7 +85,7 @@ struct Census<'a> {
 }
 
 impl<'a> Census<'a> {
-    async fn new(peer: &'a Components, repos: &[RepoUsage]) -> Result<Self> {
+    async fn new(peer: &'a Peer, repos: &[RepoUsage]) -> Result<Self> {
         let names = peer.names.directory.list().await?;
         let current = names.into_iter().filter_map(|name| name.current);
         let tokens = peer.tokens.get().into_iter();
@@ -158,7 +157,7 @@ impl<'a> Census<'a> {
         }
 
         let stated = self.peer.consensus.pinset().stated_size(&pin.cid);
-        let n_bytes = stated.map_err(internal_error)?.unwrap_or(0);
+        let n_bytes = stated.map_err(Error::internal)?.unwrap_or(0);
         Ok(n_bytes.saturating_mul(self.n_replicas(pin)))
     }
 

@@ -1,94 +1,167 @@
-//! Serves the requests about the trash, the quotas and the use of space.
+//! Serves the requests about files, as one caller may make them.
 
-mod census;
+use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_api::{Items, Result, UsageApi};
+use bytes::Bytes;
+use cluster_api::{Files, Items, NameApi, PublicHosts, Result};
 use cluster_types::go::time::Duration;
 use cluster_types::{
-    Cid, CreatedToken, GcReport, Party, QuotaChange, RemovedPin, RestoredPin, SpaceUsage,
-    TokenRequest,
+    Cid, ContentEntry, ContentFormat, ContentPath, FilePin, FileQuery, Page, Pin, RemovedPin,
+    RestoredPin, SpaceUsage,
 };
 use macros::outline_futures;
+use peer::memory::charging_large_pins;
+use peer::writes::{Change, Request};
+use peer::{Caller, Peer};
+use state::consensus::operation;
 use state::removed::Log;
 
-pub(crate) use self::census::of_guest;
-use crate::jobs::undo::Restorer;
-use crate::memory::charging_large_pins;
-use crate::{Cluster, refuse_follower};
+use crate::undo::Restorer;
+use crate::{FileLayer, usage};
 
-impl Cluster {
+/// The file layer as one caller sees it. A guest's view must be wrapped, because this one filters
+/// only her trash.
+#[derive(Clone)]
+pub struct View {
+    pub peer: Arc<Peer>,
+    pub layer: Arc<FileLayer>,
+    pub caller: Caller,
+}
+
+impl View {
+    /// Applies a request that ends claims, and returns when it may be acknowledged.
+    pub async fn end_claims(&self, request: Request) -> Result<Pin> {
+        let cid = request.cid;
+        let has_successor = matches!(request.change, Change::Supersede { .. });
+        // MFS may link to the content, so its recent writes are replicated first.
+        Box::pin(self.layer.mfs.before_unpin()).await;
+
+        let pin = operation(self.peer.writer.apply(self.caller.sign(request))).await?;
+
+        self.layer.mfs.on_unpinned(&pin);
+        if has_successor {
+            self.peer.successors.on_replaced(cid);
+        }
+
+        let acknowledger = &self.peer.writer.acknowledger;
+        acknowledger
+            .wait_for_record(cid, &self.caller.notice)
+            .await?;
+        Ok(pin)
+    }
+
     /// Returns the log of the removals that the caller can undo.
-    pub(crate) fn log(&self) -> Log {
-        if self.is_own_only {
-            Log::Guest(self.party.clone())
+    fn log(&self) -> Log {
+        if self.caller.is_guest {
+            Log::Guest(self.caller.party.clone())
         } else {
             Log::Cluster
         }
     }
 
-    pub(crate) fn restorer(&self) -> Restorer {
+    fn restorer(&self, needs_content: bool) -> Restorer {
         Restorer {
             log: self.log(),
-            author: self.author(),
-            needs_content: false,
-        }
-    }
-
-    fn careful_restorer(&self) -> Restorer {
-        Restorer {
-            needs_content: true,
-            ..self.restorer()
+            caller: self.caller.clone(),
+            needs_content,
         }
     }
 }
 
 #[async_trait]
 #[outline_futures]
-impl UsageApi for Cluster {
-    async fn space(&self) -> Result<SpaceUsage> {
-        census::of_cluster(&self.inner).await
+impl Files for View {
+    fn names(&self) -> Result<Arc<dyn NameApi>> {
+        Ok(Arc::new(self.clone()))
     }
 
-    fn trash(&self, since: Option<Duration>) -> Items<RemovedPin> {
+    fn public_hosts(&self) -> PublicHosts {
+        self.peer.file_info.public_hosts()
+    }
+
+    async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {
+        self.peer.content.stat(&self.caller, path).await
+    }
+
+    async fn content_list(&self, path: &ContentPath, offset: u64) -> Result<Items<ContentEntry>> {
+        self.peer.content.list(&self.caller, path, offset).await
+    }
+
+    async fn content_read(
+        &self,
+        path: &ContentPath,
+        format: ContentFormat,
+    ) -> Result<Items<Bytes>> {
+        self.peer.content.read(&self.caller, path, format).await
+    }
+
+    async fn content_zip(&self, entries: &[(Vec<u8>, ContentPath)]) -> Result<Items<Bytes>> {
+        self.peer.content.zip(&self.caller, entries).await
+    }
+
+    async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<Bytes>> {
+        self.peer.content.tree(&self.caller, path, from).await
+    }
+
+    async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>> {
+        self.peer.file_info.find_files(query).await
+    }
+
+    /// The indexes of the pinset make one page after another as fast.
+    fn every_page(&self, _: &FileQuery) -> Option<Items<Vec<FilePin>>> {
+        None
+    }
+
+    async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>> {
+        self.peer.file_info.files_of(cids).await
+    }
+
+    async fn file(&self, cid: Cid) -> Result<FilePin> {
+        self.peer.file_info.file(cid).await
+    }
+
+    async fn remove_pin_name(&self, cid: Cid, name: &str) -> Result<Pin> {
+        let change = Change::RemoveName(name.to_owned());
+        let mut request = Request::new(cid, self.caller.party.clone(), change);
+        // A guest's file names are in her claim.
+        if self.caller.is_guest {
+            return self.end_claims(request).await;
+        }
+
+        let infos = &self.peer.file_info;
+        request.known_file_names = infos.records.names_of(cid).await?;
+        let pin = self.end_claims(request).await?;
+        infos
+            .remove_file_name(&pin, name, &self.caller.notice)
+            .await?;
+        Ok(pin)
+    }
+
+    fn removed_pins(&self, since: Option<Duration>, checks_content: bool) -> Items<RemovedPin> {
+        let undo = Arc::clone(&self.layer.undo);
         let log = self.log();
-        let removed = self.list(move |cluster| cluster.inner.undo.list_with_content(log, since));
+        let removed = self.peer.list(0, move || {
+            if checks_content {
+                undo.list_with_content(log, since)
+            } else {
+                undo.list(log, since)
+            }
+        });
         charging_large_pins(removed, |removed| removed.pin.excess_bytes())
     }
 
-    async fn restore_if_present(&self, cid: Cid) -> Result<RestoredPin> {
-        self.inner.undo.restore(&self.careful_restorer(), cid).await
+    async fn restore_pin(&self, cid: Cid, needs_content: bool) -> Result<RestoredPin> {
+        let restorer = self.restorer(needs_content);
+        self.layer.undo.restore(&restorer, cid).await
     }
 
-    fn restore_present(&self, since: Duration) -> Items<RestoredPin> {
-        let restorer = self.careful_restorer();
-        self.inner.undo.restore_recent(restorer, since)
+    fn restore_pins(&self, since: Duration, needs_content: bool) -> Items<RestoredPin> {
+        let restorer = self.restorer(needs_content);
+        self.layer.undo.restore_recent(restorer, since)
     }
 
-    async fn empty_trash(&self, local: bool) -> Result<GcReport> {
-        self.inner.mfs.flush().await;
-        self.inner.repos.repo_gc_with_sizes(local).await
-    }
-
-    async fn create_guest(
-        &self,
-        request: TokenRequest,
-        quota_bytes: Option<u64>,
-        creator: &str,
-    ) -> Result<CreatedToken> {
-        refuse_follower(&self.inner.config)?;
-        let tokens = self.token_registry()?;
-        tokens
-            .create_with_quota(request, quota_bytes, creator)
-            .await
-    }
-
-    async fn set_quota(&self, name: &str, quota_bytes: Option<u64>) -> Result<QuotaChange> {
-        refuse_follower(&self.inner.config)?;
-
-        let mut change = QuotaChange::default();
-        change.warning = self.token_registry()?.set_quota(name, quota_bytes).await?;
-        change.guest = census::of_guest(&self.inner, &Party::token(name)).await?;
-        Ok(change)
+    async fn space(&self) -> Result<SpaceUsage> {
+        usage::of_cluster(&self.layer).await
     }
 }

@@ -14,7 +14,7 @@ use tracing::debug;
 use super::json::{self, Documents, Text};
 use super::request::Limit;
 use super::upload::Outgoing;
-use super::{Client, Error, ConnectionFault, Route};
+use super::{Client, ConnectionFault, Error, Route};
 
 /// Time after which the daemon gives up a dial. It is go-libp2p's timeout for one address.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -72,7 +72,11 @@ impl Client {
 
     /// Closes the connections to `daemon`, and dials its `addresses`. Fails if they stay open. A
     /// dial that fails is left for [`Client::test_connection`] to find.
-    pub async fn renew_connection(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Result<(), Error> {
+    pub async fn renew_connection(
+        &self,
+        daemon: &PeerId,
+        addresses: &[Multiaddr],
+    ) -> Result<(), Error> {
         let path = format!("swarm/disconnect?arg=%2Fp2p%2F{daemon}");
         self.inner.daemon.call(&path, self.request_limit()).await?;
 

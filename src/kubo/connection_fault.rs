@@ -12,7 +12,10 @@ const WORDS: [(ConnectionFault, &[&str]); 9] = [
         ConnectionFault::Handshake,
         &["security protocol", "handshake failed", "swarm key"],
     ),
-    (ConnectionFault::NoResponse, &["keepalive timeout", "no answer"]),
+    (
+        ConnectionFault::NoResponse,
+        &["keepalive timeout", "no answer"],
+    ),
     (
         ConnectionFault::Closed,
         &[
@@ -35,7 +38,10 @@ const WORDS: [(ConnectionFault, &[&str]); 9] = [
             "unreachable",
         ],
     ),
-    (ConnectionFault::Filtered, &["gater disallows", "address_filters"]),
+    (
+        ConnectionFault::Filtered,
+        &["gater disallows", "address_filters"],
+    ),
     (
         ConnectionFault::NoAddress,
         &["no addresses", "no good addresses", "routing: not found"],
@@ -110,10 +116,16 @@ mod tests {
     #[test]
     fn errors_are_classified_by_the_address_that_says_most() {
         let loopback = "all dials failed\n  * [/ip4/127.0.0.1/tcp/4001] connection refused";
-        assert_eq!(ConnectionFault::from_message(loopback), ConnectionFault::Refused);
+        assert_eq!(
+            ConnectionFault::from_message(loopback),
+            ConnectionFault::Refused
+        );
 
         for (error, fault) in [
-            ("gater disallows connection to peer", ConnectionFault::Filtered),
+            (
+                "gater disallows connection to peer",
+                ConnectionFault::Filtered,
+            ),
             (
                 "Handshake with the remote timed out.",
                 ConnectionFault::NoResponse,

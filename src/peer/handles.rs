@@ -16,8 +16,7 @@ use tracker::Tracker;
 
 use super::DaemonSeen;
 use super::feed::Feed;
-use super::ipfs::ipns::IpnsPublisher;
-use super::names::followed::FollowedNames;
+use super::hooks::WeakHooks;
 use super::quotas::Quotas;
 use super::transfers::Transfers;
 use super::writes::pending::PendingWrites;
@@ -34,8 +33,7 @@ pub(crate) struct Handles {
     pub(super) network: SharedNetwork,
     pub(super) rpc: rpc::Client,
     pub(super) ipfs: kubo::Client,
-    pub(super) ipns: Arc<IpnsPublisher>,
-    pub(super) followed: Arc<FollowedNames>,
+    pub(super) hooks: WeakHooks,
     pub(super) tracker: Tracker,
     pub(super) monitor: Monitor,
     pub(super) placement: Placement,

@@ -1,7 +1,8 @@
 //! Builds the components of a peer in dependency order and starts their tasks.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
+use base::task::Tasks;
 use cluster_config as config;
 use cluster_http::admission::Admission;
 use cluster_types::{Multiaddr, PeerId};
@@ -14,14 +15,13 @@ use state::consensus::Consensus;
 
 use super::archive::Archives;
 use super::feed::Feed;
-use super::file_info::{self, Files};
+use super::file_info::{self, FileInfos};
 use super::handles::Handles;
 use super::health::Health;
+use super::hooks::{Hooks, WeakHooks};
 use super::ipfs::content::Content;
 use super::ipfs::daemon_connector::DaemonConnector;
 use super::ipfs::daemons::Daemons;
-use super::ipfs::ipns::IpnsPublisher;
-use super::ipfs::mfs::MfsReplicator;
 use super::ipfs::orphans::Orphans;
 use super::ipfs::repos::Repos;
 use super::ipfs::temp_pins::TempPinReleaser;
@@ -31,7 +31,6 @@ use super::jobs::expiry::Expiry;
 use super::jobs::guest_garbage::GuestGarbage;
 use super::jobs::shard_keeper::ShardKeeper;
 use super::jobs::successors::Successors;
-use super::jobs::undo::Undo;
 use super::lifecycle::Lifecycle;
 use super::membership::alerts::Alerts;
 use super::membership::connector::Connector;
@@ -41,9 +40,6 @@ use super::membership::members::MemberClient;
 use super::membership::peers::PeerDirectory;
 use super::membership::publisher::MetricPublisher;
 use super::membership::removal::PeerRemoval;
-use super::names::directory::NameDirectory;
-use super::names::followed::FollowedNames;
-use super::names::publisher::Publisher;
 use super::pins::allocate::PinAllocator;
 use super::pins::backup::Backups;
 use super::pins::pinset_watch::PinsetWatch;
@@ -63,73 +59,90 @@ use super::writes::PinWriter;
 use super::writes::fetch::PinFetcher;
 use super::{DEFAULT_LIST_MEMORY_BYTES, PeerArgs};
 use crate::acknowledgement::Acknowledger;
-use crate::folders::{ClusterHost, Folders};
-use crate::shares::Shares;
 use crate::memory::Memory;
 use crate::tokens::Tokens;
 
-/// The components and handles that [`Cluster`](super::Cluster) delegates to.
-pub(super) struct Components {
-    pub(super) peer: PeerId,
-    pub(super) config: Arc<config::Cluster>,
-    pub(super) consensus: Arc<dyn Consensus>,
-    pub(super) db: Arc<dyn store::Storage>,
-    pub(super) network: SharedNetwork,
-    pub(super) monitor: Monitor,
-    pub(super) placement: Placement,
-    pub(super) sync: Arc<PinsetSync>,
-    pub(super) feed: Feed,
-    pub(super) list_memory: Memory,
+/// The components of a running peer, and the handles that they share.
+pub struct Peer {
+    pub tasks: Tasks,
+    pub allocator: Arc<PinAllocator>,
+    pub id: PeerId,
+    pub config: Arc<config::Cluster>,
+    pub consensus: Arc<dyn Consensus>,
+    pub db: Arc<dyn store::Storage>,
+    pub network: SharedNetwork,
+    pub monitor: Monitor,
+    pub placement: Placement,
+    pub sync: Arc<PinsetSync>,
+    pub feed: Feed,
+    pub list_memory: Memory,
     /// The directory for temporary files.
-    pub(super) scratch: std::path::PathBuf,
-    pub(super) transfers: Arc<Transfers>,
-    pub(super) members: Arc<MemberClient>,
-    pub(super) reader: Arc<PinReader>,
-    pub(super) ipfs: kubo::Client,
-    pub(super) ipns: Arc<IpnsPublisher>,
-    pub(super) followed: Arc<FollowedNames>,
-    pub(super) writer: Arc<PinWriter>,
-    pub(super) successors: Arc<Successors>,
-    pub(super) undo: Arc<Undo>,
-    pub(super) quotas: Arc<Quotas>,
-    pub(super) files: Arc<Files>,
-    pub(super) names: Arc<Publisher>,
-    pub(super) daemons: Arc<Daemons>,
-    pub(super) content: Arc<Content>,
-    pub(super) links: Arc<Shares>,
-    pub(super) folders: Folders,
-    pub(super) fetcher: Arc<PinFetcher>,
-    pub(super) mfs: Arc<MfsReplicator>,
-    pub(super) uploads: Arc<Uploads>,
-    pub(super) statuses: Arc<StatusQueries>,
-    pub(super) orphans: Arc<Orphans>,
-    pub(super) auditor: Arc<Auditor>,
-    pub(super) repos: Arc<Repos>,
-    pub(super) directory: Arc<PeerDirectory>,
-    pub(super) removal: Arc<PeerRemoval>,
-    pub(super) diagnostics: Arc<Diagnostics>,
-    pub(super) joiner: Arc<Joiner>,
-    pub(super) lifecycle: Arc<Lifecycle>,
-    pub(super) readiness: Arc<Readiness>,
-    pub(super) storage_probe: Arc<StorageProbe>,
-    pub(super) health: Arc<Health>,
-    pub(super) alerts: Arc<Alerts>,
-    pub(super) backups: Arc<Backups>,
-    pub(super) archives: Arc<Archives>,
+    pub scratch: std::path::PathBuf,
+    pub transfers: Arc<Transfers>,
+    pub members: Arc<MemberClient>,
+    pub reader: Arc<PinReader>,
+    pub ipfs: kubo::Client,
+    pub writer: Arc<PinWriter>,
+    pub successors: Arc<Successors>,
+    pub quotas: Arc<Quotas>,
+    pub file_info: Arc<FileInfos>,
+    pub daemons: Arc<Daemons>,
+    pub content: Arc<Content>,
+    pub fetcher: Arc<PinFetcher>,
+    pub uploads: Arc<Uploads>,
+    pub statuses: Arc<StatusQueries>,
+    pub orphans: Arc<Orphans>,
+    pub auditor: Arc<Auditor>,
+    pub repos: Arc<Repos>,
+    pub directory: Arc<PeerDirectory>,
+    pub removal: Arc<PeerRemoval>,
+    pub diagnostics: Arc<Diagnostics>,
+    pub joiner: Arc<Joiner>,
+    pub lifecycle: Arc<Lifecycle>,
+    pub readiness: Arc<Readiness>,
+    pub storage_probe: Arc<StorageProbe>,
+    pub health: Arc<Health>,
+    pub alerts: Arc<Alerts>,
+    pub backups: Arc<Backups>,
+    pub archives: Arc<Archives>,
     /// The gateway addresses of the embedded IPFS node. Set once during startup.
-    pub(super) gateways: OnceLock<Vec<Multiaddr>>,
-    /// Set once during startup.
-    pub(super) share_addresses: OnceLock<crate::shares::AddressFinder>,
+    pub gateways: OnceLock<Vec<Multiaddr>>,
     /// The admission control of the HTTP APIs. Set once during startup.
-    pub(super) admission: OnceLock<Arc<Admission>>,
+    pub admission: OnceLock<Arc<Admission>>,
     /// Set once during startup, unless the peer is a follower or uses Raft.
-    pub(super) trust: OnceLock<Arc<TrustMonitor>>,
+    pub trust: OnceLock<Arc<TrustMonitor>>,
     /// The scoped API tokens. Set once during startup.
-    pub(super) tokens: Arc<OnceLock<Tokens>>,
+    pub tokens: Arc<OnceLock<Tokens>>,
 }
 
-impl Components {
-    pub(super) fn start<S: Into<Box<dyn RpcStream>> + Send + 'static>(args: PeerArgs<S>) -> Self {
+/// Lets calls and pinset events in, once the file layer is there to get them.
+type Opening = Box<dyn FnOnce()>;
+
+impl Peer {
+    /// Starts a peer, and the layer that `build` makes of it. The peer serves calls at once, and
+    /// becomes ready in the background.
+    pub fn start<S, H>(args: PeerArgs<S>, build: impl FnOnce(Arc<Self>) -> H) -> Arc<H>
+    where
+        S: Into<Box<dyn RpcStream>> + Send + 'static,
+        H: Hooks + 'static,
+    {
+        let mut opening = None;
+        let layer = Arc::new_cyclic(|hooks: &Weak<H>| {
+            let (peer, open) = Self::new(args, WeakHooks(hooks.clone()));
+            opening = Some(open);
+            build(Arc::new(peer))
+        });
+
+        if let Some(open) = opening {
+            open();
+        }
+        layer
+    }
+
+    fn new<S>(args: PeerArgs<S>, hooks: WeakHooks) -> (Self, Opening)
+    where
+        S: Into<Box<dyn RpcStream>> + Send + 'static,
+    {
         let peer = args.network.local_peer();
         args.ipfs.identify_as(peer);
         let feed = Feed::start(args.db.clone(), &args.tasks);
@@ -189,8 +202,7 @@ impl Components {
             consensus: args.consensus,
             network: args.network,
             rpc,
-            ipns: IpnsPublisher::new(&args.ipfs, &args.tasks),
-            followed: Arc::default(),
+            hooks,
             ipfs: args.ipfs,
             tracker: args.tracker,
             monitor: args.monitor,
@@ -230,21 +242,8 @@ impl Components {
         let conflicts = Conflicts::new(&handles, &writer);
         let content = Content::new(&handles, &reader, &daemons);
         let fetcher = PinFetcher::new(&handles, &members, &writer, &daemons);
-        let mfs = MfsReplicator::new(&handles, args.db.clone(), &daemons, &writer);
 
         let successors = Successors::start(&handles, &writer);
-        let name_directory = NameDirectory::start(&handles);
-        let names = Publisher::start(&handles, &name_directory, &writer);
-        let links = Shares::start(&handles, &writer, &name_directory, &content);
-        let undo = Undo::start(
-            &handles,
-            args.undo,
-            args.db.clone(),
-            &members,
-            &daemons,
-            &writer,
-            &links,
-        );
 
         let block_sender = BlockSender::new(&handles, &members, &daemons, &acknowledger);
         let uploads = Uploads::new(
@@ -257,10 +256,6 @@ impl Components {
             &daemons,
         );
         Measurer::start(&handles, &daemons, &writer);
-        let folder_host = ClusterHost::new(
-            &handles, &members, &daemons, &allocator, &writer, &names, &uploads,
-        );
-        let folders = Folders::start(&handles, folder_host);
         let shard_keeper = ShardKeeper::start(&handles, args.db.clone(), &writer, &uploads.running);
         GoRecovery::start(&handles, &members);
 
@@ -316,12 +311,11 @@ impl Components {
             Arc::clone(&args.db),
             &members,
             &readiness,
-            &mfs,
             &daemon_connector,
             &shard_keeper,
         );
         let alerts = Alerts::new(&handles, &members);
-        let repos = Repos::new(&handles, &members, &daemons, &health, &undo);
+        let repos = Repos::new(&handles, &members, &daemons, &health);
         GuestGarbage::start(&handles, args.db.clone(), &daemons, &repos);
 
         let dispatcher = EventDispatcher::new(
@@ -331,11 +325,10 @@ impl Components {
             &writer,
             &learner,
             &successors,
-            &links,
         );
         let backups = Backups::new(&handles, &writer, &records, scratch.clone());
 
-        let files = Arc::new(Files {
+        let file_info = Arc::new(FileInfos {
             acknowledger,
             public_hosts: std::sync::OnceLock::new(),
             config: Arc::clone(&handles.config),
@@ -359,8 +352,6 @@ impl Components {
             tasks: handles.tasks.clone(),
             writer: Arc::clone(&writer),
             daemons: Arc::clone(&daemons),
-            undo: Arc::clone(&undo),
-            folders: Arc::clone(&folders.coordinators),
             file_exchange,
             archives: Arc::clone(&archives),
             fetcher: Arc::clone(&fetcher),
@@ -376,22 +367,26 @@ impl Components {
         handles
             .feed
             .record_tracker_events(&handles.tracker, peer, handles.config.peername.clone());
-        dispatcher.spawn_events(args.events);
-        alerts.spawn_alerts(args.alerts);
-        if !handles.config.follower_mode {
-            conflicts.start(&handles.tasks);
-        }
-        lifecycle.spawn_ready();
-        readiness.spawn_initial_sync();
 
-        let server = rpc::Server::new(Arc::new(rpc_handler));
-        handles.tasks.spawn(
-            "calls of peers",
-            server.run(args.calls, handles.tasks.token()),
-        );
+        let tasks = handles.tasks.clone();
+        let is_follower = handles.config.follower_mode;
+        let started = (alerts.clone(), lifecycle.clone(), readiness.clone());
+        let open = move || {
+            let (alerts, lifecycle, readiness) = started;
+            dispatcher.spawn_events(args.events);
+            alerts.spawn_alerts(args.alerts);
+            if !is_follower {
+                conflicts.start(&tasks);
+            }
+            lifecycle.spawn_ready();
+            readiness.spawn_initial_sync();
 
-        Self {
-            peer,
+            let server = rpc::Server::new(Arc::new(rpc_handler));
+            tasks.spawn("calls of peers", server.run(args.calls, tasks.token()));
+        };
+
+        let peer = Self {
+            id: peer,
             config: handles.config,
             consensus: handles.consensus,
             db: args.db,
@@ -406,20 +401,14 @@ impl Components {
             members,
             reader,
             ipfs: handles.ipfs,
-            ipns: handles.ipns,
-            followed: handles.followed,
-            share_addresses: OnceLock::new(),
             writer,
             successors,
-            names,
-            undo,
-            files,
+            file_info,
+            allocator,
+            tasks: handles.tasks,
             daemons,
             content,
-            links,
-            folders,
             fetcher,
-            mfs,
             uploads,
             statuses,
             orphans,
@@ -441,6 +430,7 @@ impl Components {
             trust: OnceLock::new(),
             tokens: handles.tokens,
             quotas: handles.quotas,
-        }
+        };
+        (peer, Box::new(open))
     }
 }

@@ -9,10 +9,10 @@ use ipld::read::{BlockSource, NewFilter};
 use members::TrustMonitor;
 
 use crate::Cluster;
-use crate::health::reports::{FaultReporter, StoreReporter};
-use crate::shares::AddressFinder;
-use crate::storage_probe::NodeProbe;
-use crate::tokens::Tokens;
+use files::AddressFinder;
+use peer::health::reports::{FaultReporter, StoreReporter};
+use peer::storage_probe::NodeProbe;
+use peer::tokens::Tokens;
 
 /// The optional parts of a peer.
 #[derive(Default)]
@@ -46,15 +46,15 @@ pub struct Parts {
 impl Parts {
     /// Gives the parts to a peer. A part that it has already stays.
     pub fn attach_to(self, cluster: &Cluster) {
-        let peer = &cluster.inner;
+        let peer = &cluster.peer;
         fill(&peer.tokens, self.tokens);
         fill(&peer.trust, self.trust_monitor);
-        peer.links.on_change(None);
+        cluster.layer.shares.on_change(None);
         fill(&peer.admission, self.admission.map(Arc::new));
         fill(&peer.archives.configured, self.settings);
-        fill(&peer.share_addresses, self.share_addresses);
+        fill(&cluster.layer.share_addresses, self.share_addresses);
         fill(&peer.gateways, self.gateways);
-        fill(&peer.files.public_hosts, self.public_hosts);
+        fill(&peer.file_info.public_hosts, self.public_hosts);
         fill(&peer.storage_probe.node, self.store_probe);
 
         let reports = &peer.health.reports;

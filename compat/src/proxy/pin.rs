@@ -135,10 +135,7 @@ async fn remove(context: &Context, path: &str, recursive: Option<bool>) -> Resul
     match claims::release(context, cid).await {
         // An upper cluster unpins every CID on all of its peers, and tolerates only Kubo's message
         // for a missing pin.
-        Err(cause)
-            if cause.is_not_found()
-                && context.requester == Requester::UpperCluster =>
-        {
+        Err(cause) if cause.is_not_found() && context.requester == Requester::UpperCluster => {
             Err(Error::internal(NOT_PINNED))
         }
         released => released.map(|()| cid),

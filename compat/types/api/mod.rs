@@ -15,8 +15,8 @@ use futures::stream::BoxStream;
 
 pub use self::code::Code;
 pub use self::error::{
-    CONTENT_DENIED, Error, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED,
-    PIN_NOT_FOUND, PREFERS_REASONS, split_reason, with_reason,
+    CONTENT_DENIED, Error, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND,
+    PREFERS_REASONS, split_reason, with_reason,
 };
 pub use self::proxied::{
     DaemonResponse, FetchLimits, FetchProgress, LocalBlocks, MfsWrite, PinRequest, Requester,

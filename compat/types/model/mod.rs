@@ -34,7 +34,6 @@ mod info;
 mod ipns_status;
 mod length;
 mod lineage;
-mod share;
 mod memo;
 mod metric;
 mod misc;
@@ -57,6 +56,7 @@ mod removed;
 mod replica;
 mod replica_count;
 mod retention;
+mod share;
 pub(crate) mod space;
 mod status;
 mod token;
@@ -107,10 +107,6 @@ pub use self::ipns_status::IpnsStatus;
 pub use self::length::{MAX_ID_BYTES, check_id_length, excerpt};
 #[doc(hidden)]
 pub use self::lineage::{FolderHold, LINEAGE_KEY, Lineage, VersionVector};
-pub use self::share::{
-    CreatedShare, DEFAULT_SHARE_LIFETIME, SHARE_PREFIX, ShareRequest, is_share_path, share_segment,
-    parse_content_path,
-};
 pub use self::metric::{Alert, Metric};
 pub use self::misc::{
     Bandwidth, Bandwidths, Block, GcReport, GlobalRepoGc, IpfsRepoStat, KeptBlocks, RepoGc,
@@ -139,6 +135,10 @@ pub use self::removed::{ContentState, RemovedPin, RestoredPin};
 pub use self::replica::Replica;
 pub use self::replica_count::{MAX_COUNTED_PINS, Purpose, ReplicaCount, ReplicaReport, Threshold};
 pub use self::retention::Retention;
+pub use self::share::{
+    CreatedShare, DEFAULT_SHARE_LIFETIME, SHARE_PREFIX, ShareRequest, is_share_path,
+    parse_content_path, share_segment,
+};
 pub use self::space::{
     ClusterUsage, Excess, GuestUsage, NO_QUOTA, QuotaChange, SpaceUsage, parse_quota,
 };

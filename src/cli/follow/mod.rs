@@ -25,12 +25,12 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use args::arity;
 use base::observe::log;
 use base::observe::log::{LogArgs, Program};
 use cluster_compat::client::{Options, RestClient};
 use cluster_compat::config::{Config, Env, Error, Identity};
 use cluster_compat::types::{Multiaddr, parse_multiaddr};
-use args::arity;
 
 use self::app::{Action, NAME, Request};
 use super::exit::{self, Failure, failed, print};

@@ -34,9 +34,9 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use args::arity;
 use base::observe::log::{LogArgs, Program};
 use cluster_compat::config::{Config, Env, Error, Identity, Lmdb, make_folder};
-use args::arity;
 
 use super::exit::{self, Failure, failed};
 use super::table::{App, Command, Flag, Parsed, Run, Values};

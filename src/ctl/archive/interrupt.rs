@@ -44,9 +44,7 @@ pub(crate) async fn until_interrupted<T>(
 
 /// Runs a command that ends when its token is cancelled. The rest of an interrupted line does not
 /// run.
-pub(in crate) async fn stoppable<T>(
-    command: impl AsyncFnOnce(CancellationToken) -> T,
-) -> T {
+pub(crate) async fn stoppable<T>(command: impl AsyncFnOnce(CancellationToken) -> T) -> T {
     let line = LINE.try_with(Arc::clone).unwrap_or_default();
     let running = line.running.read().await;
     let result = command(line.stop.clone()).await;

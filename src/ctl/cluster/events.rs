@@ -7,8 +7,8 @@ use futures::{StreamExt as _, future};
 use crate::answer::{Cell, Rows};
 use crate::output::format::{Lines, Text, put};
 use crate::output::{Failure, Output};
-use crate::request::Request;
 use crate::render::view::excerpt;
+use crate::request::Request;
 
 /// Runs the `events` command.
 pub(crate) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {

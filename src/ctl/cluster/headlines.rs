@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use cluster_client::RestClient;
 use cluster_types::{Cid, Headline, HealthReport};
 
-use crate::lookup::labels;
 use crate::escape::{clean, pin_argument};
+use crate::lookup::labels;
 
 /// Maximum number of files that are named for one problem.
 const MAX_NAMED: usize = 3;

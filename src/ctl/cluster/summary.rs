@@ -11,11 +11,11 @@ use tokio::time::{sleep, timeout};
 
 use super::headlines;
 use crate::cluster::space::usable_space;
+use crate::escape::clean;
 use crate::output::format::{Lines, Text, put, put_line};
 use crate::output::{Failure, Output};
 use crate::request::Request;
 use args::exit;
-use crate::escape::clean;
 
 /// How long the peer may take at most. A check that hangs would alert nobody.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);

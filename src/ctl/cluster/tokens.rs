@@ -12,12 +12,12 @@ use serde::Serialize;
 
 use super::space::usage_of;
 use crate::answer::{Cell, Rows};
+use crate::escape::quote;
 use crate::output::format::{Lines, Text, put, put_line};
 use crate::output::{Failure, Output};
 use crate::request::Request;
 use args::declare::{command, group};
 use args::table::{Argument, Command, Flag, Values};
-use crate::escape::quote;
 
 /// Maximum size of a token file. The API refuses longer headers by default.
 const MAX_FILE_BYTES: usize = 8192;

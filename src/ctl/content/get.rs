@@ -24,11 +24,11 @@ use super::saver::Saver;
 use super::staging::Staging;
 use super::{cat, local_failure, source, tree};
 use crate::answer::{Cell, Rows};
+use crate::escape::quote;
 use crate::output::format::{Lines, Text};
 use crate::output::{Failure, Output};
 use crate::request::Request;
 use crate::upload::add::progress_bar;
-use crate::escape::quote;
 
 const ERROR_CONTEXT: &str = "downloading";
 /// Maximum number of entries in a download. A small DAG can describe an endless number.
@@ -43,10 +43,7 @@ struct Saved {
 }
 
 /// Runs the `get` command.
-pub(in crate) async fn get(
-    request: &Request<'_>,
-    output: &mut Output<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn get(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let given = given_target(request)?;
     if given.as_os_str() == "-" {
         let without_target = Request {

@@ -12,7 +12,7 @@ use crate::request::Request;
 use args::declare::command;
 use args::table::{Argument, Command, Flag};
 
-pub(in crate) fn share_command() -> Command {
+pub(crate) fn share_command() -> Command {
     command(
         "share",
         "<CID|name>[/path]",
@@ -43,10 +43,7 @@ api.remote, whichever is the first that other machines can reach.
 }
 
 /// Runs the `share` command.
-pub(in crate) async fn share(
-    request: &Request<'_>,
-    output: &mut Output<'_>,
-) -> Result<(), Failure> {
+pub(crate) async fn share(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let lifetime = parse_lifetime(request.flags.string("expire-in"));
     let lifetime = lifetime.map_err(|cause| Failure::new("", cause))?;
     let (path, name) = source(request, 1, |path, _| format!("share {path}"), output).await?;

@@ -14,8 +14,8 @@ use serde::de::DeserializeOwned;
 
 use super::TOKEN_VARIABLE;
 use super::progress::Progress;
-use crate::web;
 use crate::render::view::excerpt;
+use crate::web;
 
 /// Longest silence of the source. It may collect a long list before it responds.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);

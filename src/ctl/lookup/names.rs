@@ -12,9 +12,9 @@ use cluster_types::{Cid, Claim, ContentPath, FilePin, PinQuery, cid_begins, pars
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
 use super::labels;
+use crate::escape::quote;
 use crate::output::{Failure, Output};
 use args::table::{Argument, Run};
-use crate::escape::quote;
 
 /// Maximum number of pins that are compared to find the newest of an ambiguous name.
 pub(crate) const MAX_CANDIDATES: usize = 1000;

@@ -26,9 +26,9 @@ pub use self::advice::advice;
 use self::format::{Lines, Text};
 use self::terminal::Terminal;
 use crate::answer::{Answer, Rows, Sink, essence};
+use crate::render::view::{self, Names, View};
 use args::exit;
 use args::table::Run;
-use crate::render::view::{self, Names, View};
 
 /// The reason why a ctl command failed.
 #[derive(Debug)]

@@ -9,11 +9,11 @@ use tokio::time::Instant;
 
 use super::pin::{finish_write, path};
 use super::unpin_confirmation;
+use crate::escape::pin_argument;
 use crate::lookup::{labels, names};
 use crate::output::{Failure, Output};
 use crate::request::{Request, cid};
 use args::table::Values;
-use crate::escape::pin_argument;
 
 /// How many of the latest removals are searched for the one that has just been made.
 const MAX_SEARCHED: usize = 100;

@@ -18,16 +18,16 @@ use serde::{Serialize, Serializer};
 
 use super::private;
 use crate::answer::{Cell, Rows, essence};
+use crate::escape::clean;
 use crate::lookup::labels;
 use crate::lookup::namesakes::Namesakes;
 use crate::output::format::{Lines, Text};
 use crate::output::rows::{factors, replication_factor};
 use crate::output::{Failure, Output};
-use crate::request::{Request, cid};
-use crate::escape::clean;
 use crate::render::colour::Tone;
 use crate::render::table::{Table, wrap};
 use crate::render::view::{View, excerpt, relative};
+use crate::request::{Request, cid};
 
 /// Width of the label column of the report.
 const LABEL_WIDTH: usize = 10;

@@ -2,7 +2,7 @@
 //! a version, and waits for a second machine.
 
 use cluster_api::acknowledgement::Notice;
-use cluster_api::{Existing, Error, FolderUpload, LocalBlocks, Result};
+use cluster_api::{Error, Existing, FolderUpload, LocalBlocks, Result};
 use cluster_types::{
     ChangedFolder, Cid, FileQuery, FolderChange, FolderRequest, Format, MAX_KEEP, NameMatch,
     PartyKind, PeerId, Pin, PinMode, PinOptions, PinQuery, check_published_name,
@@ -12,22 +12,23 @@ use state::consensus::operation;
 
 use super::coordinator::Outcome;
 use super::copies::Copies;
-use crate::acknowledgement::{Brought, Content, Write};
-use crate::uploads::add::Staged;
-use crate::{Cluster, refuse_follower};
+use crate::View;
+use peer::acknowledgement::{Brought, Content, Write};
+use peer::refuse_follower;
+use peer::uploads::add::Staged;
 
 /// Number of pins that are examined for each way in which they can have a name.
 const MAX_NAMESAKES: usize = 100;
 
-impl Cluster {
+impl View {
     pub(crate) async fn apply_changes(
         &self,
         name: &str,
         wanted: FolderRequest,
         upload: Option<FolderUpload>,
     ) -> Result<ChangedFolder> {
-        let folders = &self.inner.folders;
-        refuse_follower(&self.inner.config)?;
+        let folders = &self.layer.folders;
+        refuse_follower(&self.peer.config)?;
         check_request(name, &wanted, upload.as_ref())?;
         for cid in linked_cids(&wanted) {
             Box::pin(self.check_publishers_source(&cid)).await?;
@@ -60,17 +61,17 @@ impl Cluster {
 
         // The client must read its own write here. An earlier version can have the same CID.
         let stamp = outcome.version.stamp;
-        let local = self.inner.reader.get_local(&cid)?;
+        let local = self.peer.reader.get_local(&cid)?;
         let has_version = local.is_some_and(|pin| {
             pin.version_claims()
                 .any(|claim| claim.name == name && claim.stamp == stamp)
         });
         if !has_version || outcome.parent.is_none() {
-            operation(self.inner.names.catch_up_for(name)).await?;
+            operation(self.layer.names.catch_up_for(name)).await?;
         }
         copies.successor = Some(cid);
         if let Some(staged) = &staged {
-            self.inner.ipfs.on_absorbed(&staged.root, cid);
+            self.peer.ipfs.on_absorbed(&staged.root, cid);
         }
 
         self.acknowledge(&outcome, &wanted, staged.as_ref()).await?;
@@ -79,14 +80,14 @@ impl Cluster {
 
     /// Reads a folder. If it does not exist, checks that these changes may create it.
     async fn folder_to_change(&self, name: &str, changes: &[FolderChange]) -> Result<Folder> {
-        if let Ok(pins) = self.inner.names.directory.folder_pins(name).await {
+        if let Ok(pins) = self.layer.names.directory.folder_pins(name).await {
             let folder = Folder::of(name, &pins);
             if folder.exists() {
                 return Ok(folder);
             }
         }
 
-        let folder = Folder::of(name, &self.inner.folders.host.pins(name).await?);
+        let folder = Folder::of(name, &self.layer.folders.host.pins(name).await?);
         if folder.exists() {
             return Ok(folder);
         }
@@ -102,7 +103,7 @@ impl Cluster {
             return Err(Error::absent(format!("there is no folder {name:?}")));
         }
 
-        self.inner.names.check_room_for_name()?;
+        self.layer.names.check_room_for_name()?;
         Ok(folder)
     }
 
@@ -119,14 +120,14 @@ impl Cluster {
         let mut by_file = by_name(String::new(), NameMatch::Exact);
         name.clone_into(&mut by_file.file_name);
 
-        let reader = &self.inner.reader;
+        let reader = &self.peer.reader;
         let mut namesakes = reader
             .find_files(by_name(name.to_owned(), NameMatch::Exact))
             .await?
             .items;
         namesakes.extend(reader.find_files(by_file).await?.items);
         if let Some(Pin { cid, .. }) = namesakes.iter().find(|pin| has_owner(pin)) {
-            if self.party.is_restricted() {
+            if self.caller.party.is_restricted() {
                 return Err(Error::bad_request(format!("a pin has the name {name}")));
             }
             return Err(Error::bad_request(format!(
@@ -150,7 +151,7 @@ impl Cluster {
     /// Returns where the next version goes. It stays with the `earlier` one, unless the request says
     /// otherwise or a peer is being drained.
     async fn place(&self, earlier: Option<&Placement>, wanted: &PinOptions) -> Result<Placement> {
-        let is_drained = |peer: &PeerId| self.inner.placement.peers().is_drained(peer);
+        let is_drained = |peer: &PeerId| self.peer.placement.peers().is_drained(peer);
         match earlier.filter(|_| !has_placement(wanted)) {
             Some(earlier) if earlier.peers.iter().any(is_drained) => {
                 let moved = self.allocate(Some(earlier), wanted).await;
@@ -166,7 +167,7 @@ impl Cluster {
         earlier: Option<&Placement>,
         wanted: &PinOptions,
     ) -> Result<Placement> {
-        let config = &self.inner.config;
+        let config = &self.peer.config;
         let defaults = (config.replication_factor_min, config.replication_factor_max);
         let (min, max) = earlier.map_or(defaults, |earlier| earlier.factors);
         let or = |given: i64, default: i64| if given == 0 { default } else { given };
@@ -186,11 +187,11 @@ impl Cluster {
         let mut preferred = wanted.user_allocations.clone().unwrap_or_default();
         if preferred.is_empty() {
             preferred.extend(earlier.iter().flat_map(|earlier| &earlier.peers));
-            preferred.retain(|peer| !self.inner.placement.peers().is_drained(peer));
+            preferred.retain(|peer| !self.peer.placement.peers().is_drained(peer));
         }
         options.user_allocations = Some(preferred);
 
-        let allocator = &self.inner.folders.host.allocator;
+        let allocator = &self.layer.folders.host.allocator;
         let chosen = allocator.allocate_blocks(&options, &[]).await?;
         let none_sent = Default::default();
         let peers = allocator.replace_unreachable(chosen, &options, Vec::new(), &none_sent);
@@ -201,13 +202,15 @@ impl Cluster {
     }
 
     async fn stage_upload(&self, upload: FolderUpload, placement: &Placement) -> Result<Staged> {
-        let host = &self.inner.folders.host;
+        let host = &self.layer.folders.host;
         let destinations = host
             .destinations(placement.factors, &placement.peers)
             .await?;
 
-        let client = self.client(Existing::Replace, LocalBlocks::IfAllocated);
-        Box::pin(self.inner.uploads.stage_files(upload, client, destinations)).await
+        let client = self
+            .caller
+            .client(Existing::Replace, LocalBlocks::IfAllocated);
+        Box::pin(self.peer.uploads.stage_files(upload, client, destinations)).await
     }
 
     async fn acknowledge(
@@ -217,8 +220,8 @@ impl Cluster {
         staged: Option<&Staged>,
     ) -> Result<()> {
         let cid = outcome.version.cid;
-        let acknowledger = &self.inner.writer.acknowledger;
-        let Some(pin) = self.inner.reader.get_local(&cid)? else {
+        let acknowledger = &self.peer.writer.acknowledger;
+        let Some(pin) = self.peer.reader.get_local(&cid)? else {
             // Either later versions have replaced it, or this peer has just been cut off.
             acknowledger.report_unconfirmed();
             return Ok(());
@@ -248,10 +251,14 @@ impl Cluster {
             content: Some(content),
             ..Write::of_record(cid)
         };
-        acknowledger.wait(write, &Notice::current()).await
+        acknowledger.wait(write, &self.caller.notice).await
     }
 
-    async fn end_shares(&self, outcome: Outcome, changes: &[FolderChange]) -> Result<ChangedFolder> {
+    async fn end_shares(
+        &self,
+        outcome: Outcome,
+        changes: &[FolderChange],
+    ) -> Result<ChangedFolder> {
         let mut removed = Vec::new();
         for change in changes {
             if let FolderChange::Remove { path, .. } = change {
@@ -263,8 +270,8 @@ impl Cluster {
         if !removed.is_empty() {
             let parent = outcome.parent.map(|parent| parent.id).unwrap_or_default();
             Box::pin(
-                self.inner
-                    .links
+                self.layer
+                    .shares
                     .on_paths_removed(&removed, &parent, &mut changed),
             )
             .await?;

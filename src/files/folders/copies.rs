@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::host::ClusterHost;
-use crate::writes::{Change, Request, UPLOAD_LIFETIME};
+use peer::writes::{Change, Request, UPLOAD_LIFETIME};
 
 const MAX_CONCURRENT: usize = 16;
 

@@ -14,7 +14,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
 use super::coordinator::describe;
-use crate::Cluster;
+use crate::View;
 
 const MAX_CONCURRENT_READS: usize = 8;
 
@@ -22,7 +22,7 @@ const MAX_CONCURRENT_READS: usize = 8;
 const PURGE_BACKOFF: Policy = Policy::new(Duration::from_millis(50), Duration::from_secs(5));
 const PURGE_TIMEOUT: Duration = Duration::from_secs(1800);
 
-impl Cluster {
+impl View {
     pub(crate) async fn read_history(
         &self,
         name: &str,
@@ -30,7 +30,7 @@ impl Cluster {
         moment: Option<FolderMoment>,
     ) -> Result<Vec<PathVersion>> {
         let path = FolderPath::parse(path)?;
-        let job = self.inner.folders.host.job(name);
+        let job = self.layer.folders.host.job(name);
         let found = match moment {
             Some(moment) => vec![job.at(&path, moment).await?],
             None => job.history(&path).await?,
@@ -41,7 +41,7 @@ impl Cluster {
     }
 
     pub(crate) async fn read_removals(&self, name: &str) -> Result<Vec<RemovedPath>> {
-        let removals = self.inner.folders.host.job(name).removals().await?;
+        let removals = self.layer.folders.host.job(name).removals().await?;
 
         let described = stream::iter(removals).map(|removal| async move {
             let content = self.describe(removal.found).await?;
@@ -51,7 +51,12 @@ impl Cluster {
     }
 
     async fn describe(&self, found: Found) -> Result<PathVersion> {
-        let entry = match self.inner.content.stat(self.reading(), &found.source).await {
+        let entry = match self
+            .peer
+            .content
+            .stat(self.caller.reading(), &found.source)
+            .await
+        {
             // The content is denied or out of reach, as in the list of a directory.
             Err(cause) if cause.is_not_found() => {
                 ContentEntry::new(b"", found.cid, FileKind::Unknown, 0)
@@ -78,7 +83,7 @@ impl Cluster {
         text: &str,
         is_recursive: bool,
     ) -> Result<ChangedFolder> {
-        let host = &self.inner.folders.host;
+        let host = &self.layer.folders.host;
         let path = FolderPath::parse(text)?;
         if host.contact().await != Contact::Complete {
             return Err(Error::bad_request(format!(
@@ -120,7 +125,7 @@ impl Cluster {
         name: &str,
         path: &FolderPath,
     ) -> Result<Option<ChangedFolder>> {
-        let host = &self.inner.folders.host;
+        let host = &self.layer.folders.host;
         if host.job(name).history(path).await?.is_empty() {
             return Ok(None);
         }
@@ -131,8 +136,8 @@ impl Cluster {
         };
         let mut changed = ChangedFolder::from(latest);
         let paths = std::slice::from_ref(&path.names);
-        self.inner
-            .links
+        self.layer
+            .shares
             .on_paths_removed(paths, "", &mut changed)
             .await?;
         Ok(Some(changed))

@@ -16,14 +16,14 @@ use members::{PinsetSync, PinsetUse};
 use placement::Placement;
 use state::consensus::operation;
 
-use crate::handles::Handles;
-use crate::ipfs::daemons::Daemons;
-use crate::ipfs::holders::{Fetchable, Holders};
-use crate::membership::members::MemberClient;
 use crate::names::publisher::Publisher;
-use crate::pins::allocate::PinAllocator;
-use crate::uploads::add::Uploads;
-use crate::writes::{Change, PinWriter, Request, Source};
+use peer::Peer;
+use peer::ipfs::daemons::Daemons;
+use peer::ipfs::holders::{Fetchable, Holders};
+use peer::membership::members::MemberClient;
+use peer::pins::allocate::PinAllocator;
+use peer::uploads::add::Uploads;
+use peer::writes::{Change, PinWriter, Request, Source};
 
 /// Number of bytes of its ID by which a peer is known in version vectors.
 const WRITER_BYTES: usize = 4;
@@ -48,7 +48,7 @@ pub(crate) struct ClusterHost {
 
 impl ClusterHost {
     pub(crate) fn new(
-        handles: &Handles,
+        peer: &Peer,
         members: &Arc<MemberClient>,
         daemons: &Arc<Daemons>,
         allocator: &Arc<PinAllocator>,
@@ -57,11 +57,11 @@ impl ClusterHost {
         uploads: &Arc<Uploads>,
     ) -> Self {
         Self {
-            peer: handles.peer,
-            is_raft: handles.consensus.kind() == "raft",
-            placement: handles.placement.clone(),
-            sync: Arc::clone(&handles.sync),
-            tasks: handles.tasks.clone(),
+            peer: peer.id,
+            is_raft: peer.consensus.kind() == "raft",
+            placement: peer.placement.clone(),
+            sync: Arc::clone(&peer.sync),
+            tasks: peer.tasks.clone(),
             members: Arc::clone(members),
             daemons: Arc::clone(daemons),
             allocator: Arc::clone(allocator),

@@ -22,7 +22,7 @@ use cluster_types::{Lineage, Pin, parse_cid};
 pub(crate) use self::coordinator::Coordinators;
 pub(crate) use self::host::ClusterHost;
 use self::queue::Queue;
-use crate::handles::Handles;
+use peer::Peer;
 
 /// The folders of a peer.
 pub(crate) struct Folders {
@@ -31,13 +31,13 @@ pub(crate) struct Folders {
 }
 
 impl Folders {
-    pub(crate) fn start(handles: &Handles, host: ClusterHost) -> Self {
+    pub(crate) fn start(peer: &Peer, host: ClusterHost) -> Self {
         let host = Arc::new(host);
-        let coordinators = Coordinators::new(&host, Queue::new(&host, &handles.tasks));
+        let coordinators = Coordinators::new(&host, Queue::new(&host, &peer.tasks));
 
-        if !handles.config.follower_mode {
+        if !peer.config.follower_mode {
             let keeper = keeper::Keeper::new(&host, &coordinators);
-            handles.tasks.spawn_until_stopped("folders", keeper.run());
+            peer.tasks.spawn_until_stopped("folders", keeper.run());
         }
         Self { host, coordinators }
     }

@@ -11,8 +11,7 @@ use futures::future::BoxFuture;
 use ipld::adder::{DirectoryEntry, directory_of};
 use serde::Deserialize;
 
-use crate::internal_error;
-use crate::ipfs::daemons::{Daemons, daemon_error};
+use peer::ipfs::daemons::{Daemons, daemon_error};
 
 /// Maximum depth at which an incomplete directory is searched for complete entries.
 const MAX_DEPTH: usize = 32;
@@ -202,12 +201,15 @@ impl Pruner<'_> {
         }
 
         let blocks: Vec<_> = directory_of(kept, 1, "sha2-256")
-            .map_err(internal_error)?
+            .map_err(Error::internal)?
             .into_iter()
             .map(|(block, _)| block)
             .collect();
         let root = blocks.last().map(|block| block.cid);
-        self.ipfs.put_blocks(blocks).await.map_err(internal_error)?;
+        self.ipfs
+            .put_blocks(blocks)
+            .await
+            .map_err(Error::internal)?;
         Ok(root)
     }
 
@@ -227,7 +229,7 @@ impl Pruner<'_> {
 
         match listed.await {
             Err(kubo::Error::Daemon { .. }) => Ok(None),
-            listed => listed.map_err(internal_error),
+            listed => listed.map_err(Error::internal),
         }
     }
 }

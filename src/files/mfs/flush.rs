@@ -14,8 +14,8 @@ use tracing::{debug, warn};
 
 use super::MfsReplicator;
 use super::order::ordinal_of;
-use crate::acknowledgement::{Brought, Content, Write};
-use crate::writes::Change;
+use peer::acknowledgement::{Brought, Content, Write};
+use peer::writes::Change;
 
 /// For this long after its start, a peer may lack the metrics with which it allocates a root.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(15);

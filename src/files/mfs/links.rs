@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::MfsReplicator;
-use crate::writes::{Change, Source};
+use peer::writes::{Change, Source};
 
 /// How long a link waits for each of its lookups. Without a result, the content is claimed.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);

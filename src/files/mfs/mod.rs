@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_api::{Existing, Error, MfsWrite, Result};
+use cluster_api::{Error, Existing, MfsWrite, Result};
 use cluster_config as config;
 use cluster_types::api::phrases::MFS_GAPS_KEY;
 use cluster_types::backoff::Policy;
@@ -39,10 +39,9 @@ use self::flush::Flushes;
 use self::history::History;
 use self::order::{ORDINAL_KEY, ordinal_after, ordinal_of};
 use self::rollback::Rival;
-use super::daemons::Daemons;
-use crate::handles::Handles;
-use crate::internal_error;
-use crate::writes::{Change, PinWriter, Request, Source};
+use peer::Peer;
+use peer::ipfs::daemons::Daemons;
+use peer::writes::{Change, PinWriter, Request, Source};
 
 /// The root is pinned once there has been no write for this long, but at the latest after
 /// [`MAX_DEBOUNCE`].
@@ -159,20 +158,20 @@ impl Progress {
 
 impl MfsReplicator {
     pub(crate) fn new(
-        handles: &Handles,
+        peer: &Peer,
         db: Arc<dyn Kv>,
         daemons: &Arc<Daemons>,
         writer: &Arc<PinWriter>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            peer: handles.peer,
-            config: Arc::clone(&handles.config),
+            peer: peer.id,
+            config: Arc::clone(&peer.config),
             db,
-            ipfs: handles.ipfs.clone(),
-            placement: handles.placement.clone(),
-            tracker: handles.tracker.clone(),
-            tasks: handles.tasks.clone(),
-            connect_daemons: Arc::clone(&handles.connect_daemons),
+            ipfs: peer.ipfs.clone(),
+            placement: peer.placement.clone(),
+            tracker: peer.tracker.clone(),
+            tasks: peer.tasks.clone(),
+            connect_daemons: Arc::clone(&peer.connect_daemons),
             daemons: Arc::clone(daemons),
             writer: Arc::clone(writer),
             new_incarnation: rand::random(),
@@ -467,7 +466,7 @@ impl MfsReplicator {
         }
 
         let has_root = match reading.root {
-            Some(root) => self.ipfs.has_block(&root).await.map_err(internal_error)?,
+            Some(root) => self.ipfs.has_block(&root).await.map_err(Error::internal)?,
             None => true,
         };
         // The tracker fetches that block again if it notices the loss first.
@@ -766,7 +765,7 @@ impl MfsReplicator {
         let row = store::kv::read(&*self.db, |view| {
             Ok::<_, store::Error>(view.get(Table::Meta, key)?.map(<[u8]>::to_vec))
         });
-        row.map_err(internal_error)
+        row.map_err(Error::internal)
     }
 
     async fn write(&self, key: &'static [u8], value: Vec<u8>) -> Result<()> {
@@ -776,24 +775,24 @@ impl MfsReplicator {
         });
         written
             .await
-            .map_err(internal_error)?
-            .map_err(|cause: store::Error| internal_error(cause))
+            .map_err(Error::internal)?
+            .map_err(|cause: store::Error| Error::internal(cause))
     }
 
     fn history(&self) -> Result<Option<History>> {
         self.read(meta::MFS_HISTORY)?
-            .map(|row| serde_json::from_slice(&row).map_err(internal_error))
+            .map(|row| serde_json::from_slice(&row).map_err(Error::internal))
             .transpose()
     }
 
     async fn save(&self, history: &History) -> Result<()> {
-        let row = serde_json::to_vec(history).map_err(internal_error)?;
+        let row = serde_json::to_vec(history).map_err(Error::internal)?;
         self.write(meta::MFS_HISTORY, row).await
     }
 
     /// Returns the parties of this MFS's roots and of its links.
     async fn parties(&self) -> Result<(Party, Party)> {
-        let daemon = self.ipfs.id().await.map_err(internal_error)?.id;
+        let daemon = self.ipfs.id().await.map_err(Error::internal)?.id;
         let daemon = daemon.ok_or_else(|| Error::internal("the IPFS daemon reports no ID"))?;
 
         let stored = self

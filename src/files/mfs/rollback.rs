@@ -16,7 +16,7 @@ use tracing::warn;
 
 use super::MfsReplicator;
 use super::directories::{is_directory, list};
-use crate::ipfs::daemons::daemon_error;
+use peer::ipfs::daemons::daemon_error;
 
 /// How long the comparison with a rival may take before the rival is reported anyway.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,9 +1,9 @@
-//! Implements `NameApi` for [`Cluster`].
+//! Implements `NameApi` for [`View`].
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_api::{Existing, Error, FolderUpload, LocalBlocks, NameApi, Publication, Result};
+use cluster_api::{Error, Existing, FolderUpload, LocalBlocks, NameApi, Publication, Result};
 use cluster_types::go::time::Duration;
 use cluster_types::{
     ChangedFolder, Cid, CreatedToken, FolderMoment, FolderRequest, Format, NameVersion,
@@ -16,28 +16,30 @@ use state::consensus::operation;
 
 use super::draft::{Draft, refuse};
 use super::publisher::unknown_name;
-use crate::uploads::add::Client;
-use crate::writes::{Request};
-use crate::{Cluster, refuse_follower};
+use crate::View;
+use peer::refuse_follower;
+use peer::uploads::add::Client;
+use peer::writes::Request;
 
-impl Cluster {
+impl View {
     /// Adds what only this peer knows about a name.
     fn annotate(&self, mut name: PublishedName) -> PublishedName {
-        self.inner.followed.annotate(&mut name);
-        self.inner.ipns.annotate(name)
+        self.layer.followed.annotate(&mut name);
+        self.layer.ipns.annotate(name)
     }
 
     /// Refuses a caller that may not change a name. The claims of a version are not the caller's
     /// own, so the write path cannot do that.
     fn check_publisher(&self, name: Option<&str>) -> Result<()> {
         let is_listed = self
+            .caller
             .publishable
             .iter()
             .any(|allowed| Some(allowed.as_str()) == name);
-        if self.party.is_restricted() && !is_listed {
+        if self.caller.party.is_restricted() && !is_listed {
             Err(Error::forbidden(format!(
                 "{} may not make this change to a name",
-                self.party
+                self.caller.party
             )))
         } else {
             Ok(())
@@ -47,13 +49,13 @@ impl Cluster {
     /// Refuses content that a token for publishing names by its CID, unless that is a version of
     /// one of its names. Otherwise it could put any private file on its site.
     pub(crate) async fn check_publishers_source(&self, cid: &Cid) -> Result<()> {
-        if self.publishable.is_empty() {
+        if self.caller.publishable.is_empty() {
             return Ok(());
         }
 
-        let is_own_version = self.inner.reader.get_local(cid)?.is_some_and(|pin| {
+        let is_own_version = self.peer.reader.get_local(cid)?.is_some_and(|pin| {
             pin.version_claims()
-                .any(|claim| self.publishable.contains(&claim.name))
+                .any(|claim| self.caller.publishable.contains(&claim.name))
         });
         if is_own_version {
             return Ok(());
@@ -63,7 +65,7 @@ impl Cluster {
 
     /// Refuses a source that may lead to content that a token for publishing has not sent itself.
     async fn refuse_unless_public(&self, source: &str) -> Result<()> {
-        let privacy = self.inner.placement.privacy();
+        let privacy = self.peer.placement.privacy();
         if privacy.is_content_private().await == Some(false) {
             return Ok(());
         }
@@ -77,18 +79,18 @@ impl Cluster {
 
 #[async_trait]
 #[outline_futures]
-impl NameApi for Cluster {
+impl NameApi for View {
     async fn list(&self) -> Result<Vec<PublishedName>> {
-        let mut names = self.inner.names.directory.list().await?;
-        self.inner.followed.complete(&mut names);
+        let mut names = self.layer.names.directory.list().await?;
+        self.layer.followed.complete(&mut names);
         Ok(names.into_iter().map(|name| self.annotate(name)).collect())
     }
 
     async fn get(&self, name: &str) -> Result<PublishedName> {
         check_published_name(name).map_err(Error::bad_request)?;
-        let found = match self.inner.names.directory.get(name).await? {
+        let found = match self.layer.names.directory.get(name).await? {
             Some(found) => found,
-            None if self.inner.followed.source_of(name).is_some() => {
+            None if self.layer.followed.source_of(name).is_some() => {
                 PublishedName::without_versions(name)
             }
             None => return Err(unknown_name(name)),
@@ -104,23 +106,23 @@ impl NameApi for Cluster {
     ) -> Result<NameVersion> {
         self.check_publisher(Some(name))?;
 
-        let publisher = &self.inner.names;
+        let publisher = &self.layer.names;
         let draft = match content {
             Publication::Cid(mut pin) => {
                 Box::pin(self.check_publishers_source(&pin.cid)).await?;
 
                 let draft = Draft::begin(publisher, name, keep, &pin.options).await?;
-                if self.inner.reader.get_local(&pin.cid)?.is_none() {
+                if self.peer.reader.get_local(&pin.cid)?.is_none() {
                     draft.prefer_holders(&mut pin.options);
                 }
-                let request = Request::claim(self.party.clone(), *pin, Existing::Replace);
+                let request = Request::claim(self.caller.party.clone(), *pin, Existing::Replace);
                 let pin = draft
-                    .write(Request {
-                        author: self.author(),
+                    .claim(Request {
+                        author: self.caller.author(),
                         ..request
                     })
                     .await?;
-                self.inner
+                self.peer
                     .writer
                     .acknowledger
                     .wait_for_record(pin.cid)
@@ -135,18 +137,20 @@ impl NameApi for Cluster {
                 ])?;
 
                 // The blocks of a CAR file can link to any CID.
-                if params.format == Format::Car && !self.publishable.is_empty() {
+                if params.format == Format::Car && !self.caller.publishable.is_empty() {
                     Box::pin(self.refuse_unless_public("a CAR file")).await?;
                 }
 
                 let draft = Draft::begin(publisher, name, keep, &params.options).await?;
                 draft.prefer_holders(&mut params.options);
-                let client = self.client(Existing::Replace, LocalBlocks::IfAllocated);
+                let client = self
+                    .caller
+                    .client(Existing::Replace, LocalBlocks::IfAllocated);
                 let client = Client {
-                    draft: Some(Arc::clone(&draft)),
+                    draft: Some(draft.clone()),
                     ..client
                 };
-                let events = self.inner.uploads.add(*params, options, client, upload);
+                let events = self.peer.uploads.add(*params, options, client, upload);
                 events.try_for_each(|_| future::ok(())).await?;
                 draft
             }
@@ -166,9 +170,14 @@ impl NameApi for Cluster {
 
     async fn rollback(&self, name: &str, version: Option<&str>) -> Result<NameVersion> {
         self.check_publisher(Some(name))?;
-        let version = operation(self.inner.names.rollback(name, version, self.author())).await?;
+        let version = operation(
+            self.layer
+                .names
+                .rollback(name, version, self.caller.author()),
+        )
+        .await?;
 
-        self.inner
+        self.peer
             .writer
             .acknowledger
             .wait_for_record(version.cid)
@@ -179,7 +188,7 @@ impl NameApi for Cluster {
     async fn remove(&self, name: &str, version: Option<&str>) -> Result<Vec<NameVersion>> {
         self.check_publisher(None)?;
         if version.is_none()
-            && let Some(source) = self.inner.followed.source_of(name)
+            && let Some(source) = self.layer.followed.source_of(name)
         {
             return Err(Error::bad_request(format!(
                 "this peer follows {source}, and would publish {name} again; first run on it: \
@@ -188,15 +197,15 @@ impl NameApi for Cluster {
         }
 
         // MFS may link to the content, so its recent writes are replicated first.
-        Box::pin(self.inner.mfs.before_unpin()).await;
+        Box::pin(self.layer.mfs.before_unpin()).await;
         let removed = self
-            .inner
+            .layer
             .names
-            .remove(name, version, &self.author())
+            .remove(name, version, &self.caller.author())
             .await?;
-        Box::pin(self.inner.links.on_removed(name, &removed)).await?;
+        Box::pin(self.layer.shares.on_removed(name, &removed)).await?;
 
-        let acknowledger = &self.inner.writer.acknowledger;
+        let acknowledger = &self.peer.writer.acknowledger;
         let waits = removed
             .iter()
             .map(|version| acknowledger.wait_for_record(version.cid));
@@ -244,7 +253,7 @@ impl NameApi for Cluster {
         expire_in: Option<Duration>,
         creator: &str,
     ) -> Result<CreatedToken> {
-        refuse_follower(&self.inner.config)?;
+        refuse_follower(&self.peer.config)?;
         check_token_name(token_name)
             .and(check_publishable_names(names))
             .map_err(Error::bad_request)?;
@@ -254,7 +263,8 @@ impl NameApi for Cluster {
             scope: Scope::Read,
             expire_in,
         };
-        self.token_registry()?
+        self.peer
+            .token_registry()?
             .create_limited(request, names, creator)
             .await
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::task::spawn_blocking;
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::{
     CLAIM_PREFIX, Cid, FolderHold, Lineage, NameVersion, Party, Pin, PublishedName, VersionClaim,
     VersionState,
@@ -20,8 +20,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 use tracing::warn;
 
-use crate::handles::Handles;
-use crate::internal_error;
+use peer::Peer;
 
 /// Changes within this time are announced together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
@@ -54,10 +53,10 @@ pub(crate) struct NameDirectory {
 }
 
 impl NameDirectory {
-    pub(crate) fn start(handles: &Handles) -> Arc<Self> {
+    pub(crate) fn start(peer: &Peer) -> Arc<Self> {
         let this = Arc::new(Self {
-            consensus: Arc::clone(&handles.consensus),
-            sync: Arc::clone(&handles.sync),
+            consensus: Arc::clone(&peer.consensus),
+            sync: Arc::clone(&peer.sync),
             cids: Mutex::default(),
             dirty: Mutex::default(),
             n_gaps: AtomicU64::new(1),
@@ -67,8 +66,7 @@ impl NameDirectory {
             current: watch::Sender::default(),
         });
 
-        handles
-            .tasks
+        peer.tasks
             .spawn_until_stopped("published names", Arc::clone(&this).announce_changes());
         this
     }
@@ -181,7 +179,7 @@ impl NameDirectory {
 
         let pinset = self.consensus.pinset();
         let indexed = spawn_blocking(move || find_indexed(&pinset, &prefixes)).await;
-        if let Some(pins) = indexed.map_err(internal_error)?.map_err(internal_error)? {
+        if let Some(pins) = indexed.map_err(Error::internal)?.map_err(Error::internal)? {
             return Ok(pins);
         }
 
@@ -201,8 +199,8 @@ impl NameDirectory {
                 .filter_map(|cid| pinset.get(cid).transpose())
                 .collect()
         };
-        let pins: Result<Vec<Pin>, _> = spawn_blocking(read).await.map_err(internal_error)?;
-        pins.map_err(internal_error)
+        let pins: Result<Vec<Pin>, _> = spawn_blocking(read).await.map_err(Error::internal)?;
+        pins.map_err(Error::internal)
     }
 
     /// Finds the versions in the whole pinset, unless the events have reported all changes since
@@ -215,7 +213,7 @@ impl NameDirectory {
         }
 
         let mut pages = self.consensus.pinset().pages();
-        while let Some(pins) = pages.try_next().await.map_err(internal_error)? {
+        while let Some(pins) = pages.try_next().await.map_err(Error::internal)? {
             for pin in &pins {
                 let names = names_of(pin);
                 if !names.is_empty() {

@@ -10,7 +10,9 @@ use cluster_types::{
 use state::consensus::operation;
 
 use super::publisher::Publisher;
-use crate::writes::{Change, Request};
+use futures::future::BoxFuture;
+use peer::uploads::add::Claimant;
+use peer::writes::{Change, Request};
 
 /// Maximum number of names. Each peer keeps all versions in memory.
 const MAX_NAMES: usize = 1000;
@@ -124,7 +126,7 @@ impl Draft {
     }
 
     /// Applies a client's request for a pin as the claim of the next version.
-    pub(crate) async fn write(&self, mut request: Request) -> Result<Pin> {
+    pub(super) async fn claim(&self, mut request: Request) -> Result<Pin> {
         let publisher = &self.publisher;
         // Without a quorum, the requests must time out together, and not one after the other.
         publisher.writer.reader.read_barrier().await?;
@@ -152,6 +154,12 @@ impl Draft {
             operation(publisher.write_whole(claim, request, self.lineage.clone())).await?;
         let _ = self.written.set(version);
         Ok(pin)
+    }
+}
+
+impl Claimant for Draft {
+    fn write(&self, request: Request) -> BoxFuture<'_, Result<Pin>> {
+        Box::pin(self.claim(request))
     }
 }
 

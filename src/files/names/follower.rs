@@ -29,9 +29,9 @@ use super::followed::{FollowedNames, Outcome, Subscription};
 use super::publisher::Publisher;
 use super::source::{LastSeen, SourceMemory, Unresolved};
 use super::switcher::TURN;
-use crate::Cluster;
-use crate::ipfs::ipns::describe;
-use crate::writes::{Request};
+use crate::View;
+use crate::names::ipns::describe;
+use peer::writes::Request;
 
 /// The first pause after a failed check. It grows to the interval, and a success resets it.
 const FIRST_RETRY: Duration = Duration::from_secs(5);
@@ -90,7 +90,7 @@ enum Measurement {
     Above(u64),
 }
 
-impl Cluster {
+impl View {
     /// Follows the sources in `ipfs_connector.names.follow`, and stops following all others.
     pub fn follow_names(&self, config: &config::Names) {
         let subscriptions = config.follow.iter().map(|(name, source)| Subscription {
@@ -100,7 +100,7 @@ impl Cluster {
             max_bytes: config.follow_limit(name),
         });
 
-        let inner = &self.inner;
+        let inner = &self.peer;
         for (subscription, stop) in inner.followed.replace(subscriptions.collect()) {
             let mut follower = Follower {
                 subscription,

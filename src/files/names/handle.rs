@@ -7,7 +7,7 @@ use cluster_types::NameVersion;
 use tokio::sync::watch;
 
 use super::directory::{CurrentVersions, NameDirectory};
-use crate::Cluster;
+use crate::View;
 
 /// Reads the current versions from a peer's copy of the pinset. It does not keep the peer alive.
 #[derive(Clone)]
@@ -35,10 +35,10 @@ impl PublishedNames {
     }
 }
 
-impl Cluster {
+impl View {
     /// Returns a handle that reads the current versions of the published names.
     pub fn published_names(&self) -> PublishedNames {
-        let directory = &self.inner.names.directory;
+        let directory = &self.layer.names.directory;
         PublishedNames {
             directory: Arc::downgrade(directory),
             changes: directory.current.subscribe(),

@@ -20,6 +20,7 @@ use cluster_types::go::query::escape;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, IpnsStatus, NameVersion, PublishedName};
 use parking_lot::Mutex;
+use peer::ipfs::keys::Keys;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::sync::watch;
@@ -131,20 +132,6 @@ impl Record {
             target.cid
         ))
     }
-}
-
-/// The response of `key/list`.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Keys {
-    pub(crate) keys: Vec<Key>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Key {
-    pub(crate) name: String,
-    pub(crate) id: String,
 }
 
 /// Publishes the IPNS records of the names in `ipfs_connector.names.ipns_keys`, with one task for

@@ -14,6 +14,7 @@ pub(super) mod draft;
 pub(super) mod followed;
 mod follower;
 mod handle;
+pub(super) mod ipns;
 pub(super) mod publisher;
 mod source;
 mod switcher;

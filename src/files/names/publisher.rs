@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_api::{Existing, Error, Result};
+use cluster_api::{Error, Existing, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -19,9 +19,9 @@ use tokio::time::timeout;
 
 use super::directory::NameDirectory;
 use super::switcher::Switcher;
-use crate::handles::Handles;
-use crate::refuse_follower;
-use crate::writes::{Change, PinWriter, Request};
+use peer::Peer;
+use peer::refuse_follower;
+use peer::writes::{Change, PinWriter, Request};
 
 /// How long a request waits for a peer that has just started to know the pinset.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,16 +51,16 @@ pub(crate) struct Publisher {
 
 impl Publisher {
     pub(crate) fn start(
-        handles: &Handles,
+        peer: &Peer,
         directory: &Arc<NameDirectory>,
         writer: &Arc<PinWriter>,
     ) -> Arc<Self> {
         let this = Arc::new(Self {
-            config: Arc::clone(&handles.config),
-            sync: Arc::clone(&handles.sync),
-            placement: handles.placement.clone(),
-            network: Arc::clone(&handles.network),
-            tasks: handles.tasks.clone(),
+            config: Arc::clone(&peer.config),
+            sync: Arc::clone(&peer.sync),
+            placement: peer.placement.clone(),
+            network: Arc::clone(&peer.network),
+            tasks: peer.tasks.clone(),
             directory: Arc::clone(directory),
             writer: Arc::clone(writer),
             clock: Mutex::new(0),
@@ -68,10 +68,9 @@ impl Publisher {
             own: Mutex::default(),
         });
 
-        if !handles.config.follower_mode {
-            handles
-                .tasks
-                .spawn_until_stopped("switching names", Switcher::new(handles, &this).run());
+        if !peer.config.follower_mode {
+            peer.tasks
+                .spawn_until_stopped("switching names", Switcher::new(peer, &this).run());
         }
         this
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use store::meta::FOLLOWED_SOURCE_PREFIX;
 use store::{Storage, Table, kv};
 
-use crate::ipfs::ipns::Record;
+use crate::names::ipns::Record;
 
 /// Maximum length of a chain of names. Go: boxo `namesys`, `DefaultDepthLimit`.
 const MAX_DEPTH: usize = 32;

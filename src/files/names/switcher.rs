@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use super::publisher::Publisher;
-use crate::handles::Handles;
-use crate::writes::{Change, Request};
+use peer::Peer;
+use peer::writes::{Change, Request};
 
 /// How long a version stays pinned after its name has stopped keeping it, so that its readers can
 /// finish.
@@ -78,10 +78,10 @@ pub(super) struct Switcher {
 }
 
 impl Switcher {
-    pub(super) fn new(handles: &Handles, publisher: &Arc<Publisher>) -> Self {
+    pub(super) fn new(peer: &Peer, publisher: &Arc<Publisher>) -> Self {
         Self {
-            peer: handles.peer,
-            placement: handles.placement.clone(),
+            peer: peer.id,
+            placement: peer.placement.clone(),
             publisher: Arc::clone(publisher),
         }
     }

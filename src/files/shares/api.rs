@@ -1,36 +1,37 @@
-//! Implements `LinkApi` for [`Cluster`].
+//! Implements `LinkApi` for [`View`].
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster_api::{ClusterApi, Error, LinkApi, Result, Session};
 use cluster_types::{
-    ContentEntry, ContentPath, CreatedShare, CreatedToken, FileKind, SHARE_PREFIX, ShareRequest, Pin,
-    Scope, TokenRequest, check_token_name, share_segment,
+    ContentEntry, ContentPath, CreatedShare, CreatedToken, FileKind, Pin, SHARE_PREFIX, Scope,
+    ShareRequest, TokenRequest, check_token_name, share_segment,
 };
 use macros::outline_futures;
 use wire::tokens::{ShareSource, ShareState};
 
 use super::address::{self, Reach};
-use super::link::{expiry_of, share_text};
-use crate::ipfs::content::Caller;
-use crate::tokens::NewShare;
-use crate::{Cluster, refuse_follower};
+use crate::View;
+use peer::ipfs::content::Caller;
+use peer::refuse_follower;
+use peer::tokens::NewShare;
+use peer::tokens::share::{expiry_of, share_text};
 
 /// Maximum number of characters of a file name in the name of a token.
 const MAX_NAME_CHARS: usize = 40;
 
-impl Cluster {
+impl View {
     /// Returns a function that gives the peer's API. It does not keep the peer alive.
     pub fn weak_api(&self) -> impl Fn() -> Option<Arc<dyn ClusterApi>> + Send + Sync + use<> {
-        let inner = Arc::downgrade(&self.inner);
+        let inner = Arc::downgrade(&self.peer);
         move || Some(Arc::new(Self::of(inner.upgrade()?)))
     }
 
     /// Returns on whose behalf this handle reads content.
     pub(crate) fn reading(&self) -> Caller<'_> {
         Caller {
-            token: self.caller.as_deref(),
+            token: self.caller.token.as_deref(),
             link: self.link.as_deref(),
         }
     }
@@ -46,7 +47,7 @@ impl Cluster {
         let lacks_type = is_file && !given.contains('.') && path.segments.is_empty();
         let mut names = vec![given.to_owned()];
         if given.is_empty() || lacks_type {
-            let stored = cluster_api::FileInfoApi::file(&*self.inner.files, path.root).await?;
+            let stored = cluster_api::FileInfoApi::file(&*self.peer.file_info, path.root).await?;
             names = vec![stored.file.name, given.to_owned(), stored.pin.options.name];
         }
 
@@ -82,12 +83,12 @@ impl Cluster {
 
 #[async_trait]
 #[outline_futures]
-impl LinkApi for Cluster {
+impl LinkApi for View {
     async fn create(&self, request: ShareRequest, creator: &str) -> Result<CreatedShare> {
-        refuse_follower(&self.inner.config)?;
-        let (address, reach) = address::choose(&request, self.inner.share_addresses.get())?;
+        refuse_follower(&self.peer.config)?;
+        let (address, reach) = address::choose(&request, self.layer.share_addresses.get())?;
         let (pin, entry) = self.check_shareable(&request.path).await?;
-        let links = &self.inner.links;
+        let links = &self.layer.shares;
         let source = links.source_for(&request, &pin, entry.cid).await?;
         let is_file = entry.kind == FileKind::File;
         let file_name = self.link_name(&request, is_file).await?;
@@ -102,7 +103,7 @@ impl LinkApi for Cluster {
             scope: Scope::Read,
             expire_in: Some(request.expire_in),
         };
-        let tokens = self.token_registry()?;
+        let tokens = self.peer.token_registry()?;
         let new = NewShare::issue(&wanted, share_text(&source, &request.path)?, creator);
 
         // A token without its claim would look like a link whose content has been removed.
@@ -139,22 +140,22 @@ impl LinkApi for Cluster {
     }
 
     async fn open(&self, secret: &str) -> Result<(Session, ContentPath)> {
-        let link = self.token_registry()?.verify_share(secret).await?;
+        let link = self.peer.token_registry()?.verify_share(secret).await?;
         let token = link.token.clone();
-        let opened = self.inner.links.open(link).await?;
+        let opened = self.layer.shares.open(link).await?;
         let path = opened.path.clone();
 
         let api = Arc::new(Self {
             caller: Some(Arc::new(token.clone())),
             party: cluster_types::Party::of_token(&token),
             link: Some(Arc::new(opened)),
-            ..Self::of(Arc::clone(&self.inner))
+            ..Self::of(Arc::clone(&self.peer))
         });
         Ok((Session { token, api }, path))
     }
 
     fn has_address(&self) -> bool {
-        address::is_reachable(self.inner.share_addresses.get())
+        address::is_reachable(self.layer.share_addresses.get())
     }
 
     async fn create_sign_in(
@@ -163,10 +164,10 @@ impl LinkApi for Cluster {
         reached_at: &str,
         creator: &str,
     ) -> Result<CreatedShare> {
-        refuse_follower(&self.inner.config)?;
-        let addresses = self.inner.share_addresses.get();
+        refuse_follower(&self.peer.config)?;
+        let addresses = self.layer.share_addresses.get();
         let (address, reach) = address::choose_for_web_ui(reached_at, addresses)?;
-        let tokens = self.token_registry()?;
+        let tokens = self.peer.token_registry()?;
         let created = tokens.create_sign_in(token_name, creator).await?;
 
         // A browser does not send the fragment, so no log gets the secret.
@@ -185,8 +186,8 @@ impl LinkApi for Cluster {
     }
 
     async fn sign_in(&self, secret: &str) -> Result<CreatedToken> {
-        refuse_follower(&self.inner.config)?;
-        self.token_registry()?.sign_in(secret).await
+        refuse_follower(&self.peer.config)?;
+        self.peer.token_registry()?.sign_in(secret).await
     }
 }
 

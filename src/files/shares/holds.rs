@@ -3,21 +3,32 @@
 use std::sync::Arc;
 
 use base::task::spawn_blocking;
-use cluster_api::{Result};
+use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Claim, Party, Pin, PinOptions, Token};
 use futures::TryStreamExt as _;
 use state::consensus::{Consensus, operation};
 
-use crate::handles::Handles;
-use crate::internal_error;
-use crate::writes::{Change, PinWriter, Request};
+use peer::Peer;
+use peer::tokens::share::Share;
+use peer::writes::{Change, PinWriter, Request};
 
 /// The claim of one link.
 pub(super) struct Hold {
     pub(super) cid: Cid,
     pub(super) name: String,
     pub(super) token_id: String,
+}
+
+impl Hold {
+    /// Returns the claim that a share needs while it works.
+    pub(super) fn of(share: &Share) -> Option<Self> {
+        Some(Self {
+            cid: share.content()?,
+            name: share.name()?,
+            token_id: share.token.id.clone(),
+        })
+    }
 }
 
 /// Makes, lists and ends the claims of links.
@@ -27,9 +38,9 @@ pub(super) struct Holds {
 }
 
 impl Holds {
-    pub(super) fn new(handles: &Handles, writer: &Arc<PinWriter>) -> Self {
+    pub(super) fn new(peer: &Peer, writer: &Arc<PinWriter>) -> Self {
         Self {
-            consensus: Arc::clone(&handles.consensus),
+            consensus: Arc::clone(&peer.consensus),
             writer: Arc::clone(writer),
         }
     }
@@ -72,14 +83,14 @@ impl Holds {
     pub(super) async fn list(&self) -> Result<Vec<Hold>> {
         let pinset = self.consensus.pinset();
         let indexed = spawn_blocking(move || pinset.with_key_prefix(&Party::share_key_prefix()));
-        let indexed = indexed.await.map_err(internal_error)?;
-        if let Some(pins) = indexed.map_err(internal_error)? {
+        let indexed = indexed.await.map_err(Error::internal)?;
+        if let Some(pins) = indexed.map_err(Error::internal)? {
             return Ok(pins.iter().flat_map(holds_on).collect());
         }
 
         let mut holds = Vec::new();
         let mut pages = self.consensus.pinset().pages();
-        while let Some(pins) = pages.try_next().await.map_err(internal_error)? {
+        while let Some(pins) = pages.try_next().await.map_err(Error::internal)? {
             holds.extend(pins.iter().flat_map(holds_on));
         }
         Ok(holds)

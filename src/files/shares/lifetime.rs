@@ -12,8 +12,8 @@ use std::sync::{Arc, OnceLock};
 use cluster_api::{Error, ErrorKind, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
-    ChangedFolder, Cid, ContentPath, ShareRequest, ListedToken, NameVersion, PartyKind, Pin,
-    PublishedName, VersionClaim,
+    ChangedFolder, Cid, ContentPath, ListedToken, NameVersion, PartyKind, Pin, PublishedName,
+    ShareRequest, VersionClaim,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -21,13 +21,13 @@ use tracing::debug;
 use wire::tokens::{ShareEnding, ShareSource, ShareState};
 
 use super::holds::Holds;
-use super::link::{Share, OpenShare, Root, mark_of};
-use crate::handles::Handles;
-use crate::ipfs::content::Content;
 use crate::names::directory::NameDirectory;
-use crate::pins::reader::PinReader;
-use crate::tokens::Tokens;
-use crate::writes::PinWriter;
+use peer::Peer;
+use peer::ipfs::content::Content;
+use peer::pins::reader::PinReader;
+use peer::tokens::Tokens;
+use peer::tokens::share::{OpenShare, Root, Share, mark_of};
+use peer::writes::PinWriter;
 
 /// The lifetimes of links.
 pub(crate) struct Shares {
@@ -45,25 +45,25 @@ pub(crate) struct Shares {
 
 impl Shares {
     pub(crate) fn start(
-        handles: &Handles,
+        peer: &Peer,
         writer: &Arc<PinWriter>,
         names: &Arc<NameDirectory>,
         content: &Arc<Content>,
     ) -> Arc<Self> {
         let this = Arc::new(Self {
-            tokens: Arc::clone(&handles.tokens),
-            is_follower: handles.config.follower_mode,
+            tokens: Arc::clone(&peer.tokens),
+            is_follower: peer.config.follower_mode,
             reader: Arc::clone(&writer.reader),
             content: Arc::clone(content),
             names: Arc::clone(names),
-            holds: Holds::new(handles, writer),
+            holds: Holds::new(peer, writer),
             applied_rollbacks: Mutex::default(),
             changed: Notify::new(),
         });
 
         if !this.is_follower {
-            let review = review::Review::new(handles, &this);
-            handles.tasks.spawn_until_stopped("links", review.run());
+            let review = review::Review::new(peer, &this);
+            peer.tasks.spawn_until_stopped("links", review.run());
         }
         this
     }
@@ -74,6 +74,33 @@ impl Shares {
         if tokens.is_some_and(|tokens| cid.is_none_or(|cid| tokens.has_shares_to(cid))) {
             self.changed.notify_one();
         }
+    }
+
+    /// Ends the links that a change of a pin has left without their content.
+    pub(crate) async fn end_with_pin(&self, before: &Pin, after: Option<&Pin>) -> Result<()> {
+        let tokens = self.tokens.get();
+        let Some(tokens) = tokens.filter(|tokens| tokens.has_shares_to(&before.cid)) else {
+            return Ok(());
+        };
+
+        let mut changes = Vec::new();
+        for link in tokens.active_shares() {
+            let is_lost = link.anchor() == Some(before.cid)
+                && link.is_kept_by(before)
+                && !after.is_some_and(|after| link.is_kept_by(after));
+            if !is_lost {
+                continue;
+            }
+
+            // Only the latest removal of a pin can be undone.
+            let ending = match link.ending() {
+                None => ShareEnding::Pin,
+                Some(ShareEnding::Pin) => ShareEnding::Final,
+                Some(_) => continue,
+            };
+            changes.push(link.with_ending(Some(ending)));
+        }
+        tokens.set_share_states(changes).await
     }
 
     /// Returns what a new link belongs to. `content` is the CID at its path in `pin`.

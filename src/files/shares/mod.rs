@@ -5,9 +5,7 @@ mod address;
 mod api;
 mod holds;
 mod lifetime;
-mod link;
 
-pub(crate) use self::address::AddressFinder;
+pub use self::address::AddressFinder;
 pub use self::address::ShareAddresses;
 pub(crate) use self::lifetime::Shares;
-pub(crate) use self::link::{Share, OpenShare};

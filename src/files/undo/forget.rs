@@ -11,8 +11,8 @@ use state::removed::{self, Log};
 use tokio::time::timeout;
 
 use super::{CONTENT_TIMEOUT, Undo};
-use crate::membership::members::REQUEST_TIMEOUT;
-use crate::refuse_follower;
+use peer::membership::members::REQUEST_TIMEOUT;
+use peer::refuse_follower;
 
 impl Undo {
     /// Makes all members forget a removed pin.

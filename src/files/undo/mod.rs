@@ -27,19 +27,16 @@ use state::consensus::{Consensus, operation};
 use state::removed::{Log, Position, can_be_restored, holds_pack};
 use store::{Kv, KvRead, KvWrite, kv};
 
-pub use self::for_node::{provisional_pins_of, trash_of, upload_forecast_of};
-pub use self::trash::TrashedDag;
-pub(crate) use self::trash::trim_to_quotas;
 use self::trim::Class;
-use crate::handles::Handles;
-use crate::ipfs::daemons::Daemons;
-use crate::shares::Shares;
-use crate::membership::members::MemberClient;
 use crate::names::directory::NameDirectory;
-use crate::pins::parts;
-use crate::quotas::{Hold, Quotas};
-use crate::writes::{Change, PinWriter, Request};
-use crate::{internal_error, refuse_follower};
+use crate::shares::Shares;
+use peer::Peer;
+use peer::ipfs::daemons::Daemons;
+use peer::membership::members::MemberClient;
+use peer::pins::parts;
+use peer::quotas::{Hold, Quotas};
+use peer::refuse_follower;
+use peer::writes::{Change, PinWriter, Request};
 
 /// How long a record lasts although its content is gone, and how long a refused pin is shown.
 const MIN_RETENTION: time::Duration = time::Duration::from_hours(7 * 24);
@@ -84,7 +81,7 @@ pub(crate) struct Undo {
 
 impl Undo {
     pub(crate) fn start(
-        handles: &Handles,
+        peer: &Peer,
         limits: config::Undo,
         db: Arc<dyn Kv>,
         members: &Arc<MemberClient>,
@@ -93,25 +90,24 @@ impl Undo {
         links: &Arc<Shares>,
     ) -> Arc<Self> {
         let this = Arc::new(Self {
-            peer: handles.peer,
-            config: Arc::clone(&handles.config),
+            peer: peer.id,
+            config: Arc::clone(&peer.config),
             limits,
             db,
-            consensus: Arc::clone(&handles.consensus),
-            placement: handles.placement.clone(),
+            consensus: Arc::clone(&peer.consensus),
+            placement: peer.placement.clone(),
             members: Arc::clone(members),
             daemons: Arc::clone(daemons),
             writer: Arc::clone(writer),
             names: Arc::clone(&links.names),
             links: Arc::clone(links),
-            ipfs: handles.ipfs.clone(),
-            quotas: Arc::clone(&handles.quotas),
+            ipfs: peer.ipfs.clone(),
+            quotas: Arc::clone(&peer.quotas),
             has_collected: AtomicBool::new(false),
         });
 
         let upkeep = Arc::clone(&this).run_upkeep();
-        handles
-            .tasks
+        peer.tasks
             .spawn_until_stopped("trimming removed pins", upkeep);
         this
     }
@@ -128,15 +124,17 @@ impl Undo {
         let db = Arc::clone(&self.db);
         base::task::spawn_blocking(move || kv::read(&*db, job))
             .await
-            .map_err(internal_error)?
-            .map_err(internal_error)
+            .map_err(Error::internal)?
+            .map_err(Error::internal)
     }
 
     async fn write(
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
     ) -> Result<()> {
-        kv::write_async(&self.db, job).await.map_err(internal_error)
+        kv::write_async(&self.db, job)
+            .await
+            .map_err(Error::internal)
     }
 
     /// Returns the time before which the records of a log are older than `age` or than its
@@ -180,7 +178,7 @@ impl Undo {
     /// Returns a guest's pin of a CID if it has been refused. Takes microseconds.
     pub(crate) fn refused_pin(&self, guest: &Party, cid: &Cid) -> Result<Option<Pin>> {
         let log = Log::Refused(guest.clone());
-        let record = kv::read(&*self.db, |view| log.get(view, cid)).map_err(internal_error)?;
+        let record = kv::read(&*self.db, |view| log.get(view, cid)).map_err(Error::internal)?;
         let recent = record.filter(|record| record.removed_at > self.horizon(&log, None));
         Ok(recent.map(|record| record.pin))
     }
@@ -510,7 +508,7 @@ fn nothing_to_restore(cid: &Cid, is_pinned: bool) -> Error {
         return Error::bad_request(format!("{cid} is pinned, so there is nothing to restore"));
     }
     Error::absent(format!(
-            "this peer does not remember a removed pin of {cid}; unless it was forgotten, a peer \
+        "this peer does not remember a removed pin of {cid}; unless it was forgotten, a peer \
              that has been a member for longer may"
-        ))
+    ))
 }

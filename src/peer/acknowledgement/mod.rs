@@ -34,7 +34,7 @@ use tokio::time::timeout_at;
 use self::content::ContentWatch;
 use self::record::RecordSender;
 pub(super) use self::record::serve_merge;
-use crate::files::Exchange;
+use crate::file_info::Exchange;
 use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;
 use crate::membership::members::MemberClient;

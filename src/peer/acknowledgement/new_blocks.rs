@@ -17,7 +17,6 @@ use placement::Placement;
 use state::Pinset;
 
 use super::{Brought, Content};
-use crate::internal_error;
 use crate::ipfs::block_survey::Reading;
 use crate::ipfs::daemons::Daemons;
 
@@ -68,7 +67,7 @@ impl NewBlocks {
         while batch.len() < MAX_CONCURRENT_BLOCKS
             && let Some(bytes) = self.frontier.pop()
         {
-            batch.push(Cid::try_from(&*bytes).map_err(internal_error)?);
+            batch.push(Cid::try_from(&*bytes).map_err(Error::internal)?);
         }
         if batch.is_empty() {
             return Ok(None);
@@ -127,7 +126,7 @@ impl NewBlocks {
 
         self.frontier
             .expand(&block.cid.to_bytes(), last_first)
-            .map_err(internal_error)
+            .map_err(Error::internal)
     }
 
     /// Returns the links of a block of the earlier version. If it has been collected, all blocks
@@ -141,7 +140,7 @@ impl NewBlocks {
 
     /// Returns whether a DAG is the content of another pin, and has not come with this request.
     async fn is_of_other_pin(&self, cid: &Cid) -> Result<bool> {
-        let pin = self.pinset.get(cid).map_err(internal_error)?;
+        let pin = self.pinset.get(cid).map_err(Error::internal)?;
         let Some(pin) = pin.filter(|pin| pin.max_depth != 0 && !pin.is_internal()) else {
             return Ok(false);
         };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_api::{Result, is_no_space};
+use cluster_api::{Error, Result, is_no_space};
 use cluster_types::PeerId;
 use futures::channel::mpsc;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _};
@@ -18,7 +18,6 @@ use tracing::debug;
 
 use super::new_blocks::NewBlocks;
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::ipfs::daemons::peer_error;
 use crate::transfers::{Transfer, Transfers};
 use crate::uploads::received::store_blocks;
@@ -96,11 +95,11 @@ impl BlockPusher {
 
     async fn store_here(&self, blocks: NewBlocks) -> Result<()> {
         let checked = self.placement.privacy().check_own_daemon().await;
-        checked.map_err(internal_error)?;
+        checked.map_err(Error::internal)?;
 
         let (mut queue, encoded) = mpsc::channel(1);
         let stored = store_blocks(&self.ipfs, &self.tasks, self.peer, encoded.map(Ok).boxed());
-        let stored = stored.map_err(internal_error).boxed();
+        let stored = stored.map_err(Error::internal).boxed();
         tokio::try_join!(feed(blocks, &mut queue), stored).map(drop)
     }
 }

@@ -24,7 +24,7 @@ use wire::files::MAX_RECORDS;
 use wire::merge::{self, MergeRequest};
 
 use super::LAG_TIMEOUT;
-use crate::files::Exchange;
+use crate::file_info::Exchange;
 use crate::handles::Handles;
 use crate::membership::members::MemberClient;
 

@@ -5,14 +5,14 @@
 //! cluster that has lost its pins is not taken for the one that made a run, even if its peers have
 //! the same identities.
 
-mod api;
 mod record;
+mod state;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::task::spawn_blocking;
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{ClusterSettings, PeerId, parse_cid};
 use futures::{StreamExt as _, stream};
@@ -30,8 +30,7 @@ use wire::daemon::{decode_bytes, encode_bytes};
 
 use self::record::Record;
 use super::handles::Handles;
-use super::internal_error;
-use super::ipfs::ipns::Keys;
+use super::ipfs::keys::Keys;
 
 /// How long the IPFS daemon may take to list its keys.
 const KEYS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -141,7 +140,7 @@ impl Archives {
 
         let heads: Result<Vec<_>> = heads
             .iter()
-            .map(|head| parse_cid(head).map_err(internal_error))
+            .map(|head| parse_cid(head).map_err(Error::internal))
             .collect();
         let heads = heads?;
         let merged = timeout(MERGE_TIMEOUT, self.consensus.merge_heads(None, &heads)).await;
@@ -156,8 +155,8 @@ impl Archives {
         let db = Arc::clone(&self.db);
         spawn_blocking(move || other.merge_into(&*db))
             .await
-            .map_err(internal_error)?
-            .map_err(internal_error)
+            .map_err(Error::internal)?
+            .map_err(Error::internal)
     }
 
     /// Exchanges records with the other members. If `settings` are given, theirs are added.
@@ -201,7 +200,7 @@ impl Archives {
             .call(peer, Call::Archive, argument.to_vec(), Some(CALL_TIMEOUT))
             .await;
         let decoded = reply
-            .map_err(internal_error)
+            .map_err(Error::internal)
             .and_then(|reply| decode(&reply));
         let message = decoded.unwrap_or_else(|cause| {
             debug!(target: "cluster", "asking {peer} about archives: {cause}");
@@ -250,7 +249,7 @@ impl Archives {
     async fn state_created_at(&self) -> Result<Option<Time>> {
         let db = Arc::clone(&self.db);
         let read = spawn_blocking(move || kv::read(&*db, archive_runs::state_created_at)).await;
-        let stored = read.map_err(internal_error)?.map_err(internal_error)?;
+        let stored = read.map_err(Error::internal)?.map_err(Error::internal)?;
 
         // A new peer can be archived some seconds before its tracker stores the time.
         let pending = self.sync.is_synced().then(|| self.tracker.history_start());
@@ -260,10 +259,10 @@ impl Archives {
 
 fn encode(message: &Message) -> Result<Vec<u8>> {
     Ok(encode_bytes(
-        &serde_json::to_vec(message).map_err(internal_error)?,
+        &serde_json::to_vec(message).map_err(Error::internal)?,
     ))
 }
 
 fn decode(data: &[u8]) -> Result<Message> {
-    serde_json::from_slice(&decode_bytes(data).map_err(internal_error)?).map_err(internal_error)
+    serde_json::from_slice(&decode_bytes(data).map_err(Error::internal)?).map_err(Error::internal)
 }

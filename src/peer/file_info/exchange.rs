@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::{Cid, PeerId};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -21,7 +21,6 @@ use wire::files::{FileRecord, MAX_RECORDS};
 
 use super::records::{Records, Update};
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::ipfs::daemons::Daemons;
 use crate::membership::members::MemberClient;
 
@@ -151,8 +150,8 @@ impl Exchange {
         let is_unsupported = reply.as_ref().is_err_and(rpc::Error::is_unknown_method);
 
         let merged = async {
-            let reply = reply.map_err(internal_error)?;
-            let records = wire::files::decode(&reply).map_err(internal_error)?;
+            let reply = reply.map_err(Error::internal)?;
+            let records = wire::files::decode(&reply).map_err(Error::internal)?;
             self.merge(records).await
         };
         let Err(cause) = merged.await else {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::backoff::Policy;
 use cluster_types::{Cid, PeerId, Pin, PinType};
 use futures::TryStreamExt as _;
@@ -25,7 +25,6 @@ use wire::files::MAX_RECORDS;
 use super::exchange::Exchange;
 use super::records::{Records, Update};
 use crate::handles::Handles;
-use crate::internal_error;
 
 /// Maximum number of new pins that wait for an attempt.
 const MAX_WAITING: usize = 4096;
@@ -279,7 +278,7 @@ impl Learner {
         let mut partners = Vec::new();
         let mut was_alone = false;
 
-        while let Some(page) = pages.try_next().await.map_err(internal_error)? {
+        while let Some(page) = pages.try_next().await.map_err(Error::internal)? {
             for pins in page.chunks(MAX_RECORDS) {
                 if partners.is_empty() {
                     partners = self.exchange.partners();
@@ -299,7 +298,7 @@ impl Learner {
         }
 
         // After `state cleanup`, the names wait for the pins that a member or an import brings back.
-        let has_pins = self.pinset.len().map_err(internal_error)? > 0;
+        let has_pins = self.pinset.len().map_err(Error::internal)? > 0;
         if !has_pins || !self.sync.is_synced() {
             return Ok(was_alone);
         }

@@ -15,12 +15,10 @@ mod records;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use cluster_api::acknowledgement::Notice;
-use cluster_api::{Error, FileInfoApi, Result};
+use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::{Capacity, Cid, FetchPercentage, FileInfo, FilePin, FileQuery, Page, Pin};
-use macros::outline_futures;
 use state::consensus::{Consensus, operation};
 use store::Kv;
 
@@ -51,7 +49,7 @@ pub(super) fn start(
 }
 
 /// Serves the requests of clients.
-pub(super) struct Files {
+pub(super) struct FileInfos {
     /// Set once during startup.
     pub(super) public_hosts: std::sync::OnceLock<cluster_api::PublicHosts>,
     pub(super) config: Arc<config::Cluster>,
@@ -64,7 +62,7 @@ pub(super) struct Files {
     pub(super) health: Arc<Health>,
 }
 
-impl Files {
+impl FileInfos {
     /// Returns one page of pins. The query sees the names of all uploads that this peer has
     /// acknowledged.
     pub(super) async fn find_pins(&self, query: FileQuery) -> Result<Page<Pin>> {
@@ -97,13 +95,18 @@ impl Files {
 
     /// Takes a name that has been removed from `pin` out of its file names. The last name stays,
     /// because the pin can be restored by it.
-    pub(super) async fn remove_file_name(&self, pin: &Pin, name: &str) -> Result<()> {
+    pub(super) async fn remove_file_name(
+        &self,
+        pin: &Pin,
+        name: &str,
+        notice: &Notice,
+    ) -> Result<()> {
         let file = self.join_one(pin.clone()).await?.file;
         let has_stayed = pin.names(&file).iter().any(|other| other != name);
 
         let others: Vec<&str> = file.names().filter(|other| *other != name).collect();
         if has_stayed && others.len() < file.names().count() {
-            self.set_file_names(pin.cid, &others).await?;
+            self.set_file_names(pin.cid, &others, notice).await?;
         }
         Ok(())
     }
@@ -113,16 +116,14 @@ impl Files {
         self.learner.learn_now(pin).await;
         Ok(self.join_one(pin.clone()).await?.file)
     }
-}
 
-#[async_trait]
-#[outline_futures]
-impl FileInfoApi for Files {
-    fn public_hosts(&self) -> cluster_api::PublicHosts {
+    /// Returns the host names under which this peer serves content.
+    pub fn public_hosts(&self) -> cluster_api::PublicHosts {
         self.public_hosts.get().cloned().unwrap_or_default()
     }
 
-    async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>> {
+    /// Returns one page of the pins that match `query`.
+    pub async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>> {
         let page = self.find_pins(query).await?;
         Ok(Page {
             items: self.join(page.items).await?,
@@ -130,7 +131,9 @@ impl FileInfoApi for Files {
         })
     }
 
-    async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>> {
+    /// Returns the pins of `cids` in the same order, without those that are not pinned. No other
+    /// peer is asked.
+    pub async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>> {
         let pins = cids
             .iter()
             .filter_map(|cid| self.reader.get_local(cid).transpose());
@@ -138,13 +141,20 @@ impl FileInfoApi for Files {
         self.join(pins).await
     }
 
-    async fn file(&self, cid: Cid) -> Result<FilePin> {
+    /// Returns one pin. If its size is unknown, the members and the IPFS daemon are asked first.
+    pub async fn file(&self, cid: Cid) -> Result<FilePin> {
         let pin = self.reader.get_local(&cid)?.ok_or_else(Error::not_found)?;
         let file = self.learn(&pin).await?;
         Ok(FilePin { pin, file })
     }
 
-    async fn set_file_names(&self, cid: Cid, names: &[&str]) -> Result<FilePin> {
+    /// Replaces the file names of a pin with those of `names` that are not empty.
+    pub async fn set_file_names(
+        &self,
+        cid: Cid,
+        names: &[&str],
+        notice: &Notice,
+    ) -> Result<FilePin> {
         refuse_follower(&self.config)?;
         let pin = operation(self.reader.get_fresh(&cid))
             .await?
@@ -162,11 +172,12 @@ impl FileInfoApi for Files {
             has_file_names: true,
             ..Write::of_record(cid)
         };
-        self.acknowledger.wait(write, &Notice::current()).await?;
+        self.acknowledger.wait(write, notice).await?;
         self.join_one(pin).await
     }
 
-    async fn fetch_percentages(&self, cid: Cid) -> Result<Vec<FetchPercentage>> {
+    /// Returns the download progress of the peers that are fetching a CID.
+    pub async fn fetch_percentages(&self, cid: Cid) -> Result<Vec<FetchPercentage>> {
         let fetching = self.diagnostics.fetching_with_bytes(cid).await?;
         // The size is in the root block, so it cannot be learned before some peer has a block.
         let has_root = fetching.iter().any(|(_, bytes)| bytes.is_some());
@@ -183,7 +194,9 @@ impl FileInfoApi for Files {
         Ok(percentages.collect())
     }
 
-    async fn capacity(&self, replicas: Option<u64>) -> Result<Capacity> {
+    /// Returns the capacity for content with the given number of replicas, or with the configured
+    /// number.
+    pub async fn capacity(&self, replicas: Option<u64>) -> Result<Capacity> {
         let mut peers = self.health.diagnose().await?.health.peers;
         peers.retain(|peer| peer.online && !peer.drained && self.consensus.is_trusted(&peer.id));
         let disks: Vec<_> = peers

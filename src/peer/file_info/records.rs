@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, FileInfo, Party};
 use parking_lot::Mutex;
@@ -15,7 +15,6 @@ use tracing::warn;
 use wire::files::{FileRecord, MAX_RECORDS};
 
 use crate::handles::Handles;
-use crate::internal_error;
 
 /// Pause after a commit in the background, during which the updates of a burst accumulate.
 const COMMIT_PAUSE: Duration = Duration::from_millis(100);
@@ -230,7 +229,7 @@ impl Records {
     /// Returns what is committed about one CID. Performs blocking I/O.
     pub(crate) fn read(&self, cid: &Cid) -> Result<FileInfo> {
         let record = kv::read(&*self.db, |view| files::get(view, cid));
-        Ok(record.map_err(internal_error)?.into_info())
+        Ok(record.map_err(Error::internal)?.into_info())
     }
 
     /// Deletes the records in one page whose pins are gone. Returns where the next page starts.
@@ -261,6 +260,6 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     base::task::spawn_blocking(job)
         .await
-        .map_err(internal_error)?
-        .map_err(internal_error)
+        .map_err(Error::internal)?
+        .map_err(Error::internal)
 }

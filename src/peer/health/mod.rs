@@ -31,8 +31,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cluster_api::Result;
 use cluster_api::listing::Confirmations;
+use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::internal::RepoUsage;
 use cluster_types::{Cid, HealthReport, PeerId, PinAtRisk, Replica};
@@ -49,10 +49,8 @@ use self::replicas::{CouldSpread, Replicas};
 use self::reports::{Outcome, Reports};
 use self::sources::SourceWatch;
 use super::handles::Handles;
-use super::internal_error;
 use super::readiness::Readiness;
 use crate::ipfs::daemon_connector::DaemonConnector;
-use crate::ipfs::mfs::MfsReplicator;
 use crate::jobs::shard_keeper::ShardKeeper;
 use crate::membership::members::MemberClient;
 
@@ -78,7 +76,6 @@ pub(crate) struct Health {
     sources: Arc<SourceWatch>,
     n_changes: AtomicU64,
     pub(super) shard_keeper: Arc<ShardKeeper>,
-    pub(super) mfs: Arc<MfsReplicator>,
 }
 
 impl Health {
@@ -87,7 +84,6 @@ impl Health {
         db: Arc<dyn Storage>,
         members: &Arc<MemberClient>,
         readiness: &Arc<Readiness>,
-        mfs: &Arc<MfsReplicator>,
         daemon_connector: &Arc<DaemonConnector>,
         shard_keeper: &Arc<ShardKeeper>,
     ) -> Arc<Self> {
@@ -99,11 +95,10 @@ impl Health {
             placement: handles.placement.clone(),
             sync: Arc::clone(&handles.sync),
             readiness: Arc::clone(readiness),
-            reports: Reports::new(handles, db, members, mfs, daemon_connector),
+            reports: Reports::new(handles, db, members, daemon_connector),
             sources: SourceWatch::start(handles),
             n_changes: AtomicU64::new(0),
             shard_keeper: Arc::clone(shard_keeper),
-            mfs: Arc::clone(mfs),
         })
     }
 
@@ -128,7 +123,7 @@ impl Health {
         let evaluate = move || this.evaluate(&asked, false, |facts, _| confirmations::of(facts));
         base::task::spawn_blocking(evaluate)
             .await
-            .map_err(internal_error)?
+            .map_err(Error::internal)?
     }
 
     pub(super) fn watch_adopted_pins(&self, list: std::path::PathBuf) {
@@ -167,7 +162,7 @@ impl Health {
         let this = Arc::clone(self);
         let summary =
             base::task::spawn_blocking(move || this.evaluate(&asked, lacks_leader, assess));
-        summary.await.map_err(internal_error)?
+        summary.await.map_err(Error::internal)?
     }
 
     /// Returns the pins whose content has not arrived on any peer yet. An archive run leaves them
@@ -186,7 +181,7 @@ impl Health {
         };
         base::task::spawn_blocking(move || this.evaluate(&asked, false, list))
             .await
-            .map_err(internal_error)?
+            .map_err(Error::internal)?
     }
 
     /// Asks the trusted members for the sizes of their repositories now.
@@ -247,7 +242,7 @@ impl Health {
         let missed = self.placement.missed_members();
         let now = Time::now();
         let pinset = self.consensus.pinset();
-        let counts = pinset.census(now).map_err(internal_error)?;
+        let counts = pinset.census(now).map_err(Error::internal)?;
 
         let allocated = counts.allocated_peers();
         let mut unmet = BTreeSet::new();
@@ -310,7 +305,7 @@ impl Health {
         let members: Vec<Member> = ids.into_iter().map(member).collect();
         let facts = Facts {
             now,
-            n_pins: pinset.len().map_err(internal_error)?,
+            n_pins: pinset.len().map_err(Error::internal)?,
             counts,
             maybe_forgotten: self.maybe_forgotten(&members)?,
             members,
@@ -354,7 +349,7 @@ impl Health {
         let pinset = self.consensus.pinset();
         let mut older = HashSet::new();
         for cid in pending {
-            let pin = pinset.get(&cid).map_err(internal_error)?;
+            let pin = pinset.get(&cid).map_err(Error::internal)?;
             if pin.is_some_and(|pin| pin.timestamp.unix() <= lost_at) {
                 older.insert(cid);
             }

@@ -31,11 +31,9 @@ use super::adopted::AdoptedPins;
 use super::diagnosis::Fault;
 use super::{COLD_WAIT, WARM_WAIT, go_losses};
 use crate::handles::Handles;
+use crate::hooks::{FileFaults, WeakHooks};
 use crate::ipfs::daemon_connector::DaemonConnector;
-use crate::ipfs::ipns::IpnsPublisher;
-use crate::ipfs::mfs::MfsReplicator;
 use crate::membership::members::MemberClient;
-use crate::names::followed::FollowedNames;
 
 /// A report is reused for this long, or for one ping interval if that is shorter.
 const MAX_REUSE: Duration = Duration::from_secs(5);
@@ -112,10 +110,8 @@ pub(crate) struct Reports {
     tracker: Tracker,
     placement: Placement,
     members: Arc<MemberClient>,
-    mfs: Arc<MfsReplicator>,
+    hooks: WeakHooks,
     daemon_connector: Arc<DaemonConnector>,
-    ipns: Arc<IpnsPublisher>,
-    followed: Arc<FollowedNames>,
     /// The pool of `memory_limit`, if there is a limit.
     memory: Option<Pool>,
     /// Unset if the peer has no embedded IPFS node.
@@ -137,7 +133,6 @@ impl Reports {
         handles: &Handles,
         db: Arc<dyn Storage>,
         members: &Arc<MemberClient>,
-        mfs: &Arc<MfsReplicator>,
         daemon_connector: &Arc<DaemonConnector>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -152,10 +147,8 @@ impl Reports {
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
             members: Arc::clone(members),
-            mfs: Arc::clone(mfs),
+            hooks: handles.hooks.clone(),
             daemon_connector: Arc::clone(daemon_connector),
-            ipns: Arc::clone(&handles.ipns),
-            followed: Arc::clone(&handles.followed),
             memory: handles.memory.pool(),
             store: OnceLock::new(),
             network_fault: OnceLock::new(),
@@ -211,8 +204,10 @@ impl Reports {
         }
 
         report.store = self.store.get().map(|report| report()).unwrap_or_default();
-        report.faults = self.faults();
-        report.lost_mfs_root = self.mfs.lost_root();
+        let of_files = self.hooks.get().map(|hooks| hooks.faults());
+        let of_files = of_files.unwrap_or_default();
+        report.lost_mfs_root = of_files.lost_mfs_root;
+        report.faults = self.faults(of_files);
         report.unreachable = self.daemon_connector.unreachable();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
 
@@ -221,18 +216,18 @@ impl Reports {
     }
 
     /// Returns this peer's faults. A source without a fault gives no detail.
-    fn faults(&self) -> Vec<wire::health::Fault> {
+    fn faults(&self, of_files: FileFaults) -> Vec<wire::health::Fault> {
         let ask = |source: &OnceLock<FaultReporter>| source.get().map_or_else(String::new, |f| f());
         let memory_wait = self.memory.as_ref().and_then(Pool::longest_wait);
         let long_wait = memory_wait.filter(|wait| wait.duration >= LONG_MEMORY_WAIT);
         let largest_user = long_wait.map_or_else(String::new, |wait| wait.largest_user);
 
         let details = [
-            (Fault::MfsIncomplete, self.mfs.gaps()),
-            (Fault::MfsUnpinned, self.mfs.fault()),
+            (Fault::MfsIncomplete, of_files.mfs_gaps),
+            (Fault::MfsUnpinned, of_files.mfs_unpinned),
             (Fault::NodeCutOff, ask(&self.network_fault)),
-            (Fault::IpnsFailing, self.ipns.fault()),
-            (Fault::FollowFailing, self.followed.fault()),
+            (Fault::IpnsFailing, of_files.ipns),
+            (Fault::FollowFailing, of_files.following),
             (Fault::DenylistFailing, ask(&self.denylist_fault)),
             (Fault::JobsWaiting, self.sync.waits()),
             (Fault::MemoryExhausted, largest_user),

@@ -14,7 +14,6 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::daemons::Daemons;
-use crate::internal_error;
 
 /// How long another member's daemon may take to say whether it has a block.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -110,7 +109,7 @@ impl Daemons {
         let command = format!("block/stat?arg={cid}&offline=true");
         match self.output_in_time(peer, &command).await? {
             Ok(json) => {
-                let stat: BlockStat = serde_json::from_slice(&json).map_err(internal_error)?;
+                let stat: BlockStat = serde_json::from_slice(&json).map_err(Error::internal)?;
                 Ok(Some(stat.size))
             }
             Err(message) if kubo::means_denial(&message) => Ok(Some(0)),

@@ -34,7 +34,6 @@ use wire::replicas::{Position, encode_position};
 use super::daemons::Daemons;
 use super::kept_blocks::{BlockKeeper, Protection};
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::membership::members::MAX_CONCURRENT_REQUESTS;
 
 /// The pauses between two attempts to pass.
@@ -141,11 +140,11 @@ impl CollectionGate {
         loop {
             let reason = match self.prepare().await {
                 Ok(protection) => return Ok(protection),
-                Err(Obstacle::Unreachable(cause)) => return Err(internal_error(cause)),
+                Err(Obstacle::Unreachable(cause)) => return Err(Error::internal(cause)),
                 Err(Obstacle::Unsafe(reason)) => reason,
                 Err(Obstacle::Busy(reason)) => {
                     let was_collecting = Box::pin(self.ipfs.outlast_collection()).await;
-                    if was_collecting.map_err(internal_error)? {
+                    if was_collecting.map_err(Error::internal)? {
                         continue;
                     }
                     reason

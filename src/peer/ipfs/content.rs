@@ -14,8 +14,8 @@ use ipld::read::{BlockSource, NewBlockSource, NewFilter};
 use super::daemons::{Daemons, returns_content, run_on};
 use super::holders::{Fetchable, Holders};
 use super::reader::{Reader, zip_of};
+use crate::Caller;
 use crate::handles::Handles;
-use crate::shares::OpenShare;
 use crate::memory::{Memory, Share};
 use crate::pins::reader::PinReader;
 use crate::transfers::holding;
@@ -23,13 +23,6 @@ use crate::transfers::holding;
 /// Memory reserved for one request: the blocks that are read ahead, and the buffers towards the
 /// client.
 const READ_BYTES: u64 = 8 << 20;
-
-/// Who reads content. The default is the peer itself, or a client without a token.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Caller<'a> {
-    pub(crate) token: Option<&'a Token>,
-    pub(crate) link: Option<&'a OpenShare>,
-}
 
 /// The content of the cluster's daemons.
 pub(crate) struct Content {
@@ -115,11 +108,7 @@ impl Content {
         })
     }
 
-    pub(crate) async fn stat(
-        &self,
-        caller: Caller<'_>,
-        path: &ContentPath,
-    ) -> Result<ContentEntry> {
+    pub(crate) async fn stat(&self, caller: &Caller, path: &ContentPath) -> Result<ContentEntry> {
         let _memory = self.admit(caller).await?;
         self.reader(caller, path, false)?.stat().await
     }
@@ -133,7 +122,7 @@ impl Content {
 
     pub(crate) async fn list(
         &self,
-        caller: Caller<'_>,
+        caller: &Caller,
         path: &ContentPath,
         offset: u64,
     ) -> Result<Items<ContentEntry>> {
@@ -144,7 +133,7 @@ impl Content {
 
     pub(crate) async fn read(
         &self,
-        caller: Caller<'_>,
+        caller: &Caller,
         path: &ContentPath,
         mut format: ContentFormat,
     ) -> Result<Items<Bytes>> {
@@ -173,7 +162,7 @@ impl Content {
 
     pub(crate) async fn tree(
         &self,
-        caller: Caller<'_>,
+        caller: &Caller,
         path: &ContentPath,
         from: &[u32],
     ) -> Result<Items<Bytes>> {
@@ -184,7 +173,7 @@ impl Content {
 
     pub(crate) async fn zip(
         &self,
-        caller: Caller<'_>,
+        caller: &Caller,
         entries: &[(Vec<u8>, ContentPath)],
     ) -> Result<Items<Bytes>> {
         let memory = self.admit(caller).await?;
@@ -197,7 +186,7 @@ impl Content {
     }
 
     /// Checks that the caller may read content, and waits for the memory of its request.
-    async fn admit(&self, caller: Caller<'_>) -> Result<Share> {
+    async fn admit(&self, caller: &Caller) -> Result<Share> {
         if self.is_follower && caller.token.is_some() {
             return Err(Error::forbidden(
                 "the daemon of a follower has content of its owner, which a token may not read",
@@ -205,16 +194,16 @@ impl Content {
         }
 
         // Visitors have a pool of their own. Here they would all wait behind one slow address.
-        if caller.link.is_some() {
+        if caller.share.is_some() {
             return Ok(Share::default());
         }
         Ok(self.memory.take(READ_BYTES).await)
     }
 
     /// `names_blocks` says that the client names blocks, which need not belong to the pin.
-    fn reader(&self, caller: Caller<'_>, path: &ContentPath, names_blocks: bool) -> Result<Reader> {
-        let shared_as = caller.link.map(|_| path.clone());
-        let path = match caller.link {
+    fn reader(&self, caller: &Caller, path: &ContentPath, names_blocks: bool) -> Result<Reader> {
+        let shared_as = caller.share.map(|_| path.clone());
+        let path = match caller.share {
             Some(link) if self.pins.get_local(&path.root)?.is_none() => link.stored_path(path),
             _ => path.clone(),
         };

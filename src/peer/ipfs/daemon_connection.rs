@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_types::{Multiaddr, PeerId};
-use kubo::{Link, ConnectionFault, Route};
+use kubo::{ConnectionFault, Link, Route};
 use net::SharedNetwork;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep};

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tracing::debug;
 use wire::health::UnreachableDaemon;
 
-use super::daemon_connection::{DaemonConnection, ConnectionDeps};
+use super::daemon_connection::{ConnectionDeps, DaemonConnection};
 use super::daemons::Daemons;
 use super::download_watch::{DownloadWatch, NO_BLOCKS};
 use crate::handles::Handles;

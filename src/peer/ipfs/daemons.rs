@@ -25,7 +25,6 @@ use wire::custody::{Possessions, Query};
 
 use super::holders::{BlockReader, Location};
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::membership::PING;
 use crate::membership::members::MemberClient;
 use crate::memory::{Memory, Share};
@@ -226,7 +225,7 @@ impl Daemons {
     /// the peer runs Go.
     pub(crate) async fn is_collecting(&self, peer: PeerId) -> Result<bool> {
         let output = self.short_output(peer, COLLECTING_QUERY).await?;
-        serde_json::from_slice(&output.map_err(Error::internal)?).map_err(internal_error)
+        serde_json::from_slice(&output.map_err(Error::internal)?).map_err(Error::internal)
     }
 
     async fn query_other(
@@ -246,8 +245,8 @@ impl Daemons {
         let head = replies
             .try_next()
             .await?
-            .ok_or_else(|| internal_error(format!("{peer} sent no response")))?;
-        let headers = match wire::daemon::decode_head(&head).map_err(internal_error)? {
+            .ok_or_else(|| Error::internal(format!("{peer} sent no response")))?;
+        let headers = match wire::daemon::decode_head(&head).map_err(Error::internal)? {
             Ok(headers) => headers,
             Err(message) => return Ok(DaemonResponse::Failure(message)),
         };
@@ -261,7 +260,7 @@ impl Daemons {
         let body = replies.map(|reply| {
             wire::daemon::decode_bytes(&reply?)
                 .map(Bytes::from)
-                .map_err(internal_error)
+                .map_err(Error::internal)
         });
 
         Ok(DaemonResponse::Output {
@@ -346,7 +345,7 @@ impl Daemons {
             Query::Expedite(cid) => serde_json::to_string(&self.tracker.expedite(&cid)),
             Query::Lost(cid) => serde_json::to_string(&self.tracker.on_lost_elsewhere(&cid)),
         };
-        json.map_err(internal_error)
+        json.map_err(Error::internal)
     }
 
     /// Runs a command for another peer, and returns the replies of its `IPFSConnector.Query` call.
@@ -385,9 +384,9 @@ impl Daemons {
         match self.query(peer, &Query::Lost(cid).to_command()).await? {
             DaemonResponse::Output { mut body, .. } => {
                 let json = body.try_next().await?.unwrap_or_default();
-                serde_json::from_slice(&json).map_err(internal_error)
+                serde_json::from_slice(&json).map_err(Error::internal)
             }
-            DaemonResponse::Failure(message) => Err(internal_error(message)),
+            DaemonResponse::Failure(message) => Err(Error::internal(message)),
         }
     }
 
@@ -503,7 +502,7 @@ pub(super) async fn run_on(daemon: &kubo::Client, command: &str) -> Result<Daemo
         Err(kubo::Error::Refused {
             body, status: 400, ..
         }) => Ok(DaemonResponse::Failure(body.trim_end().to_owned())),
-        Err(cause) => Err(internal_error(cause)),
+        Err(cause) => Err(Error::internal(cause)),
     }
 }
 
@@ -520,7 +519,7 @@ fn json_output(json: String) -> DaemonResponse {
 pub(crate) fn daemon_error(cause: kubo::Error) -> Error {
     match cause {
         kubo::Error::Daemon { message, .. } => Error::internal(message),
-        cause => internal_error(cause),
+        cause => Error::internal(cause),
     }
 }
 
@@ -528,6 +527,6 @@ pub(crate) fn daemon_error(cause: kubo::Error) -> Error {
 pub(crate) fn peer_error(cause: rpc::Error) -> Error {
     match cause {
         rpc::Error::Method(message) => Error::internal(message),
-        cause => internal_error(cause),
+        cause => Error::internal(cause),
     }
 }

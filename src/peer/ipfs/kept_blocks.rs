@@ -20,7 +20,6 @@ use super::block_survey::BlockSurvey;
 use super::daemons::Daemons;
 use super::partial_dag::{PartialWalk, StoredBlock};
 use crate::handles::Handles;
-use crate::internal_error;
 
 /// Number of pins whose roots are looked up on the other daemons at a time.
 const MAX_CONCURRENT_PINS: usize = 8;
@@ -235,9 +234,13 @@ impl BlockKeeper {
         let nodes = std::mem::take(&mut protection.links).into_nodes();
         let n_bytes = std::mem::take(&mut protection.n_linked_bytes);
 
-        let lock = self.ipfs.wait_for_gc_lock().await.map_err(internal_error)?;
+        let lock = self
+            .ipfs
+            .wait_for_gc_lock()
+            .await
+            .map_err(Error::internal)?;
         let guard = Box::pin(lock.pin_temporarily(nodes, &[], n_bytes)).await;
-        protection.temp_pins.push(guard.map_err(internal_error)?);
+        protection.temp_pins.push(guard.map_err(Error::internal)?);
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::{Cid, PeerId, Pin};
 use futures::future::try_join_all;
 use ipld::unixfs::UnixFs;
@@ -16,7 +16,6 @@ use kubo::Frontier;
 
 use super::block_survey::{BlockSurvey, Reading};
 use super::daemons::Daemons;
-use crate::internal_error;
 
 /// Number of blocks of one DAG that are looked up at a time.
 const MAX_CONCURRENT_BLOCKS: usize = 8;
@@ -98,7 +97,7 @@ impl<'a> PartialWalk<'a> {
         while batch.len() < MAX_CONCURRENT_BLOCKS
             && let Some(bytes) = self.frontier.pop()
         {
-            batch.push(Cid::try_from(&*bytes).map_err(internal_error)?);
+            batch.push(Cid::try_from(&*bytes).map_err(Error::internal)?);
         }
         if batch.is_empty() {
             return Ok(None);
@@ -141,7 +140,7 @@ impl<'a> PartialWalk<'a> {
         let last_first = links.iter().rev().map(|link| link.to_bytes().into());
         self.frontier
             .expand(&cid.to_bytes(), last_first.collect())
-            .map_err(internal_error)
+            .map_err(Error::internal)
     }
 
     async fn visit(&self, cid: Cid) -> Result<Visit> {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::{GcReport, IpfsRepoStat, KeptBlocks, Party, PeerId, RepoGc, TrackerStatus};
 use futures::{StreamExt as _, future, stream};
@@ -20,8 +20,7 @@ use super::daemons::Daemons;
 use super::spared_trash::SparedTrash;
 use crate::handles::Handles;
 use crate::health::Health;
-use crate::internal_error;
-use crate::jobs::undo::Undo;
+use crate::hooks::WeakHooks;
 use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use crate::quotas::Quotas;
 
@@ -40,7 +39,7 @@ pub(crate) struct Repos {
     membership: Arc<Membership>,
     members: Arc<MemberClient>,
     health: Arc<Health>,
-    undo: Arc<Undo>,
+    hooks: WeakHooks,
     /// Shared with the embedded node, which also starts collections by itself.
     pub(crate) gate: Arc<CollectionGate>,
 }
@@ -51,7 +50,6 @@ impl Repos {
         members: &Arc<MemberClient>,
         daemons: &Arc<Daemons>,
         health: &Arc<Health>,
-        undo: &Arc<Undo>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -61,7 +59,7 @@ impl Repos {
             membership: Arc::clone(handles.placement.membership()),
             members: Arc::clone(members),
             health: Arc::clone(health),
-            undo: Arc::clone(undo),
+            hooks: handles.hooks.clone(),
             gate: CollectionGate::new(handles, daemons),
         })
     }
@@ -179,9 +177,9 @@ impl Repos {
         let permit = self.gate.pass(GATE_TIMEOUT).await?;
         let (keys, failure) = self.ipfs.repo_gc().await;
         self.health.reports.on_change();
-        self.undo.on_collected();
+        self.hooks.get()?.on_collected();
         if let Some(cause) = failure {
-            return Err(internal_error(cause));
+            return Err(Error::internal(cause));
         }
 
         if permit.kept.pins > 0 {
@@ -201,22 +199,23 @@ impl Repos {
     pub(crate) async fn gc_sparing_trash(&self, quotas: &Quotas) -> Result<HashMap<Party, u64>> {
         // Reading the trash takes long, and a permit gets outdated. So only the removals since then
         // are read with the permit.
+        let hooks = self.hooks.get()?;
         let mut trash = SparedTrash::default();
-        trash.update(&self.undo, &self.gate.keeper, quotas).await?;
+        trash.update(&*hooks, &self.gate.keeper, quotas).await?;
         let permit = self.gate.pass(GATE_TIMEOUT).await?;
-        trash.update(&self.undo, &self.gate.keeper, quotas).await?;
+        trash.update(&*hooks, &self.gate.keeper, quotas).await?;
         for protection in &trash.protections {
             permit.spare(&protection.roots);
         }
 
         let (keys, failure) = self.ipfs.repo_gc().await;
         self.health.reports.on_change();
-        self.undo.on_collected();
+        self.hooks.get()?.on_collected();
         if let Some(cause) = failure {
-            return Err(internal_error(cause));
+            return Err(Error::internal(cause));
         }
         if let Some(failed) = keys.into_iter().find(|key| !key.error.is_empty()) {
-            return Err(internal_error(failed.error));
+            return Err(Error::internal(failed.error));
         }
         Ok(trash.n_bytes_by_guest)
     }
@@ -259,7 +258,7 @@ impl Repos {
         }
 
         match (sum, last_failure) {
-            (None, Some(failure)) => Err(internal_error(failure)),
+            (None, Some(failure)) => Err(Error::internal(failure)),
             (sum, _) => Ok(sum.unwrap_or_default()),
         }
     }

@@ -1,14 +1,13 @@
 //! Protects the trash during a garbage collection that no operator has asked for.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 
 use cluster_api::Result;
 use cluster_types::{Cid, Party};
 
 use super::kept_blocks::{BlockKeeper, Protection};
-use crate::jobs::undo::{Undo, trim_to_quotas};
 use crate::quotas::Quotas;
+use crate::{Hooks, trim_to_quotas};
 
 /// The part of the trash that is protected so far. Dropping it ends the protection.
 #[derive(Default)]
@@ -25,11 +24,11 @@ impl SparedTrash {
     /// Protects the removals that are new since the last call.
     pub(super) async fn update(
         &mut self,
-        undo: &Arc<Undo>,
+        hooks: &dyn Hooks,
         keeper: &BlockKeeper,
         quotas: &Quotas,
     ) -> Result<()> {
-        let mut dags = undo.removals().await?;
+        let mut dags = hooks.trash().await?;
 
         // A record outlasts its content, which must not use up her quota.
         for dag in &dags {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::{Cid, Party, PeerId, Pin};
 use parking_lot::Mutex;
 use placement::{Placement, n_closer};
@@ -18,7 +18,6 @@ use state::consensus::Consensus;
 use tracing::warn;
 
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::writes::{Change, PinWriter, Request};
 
 /// Maximum number of conflicts kept in memory. The CRDT reports the dropped ones again at the next
@@ -71,7 +70,7 @@ impl Conflicts {
     async fn resolve(&self, cid: Cid) -> Result<()> {
         let factors = |pin: &Pin| pin.options.factors();
         let before = self.writer.reader.get_local(&cid)?.as_ref().map(factors);
-        self.consensus.settle(&cid).await.map_err(internal_error)?;
+        self.consensus.settle(&cid).await.map_err(Error::internal)?;
 
         // A claim that was hidden may ask for more replicas than the visible write had.
         let after = self.writer.reader.get_local(&cid)?;

@@ -15,19 +15,17 @@ use super::conflicts::Conflicts;
 use super::shard_keeper::ShardKeeper;
 use super::successors::Successors;
 use crate::feed::Feed;
-use crate::files::Learner;
+use crate::file_info::Learner;
 use crate::handles::Handles;
 use crate::health::Health;
-use crate::ipfs::mfs::MfsReplicator;
-use crate::shares::Shares;
-use crate::names::directory::NameDirectory;
+use crate::hooks::WeakHooks;
 use crate::quotas::Quotas;
 use crate::writes::pending::PendingWrites;
 use crate::writes::{Change, PinWriter, Request};
 
 /// Passes pinset changes to the components that react to them.
 pub(crate) struct EventDispatcher {
-    ipfs: kubo::Client,
+    hooks: WeakHooks,
     tracker: Tracker,
     placement: Placement,
     feed: Feed,
@@ -35,14 +33,11 @@ pub(crate) struct EventDispatcher {
     writer: Arc<PinWriter>,
     learner: Arc<Learner>,
     successors: Arc<Successors>,
-    names: Arc<NameDirectory>,
-    links: Arc<Shares>,
     quotas: Arc<Quotas>,
     tasks: Tasks,
     conflicts: Conflicts,
     health: Arc<Health>,
     shard_keeper: Arc<ShardKeeper>,
-    mfs: Arc<MfsReplicator>,
 }
 
 impl EventDispatcher {
@@ -53,10 +48,9 @@ impl EventDispatcher {
         writer: &Arc<PinWriter>,
         learner: &Arc<Learner>,
         successors: &Arc<Successors>,
-        links: &Arc<Shares>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            ipfs: handles.ipfs.clone(),
+            hooks: handles.hooks.clone(),
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
             feed: handles.feed.clone(),
@@ -64,14 +58,11 @@ impl EventDispatcher {
             writer: Arc::clone(writer),
             learner: Arc::clone(learner),
             successors: Arc::clone(successors),
-            names: Arc::clone(&links.names),
-            links: Arc::clone(links),
             quotas: Arc::clone(&handles.quotas),
             tasks: handles.tasks.clone(),
             conflicts,
             health: Arc::clone(health),
             shard_keeper: Arc::clone(&health.shard_keeper),
-            mfs: Arc::clone(&health.mfs),
         })
     }
 
@@ -115,6 +106,11 @@ impl EventDispatcher {
     }
 
     fn dispatch(&self, event: PinsetEvent) {
+        // The hooks come first, so that a client that sees the event finds its name changed.
+        if let Ok(hooks) = self.hooks.get() {
+            hooks.on_pinset_event(&event);
+        }
+
         match event {
             PinsetEvent::Pinned(pin) => {
                 self.placement.on_pinned(Some(&pin));
@@ -122,11 +118,7 @@ impl EventDispatcher {
                 self.successors.on_pinned(Some(&pin));
                 self.shard_keeper.on_pinned(Some(&pin));
                 self.learner.on_pinned(Some(&pin));
-                self.mfs.on_pinned(Some(&pin));
-                self.names.on_change(pin.cid, Some(&pin));
-                self.links.on_change(Some(&pin.cid));
                 self.quotas.on_change(&pin.cid);
-                crate::folders::on_pinned(&self.ipfs, &pin);
 
                 let token = self.match_write(pin.cid, Some(&pin));
                 // The write that gives up a claim is only the first half of its removal.
@@ -149,9 +141,6 @@ impl EventDispatcher {
                 self.successors.on_pinned(None);
                 self.shard_keeper.on_pinned(None);
                 self.learner.on_pinned(None);
-                self.mfs.on_pinned(None);
-                self.names.on_bulk_load();
-                self.links.on_change(None);
                 self.quotas.on_bulk_load();
                 self.health.on_change();
 
@@ -160,8 +149,6 @@ impl EventDispatcher {
             }
             PinsetEvent::Unpinned(cid) => {
                 self.health.on_change();
-                self.names.on_change(cid, None);
-                self.links.on_change(Some(&cid));
                 self.quotas.on_change(&cid);
                 self.shard_keeper.on_unpinned(&cid);
 

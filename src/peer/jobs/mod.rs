@@ -8,7 +8,6 @@
 //! | `guest_garbage` | Collects garbage when that of a guest exceeds her quota. |
 //! | `shard_keeper` | Restores the missing parts of sharded pins, and releases parts without a root. |
 //! | `successors` | Releases a replaced pin once its successor is replicated. |
-//! | `undo` | Trims the logs of removed pins, and serves the requests that list and restore them. |
 
 pub(super) mod conflicts;
 pub(super) mod events;
@@ -16,4 +15,3 @@ pub(super) mod expiry;
 pub(super) mod guest_garbage;
 pub(super) mod shard_keeper;
 pub(super) mod successors;
-pub(super) mod undo;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::backoff::Policy;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Party, PartyKind, Pin, PinType, PinTypes};
@@ -28,7 +28,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::pins::parts;
 use crate::pins::sharded::{Layout, is_leaf_pin};
 use crate::uploads::running::RunningUploads;
@@ -189,7 +188,7 @@ impl ShardKeeper {
             .consensus
             .pinset()
             .of_types(types)
-            .map_err(internal_error);
+            .map_err(Error::internal);
 
         let mut roots = Vec::new();
         let mut unused = BTreeSet::new();
@@ -522,8 +521,8 @@ impl ShardKeeper {
         });
         let record = record
             .await
-            .map_err(internal_error)?
-            .map_err(internal_error)?;
+            .map_err(Error::internal)?
+            .map_err(Error::internal)?;
         Ok(record.map(|record| record.removed_at))
     }
 }

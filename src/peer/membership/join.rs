@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::task::Tasks;
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::{Multiaddr, PeerId, multiaddr_peer};
 use net::SharedNetwork;
@@ -18,7 +18,6 @@ use super::connector::{Connector, NEW_PEER_LIFETIME};
 use super::members::MemberClient;
 use super::publisher::MetricPublisher;
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::ipfs::daemon_connector::DaemonConnector;
 use crate::pins::pinset_watch::PinsetWatch;
 
@@ -170,7 +169,7 @@ impl Joiner {
             .network
             .import_addr(addr)
             .await
-            .map_err(internal_error)?;
+            .map_err(Error::internal)?;
         if peer == self.peer {
             return Ok(());
         }
@@ -182,7 +181,7 @@ impl Joiner {
         self.members
             .request(peer, Call::PeerAdd, &own, Some(JOIN_TIMEOUT))
             .await
-            .map_err(internal_error)?;
+            .map_err(Error::internal)?;
         self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);
 
         if self.consensus.can_remove() {

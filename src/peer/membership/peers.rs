@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Items, Result};
+use cluster_api::{Error, Items, Result};
 use cluster_config as config;
 use cluster_types::{ConnectGraph, Id, IpfsId, Multiaddr, PeerId};
 use futures::{StreamExt as _, stream};
@@ -15,8 +15,8 @@ use tracing::{debug, error, info, warn};
 use wire::msgpack::Reader;
 
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
+use crate::VERSION;
 use crate::handles::Handles;
-use crate::{VERSION, internal_error};
 
 /// Timeout for a member to list its peers. The member queries each of them, and each query may take
 /// [`REQUEST_TIMEOUT`].
@@ -170,7 +170,7 @@ impl PeerDirectory {
         self.consensus
             .add_peer(peer)
             .await
-            .map_err(internal_error)?;
+            .map_err(Error::internal)?;
         info!(target: "cluster", "Peer added {peer}");
 
         if peer == self.peer {
@@ -186,7 +186,7 @@ impl PeerDirectory {
         };
         let mut id = requests.await.map_err(|cause| {
             error!(target: "cluster", "{cause}");
-            internal_error(cause)
+            Error::internal(cause)
         })?;
 
         id.id = Some(peer);
@@ -210,7 +210,7 @@ impl PeerDirectory {
             cluster_to_ipfs: Default::default(),
         };
 
-        let members = self.consensus.peers().await.map_err(internal_error)?;
+        let members = self.consensus.peers().await.map_err(Error::internal)?;
         let reports: Vec<Connections> = stream::iter(members)
             .map(|peer| self.connections_of(peer))
             .buffered(MAX_CONCURRENT_REQUESTS)

@@ -24,7 +24,7 @@ use crate::handles::Handles;
 use crate::ipfs::block_survey::BlockSurvey;
 use crate::ipfs::daemons::Daemons;
 use crate::ipfs::partial_dag::PartialWalk;
-use crate::{internal_error, refuse_follower};
+use crate::refuse_follower;
 
 /// How long a removal waits for the count of last replicas, which then continues in the background.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,7 +82,7 @@ impl PeerRemoval {
         // late must also forget the removed peer.
         let mut others: std::collections::BTreeSet<PeerId> =
             self.network.connected_peers().into_iter().collect();
-        others.extend(self.consensus.peers().await.map_err(internal_error)?);
+        others.extend(self.consensus.peers().await.map_err(Error::internal)?);
         others.remove(&self.peer);
         stream::iter(others)
             .map(|other| self.notify_removal(other, peer))
@@ -134,7 +134,10 @@ impl PeerRemoval {
             return self.forget_member(&peer).await;
         }
 
-        self.consensus.rm_peer(peer).await.map_err(internal_error)?;
+        self.consensus
+            .rm_peer(peer)
+            .await
+            .map_err(Error::internal)?;
         let barred = self.placement.membership().bar(peer).await;
         self.placement.peers().forget(peer).await;
         barred
@@ -250,7 +253,7 @@ impl PeerRemoval {
     /// Returns whether `peer` has no block of a pin that the others lack.
     async fn is_dispensable(&self, peer: PeerId, cid: Cid, staying: &BlockSurvey) -> Result<bool> {
         // The root of an MFS may be outdated, and is then not in the pinset.
-        let Some(pin) = self.consensus.pinset().get(&cid).map_err(internal_error)? else {
+        let Some(pin) = self.consensus.pinset().get(&cid).map_err(Error::internal)? else {
             return Ok(false);
         };
         // The proxy of a lower cluster may show only one of its daemons.

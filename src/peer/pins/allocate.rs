@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{Choice, Cid, Metric, PeerId, Pin, PinOptions};
@@ -18,7 +18,7 @@ use super::choices::ChoiceLog;
 use crate::handles::Handles;
 use crate::membership::PING;
 use crate::membership::publisher::MetricPublisher;
-use crate::{internal_error, refuse_follower};
+use crate::refuse_follower;
 
 /// The number of bytes that an upload has sent to each peer.
 pub(crate) type SentBytes = std::collections::BTreeMap<PeerId, u64>;
@@ -208,7 +208,7 @@ impl PinAllocator {
             metrics: &metrics,
             is_eligible: &|peer| self.placement.may_hold(peer),
         };
-        let chosen = allocate(&args).map_err(internal_error)?;
+        let chosen = allocate(&args).map_err(Error::internal)?;
         let chosen = self.spread_over_daemons(&args, chosen);
 
         if !chosen.is_empty() && *cid != Cid::default() {
@@ -281,8 +281,8 @@ impl PinAllocator {
         refuse_follower(&self.config)?;
         let mut pin = Pin::with_options(Cid::default(), options.clone());
         self.apply_default_factors(&mut pin);
-        pin.options.check_factors().map_err(internal_error)?;
-        pin.options.check_expiry().map_err(internal_error)?;
+        pin.options.check_factors().map_err(Error::internal)?;
+        pin.options.check_expiry().map_err(Error::internal)?;
 
         self.wait_for_own_metrics().await;
 

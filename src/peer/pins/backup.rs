@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::{Items, Result};
+use cluster_api::{Error, Items, Result};
 use cluster_types::backup::{Encoder, Line};
 use cluster_types::go::time::Time;
 use cluster_types::{Omissions, PeerId, PinsetState};
@@ -19,11 +19,11 @@ use state::consensus::Consensus;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::files::Records;
+use crate::file_info::Records;
 use crate::handles::Handles;
 use crate::memory::Memory;
+use crate::with_memory;
 use crate::writes::PinWriter;
-use crate::{internal_error, with_memory};
 
 /// Maximum number of concurrent backups. Each uses a thread and may keep a copy of the pinset on
 /// disk.
@@ -207,7 +207,7 @@ impl Backups {
         let created_at = Time::now();
         let mut snapshot = pinset
             .snapshot(&self.scratch, || batches.is_closed())
-            .map_err(internal_error)?;
+            .map_err(Error::internal)?;
 
         let mut warnings = Vec::new();
         let mut note = String::new();
@@ -232,11 +232,11 @@ impl Backups {
 
         let (mut encoder, header) =
             Encoder::begin_with_note(self.peer, created_at, warnings.join("; "), note)
-                .map_err(internal_error)?;
+                .map_err(Error::internal)?;
 
         let mut batch = vec![Ok(header)];
         let mut n_bytes = 0;
-        while let Some(mut pin) = snapshot.next_pin().map_err(internal_error)? {
+        while let Some(mut pin) = snapshot.next_pin().map_err(Error::internal)? {
             // A restored cluster has no tokens from which it could tell.
             self.writer.mark_guests(&mut pin);
             let file = self.records.read(&pin.cid)?;
@@ -244,18 +244,18 @@ impl Backups {
 
             let line = encoder
                 .pin_with_file_names(&pin, &names)
-                .map_err(internal_error)?;
+                .map_err(Error::internal)?;
             n_bytes += line.as_bytes().len();
             batch.push(Ok(line));
             if n_bytes >= BATCH_BYTES {
                 batches
                     .blocking_send(std::mem::take(&mut batch))
-                    .map_err(internal_error)?;
+                    .map_err(Error::internal)?;
                 n_bytes = 0;
             }
         }
 
-        batch.push(encoder.finish().map_err(internal_error));
-        batches.blocking_send(batch).map_err(internal_error)
+        batch.push(encoder.finish().map_err(Error::internal));
+        batches.blocking_send(batch).map_err(Error::internal)
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use cluster_api::{Result};
+use cluster_api::Result;
 use cluster_types::go::time::Time;
 use cluster_types::{
     Cid, Claim, Party, Pin, PinEdit, PinOptions, PinType, is_mark, larger_factors,

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::handles::Handles;
 use crate::memory::{Memory, charging_large_pins, hold_large_pin};
-use crate::{LIST_BYTES, internal_error, with_memory};
+use crate::{LIST_BYTES, with_memory};
 
 /// Page size of the query for expired pins.
 const PAGE_PINS: usize = 100;
@@ -68,14 +68,14 @@ impl PinReader {
     /// Waits until this peer's pinset has every acknowledged write. In Raft mode this fails without
     /// a quorum.
     pub(crate) async fn read_barrier(&self) -> Result<()> {
-        self.consensus.read_barrier().await.map_err(internal_error)
+        self.consensus.read_barrier().await.map_err(Error::internal)
     }
 
     /// Reads a pin after waiting for all acknowledged writes. Code that writes must use this
     /// method, or it could act on an outdated pinset.
     pub(crate) async fn get_current(&self, cid: &Cid) -> Result<Option<Stored>> {
         self.read_barrier().await?;
-        self.consensus.pinset().stored(cid).map_err(internal_error)
+        self.consensus.pinset().stored(cid).map_err(Error::internal)
     }
 
     /// Reads a pin like [`Self::get_current`], after also committing a write of the CID that waits
@@ -84,7 +84,7 @@ impl PinReader {
         self.consensus
             .refresh_pin(cid)
             .await
-            .map_err(internal_error)?;
+            .map_err(Error::internal)?;
         self.get_local(cid)
     }
 
@@ -108,7 +108,7 @@ impl PinReader {
             .consensus
             .pinset()
             .pages_of(query)
-            .map_err(internal_error);
+            .map_err(Error::internal);
         pages
             .map_ok(|pins| stream::iter(pins.into_iter().map(Ok)))
             .try_flatten()
@@ -126,21 +126,21 @@ impl PinReader {
 
     /// Reads a pin from this peer's copy of the pinset, which may be outdated.
     pub(crate) fn get_local(&self, cid: &Cid) -> Result<Option<Pin>> {
-        self.consensus.pinset().get(cid).map_err(internal_error)
+        self.consensus.pinset().get(cid).map_err(Error::internal)
     }
 
     /// Streams the pins of the given types. Waits first until the memory budget for list responses
     /// allows another one.
     pub(crate) fn allocations(&self, types: PinTypes) -> Items<Pin> {
         let pins = self.consensus.pinset().of_types(types);
-        self.within_budget(pins.map_err(internal_error).boxed())
+        self.within_budget(pins.map_err(Error::internal).boxed())
     }
 
     /// Like [`Self::allocations`], for the pins after a cursor that may have a metadata key.
     pub(crate) fn with_key(&self, key: String, after: Option<state::Cursor>) -> Items<Pin> {
         let pages = self.consensus.pinset().pages_with_key(key, after);
         let pins = pages
-            .map_err(internal_error)
+            .map_err(Error::internal)
             .map_ok(|pins| stream::iter(pins).map(Ok));
         self.within_budget(pins.try_flatten().boxed())
     }
@@ -181,10 +181,10 @@ impl PinReader {
         let pinset = self.consensus.pinset();
         let mut pages = pinset.pages();
         let mut shortlist = Shortlist::new(&query.pins).map_err(Error::bad_request)?;
-        while let Some(mut pins) = pages.try_next().await.map_err(internal_error)? {
+        while let Some(mut pins) = pages.try_next().await.map_err(Error::internal)? {
             pinset
                 .retain_matching(&query, &mut pins)
-                .map_err(internal_error)?;
+                .map_err(Error::internal)?;
             for pin in pins {
                 shortlist.push_matching(pin);
             }
@@ -205,7 +205,7 @@ impl PinReader {
             .map_err(|cause| Error::internal(cause.to_string()))?
             .map_err(|cause| match cause {
                 state::Error::Query(cause) => Error::bad_request(cause),
-                cause => internal_error(cause),
+                cause => Error::internal(cause),
             })
     }
 

@@ -24,7 +24,6 @@ use tokio::time::{sleep, timeout};
 use tracker::Tracker;
 
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::ipfs::daemons::Daemons;
 
 /// Maximum number of index nodes that are read concurrently.
@@ -96,12 +95,12 @@ impl ShardedPins {
     /// Recovers every part of a sharded pin, and returns the status of the meta pin.
     pub(crate) async fn recover_meta(&self, meta: &Pin) -> Result<PinInfo> {
         for cid in self.parts_of(meta).await? {
-            self.tracker.recover(&cid).await.map_err(internal_error)?;
+            self.tracker.recover(&cid).await.map_err(Error::internal)?;
         }
         self.tracker
             .recover(&meta.cid)
             .await
-            .map_err(internal_error)
+            .map_err(Error::internal)
     }
 
     /// Returns the [parts](Layout::parts) of a sharded pin.
@@ -199,17 +198,17 @@ impl ShardedPins {
             .map_ok(|shard| (shard.cid, shard.reference))
             .try_collect()
             .await
-            .map_err(internal_error)?;
+            .map_err(Error::internal)?;
 
         base::task::spawn_blocking(move || chain::find(&previous, index, n_leaves))
             .await
-            .map_err(internal_error)
+            .map_err(Error::internal)
     }
 
     /// Gives the local daemon all nodes of a cluster DAG.
     pub(crate) async fn store_nodes(&self, layout: &Layout) -> Result<()> {
         let (_, nodes) = index_nodes(&layout.shards);
-        self.ipfs.put_blocks(nodes).await.map_err(internal_error)
+        self.ipfs.put_blocks(nodes).await.map_err(Error::internal)
     }
 
     /// Returns whether a shard of a sharded pin lists its root block. Go peers do not check that
@@ -231,7 +230,7 @@ impl ShardedPins {
             }
             Ok(())
         })
-        .map_err(internal_error)?;
+        .map_err(Error::internal)?;
 
         for top in tops {
             if !self.contain(meta, top).await? {
@@ -295,7 +294,7 @@ impl ShardedPins {
         self.consensus
             .pinset()
             .of_types(types)
-            .map_err(internal_error)
+            .map_err(Error::internal)
             .boxed()
     }
 
@@ -306,7 +305,7 @@ impl ShardedPins {
             .consensus
             .pinset()
             .of_types(PinTypes(PinType::Meta.bit()))
-            .map_err(internal_error);
+            .map_err(Error::internal);
         let others = roots
             .try_filter(|root| future::ready(Some(root.cid) != except && root.reference.is_some()));
 
@@ -325,7 +324,7 @@ impl ShardedPins {
 
     async fn links(&self, node: Cid) -> Result<Vec<Cid>> {
         shard_links(&self.read_node(node).await?)
-            .map_err(|cause| internal_error(format!("error parsing clusterDAG block: {cause}")))
+            .map_err(|cause| Error::internal(format!("error parsing clusterDAG block: {cause}")))
     }
 
     /// Reads an index node through the local daemon, or else from another member's.
@@ -334,7 +333,7 @@ impl ShardedPins {
             let read = timeout(READ_TIMEOUT, self.read_from_any(node)).await;
             read.unwrap_or_else(|_| Err(format!("no online daemon has {node}")))
                 .map_err(|cause| {
-                    internal_error(format!("error reading clusterDAG block from ipfs: {cause}"))
+                    Error::internal(format!("error reading clusterDAG block from ipfs: {cause}"))
                 })
         }
         .boxed()
@@ -394,7 +393,7 @@ impl ShardedPins {
 }
 
 pub(super) fn unknown_shards(root: &Pin, cause: &Error) -> Error {
-    internal_error(format!(
+    Error::internal(format!(
         "the shards of {} are unknown: {}",
         root.cid, cause.message
     ))

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::{Result};
+use cluster_api::Result;
 use cluster_types::{Cid, Claim, ClaimSize, Excess, Party, PeerId, Pin, PinType};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, future};

@@ -16,6 +16,7 @@ mod garbage;
 mod measurer;
 mod reservation;
 mod schedule;
+pub(crate) mod trash;
 mod walk;
 
 use std::collections::HashMap;
@@ -43,7 +44,6 @@ pub(crate) use self::measurer::Measurer;
 pub(crate) use self::reservation::{Hold, Reservation};
 use self::schedule::Schedule;
 pub(crate) use self::walk::{DagWalk, Reading};
-use crate::internal_error;
 use crate::tokens::Tokens;
 
 /// What this peer knows about one guest.
@@ -188,7 +188,7 @@ impl Quotas {
         };
         let own = self.pinset.pages_with_key(key, None);
         let mut pages = own.chain(self.pinset.pages_of(replaced));
-        while let Some(page) = pages.try_next().await.map_err(internal_error)? {
+        while let Some(page) = pages.try_next().await.map_err(Error::internal)? {
             for pin in page.iter().filter(|pin| pin.options.has_marks()) {
                 self.recount(guest, &pin.cid)?;
             }
@@ -208,7 +208,7 @@ impl Quotas {
 
     /// Returns the claims on a CID that are not given up.
     fn claims_on(&self, cid: &Cid) -> Result<Vec<Claim>> {
-        let pin = self.pinset.get(cid).map_err(internal_error)?;
+        let pin = self.pinset.get(cid).map_err(Error::internal)?;
         let marked = pin.filter(|pin| pin.options.has_marks());
         let mut claims = marked.as_ref().map(Pin::claims).unwrap_or_default();
         claims.retain(|claim| !claim.is_given_up());

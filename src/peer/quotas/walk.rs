@@ -11,7 +11,6 @@ use futures::{FutureExt as _, StreamExt as _};
 use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use tokio::time::timeout;
 
-use crate::internal_error;
 use crate::ipfs::daemons::Daemons;
 
 /// Maximum number of blocks that are read at a time.
@@ -69,7 +68,7 @@ impl DagWalk {
     /// blocks are asked for ahead.
     pub(super) async fn next_size(&mut self, n_in_flight: usize) -> Result<Option<u64>> {
         while self.running.len() < n_in_flight.clamp(1, MAX_IN_FLIGHT)
-            && let Some((link, ())) = self.todo.pop().map_err(internal_error)?
+            && let Some((link, ())) = self.todo.pop().map_err(Error::internal)?
         {
             // Beyond the limit of the table, a block that is shared counts again.
             let is_new = self.seen.insert(Fingerprint::of(&link.cid), ());
@@ -85,7 +84,7 @@ impl DagWalk {
         };
 
         let (n_bytes, links) = visit?;
-        self.todo.push_reversed(links).map_err(internal_error)?;
+        self.todo.push_reversed(links).map_err(Error::internal)?;
         Ok(Some(n_bytes))
     }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Items, Result};
+use cluster_api::{Error, Items, Result};
 use cluster_types::api::phrases::UNSUPPORTED_BY_GO_PEER;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -22,7 +22,6 @@ use wire::msgpack::Writer;
 use wire::why::Known;
 
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::membership::PING;
 use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use crate::pins::allocate::PinAllocator;
@@ -310,7 +309,7 @@ impl Diagnostics {
         Ok(Summary {
             consensus: self.consensus.kind().to_owned(),
             members: self.members.roster().await?.present.len() as u64,
-            pins: self.consensus.pinset().len().map_err(internal_error)?,
+            pins: self.consensus.pinset().len().map_err(Error::internal)?,
             queued: counts.queued,
             pinning: counts.pinning,
             errors: counts.errors,

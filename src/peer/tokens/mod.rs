@@ -8,11 +8,12 @@
 //! - A peer accepts records only from the peers whose writes to the pinset it accepts.
 //! - A change is durable on this peer before it is acknowledged.
 
-mod shares;
 mod quotas;
 mod registry;
 mod revocations;
 mod set;
+pub mod share;
+mod shares;
 mod sign_in;
 mod sync;
 
@@ -36,11 +37,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::info;
 use wire::tokens::Record;
 
-pub(crate) use self::shares::NewShare;
 use self::registry::Registry;
 use self::revocations::Revocations;
 pub(crate) use self::set::{MAX_SHARE_BYTES, is_own_only, publishable_names};
 use self::set::{MAX_TOKENS, TokenSet};
+pub(crate) use self::shares::NewShare;
 use self::sync::Syncer;
 
 /// How long a command waits for the other peers to store its change. Replication continues after

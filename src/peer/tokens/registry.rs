@@ -13,7 +13,7 @@ use wire::tokens::{Quota, Record};
 
 use super::revocations::Revocations;
 use super::set::TokenSet;
-use crate::shares::Share;
+use crate::tokens::share::Share;
 
 /// An immutable version of the token set, with its digest.
 pub(super) struct Snapshot {

@@ -6,40 +6,39 @@ use cluster_types::go::time::Time;
 use cluster_types::{
     Cid, Claim, ContentPath, Party, Pin, PublishedName, Token, parse_cid, parse_content_path,
 };
-use wire::tokens::{ShareEnding, ShareSource, ShareState, NameMark, Record};
+use wire::tokens::{NameMark, Record, ShareEnding, ShareSource, ShareState};
 
-use super::holds::Hold;
 use crate::tokens::MAX_SHARE_BYTES;
 
 /// A link.
 #[derive(Debug, Clone)]
-pub(crate) struct Share {
-    pub(crate) token: Token,
+pub struct Share {
+    pub token: Token,
     /// `None` if an earlier release has stored the link.
-    pub(crate) state: Option<ShareState>,
-    pub(super) root: Root,
+    pub state: Option<ShareState>,
+    pub root: Root,
     /// The names that lead from the root to what is shared.
-    pub(super) segments: Vec<Vec<u8>>,
+    pub segments: Vec<Vec<u8>>,
 }
 
 /// Where the path of a link starts.
 #[derive(Debug, Clone)]
-pub(super) enum Root {
+pub enum Root {
     Cid(Cid),
     /// The current version of a published name.
     Name(String),
 }
 
 /// What the visitor of a link may read.
-pub(crate) struct OpenShare {
-    pub(super) path: ContentPath,
+pub struct OpenShare {
+    pub path: ContentPath,
     /// The CID at `path`, if the link keeps it by a claim.
-    pub(super) content: Option<Cid>,
+    pub content: Option<Cid>,
 }
 
 impl OpenShare {
     /// Returns where to find a path below the shared one, if the pin of its root is gone.
-    pub(crate) fn stored_path(&self, path: &ContentPath) -> ContentPath {
+    pub fn stored_path(&self, path: &ContentPath) -> ContentPath {
         let below = path.segments.strip_prefix(&self.path.segments[..]);
         match self.content.zip(below) {
             Some((root, below)) => ContentPath {
@@ -53,7 +52,7 @@ impl OpenShare {
 
 impl Share {
     /// Returns `None` if the record is not that of a link.
-    pub(crate) fn of(record: &Record) -> Option<Self> {
+    pub fn of(record: &Record) -> Option<Self> {
         let share = record.share.as_str();
         let (first, below) = share.split_once('/').unwrap_or((share, ""));
         let root = match parse_cid(first) {
@@ -72,7 +71,7 @@ impl Share {
     }
 
     /// Returns what the link was shared from. Until a peer has derived more, that is its pin.
-    pub(super) fn source(&self) -> ShareSource {
+    pub fn source(&self) -> ShareSource {
         match (&self.state, &self.root) {
             (Some(state), _) => state.source.clone(),
             (None, Root::Name(name)) => ShareSource::Latest {
@@ -85,12 +84,12 @@ impl Share {
         }
     }
 
-    pub(crate) fn ending(&self) -> Option<&ShareEnding> {
+    pub fn ending(&self) -> Option<&ShareEnding> {
         self.state.as_ref()?.ending.as_ref()
     }
 
     /// Returns the published name with which the link ends.
-    pub(super) fn name(&self) -> Option<String> {
+    pub fn name(&self) -> Option<String> {
         match self.source() {
             ShareSource::Pin { .. } => None,
             ShareSource::Version { name, .. } | ShareSource::Latest { name, .. } => Some(name),
@@ -99,8 +98,9 @@ impl Share {
 
     /// Returns whether a name is the one that the link was made for. A name that was removed and used
     /// again has only later versions, which are numbered from 1.
-    pub(super) fn belongs_to(&self, name: &PublishedName) -> bool {
-        let (ShareSource::Version { since, .. } | ShareSource::Latest { since, .. }) = self.source()
+    pub fn belongs_to(&self, name: &PublishedName) -> bool {
+        let (ShareSource::Version { since, .. } | ShareSource::Latest { since, .. }) =
+            self.source()
         else {
             return false;
         };
@@ -112,24 +112,15 @@ impl Share {
     }
 
     /// Returns the CID that the link keeps by a claim of its own.
-    pub(super) fn content(&self) -> Option<Cid> {
+    pub fn content(&self) -> Option<Cid> {
         match &self.state.as_ref()?.source {
             ShareSource::Version { content, .. } => parse_cid(content).ok(),
             _ => None,
         }
     }
 
-    /// Returns the claim that the link needs while it works.
-    pub(super) fn hold(&self) -> Option<Hold> {
-        Some(Hold {
-            cid: self.content()?,
-            name: self.name()?,
-            token_id: self.token.id.clone(),
-        })
-    }
-
     /// Returns the CID of the pin that must keep the link's content.
-    pub(crate) fn anchor(&self) -> Option<Cid> {
+    pub fn anchor(&self) -> Option<Cid> {
         match &self.root {
             Root::Cid(root) => self.content().or(Some(*root)),
             Root::Name(_) => None,
@@ -137,7 +128,7 @@ impl Share {
     }
 
     /// Returns the link's path in a version, or in its pin.
-    pub(super) fn path_in(&self, root: Cid) -> ContentPath {
+    pub fn path_in(&self, root: Cid) -> ContentPath {
         ContentPath {
             root,
             segments: self.segments.clone(),
@@ -145,7 +136,7 @@ impl Share {
     }
 
     /// Returns the claims on the pin of the link's anchor that keep the link alive.
-    pub(super) fn claims_on(&self, pin: &Pin) -> Vec<Claim> {
+    pub fn claims_on(&self, pin: &Pin) -> Vec<Claim> {
         let mut claims = pin.claims();
         match self.state.as_ref().map(|state| &state.source) {
             Some(ShareSource::Pin { owner }) => claims.retain(|claim| is_owner(claim, owner)),
@@ -159,12 +150,12 @@ impl Share {
         claims
     }
 
-    pub(crate) fn is_kept_by(&self, pin: &Pin) -> bool {
+    pub fn is_kept_by(&self, pin: &Pin) -> bool {
         !self.claims_on(pin).is_empty()
     }
 
     /// Returns the link with the state that follows its present one.
-    pub(crate) fn with_ending(self, ending: Option<ShareEnding>) -> (Self, ShareState) {
+    pub fn with_ending(self, ending: Option<ShareEnding>) -> (Self, ShareState) {
         let revision = self.state.as_ref().map_or(0, |state| state.revision);
         let state = ShareState {
             // The creator's own state, which may still arrive, has the revision 1.
@@ -176,7 +167,7 @@ impl Share {
     }
 }
 
-pub(super) fn mark_of(name: Option<&PublishedName>) -> NameMark {
+pub fn mark_of(name: Option<&PublishedName>) -> NameMark {
     let versions = name.iter().flat_map(|name| &name.versions);
     let claims = versions.flat_map(|version| &version.claims);
     let newest = claims.max_by_key(|claim| claim.id);
@@ -191,7 +182,7 @@ fn is_owner(claim: &Claim, owner: &Party) -> bool {
 }
 
 /// Returns when the expiry of `pin` ends a link, if it does.
-pub(super) fn expiry_of(source: &ShareSource, pin: &Pin) -> Option<Time> {
+pub fn expiry_of(source: &ShareSource, pin: &Pin) -> Option<Time> {
     let ShareSource::Pin { owner } = source else {
         return None;
     };
@@ -205,7 +196,7 @@ pub(super) fn expiry_of(source: &ShareSource, pin: &Pin) -> Option<Time> {
 }
 
 /// Returns the text by which a record says what its link shares.
-pub(super) fn share_text(source: &ShareSource, path: &ContentPath) -> Result<String> {
+pub fn share_text(source: &ShareSource, path: &ContentPath) -> Result<String> {
     let root = match source {
         ShareSource::Latest { name, .. } => name.clone(),
         _ => path.root.to_string(),

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, CreatedToken, Pin, Token, TokenRequest};
+use cluster_types::{Cid, CreatedToken, Token, TokenRequest};
 use tokio::sync::watch;
 use tracing::info;
-use wire::tokens::{ShareEnding, ShareState, Record};
+use wire::tokens::{Record, ShareState};
 
 use super::registry::Snapshot;
 use super::set::{self, MAX_SHARE_BYTES, MAX_TOKENS, TokenSet};
 use super::{Tokens, issue, unauthorized};
-use crate::shares::Share;
+use crate::tokens::share::Share;
 
 /// The most that the state of a link adds to its record.
 const MAX_STATE_BYTES: usize = 350;
@@ -123,28 +123,6 @@ impl Tokens {
             Ok(records)
         });
         changed.await.map(drop)
-    }
-
-    /// Ends the links that a change of a pin has left without their content.
-    pub(crate) async fn end_shares_of_pin(&self, before: &Pin, after: Option<&Pin>) -> Result<()> {
-        let mut changes = Vec::new();
-        for link in self.active_shares() {
-            let is_lost = link.anchor() == Some(before.cid)
-                && link.is_kept_by(before)
-                && !after.is_some_and(|after| link.is_kept_by(after));
-            if !is_lost {
-                continue;
-            }
-
-            // Only the latest removal of a pin can be undone.
-            let ending = match link.ending() {
-                None => ShareEnding::Pin,
-                Some(ShareEnding::Pin) => ShareEnding::Final,
-                Some(_) => continue,
-            };
-            changes.push(link.with_ending(Some(ending)));
-        }
-        self.set_share_states(changes).await
     }
 }
 

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use base::task::Tasks;
 use cluster_api::acknowledgement::Notice;
-use cluster_api::{Existing, self as api, Items, LocalBlocks, Upload};
+use cluster_api::{self as api, Existing, Items, LocalBlocks, Upload};
 use cluster_types::{
     AddParams, Cid, ClaimSize, FileInfo, Format, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party,
     PeerId, Pin, PinOptions, PinType,
@@ -41,12 +41,11 @@ use super::ingest::Ingest;
 use super::running::RunningUploads;
 use super::warning;
 use crate::acknowledgement::{Brought, Content, Write};
-use crate::files::Records;
+use crate::file_info::Records;
 use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;
 use crate::membership::members::MemberClient;
 use crate::memory::Memory;
-use crate::names::draft::Draft;
 use crate::pins::allocate::{PinAllocator, SentBytes};
 use crate::pins::parts;
 use crate::quotas::{Hold as QuotaHold, Quotas};
@@ -143,7 +142,7 @@ impl Uploads {
             guards: Arc::default(),
             holders: Arc::default(),
             receivers: Holders::default(),
-            notice: Notice::current(),
+            notice: client.notice.clone(),
             parts: Mutex::default(),
             files: Mutex::default(),
             restored: None,
@@ -163,7 +162,7 @@ impl Uploads {
         mut upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
         // A guest's word must not decide about the operator's trash.
-        if !host.client.is_own_only && !options.only_hash {
+        if !host.client.is_guest && !options.only_hash {
             upload = self.announced.track(upload);
         }
 
@@ -171,7 +170,7 @@ impl Uploads {
         let quotas = Arc::clone(&self.quotas);
         let events = async move {
             let party = &host.client.party;
-            if host.client.is_own_only {
+            if host.client.is_guest {
                 let reservation = Box::pin(quotas.open(party, &params.options)).await?;
                 host.quota = reservation.map(UploadQuota::new);
             }
@@ -229,12 +228,19 @@ pub(crate) struct Client {
     /// The name of the client's token. Empty if there is none.
     pub(crate) author: String,
     /// Whether the client has a token with the scope `own`.
-    pub(crate) is_own_only: bool,
+    pub(crate) is_guest: bool,
     pub(crate) options: Existing,
     /// The role of the local daemon.
     pub(crate) local: LocalBlocks,
     /// The version that claims the root in place of the party, if the upload is published.
-    pub(crate) draft: Option<Arc<Draft>>,
+    pub(crate) draft: Option<Arc<dyn Claimant>>,
+    pub(crate) notice: Notice,
+}
+
+/// Something that claims the root of an upload in place of its client.
+pub trait Claimant: Send + Sync {
+    /// Applies the client's request as a claim of its own.
+    fn write(&self, request: Request) -> BoxFuture<'_, Result<Pin, Error>>;
 }
 
 /// The guards of the roots that the local daemon has and that are not pinned in the cluster yet.
@@ -451,7 +457,7 @@ impl UploadHost {
         Request {
             source: Source::Upload,
             author,
-            may_remove: self.client.is_own_only,
+            may_remove: self.client.is_guest,
             has_all_content: self.has_all_content,
             protection,
             ..Request::new(cid, self.client.party.clone(), change)
@@ -485,7 +491,7 @@ impl UploadHost {
             ..self.request(cid, change)
         };
         Ok(match &self.client.draft {
-            Some(draft) => Box::pin(draft.write(request)).await?,
+            Some(draft) => draft.write(request).await?,
             None => self.uploads.writer.apply(request).await?,
         })
     }
@@ -813,9 +819,9 @@ impl Host for UploadHost {
         let mut facts = ClaimFacts::default();
         if let Some(file) = &mut file
             && self.client.draft.is_none()
-            && (self.client.is_own_only || party.is_restricted() && is_shared)
+            && (self.client.is_guest || party.is_restricted() && is_shared)
         {
-            if self.client.is_own_only {
+            if self.client.is_guest {
                 facts.file_names.extend(file.names().map(str::to_owned));
             }
 
@@ -826,7 +832,7 @@ impl Host for UploadHost {
             }
         }
 
-        if !self.client.is_own_only {
+        if !self.client.is_guest {
             let names = file.iter().flat_map(FileInfo::names);
             facts.file_names.extend(names.map(str::to_owned));
             if existing.is_some() || self.uploads.writer.is_pending(&cid) {

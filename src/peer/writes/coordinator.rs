@@ -29,7 +29,6 @@ use wire::edit::{EditRequest, PinVersion, UpperRequest};
 use super::request::{Change, Request};
 use crate::acknowledgement::Acknowledger;
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::membership::members::{MemberClient, REQUEST_TIMEOUT};
 
 /// How long a peer waits to receive a version of a pin that another peer already has.
@@ -125,7 +124,7 @@ impl Coordinators {
                 Err(rpc::Error::Method(cause)) if cause == PIN_NOT_FOUND => {
                     return Err(Error::not_found());
                 }
-                Err(rpc::Error::Method(cause)) => return Err(internal_error(cause)),
+                Err(rpc::Error::Method(cause)) => return Err(Error::internal(cause)),
                 // These requests are idempotent, so it does not matter whether the failed peer has
                 // applied it.
                 Err(cause) => {
@@ -140,7 +139,7 @@ impl Coordinators {
     }
 
     pub(super) fn version_of(&self, cid: &Cid) -> Result<PinVersion> {
-        self.consensus.pin_version(cid).map_err(internal_error)
+        self.consensus.pin_version(cid).map_err(Error::internal)
     }
 
     /// Waits for the version of the pin that the sender of a request has. Returns whether this peer

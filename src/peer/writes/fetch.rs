@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_api::rpc::lines::documents;
-use cluster_api::{Existing, Error, FetchLimits, FetchProgress, Items, Result};
+use cluster_api::{Error, Existing, FetchLimits, FetchProgress, Items, Result};
 use cluster_types::{Cid, PeerId, Pin, TrackerStatus};
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
@@ -29,7 +29,6 @@ use super::protection::Protection;
 use super::{PinWriter, Request, Source};
 use crate::acknowledgement::Brought;
 use crate::handles::Handles;
-use crate::internal_error;
 use crate::ipfs::daemons::{Daemons, daemon_error, peer_error};
 use crate::membership::members::MemberClient;
 use crate::transfers::{Transfer, Transfers};
@@ -335,7 +334,7 @@ impl PinFetcher {
         );
 
         while let Some(reply) = replies.try_next().await.map_err(peer_error)? {
-            let report = wire::daemon::decode_progress(&reply).map_err(internal_error)?;
+            let report = wire::daemon::decode_progress(&reply).map_err(Error::internal)?;
             let _ = progress.try_send(report);
         }
 

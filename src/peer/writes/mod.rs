@@ -28,7 +28,5 @@ mod slow_clock;
 mod writer;
 
 pub(super) use self::decide::{UPLOAD_LIFETIME, covers};
-pub(super) use self::request::{
-    Change, Guests, Request, Source, check_round_trip, check_size,
-};
+pub(super) use self::request::{Change, Guests, Request, Source, check_round_trip, check_size};
 pub(super) use self::writer::PinWriter;

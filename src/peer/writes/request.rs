@@ -1,6 +1,6 @@
 //! The one type of request that changes a pin, and its authorisation.
 
-use cluster_api::{Existing, Error, Result};
+use cluster_api::{Error, Existing, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
     CLAIM_PREFIX, Cid, ClaimSize, Party, Pin, PinEdit, REVIEW_KEY, is_mark, is_reserved,

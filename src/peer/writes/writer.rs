@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use cluster_api::{Existing, Error, Result};
+use cluster_api::{Error, Existing, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -27,6 +27,7 @@ use super::request::{Change, Guests, Request, Source};
 use super::slow_clock::ClockCheck;
 use crate::acknowledgement::Acknowledger;
 use crate::handles::Handles;
+use crate::hooks::WeakHooks;
 use crate::membership::members::MemberClient;
 use crate::pins::allocate::PinAllocator;
 use crate::pins::claim_placement::Wish;
@@ -35,8 +36,8 @@ use crate::pins::reader::PinReader;
 use crate::pins::replicas::ReplicaCounter;
 use crate::pins::sharded::ShardedPins;
 use crate::quotas::Quotas;
+use crate::refuse_follower;
 use crate::tokens::Tokens;
-use crate::{internal_error, refuse_follower};
 
 /// Maximum number of attempts of a request that keeps losing to concurrent writes of the same pin.
 const MAX_ATTEMPTS: usize = 64;
@@ -55,6 +56,7 @@ pub(crate) struct PinWriter {
     tokens: Arc<OnceLock<Tokens>>,
     rate_limit: RateLimit,
     quotas: Arc<Quotas>,
+    hooks: WeakHooks,
     pub(crate) reader: Arc<PinReader>,
     pub(crate) shards: Arc<ShardedPins>,
     pub(crate) replicas: Arc<ReplicaCounter>,
@@ -84,6 +86,7 @@ impl PinWriter {
             tokens: Arc::clone(&handles.tokens),
             rate_limit: RateLimit::default(),
             quotas: Arc::clone(&handles.quotas),
+            hooks: handles.hooks.clone(),
             reader: Arc::clone(reader),
             shards: Arc::clone(shards),
             replicas: ReplicaCounter::new(&handles.placement, reader, shards),
@@ -163,9 +166,10 @@ impl PinWriter {
             self.consensus
                 .refresh_pin(&cid)
                 .await
-                .map_err(internal_error)?;
+                .map_err(Error::internal)?;
         }
         let _lock = self.protector.locks.lock(cid).await;
+        let hooks = self.hooks.get()?;
 
         for _ in 0..MAX_ATTEMPTS {
             let (read, mut pin, action) = self.plan(request).await?;
@@ -200,21 +204,14 @@ impl PinWriter {
                 Box::pin(parts::prepare(self, root, &pin, request)).await?;
             }
 
-            let removed = match request.change {
-                Change::Remove(_) | Change::RemoveClaim(_) | Change::RemoveName(_) => {
-                    existing.cloned()
-                }
-                _ => None,
-            };
-            let tokens = self.tokens.get().filter(|tokens| tokens.has_shares_to(&cid));
-            let linked = tokens.and_then(|tokens| Some((tokens, existing?.clone())));
+            let before = existing.cloned();
             if !self.commit(request, read, &pin, action).await? {
                 continue;
             }
             self.quotas.on_change(&cid);
-            if let Some((tokens, before)) = linked {
+            if let Some(before) = &before {
                 let after = (!is_removal).then_some(&pin);
-                Box::pin(tokens.end_shares_of_pin(&before, after)).await?;
+                hooks.on_rewritten(before, after).await?;
             }
 
             // A guest's claim is marked as given up first, and ends in the next round.
@@ -235,7 +232,12 @@ impl PinWriter {
             {
                 Box::pin(parts::complete_restored(self, &pin)).await?;
             }
-            return Ok(removed.unwrap_or(pin));
+            return Ok(match request.change {
+                Change::Remove(_) | Change::RemoveClaim(_) | Change::RemoveName(_) => {
+                    before.unwrap_or(pin)
+                }
+                _ => pin,
+            });
         }
 
         Err(Error::internal(format!(
@@ -301,7 +303,7 @@ impl PinWriter {
     async fn plan(&self, request: &Request) -> Result<(Option<Stored>, Pin, Action)> {
         let cid = &request.cid;
         let pinset = self.consensus.pinset();
-        let mut read = pinset.stored(cid).map_err(internal_error)?;
+        let mut read = pinset.stored(cid).map_err(Error::internal)?;
 
         // The users' new pin does not depend on what it replaces, so it need not wait for a quorum
         // or a batch. But an upload must not weaken a pin that is still in a batch.
@@ -312,9 +314,9 @@ impl PinWriter {
             self.consensus
                 .refresh_pin(cid)
                 .await
-                .map_err(internal_error)?;
-            self.consensus.settle(cid).await.map_err(internal_error)?;
-            read = pinset.stored(cid).map_err(internal_error)?;
+                .map_err(Error::internal)?;
+            self.consensus.settle(cid).await.map_err(Error::internal)?;
+            read = pinset.stored(cid).map_err(Error::internal)?;
         }
 
         let from: Option<Cid> = match &request.change {
@@ -607,7 +609,7 @@ impl PinWriter {
             self.pending.remove(&cid);
         }
 
-        let is_written = written.map_err(internal_error)?;
+        let is_written = written.map_err(Error::internal)?;
         if is_written && is_claim && action == Action::Renew {
             // The daemon may have just received the content, although the pin is as before.
             Box::pin(self.tracker.resync(cid)).await;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_api::{Existing, ClusterApi as _, Error, Items, Requester, Result};
+use cluster_api::{ClusterApi as _, Error, Existing, Items, Requester, Result};
 use cluster_types::{
     AuditPeer, Cid, ClaimSize, GlobalPinInfo, Pin, PinInfoShort, PinSort, Replica, ReplicaCount,
     ReplicaReport, TrackerStatus,
@@ -14,16 +14,16 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use state::removed::Log;
 use tracing::debug;
 
-use super::OwnView;
-use crate::writes::{Request};
+use super::Guest;
+use peer::writes::Request;
 
 /// Maximum number of refused pins in a list. The most recent ones are chosen.
 const MAX_LISTED_REFUSALS: usize = 1000;
 
-impl OwnView {
+impl Guest {
     /// Pins a CID. Under a quota, the claim is pending until its DAG has been measured.
     pub(super) async fn pin_within_quota(&self, pin: Pin) -> Result<Pin> {
-        let opened = self.0.inner.quotas.open(&self.0.party, &pin.options);
+        let opened = self.0.peer.quotas.open(&self.0.caller.party, &pin.options);
         let Some(reservation) = opened.await? else {
             return self.0.pin(pin).await;
         };
@@ -34,20 +34,20 @@ impl OwnView {
     }
 
     async fn write_claim(&self, pin: Pin, size: ClaimSize) -> Result<Pin> {
-        let request = Request::claim(self.0.party.clone(), pin, Existing::Replace);
+        let request = Request::claim(self.0.caller.party.clone(), pin, Existing::Replace);
         self.0.write(Request { size, ..request }).await
     }
 
     /// Takes a refused pin off the guest's list. Returns false if the CID is no such pin.
     pub(super) async fn dismiss_refusal(&self, cid: Cid) -> Result<bool> {
-        let undo = &self.0.inner.undo;
-        if undo.refused_pin(&self.0.party, &cid)?.is_none() {
+        let undo = &self.0.layer.undo;
+        if undo.refused_pin(&self.0.caller.party, &cid)?.is_none() {
             return Ok(false);
         }
-        undo.forget_refusal(&self.0.party, cid).await?;
+        undo.forget_refusal(&self.0.caller.party, cid).await?;
 
         // The other peers forget a refusal when they see a new claim.
-        let pending = ClaimSize::Pending(self.0.peer());
+        let pending = ClaimSize::Pending(self.0.peer.id);
         match self.write_claim(Pin::new(cid), pending).await {
             Ok(_) => self.0.release_pin(cid, Requester::User).await?,
             Err(cause) => debug!(target: "cluster", "others may still list {cid}: {cause}"),
@@ -57,8 +57,8 @@ impl OwnView {
 
     /// Merges the guest's refused pins into a stream in the order of the pinset.
     pub(super) fn with_refused(&self, pins: Items<Pin>) -> Items<Pin> {
-        let log = Log::Refused(self.0.party.clone());
-        let records = self.0.inner.undo.list(log, None).take(MAX_LISTED_REFUSALS);
+        let log = Log::Refused(self.0.caller.party.clone());
+        let records = self.0.layer.undo.list(log, None).take(MAX_LISTED_REFUSALS);
         let placed = records.map_ok(|record| (PinSort::Cid.place(&record.pin), record.pin));
 
         let merged = async move {
@@ -119,8 +119,8 @@ impl OwnView {
     }
 
     fn row_of_this_peer(&self, status: TrackerStatus, error: String) -> AuditPeer {
-        let mut row = ReplicaReport::new(self.0.peer(), Replica::Pending, status, error).peer;
-        row.peername.clone_from(&self.0.inner.config.peername);
+        let mut row = ReplicaReport::new(self.0.peer.id, Replica::Pending, status, error).peer;
+        row.peername.clone_from(&self.0.peer.config.peername);
         row
     }
 
@@ -131,7 +131,7 @@ impl OwnView {
     fn refusal_of(&self, whole: &Pin) -> Option<Error> {
         match self.claim_on(whole)?.size {
             ClaimSize::Refused(excess) => {
-                Some(Error::over_quota(excess.describe(self.0.party.id())))
+                Some(Error::over_quota(excess.describe(self.0.caller.party.id())))
             }
             _ => None,
         }

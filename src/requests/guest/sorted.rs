@@ -3,13 +3,12 @@
 
 use base::task::spawn_blocking;
 use cluster_api::listing::in_batches;
-use cluster_api::{ClusterApi as _, Error, FileInfoApi as _, Items, Result};
+use cluster_api::{ClusterApi as _, Error, Files as _, Items, Result};
 use cluster_types::sort::{Sorted, Sorter};
 use cluster_types::{Cid, FilePin, FileQuery, MAX_COUNTED_PINS, MAX_PAGE_EXCESS_BYTES, Pin};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::OwnView;
-use crate::internal_error;
+use super::Guest;
 
 /// Bytes of sort keys that are sorted in memory.
 const RUN_BYTES: usize = 2 << 20;
@@ -21,7 +20,7 @@ struct Row {
     value: Vec<u8>,
 }
 
-impl OwnView {
+impl Guest {
     pub(super) fn sorted_pages(&self, query: FileQuery) -> Items<Vec<FilePin>> {
         let this = self.clone();
         let pages = async move {
@@ -37,7 +36,7 @@ impl OwnView {
         let position = query.pins.position().map_err(Error::bad_request)?;
         let start = position.map(|place| directed(place, query));
 
-        let mut sorter = Sorter::with_runs(&self.0.inner.scratch, RUN_BYTES);
+        let mut sorter = Sorter::with_runs(&self.0.peer.scratch, RUN_BYTES);
         let mut batches = in_batches(self.allocations(query.pins.types));
         while let Some(pins) = batches.try_next().await? {
             let rows = pins.iter().filter_map(|pin| Row::of(pin, query));
@@ -46,7 +45,7 @@ impl OwnView {
             sorter = blocking(move || push_all(sorter, &rows)).await?;
         }
 
-        blocking(move || sorter.finish().map_err(internal_error)).await
+        blocking(move || sorter.finish().map_err(Error::internal)).await
     }
 
     async fn next_page(
@@ -90,7 +89,7 @@ fn directed(mut place: Vec<u8>, query: &FileQuery) -> Vec<u8> {
 /// Performs blocking I/O.
 fn push_all(mut sorter: Sorter, rows: &[Row]) -> Result<Sorter> {
     for row in rows {
-        sorter.push(&row.key, &row.value).map_err(internal_error)?;
+        sorter.push(&row.key, &row.value).map_err(Error::internal)?;
     }
     Ok(sorter)
 }
@@ -101,9 +100,9 @@ fn next_cids(sorted: &mut Sorted) -> Result<Vec<Cid>> {
     let mut n_excess_bytes = 0;
     while cids.len() < MAX_COUNTED_PINS
         && n_excess_bytes < MAX_PAGE_EXCESS_BYTES as u64
-        && let Some((_, value)) = sorted.next().map_err(internal_error)?
+        && let Some((_, value)) = sorted.next().map_err(Error::internal)?
     {
-        let damaged = || internal_error("the temporary file of a list is damaged");
+        let damaged = || Error::internal("the temporary file of a list is damaged");
         let (excess, cid) = value.split_first_chunk().ok_or_else(damaged)?;
         n_excess_bytes += u64::from_be_bytes(*excess);
         cids.push(Cid::try_from(cid).map_err(|_| damaged())?);
@@ -114,5 +113,5 @@ fn next_cids(sorted: &mut Sorted) -> Result<Vec<Cid>> {
 async fn blocking<R: Send + 'static>(
     job: impl FnOnce() -> Result<R> + Send + 'static,
 ) -> Result<R> {
-    spawn_blocking(job).await.map_err(internal_error)?
+    spawn_blocking(job).await.map_err(Error::internal)?
 }

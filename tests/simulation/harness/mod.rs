@@ -21,11 +21,13 @@ use base::task::wake_order::{Ordered, SeededWakeOrder, set_machine};
 use cluster_compat::config::{self, Config};
 use cluster_compat::types::{Multiaddr, PeerId, Pin};
 use futures::FutureExt as _;
-use peer::Cluster;
+use requests::Cluster;
 use tokio::time::{Instant, sleep};
 
 use self::consensus::Roster;
-pub(crate) use self::daemon::{Blocks, Content, DiskFault, Ipfs, ConnectionFault, NO_SPACE, Repo, Shape};
+pub(crate) use self::daemon::{
+    Blocks, ConnectionFault, Content, DiskFault, Ipfs, NO_SPACE, Repo, Shape,
+};
 pub(crate) use self::disk::Disk;
 pub(crate) use self::log::has_warned;
 use self::machine::{Machine, Process};

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryStreamExt as _};
 use kubo::InProcessDaemon;
 use parking_lot::Mutex;
-use peer::Cluster;
+use requests::Cluster;
 use serde_json::json;
 
 use super::daemon::{Response, body, error};

@@ -8,7 +8,9 @@ use cluster_compat::types::HealthState;
 use tokio::time::sleep;
 
 use super::daemon_links::{alarms, assert_no_alarm};
-use crate::harness::{Blocks, Content, ConnectionFault, Shape, Sim, mins, on, replicas, secs, simulate};
+use crate::harness::{
+    Blocks, ConnectionFault, Content, Shape, Sim, mins, on, replicas, secs, simulate,
+};
 
 /// The time in which a deaf connection is renewed, and a small download ends.
 const CURE_TIME: Duration = secs(12);

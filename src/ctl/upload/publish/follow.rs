@@ -4,8 +4,8 @@ use cluster_types::go::time::Time;
 use cluster_types::values::format_duration;
 use cluster_types::{FollowStatus, PublishedName};
 
-use crate::output::Output;
 use crate::escape::quote;
+use crate::output::Output;
 
 /// Returns the line that follows a name in a list.
 pub(super) fn line(status: &FollowStatus, now: Time) -> String {

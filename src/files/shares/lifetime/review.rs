@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::Result;
-use cluster_types::{Cid, ShareRequest, PeerId};
+use cluster_types::{Cid, PeerId, ShareRequest};
 use members::{PinsetSync, PinsetUse};
 use placement::{Placement, n_closer};
 use tokio::time::sleep;
@@ -16,11 +16,11 @@ use tracing::{debug, info};
 use wire::tokens::{ShareEnding, ShareSource, ShareState};
 
 use super::super::holds::Hold;
-use super::super::link::{Share, Root, mark_of};
 use super::{Shares, has_lost_name};
-use crate::handles::Handles;
 use crate::names::publisher::now_micros;
-use crate::tokens::Tokens;
+use peer::Peer;
+use peer::tokens::Tokens;
+use peer::tokens::share::{Root, Share, mark_of};
 
 /// Changes within this time are reviewed together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
@@ -42,11 +42,11 @@ pub(super) struct Review {
 }
 
 impl Review {
-    pub(super) fn new(handles: &Handles, links: &Arc<Shares>) -> Self {
+    pub(super) fn new(peer: &Peer, links: &Arc<Shares>) -> Self {
         Self {
-            peer: handles.peer,
-            placement: handles.placement.clone(),
-            sync: Arc::clone(&handles.sync),
+            peer: peer.id,
+            placement: peer.placement.clone(),
+            sync: Arc::clone(&peer.sync),
             links: Arc::clone(links),
             overdue: HashSet::new(),
             left: HashSet::new(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cluster_types::PeerId;
 
-use crate::health::diagnosis::{Diagnosis, ConnectionFailure};
+use crate::health::diagnosis::{ConnectionFailure, Diagnosis};
 use crate::health::facts::Member;
 use crate::health::problem::Problem;
 

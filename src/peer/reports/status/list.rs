@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Items, Result, listing};
+use cluster_api::{Error, Items, Result, listing};
 use cluster_types::api::phrases::is_unreachable;
 use cluster_types::{GlobalPinInfo, PeerId, PinInfo, PinInfoShort, TrackerStatus};
 use futures::stream::BoxStream;
@@ -23,7 +23,6 @@ use wire::status_page::{MAX_PAGE_PINS, Range};
 use super::merge::{Merge, Source};
 use super::pages::Walk;
 use super::{RowError, Rows, StatusQueries, log_broadcast_error, spool};
-use crate::internal_error;
 
 /// A pinset up to this size is streamed, which takes one request to each member and daemon.
 const MAX_STREAMED_PINS: u64 = MAX_PAGE_PINS as u64;
@@ -89,7 +88,7 @@ impl StatusQueries {
         // One member's rows need no order, and few of them cannot keep its daemon waiting.
         if local && !self.has_many_pins() {
             let rows = self.own_rows(subject).map_ok(PinInfo::into_global);
-            return rows.map_err(internal_error).boxed();
+            return rows.map_err(Error::internal).boxed();
         }
 
         let begun = Box::pin(Listing::begin(Arc::clone(self), subject, local));

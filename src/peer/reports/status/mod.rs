@@ -30,11 +30,11 @@ use tracker::Tracker;
 use wire::msgpack::Writer;
 
 use self::batch::{Breakers, Prefetched};
+use crate::DaemonSeen;
 use crate::handles::Handles;
 use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use crate::pins::reader::PinReader;
 use crate::pins::sharded::ShardedPins;
-use crate::{DaemonSeen, internal_error};
 
 /// Timeout for asking a member whether it still keeps a replica of a pin that is allocated to other
 /// peers.
@@ -405,7 +405,7 @@ impl StatusQueries {
         if pin.pin_type == PinType::Meta {
             return self.shards.recover_meta(&pin).await;
         }
-        self.tracker.recover(cid).await.map_err(internal_error)
+        self.tracker.recover(cid).await.map_err(Error::internal)
     }
 
     /// Lists the pins whose status differs between this peer and `other`, with the rows of both. If
@@ -456,7 +456,7 @@ impl StatusQueries {
         let mut cids: BTreeSet<Cid> = differing.into_iter().collect();
         let mut own = self.tracker.status_all(PENDING_OR_FAILED);
         while let Some(info) = own.next().await {
-            cids.insert(info.map_err(internal_error)?.cid);
+            cids.insert(info.map_err(Error::internal)?.cid);
         }
 
         let mut theirs = self.request_rows(

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base::task::spawn_blocking;
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::sort::{Sorted, Sorter};
 use cluster_types::{PeerId, PinInfo};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
@@ -17,7 +17,6 @@ use wire::status_page::Identity;
 
 use super::merge::Pages;
 use super::{RowError, Rows};
-use crate::internal_error;
 
 /// Bytes of rows that are sorted in memory.
 const RUN_BYTES: usize = 4 << 20;
@@ -83,7 +82,7 @@ pub(super) async fn sort(lists: Vec<List>, scratch: &Path) -> Result<Spooled> {
     }
 
     let sorted =
-        blocking(move || push_all(sorter, &step)?.finish().map_err(internal_error)).await?;
+        blocking(move || push_all(sorter, &step)?.finish().map_err(Error::internal)).await?;
     let pages = stream::try_unfold((sorted, senders), |(mut sorted, senders)| {
         blocking(move || {
             let rows = read_step(&mut sorted, &senders)?;
@@ -136,7 +135,7 @@ fn push_all(mut sorter: Sorter, entries: &[Entry]) -> Result<Sorter> {
     for entry in entries {
         sorter
             .push(&entry.key, &entry.value)
-            .map_err(internal_error)?;
+            .map_err(Error::internal)?;
     }
     Ok(sorter)
 }
@@ -145,14 +144,14 @@ fn read_step(sorted: &mut Sorted, senders: &Senders) -> Result<Vec<PinInfo>> {
     let mut rows = Vec::new();
     let mut n_bytes = 0;
     while n_bytes < STEP_BYTES
-        && let Some((key, value)) = sorted.next().map_err(internal_error)?
+        && let Some((key, value)) = sorted.next().map_err(Error::internal)?
     {
         let index = key.last_chunk().map(|index| u32::from_be_bytes(*index));
         let Some((peer, Some(identity))) = index.and_then(|at| senders.get(at as usize)) else {
-            return Err(internal_error("the temporary file of a list is damaged"));
+            return Err(Error::internal("the temporary file of a list is damaged"));
         };
 
-        let mut row = wire::status::decode(value, *peer).map_err(internal_error)?;
+        let mut row = wire::status::decode(value, *peer).map_err(Error::internal)?;
         identity.restore(&mut row.short);
         n_bytes += value.len() + identity.n_bytes();
         rows.push(row);
@@ -163,5 +162,5 @@ fn read_step(sorted: &mut Sorted, senders: &Senders) -> Result<Vec<PinInfo>> {
 async fn blocking<R: Send + 'static>(
     job: impl FnOnce() -> Result<R> + Send + 'static,
 ) -> Result<R> {
-    spawn_blocking(job).await.map_err(internal_error)?
+    spawn_blocking(job).await.map_err(Error::internal)?
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Existing, Error, FolderUpload, LocalBlocks, Result};
+use cluster_api::{Error, Existing, FolderUpload, LocalBlocks, Result};
 use cluster_types::{Block, Cid, Party, PeerId, PinOptions};
 use futures::{TryStreamExt as _, future};
 use ipld::adder::{Guard, Host as _};

@@ -1,7 +1,7 @@
 //! Decides what a claim does to a pin, in three steps: the options of the claim, the shape of the
 //! pin, and its allocation. Go: `cluster.go`, `pin`.
 
-use cluster_api::{Existing, Error, Result};
+use cluster_api::{Error, Existing, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
     Claim, ClaimSize, MAX_FILE_NAMES, Party, PartyKind, Pin, PinMode, PinOptions, PinType,

@@ -10,7 +10,7 @@ use cluster_types::{Cid, larger_factors, later_expiry};
 
 use cluster_types::PinEdit;
 
-use super::super::request::{Guests};
+use super::super::request::Guests;
 use super::removal::add_successor;
 use super::*;
 

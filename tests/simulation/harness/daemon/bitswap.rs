@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use super::{Blocks, Ipfs, ConnectionFault, Response, World, body, error};
+use super::{Blocks, ConnectionFault, Ipfs, Response, World, body, error};
 use crate::harness::Content;
 
 /// How many bytes pass between two looks at a connection that carries blocks, and at an idle one.
@@ -31,7 +31,10 @@ impl World {
     pub(super) fn withheld(&self, at: usize, dag: &str) -> Blocks {
         let is_silent = |other: &usize| {
             let fault = self.connection_fault(at, *other);
-            matches!(fault, Some(ConnectionFault::Deaf | ConnectionFault::NoBlocks))
+            matches!(
+                fault,
+                Some(ConnectionFault::Deaf | ConnectionFault::NoBlocks)
+            )
         };
         let others = (0..self.daemons.len()).filter(is_silent);
         Blocks::union(others.map(|other| self.daemons[other].repo.stored(dag)))

@@ -89,9 +89,10 @@ impl World {
         let mut peers = Vec::new();
         for (other, daemon) in self.daemons.iter().enumerate() {
             let addr = match self.connection_fault(at, other) {
-                None | Some(ConnectionFault::Stalled | ConnectionFault::Deaf | ConnectionFault::NoBlocks) => {
-                    "/ip4/192.0.2.1/tcp/4001"
-                }
+                None
+                | Some(
+                    ConnectionFault::Stalled | ConnectionFault::Deaf | ConnectionFault::NoBlocks,
+                ) => "/ip4/192.0.2.1/tcp/4001",
                 Some(ConnectionFault::Relayed) => "/ip4/192.0.2.1/tcp/4001/p2p-circuit",
                 Some(_) => continue,
             };
@@ -103,7 +104,9 @@ impl World {
     pub(super) fn connect(&self, at: usize, target: &str) -> BoxFuture<'static, Response> {
         match self.fault_towards(at, target) {
             Some(ConnectionFault::Rejects) => future::ready(error("connection refused")).boxed(),
-            Some(ConnectionFault::Drops) => sleep(DIAL_TIMEOUT).map(|()| error("i/o timeout")).boxed(),
+            Some(ConnectionFault::Drops) => {
+                sleep(DIAL_TIMEOUT).map(|()| error("i/o timeout")).boxed()
+            }
             _ => future::ready(body(200, "{}".into())).boxed(),
         }
     }
@@ -122,7 +125,8 @@ impl World {
 
     pub(super) fn ping(&self, at: usize, target: &str) -> Response {
         match self.fault_towards(at, target) {
-            None | Some(ConnectionFault::Relayed | ConnectionFault::Deaf | ConnectionFault::NoBlocks) => {
+            None
+            | Some(ConnectionFault::Relayed | ConnectionFault::Deaf | ConnectionFault::NoBlocks) => {
                 body(200, r#"{"Success":true,"Time":1}"#.into())
             }
             Some(ConnectionFault::Rejects | ConnectionFault::Closes) => body(

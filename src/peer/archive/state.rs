@@ -1,37 +1,26 @@
-//! Implements `ArchiveApi` for [`Cluster`].
+//! What `archive create` and `archive restore` ask of a peer.
 
-use async_trait::async_trait;
-use cluster_api::{ArchiveApi, Result};
+use cluster_api::Result;
+use cluster_types::ArchiveState;
 use cluster_types::go::time::Time;
-use cluster_types::{ArchiveState, Scope};
-use macros::outline_futures;
 use tracing::warn;
 
+use super::Archives;
 use super::record::Record;
-use crate::Cluster;
+use crate::Peer;
 use crate::tokens::Tokens;
 
-#[async_trait]
-#[outline_futures]
-impl ArchiveApi for Cluster {
-    async fn state(&self) -> Result<ArchiveState> {
-        let archives = &self.inner.archives;
+impl Peer {
+    /// Asks the members, and returns the cluster's state. Only an administrator may get the names of
+    /// users and tokens.
+    pub async fn archive_state(&self, is_admin: bool) -> Result<ArchiveState> {
+        let archives = &self.archives;
         let mut state = ArchiveState::default();
         let settings = &mut state.settings;
 
-        // The names of users and tokens are for administrators only.
-        let is_admin = self
-            .caller
-            .as_ref()
-            .is_none_or(|token| token.scope == Scope::Admin);
         let oldest_other = if is_admin {
             *settings = archives.own_settings().await;
-            let tokens = self
-                .inner
-                .tokens
-                .get()
-                .map(Tokens::list)
-                .unwrap_or_default();
+            let tokens = self.tokens.get().map(Tokens::list).unwrap_or_default();
             settings.tokens = tokens
                 .into_iter()
                 .filter(|token| token.details.is_active(Time::now()))
@@ -54,24 +43,26 @@ impl ArchiveApi for Cluster {
 
         let members = archives.placement.membership().listed();
         state.members = members.iter().map(ToString::to_string).collect();
-        state.never_stored = self.inner.health.never_stored().await?;
+        state.never_stored = self.health.never_stored().await?;
         Ok(state)
     }
+}
 
-    async fn record_run(&self, id: &str, is_good: bool) -> Result<()> {
+impl Archives {
+    /// Records a run, and tells the members. `is_good` says that it has left nothing out.
+    pub async fn record_run(&self, id: &str, is_good: bool) -> Result<()> {
         let archived_at = is_good.then(|| Time::now().truncate_to_secs());
-        self.inner
-            .archives
-            .merge(Record {
-                runs: [id.to_owned()].into(),
-                archived_at,
-            })
-            .await?;
-        self.inner.archives.exchange(None).await.map(drop)
+        self.merge(Record {
+            runs: [id.to_owned()].into(),
+            archived_at,
+        })
+        .await?;
+        self.exchange(None).await.map(drop)
     }
 
-    async fn archived_at(&self) -> Option<Time> {
-        let record = self.inner.archives.recent().await;
+    /// Returns when the last good run was saved.
+    pub async fn archived_at(&self) -> Option<Time> {
+        let record = self.recent().await;
         record
             .inspect_err(|cause| warn!(target: "cluster", "reading the archive runs: {cause}"))
             .ok()?
