@@ -136,8 +136,8 @@ impl Acknowledger {
     }
 
     /// Waits until a second machine has the record of a pin or of its removal.
-    pub(crate) async fn wait_for_record(&self, cid: Cid) -> Result<()> {
-        self.wait(Write::of_record(cid), &Notice::current()).await
+    pub(crate) async fn wait_for_record(&self, cid: Cid, notice: &Notice) -> Result<()> {
+        self.wait(Write::of_record(cid), notice).await
     }
 
     /// Waits until two machines have a pin and its content. `is_here` says whether this peer's daemon
@@ -147,13 +147,14 @@ impl Acknowledger {
         pin: &Pin,
         is_here: bool,
         brought: Brought,
+        notice: &Notice,
     ) -> Result<()> {
         let holders = Vec::from_iter(is_here.then_some(self.peer));
         let write = Write {
             content: Some(Content::new(pin, holders, brought)),
             ..Write::of_record(pin.cid)
         };
-        self.wait(write, &Notice::current()).await
+        self.wait(write, notice).await
     }
 
     /// Waits until a second machine has a write. Sets `notice` if none confirms it, and fails if the
@@ -181,10 +182,10 @@ impl Acknowledger {
         !self.has_other_member().await || self.is_confirmed(write).await
     }
 
-    /// Reports a write of the current request that this peer cannot have confirmed.
-    pub(crate) fn report_unconfirmed(&self) {
+    /// Reports a write that this peer cannot have confirmed.
+    pub(crate) fn report_unconfirmed(&self, notice: &Notice) {
         if self.requires_second_machine() {
-            Notice::current().set();
+            notice.set();
         }
     }
 

@@ -115,7 +115,7 @@ impl Content {
 
     /// Returns the CID at a path, or `None` if there is no such path. Denylists do not apply.
     pub(crate) async fn find(&self, path: &ContentPath) -> Result<Option<Cid>> {
-        let mut reader = self.reader(Caller::default(), path, false)?;
+        let mut reader = self.reader(&Caller::users(), path, false)?;
         reader.filter = None;
         reader.find().await
     }
@@ -148,7 +148,10 @@ impl Content {
 
         // Denied content stays pinned, so the operators must be able to archive it. An archive
         // names no paths.
-        let is_admin = caller.token.is_none_or(|token| token.scope == Scope::Admin);
+        let is_admin = caller
+            .token
+            .as_ref()
+            .is_none_or(|token| token.scope == Scope::Admin);
         let is_archive_format = matches!(
             format,
             ContentFormat::Car | ContentFormat::Blocks(_) | ContentFormat::Raw
@@ -202,8 +205,8 @@ impl Content {
 
     /// `names_blocks` says that the client names blocks, which need not belong to the pin.
     fn reader(&self, caller: &Caller, path: &ContentPath, names_blocks: bool) -> Result<Reader> {
-        let shared_as = caller.share.map(|_| path.clone());
-        let path = match caller.share {
+        let shared_as = caller.share.as_ref().map(|_| path.clone());
+        let path = match &caller.share {
             Some(link) if self.pins.get_local(&path.root)?.is_none() => link.stored_path(path),
             _ => path.clone(),
         };

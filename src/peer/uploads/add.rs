@@ -18,6 +18,7 @@ use cluster_types::{
     PeerId, Pin, PinOptions, PinType,
 };
 use custody::Intent;
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::adder;
 use ipld::adder::{Batch, Error, Host, MemoryUse, import};
@@ -123,7 +124,7 @@ impl Uploads {
         let mut host = self.host(client);
         // A CAR file may link to blocks that it lacks.
         host.has_all_content = params.format != Format::Car;
-        let notice = host.notice.clone();
+        let notice = host.client.notice.clone();
 
         let events = self.import(params, options, host, upload);
         if self.writer.acknowledger.requires_second_machine() {
@@ -142,7 +143,6 @@ impl Uploads {
             guards: Arc::default(),
             holders: Arc::default(),
             receivers: Holders::default(),
-            notice: client.notice.clone(),
             parts: Mutex::default(),
             files: Mutex::default(),
             restored: None,
@@ -240,7 +240,7 @@ pub(crate) struct Client {
 /// Something that claims the root of an upload in place of its client.
 pub trait Claimant: Send + Sync {
     /// Applies the client's request as a claim of its own.
-    fn write(&self, request: Request) -> BoxFuture<'_, Result<Pin, Error>>;
+    fn write(&self, request: Request) -> BoxFuture<'_, api::Result<Pin>>;
 }
 
 /// The guards of the roots that the local daemon has and that are not pinned in the cluster yet.
@@ -421,8 +421,6 @@ struct UploadHost {
     holders: Arc<Holders>,
     /// The peers that have stored all those blocks, whether or not they protect them.
     receivers: Holders,
-    /// The notice of the request, whose task the importer does not run in.
-    notice: Notice,
     /// The parts that have such a claim. The lock is never held across an await.
     parts: Mutex<HashSet<Cid>>,
     /// The descriptions of the roots that are not pinned yet. The lock is never held across an
@@ -598,7 +596,7 @@ impl UploadHost {
                 ..Content::new(pin, holders, Brought::AnyBlock)
             }),
         };
-        Ok(acknowledger.wait(write, &self.notice).await?)
+        Ok(acknowledger.wait(write, &self.client.notice).await?)
     }
 
     /// Writes a meta pin. Then ends the claims of this upload on its parts.

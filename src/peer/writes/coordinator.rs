@@ -114,7 +114,7 @@ impl Coordinators {
                         height => own >= height,
                     };
                     if !self.catch_up(&cid, &new, Some(*peer), is_reached).await {
-                        self.acknowledger.report_unconfirmed();
+                        self.acknowledger.report_unconfirmed(&request.notice);
                     }
                     return Ok(Some(pin));
                 }

@@ -27,6 +27,7 @@ use wire::daemon::FetchRequest;
 
 use super::protection::Protection;
 use super::{PinWriter, Request, Source};
+use crate::Caller;
 use crate::acknowledgement::Brought;
 use crate::handles::Handles;
 use crate::ipfs::daemons::{Daemons, daemon_error, peer_error};
@@ -55,8 +56,8 @@ pub(crate) struct PinFetcher {
 
 /// Who has asked for a pin.
 pub(crate) enum Origin {
-    /// A client of this peer, with the name of its token if it has one.
-    Client(String),
+    /// A client of this peer.
+    Client(Caller),
     /// Another peer, whose own daemon could not fetch the content.
     Peer,
 }
@@ -117,8 +118,8 @@ impl PinFetcher {
         let started_at = Instant::now();
         let mut write = Request::claim(request.party.clone(), pin.clone(), Existing::Merge);
         let may_forward = matches!(origin, Origin::Client(_));
-        if let Origin::Client(author) = origin {
-            write.author = author;
+        if let Origin::Client(caller) = origin {
+            write = caller.sign(write);
         }
 
         // Refuse what the cluster would refuse before a download of any size is started.
@@ -152,15 +153,16 @@ impl PinFetcher {
 
         write.protection = Some(guard);
         let has_fetched = write.source == Source::LocalDag;
+        let notice = write.notice.clone();
         let written = self.write_in_task(write).await?;
 
         let acknowledger = &self.writer.acknowledger;
         if request.party.upper_peer().is_some() {
             // An upper peer would take the wait for a second copy for a stalled download.
-            acknowledger.wait_for_record(written.cid).await
+            acknowledger.wait_for_record(written.cid, &notice).await
         } else {
             acknowledger
-                .wait_for_content(&written, has_fetched, Brought::AnyBlock)
+                .wait_for_content(&written, has_fetched, Brought::AnyBlock, &notice)
                 .await
         }
     }

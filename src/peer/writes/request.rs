@@ -1,5 +1,6 @@
 //! The one type of request that changes a pin, and its authorisation.
 
+use cluster_api::acknowledgement::Notice;
 use cluster_api::{Error, Existing, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -20,6 +21,8 @@ pub(crate) struct Request {
     pub(crate) is_forwarded: bool,
     /// Whether the party is a guest, which may end or weaken its own claim.
     pub(crate) may_remove: bool,
+    /// Learns if the write may be on one machine only.
+    pub(crate) notice: Notice,
     /// Whether the client has sent every block of the content itself.
     pub(crate) has_all_content: bool,
     /// Whether a restore moves the existing pin to the peers that have received its content.
@@ -126,6 +129,7 @@ impl Request {
             author: String::new(),
             is_forwarded: false,
             may_remove: false,
+            notice: Notice::default(),
             has_all_content: false,
             needs_new_peers: false,
             file_names: Vec::new(),

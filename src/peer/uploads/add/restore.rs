@@ -37,7 +37,10 @@ impl Uploads {
                 pin.allocations = Some(self.allocator.allocate_blocks(&options, &[]).await?);
             }
             let written = host.write_pin(pin, super::ClaimFacts::default()).await?;
-            self.writer.acknowledger.wait_for_record(cid).await?;
+            let acknowledger = &self.writer.acknowledger;
+            acknowledger
+                .wait_for_record(cid, &host.client.notice)
+                .await?;
             return Ok(written);
         };
 

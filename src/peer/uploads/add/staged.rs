@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{Client, Uploads};
+use crate::Caller;
 use crate::uploads::holders::Holders;
 
 /// Number of blocks that are sent together.
@@ -96,14 +97,7 @@ impl Uploads {
         }
 
         self.placement.check_upload().await?;
-        let host = self.host(Client {
-            party: Party::users(),
-            author: String::new(),
-            is_own_only: false,
-            options: Existing::Replace,
-            local: LocalBlocks::IfAllocated,
-            draft: None,
-        });
+        let host = self.host(Caller::users().client(Existing::Replace, LocalBlocks::IfAllocated));
         let hold = host.hold(destinations);
 
         let function = |block: &Block| (block.cid.hash().code(), block.cid.hash().size());
