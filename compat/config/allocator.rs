@@ -1,7 +1,8 @@
 //! The `allocator.balanced` section.
 
+use super::Error;
 use super::declare::{NonEmpty, section};
-use super::section::{Component, require};
+use super::section::{Component, require_valid};
 
 section! {
     /// Configuration of the allocator, which chooses the peers that a pin is allocated to.
@@ -27,10 +28,7 @@ impl Component for Balanced {
         "balanced"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
-            !self.allocate_by.is_empty(),
-            "metricalloc.allocate_by is invalid",
-        )
+    fn validate(&self) -> Result<(), Error> {
+        require_valid(!self.allocate_by.is_empty(), "metricalloc.allocate_by")
     }
 }

@@ -16,7 +16,8 @@ use super::declare::TableMapping;
 use super::hosts::check_allowed_hosts;
 use super::identity::{decode_base64, decode_key};
 use super::section::{
-    self, Component, Env, addr_texts, default_addr, parse_addrs, require, set_duration, table,
+    self, Component, Env, addr_texts, default_addr, parse_addrs, require, require_valid,
+    set_duration, table,
 };
 use super::value::{DefaultTrue, Map, StringOrList};
 use crate::pem;
@@ -132,7 +133,7 @@ impl HttpApi {
     /// Applies the environment variables in `env` and validates the result. `config_dir` is the
     /// configuration directory.
     pub fn with_env(mut self, env: &Env, config_dir: &Path) -> Result<Self, Error> {
-        section::apply_env(&mut self, env, config_dir).map_err(Error::Value)?;
+        section::apply_env(&mut self, env, config_dir)?;
         Ok(self)
     }
 
@@ -147,7 +148,7 @@ impl HttpApi {
         tls_paths(config_dir, &self.ssl_cert_file, &self.ssl_key_file)
     }
 
-    fn check_libp2p(&self) -> Result<(), String> {
+    fn check_libp2p(&self) -> Result<(), Error> {
         let has_addrs = !self.libp2p_listen_multiaddress.is_empty();
         let is_configured = self.id.is_some() || self.private_key.is_some() || has_addrs;
         if !is_configured {
@@ -155,19 +156,19 @@ impl HttpApi {
         }
 
         let (Some(id), Some(key), true) = (&self.id, &self.private_key, has_addrs) else {
-            return Err(
-                "all ID, private_key and libp2p_listen_multiaddress should be set".to_owned(),
-            );
+            return Err(Error::IncompleteLibp2p);
         };
 
+        let name = format!("{}.ID", self.key);
         require(
             key.public().to_peer_id() == *id,
-            &format!("{}.ID does not match private_key", self.key),
+            &name,
+            "does not match private_key",
         )
     }
 
     /// Applies the timeouts and `cors_max_age` from `table`.
-    fn apply_durations(&mut self, table: &HttpApiTable) -> Result<(), String> {
+    fn apply_durations(&mut self, table: &HttpApiTable) -> Result<(), Error> {
         let key = self.key;
         let set = |name: &str, text: &str, slot: &mut Duration| {
             set_duration(&format_args!("{key}.{name}"), text, slot)
@@ -195,7 +196,7 @@ impl HttpApi {
     }
 
     /// Applies the addresses and the identity of the API's own libp2p host from `table`.
-    fn apply_libp2p(&mut self, table: &HttpApiTable) -> Result<(), String> {
+    fn apply_libp2p(&mut self, table: &HttpApiTable) -> Result<(), Error> {
         let key = self.key;
         if !table.libp2p_listen_multiaddress.0.is_empty() {
             let context = format!("error parsing {key}.libp2p_listen_multiaddress");
@@ -204,16 +205,18 @@ impl HttpApi {
         }
 
         if !table.private_key.is_empty() {
-            let bytes = decode_base64(&table.private_key)
-                .map_err(|reason| format!("error decoding {key}.private_key: {reason}"))?;
-            let pair = decode_key(&bytes)
-                .map_err(|reason| format!("error parsing {key}.private_key ID: {reason}"))?;
+            let bytes = decode_base64(&table.private_key).map_err(|reason| {
+                Error::within(&format!("error decoding {key}.private_key"), reason)
+            })?;
+            let pair = decode_key(&bytes).map_err(|reason| {
+                Error::within(&format!("error parsing {key}.private_key ID"), reason)
+            })?;
             self.private_key = Some(pair);
         }
 
         if !table.id.is_empty() {
             let id = parse_peer_id(&table.id)
-                .map_err(|reason| format!("error parsing {key}.ID: {reason}"))?;
+                .map_err(|reason| Error::within(&format!("error parsing {key}.ID"), reason))?;
             self.id = Some(id);
         }
         Ok(())
@@ -243,11 +246,23 @@ fn join(config_dir: &Path, name: &str) -> PathBuf {
 }
 
 /// Checks that a certificate and its private key can be loaded.
-fn check_keys(certificate: &Path, key: &Path) -> Result<(), String> {
-    let pair = read_file(certificate)
-        .and_then(|certificate| pem::key_pair(&certificate, &read_file(key)?));
-    pair.map(|_| ())
-        .map_err(|reason| format!("{}: {reason}", pem::LOAD_ERROR))
+fn check_keys(certificate: &Path, key: &Path) -> Result<(), Error> {
+    let read = |path| read_file(path).map_err(|cause| Error::within(pem::LOAD_ERROR, cause));
+    pem::key_pair(&read(certificate)?, &read(key)?)
+        .map_err(|cause| Error::within(pem::LOAD_ERROR, cause))?;
+    Ok(())
+}
+
+/// Fails if `section` names only one of a certificate and its private key.
+pub(super) fn check_tls_pair(
+    section: &'static str,
+    certificate: &str,
+    key: &str,
+) -> Result<(), Error> {
+    if certificate.is_empty() != key.is_empty() {
+        return Err(Error::IncompleteTls(section));
+    }
+    Ok(())
 }
 
 table! {
@@ -316,7 +331,7 @@ impl TableMapping for HttpApi {
         }
     }
 
-    fn apply(&mut self, table: HttpApiTable, _path: &str, config_dir: &Path) -> Result<(), String> {
+    fn apply(&mut self, table: HttpApiTable, _path: &str, config_dir: &Path) -> Result<(), Error> {
         let key = self.key;
         if !table.http_listen_multiaddress.0.is_empty() {
             let context = format!("error parsing {key}.http_listen_multiaddress");
@@ -359,37 +374,35 @@ impl Component for HttpApi {
         self.key
     }
 
-    fn validate(&self) -> Result<(), String> {
-        for (name, span) in [
-            ("read_timeout is invalid", self.read_timeout),
-            ("read_header_timeout is invalid", self.read_header_timeout),
-            ("write_timeout is invalid", self.write_timeout),
-            ("idle_timeout invalid", self.idle_timeout),
+    fn validate(&self) -> Result<(), Error> {
+        let key = |name: &str| format!("{}.{name}", self.key);
+        for (name, span, rule) in [
+            ("read_timeout", self.read_timeout, "is invalid"),
+            (
+                "read_header_timeout",
+                self.read_header_timeout,
+                "is invalid",
+            ),
+            ("write_timeout", self.write_timeout, "is invalid"),
+            ("idle_timeout", self.idle_timeout, "invalid"),
         ] {
-            require(span >= Duration::ZERO, &format!("{}.{name}", self.key))?;
+            require(span >= Duration::ZERO, &key(name), rule)?;
         }
 
-        let key = self.key;
-        let enough = self.max_header_bytes >= MIN_MAX_HEADER_BYTES;
+        let is_enough = self.max_header_bytes >= MIN_MAX_HEADER_BYTES;
+        let rule = format!("must be not less then {MIN_MAX_HEADER_BYTES}");
+        require(is_enough, &key("max_header_bytes"), &rule)?;
+
+        let users = self.basic_auth_credentials.as_ref();
+        let rule = "should be null or have at least one entry";
         require(
-            enough,
-            &format!("{key}.max_header_bytes must be not less then {MIN_MAX_HEADER_BYTES}"),
+            !users.is_some_and(BTreeMap::is_empty),
+            &key("basic_auth_creds"),
+            rule,
         )?;
 
-        let no_users = self
-            .basic_auth_credentials
-            .as_ref()
-            .is_some_and(BTreeMap::is_empty);
-        require(
-            !no_users,
-            &format!("{key}.basic_auth_creds should be null or have at least one entry"),
-        )?;
-
-        require(
-            self.cors_max_age >= Duration::ZERO,
-            &format!("{key}.cors_max_age is invalid"),
-        )?;
-        check_allowed_hosts(key, &self.allowed_hosts)?;
+        require_valid(self.cors_max_age >= Duration::ZERO, &key("cors_max_age"))?;
+        check_allowed_hosts(self.key, &self.allowed_hosts)?;
         self.check_libp2p()
     }
 }

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::ApiAuth;
-use super::json::{self, Json, Kind, Writer};
+use super::json::{Json, Kind, Writer};
 use super::section::{Env, Key};
-use super::value::{Value, mismatch};
+use super::value::{Value, mismatch, read_env_json};
+use super::{ApiAuth, Error};
 
 /// Named secrets for the IPFS proxy, each with the path prefixes it may access. `Debug` output
 /// hides the secrets.
@@ -38,11 +38,11 @@ impl Authorizations {
     }
 
     /// Rejects entries that Kubo would silently ignore, or that could never match a request.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<(), Error> {
         let mut names_by_header = BTreeMap::new();
         for (name, entry) in &self.0 {
-            let invalid =
-                |reason: String| Err(format!("ipfsproxy.authorizations.{name}: {reason}"));
+            let key = format!("ipfsproxy.authorizations.{name}");
+            let invalid = |reason: Error| Err(Error::within(&key, reason));
 
             let header = entry.secret.header().unwrap_or_default();
             let is_supported = match header.split_once(' ') {
@@ -50,15 +50,15 @@ impl Authorizations {
                 _ => false,
             };
             if !is_supported {
-                return invalid(
-                    "AuthSecret must be bearer:TOKEN, basic:USER:PASSWORD or a token without a \
-                    colon"
-                        .into(),
-                );
+                let rule = "must be bearer:TOKEN, basic:USER:PASSWORD or a token without a colon";
+                return invalid(Error::invalid("AuthSecret", rule));
             }
 
             if let Some(other) = names_by_header.insert(header, name) {
-                return invalid(format!("it has the same AuthSecret as {other}"));
+                return Err(Error::within(
+                    &key,
+                    format!("it has the same AuthSecret as {other}"),
+                ));
             }
 
             if let Some(path) = entry
@@ -66,9 +66,8 @@ impl Authorizations {
                 .iter()
                 .find(|path| !path.starts_with('/'))
             {
-                return invalid(format!(
-                    "the path {path:?} must begin with a slash, as in /api/v0/add"
-                ));
+                let rule = "must begin with a slash, as in /api/v0/add";
+                return invalid(Error::InvalidValue("the path", format!("{path:?}"), rule));
             }
         }
         Ok(())
@@ -76,7 +75,7 @@ impl Authorizations {
 }
 
 impl Value for Authorizations {
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         self.0.clear();
         let entries = match &json.kind {
             Kind::Object(entries) => entries,
@@ -97,8 +96,11 @@ impl Value for Authorizations {
                     "authsecret" => &mut entry.secret.0,
                     "allowedpaths" => &mut entry.allowed_paths,
                     _ => {
-                        return Err(format!(
-                            "{path}: unknown key {key:?}; there are AuthSecret and AllowedPaths"
+                        return Err(Error::UnknownKey(
+                            path,
+                            key.clone(),
+                            "AuthSecret",
+                            "AllowedPaths",
                         ));
                     }
                 };
@@ -109,15 +111,8 @@ impl Value for Authorizations {
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
-        let Some(text) = env.get(name) else {
-            return Ok(());
-        };
-
-        let text = if text.trim().is_empty() { "null" } else { text };
-        let json =
-            json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;
-        self.read(&json, "", name)
+    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), Error> {
+        read_env_json(self, name, env)
     }
 
     fn write(&mut self, out: &mut Writer, display: bool) {
@@ -143,7 +138,7 @@ impl Value for Authorizations {
 mod tests {
     use super::*;
 
-    fn parse(text: &str) -> Result<Authorizations, String> {
+    fn parse(text: &str) -> Result<Authorizations, Error> {
         let env: Env = [("A".to_owned(), text.to_owned())].into_iter().collect();
         let mut parsed = Authorizations::default();
         parsed.read_env("A", &Key::new("", ""), &env)?;
@@ -172,7 +167,9 @@ mod tests {
             r#"{"AuthSecret": "x"}, "other": {"AuthSecret": "bearer:x"}"#,
             "null",
         ] {
-            let refusal = parse(&format!(r#"{{"deploy": {entry}}}"#)).unwrap_err();
+            let refusal = parse(&format!(r#"{{"deploy": {entry}}}"#))
+                .unwrap_err()
+                .to_string();
             assert!(refusal.contains("deploy"), "{entry}: {refusal}");
         }
     }

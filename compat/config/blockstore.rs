@@ -7,10 +7,11 @@ use std::path::{self, PathBuf};
 
 use cluster_types::go::time::Duration;
 
-use super::declare::{Codec, IfPresent, KeyLocation, WithDays, section};
-use super::json::{self, Json, Kind, Writer};
-use super::section::{Component, Env, Key, require};
-use super::value::{Size, Value, mismatch};
+use super::Error;
+use super::declare::{IfPresent, Plain, WithDays, section};
+use super::json::{Json, Kind, Writer};
+use super::section::{Component, Env, Key, require, require_not_negative};
+use super::value::{Size, Value, mismatch, read_env_json};
 
 section! {
     /// Configuration of the embedded IPFS node's block store.
@@ -18,7 +19,7 @@ section! {
     Blockstore, BlockstoreTable = "blockstore.jsonConfig" {
         /// Directories for blocks in addition to the node's own directory, one for each disk.
         /// Default empty.
-        pub directories: Vec<BlockDirectory> = Vec::new() => "Directories" Directories omit_empty;
+        pub directories: Vec<BlockDirectory> = Vec::new() => "Directories" Plain omit_empty;
         /// Whether the node collects garbage without being asked. Default false.
         pub auto_gc: bool = false => "AutoGC" IfPresent;
         /// The share of the storage limit at which an automatic collection starts, in percent from
@@ -48,68 +49,36 @@ impl Component for Blockstore {
         "blockstore"
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         let mut seen = BTreeSet::new();
         for BlockDirectory { path, .. } in &self.directories {
             require(
                 !path.as_os_str().is_empty(),
-                "blockstore.directories has an entry without a path",
+                "blockstore.directories",
+                "has an entry without a path",
             )?;
 
             let parts: Vec<_> = path
                 .components()
                 .filter(|part| *part != path::Component::CurDir)
                 .collect();
-            require(
-                seen.insert(parts),
-                &format!("blockstore.directories lists {path:?} more than once"),
-            )?;
+            let rule = format!("lists {path:?} more than once");
+            require(seen.insert(parts), "blockstore.directories", &rule)?;
         }
 
-        require(
-            (1..=100).contains(&self.gc_watermark),
-            &format!(
-                "blockstore.gc_watermark {} is not a percentage from 1 to 100",
-                self.gc_watermark
-            ),
-        )?;
-
-        for (key, value) in [
-            ("gc_grace", self.gc_grace),
-            ("scrub_interval", self.scrub_interval),
-        ] {
-            require(
-                value >= Duration::ZERO,
-                &format!("blockstore.{key} {value} is negative"),
-            )?;
+        if !(1..=100).contains(&self.gc_watermark) {
+            let value = self.gc_watermark.to_string();
+            let rule = "is not a percentage from 1 to 100";
+            return Err(Error::InvalidValue("blockstore.gc_watermark", value, rule));
         }
-        Ok(())
-    }
-}
 
-/// The codec of `directories`: a JSON list of objects.
-pub(super) struct Directories;
-
-impl Codec<Vec<BlockDirectory>> for Directories {
-    type Stored = Vec<BlockDirectory>;
-
-    fn store(&self, value: &Self::Stored, _include_defaults: bool) -> Self::Stored {
-        value.clone()
-    }
-
-    fn apply(
-        &self,
-        stored: Self::Stored,
-        value: &mut Self::Stored,
-        _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
-        *value = stored;
-        Ok(())
+        require_not_negative("blockstore.gc_grace", self.gc_grace)?;
+        require_not_negative("blockstore.scrub_interval", self.scrub_interval)
     }
 }
 
 impl Value for Vec<BlockDirectory> {
-    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), Error> {
         *self = match &json.kind {
             Kind::Array(items) => items.iter().map(read_directory).collect::<Result<_, _>>()?,
             Kind::Null => Vec::new(),
@@ -118,18 +87,8 @@ impl Value for Vec<BlockDirectory> {
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
-        let Some(text) = env.get(name) else {
-            return Ok(());
-        };
-        if text.trim().is_empty() {
-            self.clear();
-            return Ok(());
-        }
-
-        let json =
-            json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;
-        Value::read(self, &json, "", name)
+    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), Error> {
+        read_env_json(self, name, env)
     }
 
     fn write(&mut self, out: &mut Writer, display: bool) {
@@ -153,13 +112,11 @@ impl Value for Vec<BlockDirectory> {
 
 /// Reads one entry of `directories`. The limit has no default, because a zero moves all blocks out
 /// of the directory.
-fn read_directory(json: &Json<'_>) -> Result<BlockDirectory, String> {
+fn read_directory(json: &Json<'_>) -> Result<BlockDirectory, Error> {
     const KEY: &str = "blockstore.directories";
     let Kind::Object(entries) = &json.kind else {
-        return Err(format!(
-            "{KEY}: {} is not an object with a path and max_bytes",
-            json.raw
-        ));
+        let rule = "is not an object with a path and max_bytes";
+        return Err(Error::within(KEY, Error::invalid(json.raw, rule)));
     };
 
     let mut path = String::new();
@@ -172,15 +129,18 @@ fn read_directory(json: &Json<'_>) -> Result<BlockDirectory, String> {
             ("max_bytes", Kind::String(text)) if text.is_empty() => {}
             ("max_bytes", _) => max_bytes.get_or_insert_default().read(value, "", &key)?,
             _ => {
-                return Err(format!(
-                    "{KEY}: there is no key {name:?}; the keys are path and max_bytes"
-                ));
+                let reason = format!("there is no key {name:?}; the keys are path and max_bytes");
+                return Err(Error::within(KEY, reason));
             }
         }
     }
 
     let Size(max_bytes) = max_bytes.ok_or_else(|| {
-        format!("{KEY}: {path:?} has no max_bytes; give its limit, such as \"4TB\"")
+        Error::entry(
+            KEY,
+            &path,
+            "has no max_bytes; give its limit, such as \"4TB\"",
+        )
     })?;
     Ok(BlockDirectory {
         path: path.into(),
@@ -195,7 +155,7 @@ mod tests {
     use super::super::{Config, Consensus, Engine};
     use super::*;
 
-    fn parse(section: &str, variables: &[(&str, &str)]) -> Result<Config, String> {
+    fn parse(section: &str, variables: &[(&str, &str)]) -> Result<Config, Error> {
         let mut config =
             Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x")).to_json();
         assert!(!config.contains("blockstore"));
@@ -207,7 +167,7 @@ mod tests {
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
-        Config::parse(&config, Path::new("/x"), &env).map_err(|cause| cause.to_string())
+        Config::parse(&config, Path::new("/x"), &env)
     }
 
     #[test]
@@ -283,7 +243,7 @@ mod tests {
             (r#"{"gc_watermark": 101}"#, "gc_watermark 101 is not"),
             (r#"{"gc_grace": "-1s"}"#, "gc_grace -1s is negative"),
         ] {
-            let message = parse(section, &[]).unwrap_err();
+            let message = parse(section, &[]).unwrap_err().to_string();
             assert!(message.contains(expected), "{section}: {message}");
         }
     }

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use cluster_types::Multiaddr;
-use cluster_types::go::quote::quote_char;
 use cluster_types::go::size::exact_bytes;
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::declare::{
     AddrList, Addrs, Bytes, Codec, IfSet, KeyLocation, NonEmpty, Plain, Subsection, section,
 };
-use super::section::{Component, default_addr, require};
+use super::section::{Component, default_addr, require, require_valid};
 
 /// Default listen addresses for connections from other cluster peers.
 const LISTEN: [&str; 2] = ["/ip4/0.0.0.0/tcp/9096", "/ip4/0.0.0.0/udp/9096/quic"];
@@ -199,7 +199,7 @@ impl Cluster {
 
 /// Parses a cluster secret of 64 hexadecimal digits. An empty string gives `None` (an unprotected
 /// network) and logs a warning.
-pub fn parse_secret(text: &str) -> Result<Option<[u8; 32]>, String> {
+pub fn parse_secret(text: &str) -> Result<Option<[u8; 32]>, Error> {
     let Ok(secret) = hex::decode(text) else {
         return Err(bad_hex(text));
     };
@@ -212,21 +212,15 @@ pub fn parse_secret(text: &str) -> Result<Option<[u8; 32]>, String> {
     }
 
     let n_bytes = secret.len();
-    let secret = <[u8; 32]>::try_from(secret)
-        .map_err(|_| format!("input secret is {n_bytes} bytes, cluster secret should be 32"))?;
+    let secret = <[u8; 32]>::try_from(secret).map_err(|_| Error::SecretLength(n_bytes))?;
     Ok(Some(secret))
 }
 
 /// Returns Go's error for invalid hexadecimal text. Go reports an invalid byte before an odd
 /// length.
-fn bad_hex(text: &str) -> String {
-    match text.bytes().find(|byte| !byte.is_ascii_hexdigit()) {
-        Some(byte) => format!(
-            "encoding/hex: invalid byte: U+{byte:04X} {}",
-            quote_char(char::from(byte))
-        ),
-        None => "encoding/hex: odd length hex string".to_owned(),
-    }
+fn bad_hex(text: &str) -> Error {
+    let invalid = text.bytes().find(|byte| !byte.is_ascii_hexdigit());
+    invalid.map_or(Error::HexLength, Error::HexByte)
 }
 
 /// The codec of the cluster secret: 64 hexadecimal digits, or an empty string for none.
@@ -244,9 +238,9 @@ impl Codec<Option<[u8; 32]>> for Secret {
         stored: String,
         value: &mut Option<[u8; 32]>,
         _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         *value = parse_secret(&stored)
-            .map_err(|reason| format!("error loading cluster secret from config: {reason}"))?;
+            .map_err(|reason| Error::within("error loading cluster secret from config", reason))?;
         Ok(())
     }
 }
@@ -260,10 +254,11 @@ impl Component for Cluster {
         "CLUSTER".to_owned()
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         require(
             !self.listen_multiaddress.is_empty(),
-            "cluster.listen_multiaddress is undefined",
+            "cluster.listen_multiaddress",
+            "is undefined",
         )?;
         check_connection_manager(&self.connection_manager)?;
 
@@ -280,60 +275,46 @@ impl Component for Cluster {
             ("monitoring_interval", self.monitor_ping_interval.0),
             ("peer_watch_interval", self.peer_watch_interval.0),
         ] {
-            require(number > 0, &format!("cluster.{name} is invalid"))?;
+            require_valid(number > 0, &format!("cluster.{name}"))?;
         }
 
         let is_limit_valid = self.memory_limit == 0 || self.memory_limit >= MIN_MEMORY_LIMIT;
-        let least = exact_bytes(MIN_MEMORY_LIMIT);
-        require(
-            is_limit_valid,
-            &format!("cluster.memory_limit is invalid: it is 0 or at least {least}"),
-        )?;
+        let rule = format!(
+            "is invalid: it is 0 or at least {}",
+            exact_bytes(MIN_MEMORY_LIMIT)
+        );
+        require(is_limit_valid, "cluster.memory_limit", &rule)?;
 
-        require(
+        require_valid(
             self.repair.grace_period >= Duration::ZERO,
-            "cluster.repair.grace_period is invalid",
+            "cluster.repair.grace_period",
         )?;
         require(
             !(self.pin_only_on_trusted_peers && self.pin_only_on_untrusted_peers),
-            "cluster.pin_only_on_trusted_peers and pin_only_on_untrusted_peers cannot both be true",
+            "cluster.pin_only_on_trusted_peers",
+            "and pin_only_on_untrusted_peers cannot both be true",
         )?;
 
         check_replication_factors(self.replication_factor_min, self.replication_factor_max)
     }
 }
 
-fn check_connection_manager(manager: &ConnectionManager) -> Result<(), String> {
-    require(
-        manager.low_water > 0,
-        "cluster.connection_manager.low_water is invalid",
-    )?;
-    require(
-        manager.high_water > 0,
-        "cluster.connection_manager.high_water is invalid",
-    )?;
-    require(
-        manager.low_water <= manager.high_water,
-        "cluster.connection_manager.low_water is greater than high_water",
-    )?;
-    require(
-        manager.grace_period != Duration::ZERO,
-        "cluster.connection_manager.grace_period is invalid",
-    )
+fn check_connection_manager(manager: &ConnectionManager) -> Result<(), Error> {
+    let key = |name: &str| format!("cluster.connection_manager.{name}");
+    require_valid(manager.low_water > 0, &key("low_water"))?;
+    require_valid(manager.high_water > 0, &key("high_water"))?;
+
+    let is_ordered = manager.low_water <= manager.high_water;
+    require(is_ordered, &key("low_water"), "is greater than high_water")?;
+    require_valid(manager.grace_period != Duration::ZERO, &key("grace_period"))
 }
 
-fn check_replication_factors(min: i64, max: i64) -> Result<(), String> {
-    require(
-        min != 0 && max != 0,
-        "cluster.replication_factor_min and max must be set",
-    )?;
-    require(
-        min <= max,
-        "cluster.replication_factor_min is larger than max",
-    )?;
-    require(min >= -1, "cluster.replication_factor_min is wrong")?;
-    require(
-        (min == -1) == (max == -1),
-        "cluster.replication_factor_min and max must be -1 when one of them is",
-    )
+fn check_replication_factors(min: i64, max: i64) -> Result<(), Error> {
+    const KEY: &str = "cluster.replication_factor_min";
+    require(min != 0 && max != 0, KEY, "and max must be set")?;
+    require(min <= max, KEY, "is larger than max")?;
+    require(min >= -1, KEY, "is wrong")?;
+
+    let agree = (min == -1) == (max == -1);
+    require(agree, KEY, "and max must be -1 when one of them is")
 }

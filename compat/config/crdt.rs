@@ -5,8 +5,11 @@ use std::path::Path;
 use cluster_types::go::time::Duration;
 use cluster_types::{PeerId, parse_peer_id};
 
+use super::Error;
 use super::declare::{Codec, KeyLocation, NonEmpty, Subsection, TableMapping, section};
-use super::section::{Component, require, set_duration, set_number, set_text, table};
+use super::section::{
+    Component, require, require_valid, set_duration, set_number, set_text, table,
+};
 use super::value::Nested;
 
 const MAX_QUEUE_SIZE: i64 = 50_000;
@@ -160,7 +163,7 @@ impl TableMapping for Crdt {
         }
     }
 
-    fn apply(&mut self, table: CrdtTable, path: &str, config_dir: &Path) -> Result<(), String> {
+    fn apply(&mut self, table: CrdtTable, path: &str, config_dir: &Path) -> Result<(), Error> {
         let at = KeyLocation {
             path,
             key: "compaction",
@@ -178,7 +181,7 @@ impl TableMapping for Crdt {
                 break;
             }
             let peer = parse_peer_id(peer)
-                .map_err(|reason| format!("error parsing trusted peers: {reason}"))?;
+                .map_err(|reason| Error::within("error parsing trusted peers", reason))?;
             self.trusted_peers.push(peer);
         }
 
@@ -223,44 +226,45 @@ impl Component for Crdt {
         "crdt"
     }
 
-    fn mismatch(&self, _text: String) -> String {
-        "error unmarshaling crdt config".to_owned()
+    fn mismatch(&self, _error: Error) -> Error {
+        Error::CrdtMismatch
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         require(
             !self.cluster_name.is_empty(),
-            "crdt.cluster_name cannot be empty",
+            "crdt.cluster_name",
+            "cannot be empty",
         )?;
         require(
             !self.peerset_metric.is_empty(),
-            "crdt.peerset_metric needs a name",
+            "crdt.peerset_metric",
+            "needs a name",
         )?;
-        require(
+        require_valid(
             self.rebroadcast_interval > Duration::ZERO,
-            "crdt.rebroadcast_interval is invalid",
+            "crdt.rebroadcast_interval",
         )?;
-        require(
+        require_valid(
             self.batching.max_queue_size > 0,
-            "crdt.batching.max_queue_size is invalid",
+            "crdt.batching.max_queue_size",
         )?;
 
-        let Compaction {
-            check_interval,
-            delay,
-            ..
-        } = self.compaction;
-        let message =
-            format!("crdt.compaction.check_interval must be above 0s, not {check_interval}");
-        require(check_interval > Duration::ZERO, &message)?;
+        let interval = self.compaction.check_interval;
+        let rule = format!("must be above 0s, not {interval}");
         require(
-            delay >= Duration::ZERO,
-            &format!("crdt.compaction.delay must be 0s or more, not {delay}"),
+            interval > Duration::ZERO,
+            "crdt.compaction.check_interval",
+            &rule,
         )?;
 
-        require(
+        let delay = self.compaction.delay;
+        let rule = format!("must be 0s or more, not {delay}");
+        require(delay >= Duration::ZERO, "crdt.compaction.delay", &rule)?;
+
+        require_valid(
             self.repair_interval >= Duration::ZERO,
-            "crdt.repair_interval is invalid",
+            "crdt.repair_interval",
         )
     }
 }

@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::declare::{NonEmpty, NonEmptyNamed, Options, section};
 use super::engines::{Badger3Options, BadgerOptions, LeveldbOptions, PebbleOptions};
-use super::section::{Component, Section, require};
+use super::section::{Component, Section, require, require_valid};
 
 const MIN_MAP_SIZE_BYTES: u64 = 16_777_216;
 /// The Go implementation 1.1.6 requires at least 13, but releases 1.0.5 to 1.0.7 wrote 1.
@@ -42,7 +43,7 @@ impl Datastore {
     /// Returns the name of the one Go engine whose section is present, or `lmdb` if only that
     /// section is. If the choice is missing or ambiguous, the error starts with Go's message and
     /// explains which sections were found.
-    pub fn chosen(&self) -> Result<&'static str, String> {
+    pub fn chosen(&self) -> Result<&'static str, Error> {
         let folders = self
             .folders()
             .into_iter()
@@ -52,16 +53,8 @@ impl Datastore {
         match &names[..] {
             [] if self.lmdb.present => Ok("lmdb"),
             [name] => Ok(name),
-            [] => Err(
-                "unknown datastore: the configuration has none of the sections datastore.pebble, \
-                 .badger3, .badger, .leveldb and .lmdb"
-                    .to_owned(),
-            ),
-            names => Err(format!(
-                "unknown datastore: the configuration has the sections datastore.{}; leave one \
-                 of them",
-                names.join(" and datastore.")
-            )),
+            [] => Err(Error::NoDatastore),
+            _ => Err(Error::SeveralDatastores(names)),
         }
     }
 
@@ -127,10 +120,10 @@ impl Component for Lmdb {
         "lmdb"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
+    fn validate(&self) -> Result<(), Error> {
+        require_valid(
             self.map_size_bytes >= MIN_MAP_SIZE_BYTES,
-            "lmdb.map_size_bytes is invalid",
+            "lmdb.map_size_bytes",
         )
     }
 }
@@ -156,9 +149,9 @@ macro_rules! badger {
                 $key
             }
 
-            fn validate(&self) -> Result<(), String> {
+            fn validate(&self) -> Result<(), Error> {
                 let valid = self.gc_discard_ratio > 0.0 && self.gc_discard_ratio < 1.0;
-                require(valid, "gc_discard_ratio must be more than 0 and less than 1")
+                require(valid, "gc_discard_ratio", "must be more than 0 and less than 1")
             }
         }
     };
@@ -194,10 +187,6 @@ impl Component for Leveldb {
     fn key(&self) -> &'static str {
         "leveldb"
     }
-
-    fn validate(&self) -> Result<(), String> {
-        Ok(())
-    }
 }
 
 section! {
@@ -216,33 +205,41 @@ impl Component for Pebble {
 
     /// Validates the Pebble options. As in the Go implementation, zero is accepted because Pebble
     /// replaces it by a default.
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         let options = &self.pebble_options;
-        let mut lines = String::new();
+        let mut lines = Vec::new();
 
         let stop = options.l0_stop_writes_threshold;
         let compaction = options.l0_compaction_threshold;
         if stop != 0 && stop < compaction {
-            lines += &format!(
-                "L0StopWritesThreshold ({stop}) must be >= L0CompactionThreshold ({compaction})\n"
-            );
+            lines.push(format!(
+                "L0StopWritesThreshold ({stop}) must be >= L0CompactionThreshold ({compaction})"
+            ));
         }
 
         let size = options.mem_table_size;
         if size >= u64::from(u32::MAX) {
-            lines += &format!("MemTableSize ({size}) must be < {}\n", u32::MAX);
+            lines.push(format!("MemTableSize ({size}) must be < {}", u32::MAX));
         }
 
         let memtables = options.mem_table_stop_writes_threshold;
         if memtables != 0 && memtables < 2 {
-            lines += &format!("MemTableStopWritesThreshold ({memtables}) must be >= 2\n");
+            lines.push(format!(
+                "MemTableStopWritesThreshold ({memtables}) must be >= 2"
+            ));
         }
 
         let version = options.format_major_version;
         if version != 0 && !FORMAT_MAJOR_VERSIONS.contains(&version) {
-            lines += &format!("FormatMajorVersion ({version}) must be between 13 and 24\n");
+            lines.push(format!(
+                "FormatMajorVersion ({version}) must be between 13 and 24"
+            ));
         }
 
-        if lines.is_empty() { Ok(()) } else { Err(lines) }
+        if lines.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::PebbleOptions(lines))
+        }
     }
 }

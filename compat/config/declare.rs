@@ -21,7 +21,10 @@ use std::path::{Path, PathBuf};
 use cluster_types::Multiaddr;
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::authorizations::Authorizations;
+use super::blockstore::BlockDirectory;
+use super::gateways::PublicGateways;
 use super::limits::TokenLimits;
 use super::section::{Table, addr_texts, parse_addr, parse_addrs, set_duration};
 use super::value::{Map, Nested, Optional, Size, StringOrList, Value};
@@ -37,7 +40,7 @@ pub(super) trait TableMapping {
 
     /// Applies the values of `table` to this section. `path` names the section in errors, and
     /// `config_dir` is the configuration directory.
-    fn apply(&mut self, table: Self::Table, path: &str, config_dir: &Path) -> Result<(), String>;
+    fn apply(&mut self, table: Self::Table, path: &str, config_dir: &Path) -> Result<(), Error>;
 }
 
 /// The location of a configuration key, for error messages and for resolving relative paths.
@@ -62,8 +65,7 @@ pub(super) trait Codec<T> {
 
     fn store(&self, value: &T, include_defaults: bool) -> Self::Stored;
 
-    fn apply(&self, stored: Self::Stored, value: &mut T, at: KeyLocation<'_>)
-    -> Result<(), String>;
+    fn apply(&self, stored: Self::Stored, value: &mut T, at: KeyLocation<'_>) -> Result<(), Error>;
 }
 
 /// A codec that always uses the file's value, so a missing key gives an empty, zero or false value.
@@ -83,12 +85,7 @@ impl<T: Value + Default + Clone + fmt::Debug + PartialEq> Codec<T> for IfPresent
         Optional(Some(value.clone()))
     }
 
-    fn apply(
-        &self,
-        stored: Optional<T>,
-        value: &mut T,
-        _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    fn apply(&self, stored: Optional<T>, value: &mut T, _at: KeyLocation<'_>) -> Result<(), Error> {
         if let Some(stored) = stored.0 {
             *value = stored;
         }
@@ -111,7 +108,7 @@ impl<T: Value + Default + Clone + fmt::Debug + PartialEq> Codec<Option<T>> for I
         stored: Optional<T>,
         value: &mut Option<T>,
         _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         *value = stored.0;
         Ok(())
     }
@@ -127,7 +124,7 @@ macro_rules! identity_codecs {
                     value.clone()
                 }
 
-                fn apply(&self, stored: $type, value: &mut $type, _at: KeyLocation<'_>) -> Result<(), String> {
+                fn apply(&self, stored: $type, value: &mut $type, _at: KeyLocation<'_>) -> Result<(), Error> {
                     *value = stored;
                     Ok(())
                 }
@@ -140,7 +137,7 @@ macro_rules! identity_codecs {
                     value.clone()
                 }
 
-                fn apply(&self, stored: $type, value: &mut $type, _at: KeyLocation<'_>) -> Result<(), String> {
+                fn apply(&self, stored: $type, value: &mut $type, _at: KeyLocation<'_>) -> Result<(), Error> {
                     if !Value::is_empty(&stored) {
                         *value = stored;
                     }
@@ -159,7 +156,9 @@ identity_codecs!(
     bool,
     Vec<String>,
     Authorizations,
-    TokenLimits
+    TokenLimits,
+    PublicGateways,
+    Vec<BlockDirectory>
 );
 
 impl Codec<BTreeMap<String, String>> for Plain {
@@ -174,7 +173,7 @@ impl Codec<BTreeMap<String, String>> for Plain {
         stored: Map<String>,
         value: &mut BTreeMap<String, String>,
         _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         *value = stored.unwrap_or_default();
         Ok(())
     }
@@ -192,7 +191,7 @@ impl Codec<PathBuf> for NonEmpty {
         stored: String,
         value: &mut PathBuf,
         _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         if !stored.is_empty() {
             *value = stored.into();
         }
@@ -206,7 +205,7 @@ pub(super) trait DurationCodec {
         value.to_string()
     }
 
-    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String>;
+    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), Error>;
 }
 
 impl<S: DurationCodec> Codec<Duration> for S {
@@ -221,13 +220,13 @@ impl<S: DurationCodec> Codec<Duration> for S {
         stored: String,
         value: &mut Duration,
         at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         self.set(&stored, value, at)
     }
 }
 
 impl DurationCodec for NonEmpty {
-    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String> {
+    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), Error> {
         set_duration(&at, text, value)
     }
 }
@@ -236,7 +235,7 @@ impl DurationCodec for NonEmpty {
 pub(super) struct WithDays;
 
 impl DurationCodec for WithDays {
-    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String> {
+    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), Error> {
         match cluster_types::parse_span(text) {
             Some(span) => *value = span,
             None => set_duration(&at, text, value)?,
@@ -246,7 +245,7 @@ impl DurationCodec for WithDays {
 }
 
 impl DurationCodec for Plain {
-    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String> {
+    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), Error> {
         *value = Duration::ZERO;
         set_duration(&at, text, value)
     }
@@ -257,7 +256,7 @@ impl DurationCodec for Plain {
 pub(super) struct NonEmptyNamed(pub(super) &'static str);
 
 impl DurationCodec for NonEmptyNamed {
-    fn set(&self, text: &str, value: &mut Duration, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn set(&self, text: &str, value: &mut Duration, _at: KeyLocation<'_>) -> Result<(), Error> {
         set_duration(&self.0, text, value)
     }
 }
@@ -267,7 +266,7 @@ impl DurationCodec for NonEmptyNamed {
 pub(super) struct OrZero;
 
 impl DurationCodec for OrZero {
-    fn set(&self, text: &str, value: &mut Duration, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn set(&self, text: &str, value: &mut Duration, _at: KeyLocation<'_>) -> Result<(), Error> {
         *value = Duration::parse(text).unwrap_or_default();
         Ok(())
     }
@@ -283,7 +282,7 @@ impl Codec<u64> for Bytes {
         Size(*value)
     }
 
-    fn apply(&self, stored: Size, value: &mut u64, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(&self, stored: Size, value: &mut u64, _at: KeyLocation<'_>) -> Result<(), Error> {
         *value = stored.0;
         Ok(())
     }
@@ -299,7 +298,7 @@ impl Codec<u64> for NonZeroBytes {
         Size(*value)
     }
 
-    fn apply(&self, stored: Size, value: &mut u64, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(&self, stored: Size, value: &mut u64, _at: KeyLocation<'_>) -> Result<(), Error> {
         if stored.0 != 0 {
             *value = stored.0;
         }
@@ -317,7 +316,7 @@ impl Codec<i64> for ZeroIs {
         *value
     }
 
-    fn apply(&self, stored: i64, value: &mut i64, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(&self, stored: i64, value: &mut i64, _at: KeyLocation<'_>) -> Result<(), Error> {
         *value = if stored == 0 { self.0 } else { stored };
         Ok(())
     }
@@ -347,7 +346,7 @@ impl Codec<Vec<Multiaddr>> for Addrs {
         stored: StringOrList,
         value: &mut Vec<Multiaddr>,
         _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         *value = parse_addrs(self.0, &stored.0)?;
         Ok(())
     }
@@ -365,7 +364,7 @@ impl Codec<Vec<Multiaddr>> for NonEmptyAddrs {
         stored: StringOrList,
         value: &mut Vec<Multiaddr>,
         at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         if stored.0.is_empty() {
             Ok(())
         } else {
@@ -386,7 +385,7 @@ impl Codec<Vec<Multiaddr>> for AddrList {
         stored: Vec<String>,
         value: &mut Vec<Multiaddr>,
         at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         Addrs(self.0).apply(StringOrList(stored), value, at)
     }
 }
@@ -403,7 +402,7 @@ impl Codec<Multiaddr> for Addrs {
         stored: String,
         value: &mut Multiaddr,
         _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         *value = parse_addr(self.0, &stored)?;
         Ok(())
     }
@@ -421,7 +420,7 @@ impl Codec<Multiaddr> for NonEmptyAddrs {
         stored: String,
         value: &mut Multiaddr,
         at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         if stored.is_empty() {
             Ok(())
         } else {
@@ -440,7 +439,7 @@ impl<T: Table + Default + Clone + fmt::Debug + PartialEq> Codec<T> for Options {
         Nested(value.clone())
     }
 
-    fn apply(&self, stored: Nested<T>, value: &mut T, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn apply(&self, stored: Nested<T>, value: &mut T, _at: KeyLocation<'_>) -> Result<(), Error> {
         *value = stored.0;
         Ok(())
     }
@@ -456,12 +455,7 @@ impl<T: TableMapping> Codec<T> for Subsection {
         Some(Nested(value.to_table(include_defaults)))
     }
 
-    fn apply(
-        &self,
-        stored: Self::Stored,
-        value: &mut T,
-        at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    fn apply(&self, stored: Self::Stored, value: &mut T, at: KeyLocation<'_>) -> Result<(), Error> {
         match stored {
             Some(Nested(table)) => value.apply(table, &at.to_string(), at.config_dir),
             None => Ok(()),
@@ -520,7 +514,7 @@ macro_rules! section {
                 }
             }
 
-            fn apply(&mut self, table: $table, path: &str, config_dir: &std::path::Path) -> Result<(), String> {
+            fn apply(&mut self, table: $table, path: &str, config_dir: &std::path::Path) -> Result<(), $crate::Error> {
                 use $crate::declare::{KeyLocation, Codec};
                 $(
                     let at = KeyLocation { path, key: stringify!($key), config_dir };

@@ -4,23 +4,25 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use cluster_types::file::sync_parent;
-use cluster_types::go::system::go_error;
 use cluster_types::text::{self, read_file};
+
+use super::Error;
 
 /// Reads a configuration file and decodes it from the encoding in which it was saved. Performs
 /// blocking I/O.
-pub fn read_text(path: &Path) -> Result<String, String> {
-    read_file(path).map(|bytes| text::decode(bytes, &path.display().to_string()))
+pub fn read_text(path: &Path) -> Result<String, Error> {
+    let bytes = read_file(path).map_err(|cause| Error::Unreadable(cause.into()))?;
+    Ok(text::decode(bytes, &path.display().to_string()))
 }
 
 /// Creates a directory and its missing parents with mode 0700. The error names the directory that
 /// could not be created.
-pub fn make_folder(dir: &Path) -> Result<(), String> {
+pub fn make_folder(dir: &Path) -> Result<(), Error> {
     use std::os::unix::fs::DirBuilderExt as _;
 
     match std::fs::metadata(dir) {
         Ok(found) if found.is_dir() => return Ok(()),
-        Ok(_) => return Err(format!("mkdir {}: a file is in the way", dir.display())),
+        Ok(_) => return Err(Error::FileInTheWay(dir.to_owned())),
         Err(_) => {}
     }
 
@@ -33,7 +35,7 @@ pub fn make_folder(dir: &Path) -> Result<(), String> {
         Err(reason) if reason.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(()),
         made => made
             .and_then(|()| sync_parent(dir))
-            .map_err(|reason| go_error("mkdir", dir, &reason)),
+            .map_err(|reason| Error::Unwritable("mkdir", dir.to_owned(), reason)),
     }
 }
 
@@ -42,8 +44,9 @@ pub fn make_folder(dir: &Path) -> Result<(), String> {
 ///
 /// If no temporary file can be created next to it, or it cannot be replaced (for example a bind
 /// mount), the file is overwritten in place.
-pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
-    let failed = |reason: std::io::Error| go_error("open", path, &reason);
+pub fn write_private(path: &Path, text: &str) -> Result<(), Error> {
+    let failed = |reason| Error::Unwritable("open", path.to_owned(), reason);
+    // Renaming onto a symbolic link would replace the link, and leave its target as it was.
     let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut temp_path = target.clone().into_os_string();
     temp_path.push(".new");

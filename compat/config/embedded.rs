@@ -6,14 +6,15 @@ use std::path::{Path, PathBuf};
 use cluster_types::Multiaddr;
 use reqwest::Url;
 
+use super::Error;
 use super::datastore::resolve_data_path;
 use super::declare::{
     AddrList, Addrs, Codec, IfPresent, KeyLocation, NonEmpty, Plain, TableMapping as _, section,
 };
-use super::gateways::{self, Gateways, PublicGateway, PublicGateways};
+use super::gateways::{self, PublicGateway, PublicGateways};
 use super::hosts::is_local;
 use super::provide::ProvideStrategy;
-use super::section::{Component, default_addr, require};
+use super::section::{Component, default_addr, require, require_valid};
 
 /// Default bootstrap nodes of the public IPFS network. The IPNI team runs the first four
 /// (ipni/terraform-deployments, `dns.tf` of ipni.io). The others are Kubo's
@@ -94,7 +95,7 @@ section! {
         pub no_dnslink: bool = false => "NoDNSLink" Plain omit_empty;
         /// Gateway settings per host name, in addition to the built-in entry for `localhost`.
         /// Default empty.
-        pub public_gateways: PublicGateways = PublicGateways::new() => "PublicGateways" Hosts omit_empty;
+        pub public_gateways: PublicGateways = PublicGateways::new() => "PublicGateways" Plain omit_empty;
         /// Static DNSLink records: content paths by domain name, used instead of DNS. Default
         /// empty.
         pub dnslinks: BTreeMap<String, String> = BTreeMap::new() => "DNSLinks" Plain unless_default;
@@ -111,7 +112,7 @@ impl Embedded {
     /// bootstrap list names one of the default bootstrap nodes, at any address. Other nodes may
     /// form a network of their own even if their addresses are public, and a node that was kept off
     /// the public network must not reveal the CIDs that it looks for.
-    pub fn router_urls(&self) -> Result<Vec<Url>, String> {
+    pub fn router_urls(&self) -> Result<Vec<Url>, Error> {
         let is_public = self.is_on_public_network();
         self.delegated_routers
             .iter()
@@ -132,16 +133,17 @@ impl Embedded {
 }
 
 /// Parses one entry of `delegated_routers`.
-fn parse_router_url(text: &str) -> Result<Url, String> {
+fn parse_router_url(text: &str) -> Result<Url, Error> {
     let is_usable = |url: &Url| {
         matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none()
     };
 
     match Url::parse(if text == AUTO { PUBLIC_ROUTER } else { text }) {
         Ok(url) if is_usable(&url) => Ok(url),
-        _ => Err(format!(
-            "embedded.delegated_routers: {text:?} is neither \"auto\" nor an HTTP or HTTPS URL \
-            without a query"
+        _ => Err(Error::entry(
+            "embedded.delegated_routers",
+            text,
+            "is neither \"auto\" nor an HTTP or HTTPS URL without a query",
         )),
     }
 }
@@ -178,31 +180,10 @@ impl Codec<ProvideStrategy> for Strategy {
         stored: String,
         value: &mut ProvideStrategy,
         at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         *value = stored
             .parse::<ProvideStrategy>()
-            .map_err(|cause| format!("{at}: {cause}"))?;
-        Ok(())
-    }
-}
-
-/// The codec of `public_gateways`: a JSON object keyed by host name.
-pub(super) struct Hosts;
-
-impl Codec<PublicGateways> for Hosts {
-    type Stored = Gateways;
-
-    fn store(&self, value: &PublicGateways, _include_defaults: bool) -> Gateways {
-        Gateways(value.clone())
-    }
-
-    fn apply(
-        &self,
-        stored: Gateways,
-        value: &mut PublicGateways,
-        _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
-        *value = stored.0;
+            .map_err(|cause| Error::within(&at.to_string(), cause))?;
         Ok(())
     }
 }
@@ -218,15 +199,13 @@ impl Component for Embedded {
         self.to_table(false)
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         require(
             !self.folder.as_os_str().is_empty(),
-            "embedded.folder not set",
+            "embedded.folder",
+            "not set",
         )?;
-        require(
-            self.storage_max_bytes > 0,
-            "embedded.storage_max_bytes is invalid",
-        )?;
+        require_valid(self.storage_max_bytes > 0, "embedded.storage_max_bytes")?;
 
         self.router_urls()?;
         gateways::check(&self.public_gateways)?;
@@ -237,9 +216,10 @@ impl Component for Embedded {
             .iter()
             .find(|addr| !is_local(addr));
         match open {
-            Some(addr) if self.api_token.is_empty() => Err(format!(
-                "embedded.api_listen_multiaddress {addr} can be reached by others: it needs \
-                 embedded.api_token"
+            Some(addr) if self.api_token.is_empty() => Err(Error::InvalidValue(
+                "embedded.api_listen_multiaddress",
+                addr.to_string(),
+                "can be reached by others: it needs embedded.api_token",
             )),
             _ => Ok(()),
         }
@@ -252,7 +232,7 @@ mod tests {
     use super::super::{Config, Consensus, Engine, Env};
     use super::*;
 
-    fn parse(section: &str, env: &[(&str, &str)]) -> Result<Embedded, String> {
+    fn parse(section: &str, env: &[(&str, &str)]) -> Result<Embedded, Error> {
         let config_dir = Path::new("/x");
         let text = Config::defaults(Consensus::Crdt, Engine::Lmdb, config_dir).to_json();
         let text = text.replacen(
@@ -264,7 +244,7 @@ mod tests {
             .iter()
             .map(|(name, value)| (name.to_string(), value.to_string()))
             .collect();
-        let config = Config::parse(&text, config_dir, &env).map_err(|error| error.to_string())?;
+        let config = Config::parse(&text, config_dir, &env)?;
         assert!(config.embedded.present);
         Ok(config.embedded.value)
     }
@@ -337,7 +317,9 @@ mod tests {
         assert!(routers("{}", &[("CLUSTER_EMBEDDED_DELEGATEDROUTERS", "")]).is_empty());
         let own = r#"{"bootstrap": [], "delegated_routers": ["auto", "http://10.0.0.1:8190"]}"#;
         assert_eq!(routers(own, &[]), ["http://10.0.0.1:8190/"]);
-        let refused = parse(r#"{"delegated_routers": ["cid.contact"]}"#, &[]).unwrap_err();
+        let refused = parse(r#"{"delegated_routers": ["cid.contact"]}"#, &[])
+            .unwrap_err()
+            .to_string();
         assert!(
             refused.contains(r#"embedded.delegated_routers: "cid.contact" is neither"#),
             "{refused}"
@@ -355,7 +337,8 @@ mod tests {
             r#"{"api_listen_multiaddress": "/ip4/0.0.0.0/tcp/5001"}"#,
             &[],
         )
-        .unwrap_err();
+        .unwrap_err()
+        .to_string();
         assert!(refused.contains("it needs embedded.api_token"), "{refused}");
         let open = r#"{"api_listen_multiaddress": "/ip4/0.0.0.0/tcp/5001", "api_token": "x"}"#;
         assert_eq!(parse(open, &[]).unwrap().api_token, "x");
@@ -372,12 +355,16 @@ mod tests {
                 .provide_strategy
                 .has_roots
         );
-        let refused = parse(r#"{"provide_strategy": "some"}"#, &[]).unwrap_err();
+        let refused = parse(r#"{"provide_strategy": "some"}"#, &[])
+            .unwrap_err()
+            .to_string();
         assert!(
             refused.contains("embedded.provide_strategy: unknown"),
             "{refused}"
         );
-        let refused = parse(r#"{"api_listen_multiaddress": "nope"}"#, &[]).unwrap_err();
+        let refused = parse(r#"{"api_listen_multiaddress": "nope"}"#, &[])
+            .unwrap_err()
+            .to_string();
         assert!(
             refused.contains("embedded.api_listen_multiaddress"),
             "{refused}"
@@ -456,7 +443,7 @@ mod tests {
                 "which is no path of content",
             ),
         ] {
-            let refused = parse(section, &[]).unwrap_err();
+            let refused = parse(section, &[]).unwrap_err().to_string();
             assert!(refused.contains(expected), "{refused}");
         }
     }

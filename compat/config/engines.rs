@@ -8,13 +8,13 @@
 //! The Go implementation replaces a zero or `false` in the file by its default. Here, the value in
 //! the file is kept.
 
-use cluster_types::go::quote::quote;
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::json::{Json, Kind, Writer};
 use super::section::{Env, Key, shape_of, table};
 use super::unknown::Shape;
-use super::value::{Nested, Value};
+use super::value::{Nested, Value, env_error, float_error, mismatch};
 
 table! {
     /// Tuning options of the Badger 1 storage engine. Only Go peers use them.
@@ -177,22 +177,17 @@ impl LevelOptions {
 pub(super) struct Nanos(i64);
 
 impl Value for Nanos {
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         self.0.read(json, table, path)
     }
 
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
 
-        let span = Duration::parse(value).map_err(|details| {
-            format!(
-                "envconfig.Process: assigning {name} to {}: converting '{value}' to type \
-                 time.Duration. details: {details}",
-                key.go
-            )
-        })?;
+        let span = Duration::parse(value)
+            .map_err(|cause| env_error(name, key, value, "time.Duration", &cause.to_string()))?;
         self.0 = span.0;
         Ok(())
     }
@@ -209,7 +204,7 @@ impl Value for Nanos {
 /// Reads and writes LevelDB's lists of size multipliers, one per level. An absent list is written
 /// as `null`.
 impl Value for Option<Vec<f64>> {
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         match &json.kind {
             Kind::Array(items) => {
                 let mut numbers = vec![0.0; items.len()];
@@ -219,18 +214,12 @@ impl Value for Option<Vec<f64>> {
                 *self = Some(numbers);
             }
             Kind::Null => *self = None,
-            other => {
-                let go_type_name = other.go_type_name();
-                return Err(format!(
-                    "json: cannot unmarshal {go_type_name} into Go struct field {path} of type \
-                     []float64"
-                ));
-            }
+            other => return Err(mismatch(other, path, "[]float64")),
         }
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
@@ -240,14 +229,7 @@ impl Value for Option<Vec<f64>> {
         }
 
         let numbers: Result<Vec<f64>, _> = value.split(',').map(str::parse).collect();
-        let numbers = numbers.map_err(|_| {
-            format!(
-                "envconfig.Process: assigning {name} to {}: converting '{value}' to type \
-                 []float64. details: strconv.ParseFloat: parsing {}: invalid syntax",
-                key.go,
-                quote(value)
-            )
-        })?;
+        let numbers = numbers.map_err(|_| float_error(name, key, value, "[]float64"))?;
         *self = Some(numbers);
         Ok(())
     }
@@ -272,7 +254,7 @@ impl Value for Option<Vec<f64>> {
 
 /// Per-level Pebble options, as a list of objects. Environment variables cannot set them.
 impl Value for Vec<Nested<LevelOptions>> {
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         match &json.kind {
             Kind::Array(items) => {
                 let mut levels = vec![Nested::default(); items.len()];
@@ -282,18 +264,12 @@ impl Value for Vec<Nested<LevelOptions>> {
                 *self = levels;
             }
             Kind::Null => {}
-            other => {
-                let go_type_name = other.go_type_name();
-                return Err(format!(
-                    "json: cannot unmarshal {go_type_name} into Go struct field {path} of type \
-                     []pebble.levelOptions"
-                ));
-            }
+            other => return Err(mismatch(other, path, "[]pebble.levelOptions")),
         }
         Ok(())
     }
 
-    fn read_env(&mut self, _name: &str, _key: &Key, _env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, _name: &str, _key: &Key, _env: &Env) -> Result<(), Error> {
         Ok(())
     }
 

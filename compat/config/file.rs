@@ -1,6 +1,8 @@
 //! The outer structure of `service.json`: top-level sections that contain named components.
 
+use super::Error;
 use super::json::{Json, Kind};
+use super::value::mismatch;
 
 /// The top-level sections other than `source` and `cluster`, in the order in which they are
 /// written.
@@ -30,15 +32,15 @@ pub(super) struct Document<'a> {
 impl<'a> Document<'a> {
     /// Splits a file into components. Section names are case-insensitive and unknown sections are
     /// ignored. Component names are case-sensitive.
-    pub(super) fn new(json: &'a Json<'a>) -> Result<Self, String> {
+    pub(super) fn new(json: &'a Json<'a>) -> Result<Self, Error> {
         let mut document = Self::default();
         let entries = match &json.kind {
             Kind::Object(entries) => entries,
             Kind::Null => return Ok(document),
             other => {
-                return Err(format!(
-                    "json: cannot unmarshal {} into Go value of type config.jsonConfig",
-                    other.go_type_name()
+                return Err(Error::NotAnObject(
+                    other.go_type_name(),
+                    "config.jsonConfig",
                 ));
             }
         };
@@ -49,7 +51,7 @@ impl<'a> Document<'a> {
                 match &value.kind {
                     Kind::String(source) => document.source.clone_from(source),
                     Kind::Null => {}
-                    other => return Err(mismatch(other, &name, "string")),
+                    other => return Err(mismatch(other, "jsonConfig.source", "string")),
                 }
             } else if name == "cluster" {
                 document.cluster = if matches!(value.kind, Kind::Null) {
@@ -64,7 +66,10 @@ impl<'a> Document<'a> {
                             .extend(components.iter().map(|(name, json)| (name.as_str(), json)));
                     }
                     Kind::Null => document.sections[at].clear(),
-                    other => return Err(mismatch(other, &name, "config.jsonSection")),
+                    other => {
+                        let path = format!("jsonConfig.{name}");
+                        return Err(mismatch(other, &path, "config.jsonSection"));
+                    }
                 }
             }
         }
@@ -105,13 +110,6 @@ pub(super) fn flat_key(json: &Json<'_>) -> Option<&'static str> {
     FLAT_KEYS
         .into_iter()
         .find(|key| entries.iter().any(|(name, _)| name == key))
-}
-
-fn mismatch(kind: &Kind<'_>, section: &str, go_type: &str) -> String {
-    format!(
-        "json: cannot unmarshal {} into Go struct field jsonConfig.{section} of type {go_type}",
-        kind.go_type_name()
-    )
 }
 
 /// The `cluster` section of a parsed file, if it has one.

@@ -7,12 +7,12 @@
 use std::path::Path;
 
 use cluster_types::go::time::Duration;
-use cluster_types::{Multiaddr, PeerId, multiaddr_peer, parse_multiaddr};
+use cluster_types::{Multiaddr, PeerId, multiaddr_peer};
 
 use super::file::flat_key;
 use super::informer::DiskMetric;
 use super::json::{Json, Kind};
-use super::section::{read_table, table};
+use super::section::{Table as _, parse_addr, read_table, table};
 use super::value::StringOrList;
 use super::{Config, Consensus, Engine, Error, Identity, parse_json, parse_secret};
 
@@ -52,24 +52,6 @@ table! {
     }
 }
 
-/// The keys of a flat file that are converted.
-const KEYS: [&str; 14] = [
-    "id",
-    "private_key",
-    "cluster_secret",
-    "cluster_peers",
-    "bootstrap",
-    "leave_on_shutdown",
-    "cluster_multiaddress",
-    "api_listen_multiaddress",
-    "ipfs_proxy_listen_multiaddress",
-    "ipfs_node_multiaddress",
-    "state_sync_seconds",
-    "replication_factor",
-    "monitoring_interval_seconds",
-    "allocation_strategy",
-];
-
 /// Returns whether `text` is a flat 0.0.x configuration file. Invalid JSON gives false.
 pub fn is_flat(text: &str) -> bool {
     parse_json(text, None).is_ok_and(|json| !has_cluster(&json) && flat_key(&json).is_some())
@@ -93,7 +75,7 @@ pub fn convert(
 ) -> Result<Converted, Error> {
     let json = parse_json(text, None)?;
     let mut table = FlatTable::default();
-    read_table(&mut table, &json, "").map_err(Error::Json)?;
+    read_table(&mut table, &json, "")?;
 
     let mut config = Config::defaults(consensus, engine, config_dir);
     apply_settings(&table, &mut config)?;
@@ -111,7 +93,7 @@ pub fn convert(
     let identity = if table.id.is_empty() && table.private_key.is_empty() {
         None
     } else {
-        Some(Identity::from_json(&json).map_err(Error::Value)?)
+        Some(Identity::from_json(&json)?)
     };
 
     let peers = other_peers(&table, identity.as_ref().map(|identity| identity.id))?;
@@ -134,7 +116,8 @@ pub fn convert(
 /// Copies the secret, addresses, intervals and replication factor of a flat file into `config`.
 fn apply_settings(table: &FlatTable, config: &mut Config) -> Result<(), Error> {
     let cluster = &mut config.cluster;
-    cluster.secret = parse_secret(&table.cluster_secret).map_err(at("cluster_secret"))?;
+    cluster.secret = parse_secret(&table.cluster_secret)
+        .map_err(|cause| Error::within("cluster_secret", cause))?;
     cluster.leave_on_shutdown = table.leave_on_shutdown;
     if let Some(addr) = addr("cluster_multiaddress", &table.cluster_multiaddress)? {
         cluster.listen_multiaddress = vec![addr];
@@ -182,7 +165,7 @@ fn other_peers(table: &FlatTable, own_id: Option<PeerId>) -> Result<Vec<Multiadd
                 continue;
             };
             let Some(peer) = multiaddr_peer(&addr) else {
-                return Err(Error::Value(format!("{key}: {text} names no peer")));
+                return Err(Error::within(key, Error::invalid(text, "names no peer")));
             };
 
             if Some(peer) != own_id && !peers.contains(&addr) {
@@ -193,16 +176,12 @@ fn other_peers(table: &FlatTable, own_id: Option<PeerId>) -> Result<Vec<Multiadd
     Ok(peers)
 }
 
-fn at(key: &str) -> impl Fn(String) -> Error {
-    move |reason| Error::Value(format!("{key}: {reason}"))
-}
-
 /// Parses the multiaddress of `key`. An empty string gives `None`.
 fn addr(key: &str, text: &str) -> Result<Option<Multiaddr>, Error> {
     if text.is_empty() {
         return Ok(None);
     }
-    parse_multiaddr(text).map(Some).map_err(at(key))
+    parse_addr(key, text).map(Some)
 }
 
 /// Converts the interval of `key` from seconds. Zero meant the default and gives `None`.
@@ -210,9 +189,10 @@ fn seconds(key: &str, seconds: i64) -> Result<Option<Duration>, Error> {
     match seconds {
         0 => Ok(None),
         1..=MAX_SECONDS => Ok(Some(Duration::from_secs(seconds))),
-        _ => Err(Error::Value(format!(
-            "{key}: {seconds} is not between 0 and {MAX_SECONDS}"
-        ))),
+        _ => Err(Error::within(
+            key,
+            format!("{seconds} is not between 0 and {MAX_SECONDS}"),
+        )),
     }
 }
 
@@ -222,7 +202,12 @@ fn dropped(json: &Json<'_>) -> Vec<String> {
         return Vec::new();
     };
 
-    let is_known = |name: &str| KEYS.iter().any(|key| key.eq_ignore_ascii_case(name));
+    let mut table = FlatTable::default();
+    let keys = table.keys();
+    let is_known = |name: &str| {
+        keys.iter()
+            .any(|(key, _)| key.name.eq_ignore_ascii_case(name))
+    };
     let is_empty = |json: &Json<'_>| match &json.kind {
         Kind::Null => true,
         Kind::String(text) => text.is_empty(),
@@ -257,9 +242,8 @@ mod tests {
         "allocation_strategy": "reposize"
     }"#;
 
-    fn converted(text: &str, consensus: Consensus) -> Result<Converted, String> {
+    fn converted(text: &str, consensus: Consensus) -> Result<Converted, Error> {
         convert(text, (consensus, Engine::Lmdb), Path::new("/nowhere"))
-            .map_err(|reason| reason.to_string())
     }
 
     #[test]
@@ -328,7 +312,9 @@ mod tests {
                 "json: cannot unmarshal string",
             ),
         ] {
-            let error = converted(&format!("{{\"{key}\": {value}}}"), Consensus::Crdt).unwrap_err();
+            let error = converted(&format!("{{\"{key}\": {value}}}"), Consensus::Crdt)
+                .unwrap_err()
+                .to_string();
             assert!(error.starts_with(expected), "{error}");
         }
     }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use cluster_types::parse_cid;
 
+use super::Error;
 use super::json::{self, Json, Kind, Writer};
 use super::section::{Env, Key};
 use super::value::{Value, mismatch};
@@ -78,17 +79,13 @@ impl PublicGateway {
 /// Gateway settings by host name. A value of `None` removes a built-in entry.
 pub type PublicGateways = BTreeMap<String, Option<PublicGateway>>;
 
-/// The raw value of `public_gateways`: a JSON object, both in the file and in an environment
-/// variable.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Gateways(pub(super) PublicGateways);
-
-impl Value for Gateways {
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+/// `public_gateways` is a JSON object, both in the file and in an environment variable.
+impl Value for PublicGateways {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         let hosts = match &json.kind {
             Kind::Object(hosts) => hosts,
             Kind::Null => {
-                self.0.clear();
+                self.clear();
                 return Ok(());
             }
             other => return Err(mismatch(other, path, "map[string]*PublicGateway")),
@@ -99,7 +96,7 @@ impl Value for Gateways {
             let keys = match &value.kind {
                 Kind::Object(keys) => keys,
                 Kind::Null => {
-                    self.0.insert(host.clone(), None);
+                    self.insert(host.clone(), None);
                     continue;
                 }
                 other => return Err(mismatch(other, &path, "PublicGateway")),
@@ -108,15 +105,16 @@ impl Value for Gateways {
             let mut gateway = PublicGateway::default();
             for (name, value) in keys {
                 let known = gateway.key(name);
-                let slot = known.ok_or_else(|| format!("{path}: there is no key {name:?}"))?;
+                let slot = known
+                    .ok_or_else(|| Error::within(&path, format!("there is no key {name:?}")))?;
                 slot.read(value, table, &format!("{path}.{name}"))?;
             }
-            self.0.insert(host.clone(), Some(gateway));
+            self.insert(host.clone(), Some(gateway));
         }
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), Error> {
         let Some(text) = env.get(name) else {
             return Ok(());
         };
@@ -124,7 +122,7 @@ impl Value for Gateways {
         let mut read = Self::default();
         if !text.trim().is_empty() {
             let json = json::parse(text)
-                .map_err(|error| format!("{name} is no JSON: {}", error.reason))?;
+                .map_err(|error| Error::within(&format!("{name} is no JSON"), error.reason))?;
             read.read(&json, "", name)?;
         }
         *self = read;
@@ -133,7 +131,7 @@ impl Value for Gateways {
 
     fn write(&mut self, out: &mut Writer, _display: bool) {
         out.open('{');
-        for (host, gateway) in &self.0 {
+        for (host, gateway) in self {
             out.key(host);
             match gateway {
                 Some(gateway) => gateway.write(out),
@@ -144,7 +142,7 @@ impl Value for Gateways {
     }
 
     fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        BTreeMap::is_empty(self)
     }
 }
 
@@ -167,9 +165,9 @@ pub(super) fn known(configured: &PublicGateways) -> BTreeMap<String, PublicGatew
 }
 
 /// Validates the host names and path prefixes of `public_gateways`.
-pub(super) fn check(gateways: &PublicGateways) -> Result<(), String> {
+pub(super) fn check(gateways: &PublicGateways) -> Result<(), Error> {
     for (host, gateway) in gateways {
-        let wrong = |why: &str| Err(format!("embedded.public_gateways: {host:?} {why}"));
+        let wrong = |why: &str| Err(Error::entry("embedded.public_gateways", host, why));
         if host.is_empty() || host.contains(['/', ' ', '@']) {
             return wrong("is no name of a host");
         }
@@ -193,12 +191,11 @@ pub(super) fn check(gateways: &PublicGateways) -> Result<(), String> {
 }
 
 /// Validates that every entry of `dnslinks` points to an `/ipfs/` or `/ipns/` path.
-pub(super) fn check_links(links: &BTreeMap<String, String>) -> Result<(), String> {
+pub(super) fn check_links(links: &BTreeMap<String, String>) -> Result<(), Error> {
     for (domain, path) in links {
         let wrong = |why: &str| {
-            Err(format!(
-                "embedded.dnslinks: {domain:?} leads to {path:?}, {why}"
-            ))
+            let rule = format!("leads to {path:?}, {why}");
+            Err(Error::entry("embedded.dnslinks", domain, &rule))
         };
 
         let mut segments = path.split('/');

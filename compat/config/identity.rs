@@ -40,7 +40,7 @@ impl Identity {
     pub fn new(keypair: Keypair) -> Result<Self, Error> {
         let bytes = keypair
             .to_protobuf_encoding()
-            .map_err(|reason| Error::Value(reason.to_string()))?;
+            .map_err(Error::UnencodableKey)?;
         Ok(Self {
             id: keypair.public().to_peer_id(),
             keypair,
@@ -49,27 +49,27 @@ impl Identity {
     }
 
     /// Parses the content of `identity.json`. Errors are the Go implementation's messages.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        Self::from_json(&parse(text).map_err(|cause| cause.to_string())?)
+    pub fn parse(text: &str) -> Result<Self, Error> {
+        Self::from_json(&parse(text).map_err(Error::Syntax)?)
     }
 
     /// Reads `id` and `private_key` from a JSON object and ignores its other keys.
-    pub(super) fn from_json(json: &Json<'_>) -> Result<Self, String> {
+    pub(super) fn from_json(json: &Json<'_>) -> Result<Self, Error> {
         let mut table = IdentityTable::default();
         read_table(&mut table, json, "")?;
         Self::from_table(&table)
     }
 
-    fn from_table(table: &IdentityTable) -> Result<Self, String> {
+    fn from_table(table: &IdentityTable) -> Result<Self, Error> {
         let id = parse_peer_id(&table.id)
-            .map_err(|reason| format!("error decoding cluster ID: {reason}"))?;
+            .map_err(|reason| Error::within("error decoding cluster ID", reason))?;
         let bytes = decode_base64(&table.private_key)
-            .map_err(|reason| format!("error decoding private_key: {reason}"))?;
+            .map_err(|reason| Error::within("error decoding private_key", reason))?;
         let keypair = decode_key(&bytes)
-            .map_err(|reason| format!("error parsing private_key ID: {reason}"))?;
+            .map_err(|reason| Error::within("error parsing private_key ID", reason))?;
 
         if keypair.public().to_peer_id() != id {
-            return Err("identity ID does not match the private_key".to_owned());
+            return Err(Error::ForeignKey);
         }
 
         Ok(Self {
@@ -90,8 +90,8 @@ impl Identity {
     /// does not match the key.
     pub fn with_env(self, env: &Env) -> Result<Self, Error> {
         let mut table = self.to_table();
-        read_env_table(&mut table, "CLUSTER", env).map_err(Error::Value)?;
-        Self::from_table(&table).map_err(Error::Value)
+        read_env_table(&mut table, "CLUSTER", env)?;
+        Self::from_table(&table)
     }
 
     /// Returns the content of `identity.json`, indented by four spaces and without a final line
@@ -105,7 +105,7 @@ impl Identity {
     /// Writes the identity to `path`, readable only by its owner.
     pub fn save(&self, path: &Path) -> Result<(), Error> {
         tracing::info!(target: "config", routine = true, "Saving identity");
-        write_private(path, &self.to_json()).map_err(Error::Value)
+        write_private(path, &self.to_json())
     }
 
     /// Loads the identity from `path` and applies the environment variables. If that file is
@@ -118,35 +118,32 @@ impl Identity {
             std::fs::metadata(path).is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound);
         let identity = if is_missing {
             let identity = Self::extract(service_json)
-                .map_err(|reason| Error::Value(format!("error loading identity: {reason}")))?;
+                .map_err(|reason| Error::within("error loading identity", reason))?;
             identity
                 .save(path)
-                .map_err(|reason| Error::Value(format!("error saving identity: {reason}")))?;
+                .map_err(|reason| Error::within("error saving identity", reason))?;
             identity
         } else {
+            let context = format!("error loading identity from {}", path.display());
             super::read_text(path)
                 .and_then(|text| Self::parse(&text))
-                .map_err(|reason| {
-                    Error::Value(format!(
-                        "error loading identity from {}: {reason}",
-                        path.display()
-                    ))
-                })?
+                .map_err(|reason| Error::within(&context, reason))?
         };
 
         let identity = identity.with_env(env).map_err(|reason| {
-            Error::Value(format!(
-                "error applying environment variables to the identity: {reason}"
-            ))
+            Error::within(
+                "error applying environment variables to the identity",
+                reason,
+            )
         })?;
         Ok((identity, is_missing))
     }
 
     /// Reads the identity from the `cluster` section of an old `service.json`.
-    fn extract(service_json: &Path) -> Result<Self, String> {
+    fn extract(service_json: &Path) -> Result<Self, Error> {
         let text = super::read_text(service_json)?;
-        let json =
-            parse(&text).map_err(|cause| cause.in_file(&service_json.display().to_string()))?;
+        let file = service_json.display().to_string();
+        let json = parse(&text).map_err(|cause| Error::SyntaxInFile { file, cause })?;
 
         match super::file::cluster_section(&json) {
             Some(section) => Self::from_json(section),
@@ -156,7 +153,7 @@ impl Identity {
 }
 
 /// Decodes padded standard base64, ignoring line breaks. Errors are Go's messages.
-pub(super) fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
+pub(super) fn decode_base64(text: &str) -> Result<Vec<u8>, Error> {
     let compact: String = text.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
     STANDARD.decode(&compact).map_err(|reason| {
         let at = match reason {
@@ -165,14 +162,14 @@ pub(super) fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
             base64::DecodeError::InvalidLength(length) => length,
             base64::DecodeError::InvalidPadding => compact.len(),
         };
-        format!("illegal base64 data at input byte {at}")
+        Error::Base64(at)
     })
 }
 
 /// Decodes the libp2p protobuf of a private key.
-pub(super) fn decode_key(bytes: &[u8]) -> Result<Keypair, String> {
+pub(super) fn decode_key(bytes: &[u8]) -> Result<Keypair, Error> {
     if bytes.is_empty() {
-        return Err("proto: required field crypto.pb.PrivateKey.Type not set".to_owned());
+        return Err(Error::EmptyKey);
     }
-    Keypair::from_protobuf_encoding(bytes).map_err(|reason| format!("proto: {reason}"))
+    Keypair::from_protobuf_encoding(bytes).map_err(|reason| Error::within("proto", reason))
 }

@@ -3,6 +3,7 @@
 
 use serde_json::{Value, json};
 
+use super::Error;
 use super::declare::{IfSet, section};
 use super::section::Component;
 
@@ -75,15 +76,14 @@ impl Import {
     }
 
     /// Returns the profile and the settings as Kubo's `Import` section.
-    pub fn to_kubo_section(&self) -> Result<Value, String> {
+    pub fn to_kubo_section(&self) -> Result<Value, Error> {
         let mut section = match self.profile.as_deref() {
             None | Some("") => json!({}),
             Some("unixfs-v0-2015" | "legacy-cid-v0") => profile(0, "size-262144", 174, "links"),
             Some("unixfs-v1-2025") => profile(1, "size-1048576", 1024, "block"),
             Some(other) => {
-                return Err(format!(
-                    "import.profile: {other:?} is neither unixfs-v1-2025 nor unixfs-v0-2015"
-                ));
+                let rule = "is neither unixfs-v1-2025 nor unixfs-v0-2015";
+                return Err(Error::entry("import.profile", other, rule));
             }
         };
 
@@ -117,11 +117,11 @@ impl Component for Import {
         "import"
     }
 
-    fn mismatch(&self, text: String) -> String {
-        format!("ipfs_connector.import: {text}")
+    fn mismatch(&self, error: Error) -> Error {
+        Error::within("ipfs_connector.import", error)
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         self.to_kubo_section().map(drop)
     }
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::declare::{Codec, KeyLocation, NonEmpty, OrZero, Plain, section};
-use super::section::{Component, require};
+use super::section::{Component, require_valid};
 
 /// Default time to live of an informer's metrics.
 const METRIC_TTL: Duration = Duration::from_secs(30);
@@ -55,11 +56,11 @@ impl Codec<DiskMetric> for Name {
         stored: String,
         value: &mut DiskMetric,
         _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         *value = match stored.as_str() {
             "freespace" => DiskMetric::Freespace,
             "reposize" => DiskMetric::Reposize,
-            _ => return Err("disk.metric_type is invalid".to_owned()),
+            _ => return Err(Error::invalid("disk.metric_type", "is invalid")),
         };
         Ok(())
     }
@@ -95,11 +96,8 @@ impl Component for Disk {
         "disk"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
-            self.metric_ttl > Duration::ZERO,
-            "disk.metric_ttl is invalid",
-        )
+    fn validate(&self) -> Result<(), Error> {
+        require_valid(self.metric_ttl > Duration::ZERO, "disk.metric_ttl")
     }
 }
 
@@ -108,11 +106,8 @@ impl Component for Tags {
         "tags"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
-            self.metric_ttl > Duration::ZERO,
-            "tags.metric_ttl is invalid",
-        )
+    fn validate(&self) -> Result<(), Error> {
+        require_valid(self.metric_ttl > Duration::ZERO, "tags.metric_ttl")
     }
 }
 
@@ -121,14 +116,8 @@ impl Component for PinQueue {
         "pinqueue"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
-            self.metric_ttl > Duration::ZERO,
-            "pinqueue.metric_ttl is invalid",
-        )?;
-        require(
-            self.weight_bucket_size >= 0,
-            "pinqueue.WeightBucketSize is invalid",
-        )
+    fn validate(&self) -> Result<(), Error> {
+        require_valid(self.metric_ttl > Duration::ZERO, "pinqueue.metric_ttl")?;
+        require_valid(self.weight_bucket_size >= 0, "pinqueue.WeightBucketSize")
     }
 }

@@ -10,7 +10,7 @@ use cluster_types::go::time::Duration;
 
 use super::Error;
 use super::declare::{Addrs, Codec, KeyLocation, NonEmpty, Plain, section};
-use super::section::{self, Component, Env, default_addr, require};
+use super::section::{self, Component, Env, default_addr, require, require_valid};
 
 section! {
     /// Configuration of the client for the IPFS daemon's RPC API.
@@ -98,7 +98,7 @@ impl Codec<ApiAuth> for Secret {
         stored: String,
         value: &mut ApiAuth,
         _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         *value = ApiAuth(stored);
         Ok(())
     }
@@ -114,12 +114,7 @@ impl Codec<PathBuf> for RelativePath {
         value.to_string_lossy().into_owned()
     }
 
-    fn apply(
-        &self,
-        stored: String,
-        value: &mut PathBuf,
-        at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    fn apply(&self, stored: String, value: &mut PathBuf, at: KeyLocation<'_>) -> Result<(), Error> {
         *value = if stored.is_empty() {
             PathBuf::new()
         } else {
@@ -134,7 +129,7 @@ impl IpfsHttp {
     /// configuration file.
     pub fn from_env(env: &Env) -> Result<Self, Error> {
         let mut connector = Self::default();
-        section::apply_env(&mut connector, env, Path::new("")).map_err(Error::Value)?;
+        section::apply_env(&mut connector, env, Path::new(""))?;
         Ok(connector)
     }
 }
@@ -146,31 +141,22 @@ impl Component for IpfsHttp {
 
     /// Validates the keys in the reverse of Go's order and stops at the first error. This gives the
     /// same message as the Go implementation, which reports the last of several errors.
-    fn validate(&self) -> Result<(), String> {
-        require(
-            self.informer_trigger_interval >= 0,
-            "ipfshttp.informer_trigger_interval",
-        )?;
-        require(
-            self.repogc_timeout >= Duration::ZERO,
-            "ipfshttp.repogc_timeout invalid",
-        )?;
-        require(
-            self.unpin_timeout >= Duration::ZERO,
-            "ipfshttp.unpin_timeout invalid",
-        )?;
-        require(
-            self.pin_timeout >= Duration::ZERO,
-            "ipfshttp.pin_timeout invalid",
-        )?;
-        require(
-            self.ipfs_request_timeout >= Duration::ZERO,
-            "ipfshttp.ipfs_request_timeout invalid",
-        )?;
-        require(
-            self.connect_swarms_delay >= Duration::ZERO,
-            "ipfshttp.connect_swarms_delay is invalid",
-        )
+    fn validate(&self) -> Result<(), Error> {
+        if self.informer_trigger_interval < 0 {
+            return Err(Error::NegativeTriggerInterval);
+        }
+
+        for (key, span) in [
+            ("ipfshttp.repogc_timeout", self.repogc_timeout),
+            ("ipfshttp.unpin_timeout", self.unpin_timeout),
+            ("ipfshttp.pin_timeout", self.pin_timeout),
+            ("ipfshttp.ipfs_request_timeout", self.ipfs_request_timeout),
+        ] {
+            require(span >= Duration::ZERO, key, "invalid")?;
+        }
+
+        let delay = self.connect_swarms_delay;
+        require_valid(delay >= Duration::ZERO, "ipfshttp.connect_swarms_delay")
     }
 }
 

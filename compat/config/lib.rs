@@ -29,6 +29,7 @@ mod disk;
 mod edit;
 mod embedded;
 mod engines;
+mod error;
 mod file;
 pub mod flat;
 mod gateways;
@@ -84,6 +85,7 @@ use self::declare::TableMapping as _;
 pub use self::disk::{make_folder, read_text, write_private};
 pub use self::edit::{with_connector_value, with_storage_limit, with_value};
 pub use self::embedded::Embedded;
+pub use self::error::Error;
 use self::file::{Document, SECTIONS};
 pub use self::gateways::{PublicGateway, PublicGateways};
 pub use self::identity::Identity;
@@ -98,7 +100,7 @@ pub use self::monitor::Pubsubmon;
 pub use self::names::{Names, is_domain, source_path};
 pub use self::network::NodeNetwork;
 pub use self::observe::{Metrics, Tracing};
-pub use self::provide::ProvideStrategy;
+pub use self::provide::{ProvideStrategy, StrategyError};
 pub use self::proxy::Proxy;
 pub use self::raft::Raft;
 pub use self::remote::RemoteApi;
@@ -112,51 +114,6 @@ use self::unknown::Shape;
 pub use self::unknown::suggest_key;
 pub use self::verify::Verify;
 pub use self::writes::Writes;
-
-/// A failure to load or save a configuration or an identity. Messages match the Go
-/// implementation's.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// A file cannot be read or written: `open <path>: no such file or directory`.
-    #[error("{0}")]
-    File(String),
-    /// A file is not valid JSON, or does not have the outer structure of a configuration.
-    #[error("{0}")]
-    Json(String),
-    /// A value is invalid. The message names its key.
-    #[error("{0}")]
-    Value(String),
-    /// A component failed validation.
-    #[error("{component} failed to validate: {reason}")]
-    Invalid {
-        /// Name of the component that failed validation, or `cluster section` for the `cluster`
-        /// section.
-        component: String,
-        /// The validation error, which names the key.
-        reason: String,
-    },
-    /// The file has the flat layout of versions 0.0.x. Holds the key that identifies the layout.
-    #[error(
-        "cluster section is missing, and \"{0}\" belongs to the flat layout of versions 0.0.x: \
-         carry its values over with `init --convert`"
-    )]
-    FlatLayout(&'static str),
-    /// The remote configuration could not be fetched. Holds the `source` URL.
-    #[error("could not fetch configuration from source: {}", display_source(.0))]
-    Fetch(String),
-    /// The `source` URL responded with an error status.
-    #[error("unsuccessful request ({status}): {body}")]
-    FetchStatus {
-        /// HTTP status with which the `source` URL responded.
-        status: u16,
-        /// Body of the error response from the `source` URL.
-        body: String,
-    },
-    /// The configuration fetched from the `source` URL has a `source` of its own, which is not
-    /// allowed.
-    #[error("a sourced configuration cannot point to another source")]
-    NestedSource,
-}
 
 /// The consensus mode of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -275,9 +232,8 @@ impl Config {
 
     /// Returns the content of a file and its name for error messages.
     fn read_file(path: &Path) -> Result<(String, String), Error> {
-        let text = read_text(path).map_err(|reason| {
+        let text = read_text(path).inspect_err(|reason| {
             tracing::error!(target: "config", "error reading the configuration file: {reason}");
-            Error::File(reason)
         })?;
         Ok((text, path.display().to_string()))
     }
@@ -292,6 +248,7 @@ impl Config {
         let name = display_source(source);
         let nested = source_of(text, &name)?;
         if !nested.is_empty() {
+            // If this URL fails too, that is the error which the user sees.
             source::fetch(&nested).await?;
             return Err(Error::NestedSource);
         }
@@ -316,11 +273,11 @@ impl Config {
         env: &Env,
     ) -> Result<Self, Error> {
         let json = parse_json(text, name)?;
-        let document = Document::new(&json).map_err(not_a_config)?;
+        let document = Document::new(&json).inspect_err(log_malformed)?;
 
         let mut config = Self::absent(config_dir);
         if let Some(cluster) = document.cluster {
-            section::load(&mut config.cluster, cluster, config_dir).map_err(Error::Value)?;
+            section::load(&mut config.cluster, cluster, config_dir)?;
         } else if let Some(key) = file::flat_key(&json) {
             return Err(Error::FlatLayout(key));
         } else {
@@ -329,20 +286,19 @@ impl Config {
 
         if let Some(name) = name {
             let shape = config.shape();
-            unknown::check_access_keys(&json, &shape, name).map_err(Error::Value)?;
+            unknown::check_access_keys(&json, &shape, name)?;
             unknown::warn(&json, &shape, name);
         }
 
         config.load_components(&document, config_dir)?;
+        // The file must be valid by itself, even if a variable would correct it.
         config.validate()?;
         config.apply_env(env, false)?;
-        config
-            .names
-            .check_against(&config.embedded)
-            .map_err(Error::Value)?;
+
+        // These rules span two sections, so they wait until both have their final values.
+        config.names.check_against(&config.embedded)?;
         if config.network.private {
-            let checked = config.names.check_followed_are_not_served();
-            checked.map_err(Error::Value)?;
+            config.names.check_followed_are_not_served()?;
         }
 
         if !config.balanced.present {
@@ -360,10 +316,9 @@ impl Config {
             let json = document.component(section, component.key());
             component.set_present(json.is_some());
             if let Some(json) = json {
-                component.load(json, config_dir).map_err(|reason| {
-                    tracing::error!(target: "config", "{reason}");
-                    Error::Value(reason)
-                })?;
+                component
+                    .load(json, config_dir)
+                    .inspect_err(|reason| tracing::error!(target: "config", "{reason}"))?;
             }
         }
 
@@ -436,9 +391,7 @@ impl Config {
         let config_dir = self.folder.clone();
         for (_, component) in self.components_mut() {
             if !only_present || component.is_present() {
-                component
-                    .apply_env(env, &config_dir)
-                    .map_err(Error::Value)?;
+                component.apply_env(env, &config_dir)?;
             }
         }
 
@@ -446,26 +399,22 @@ impl Config {
             // Data is stored in LMDB whichever datastore section the file has. So if the
             // environment changes an `lmdb` setting, the section is marked as present in order to
             // be saved.
-            self.datastore
-                .lmdb
-                .apply_env(env, &config_dir)
-                .map_err(Error::Value)?;
+            self.datastore.lmdb.apply_env(env, &config_dir)?;
             self.datastore.lmdb.present = self.datastore.lmdb.value != Lmdb::default();
         }
 
-        section::apply_env(&mut self.cluster, env, &config_dir).map_err(Error::Value)
+        section::apply_env(&mut self.cluster, env, &config_dir)
     }
 
     /// Validates every component, including absent ones.
     pub fn validate(&mut self) -> Result<(), Error> {
-        let invalid = |component: &str| {
-            let component = component.to_owned();
-            |reason| Error::Invalid { component, reason }
-        };
-
-        section::Component::validate(&self.cluster).map_err(invalid("cluster section"))?;
+        section::Component::validate(&self.cluster)
+            .map_err(|cause| Error::within("cluster section failed to validate", cause))?;
         for (_, component) in self.components_mut() {
-            component.validate().map_err(invalid(component.key()))?;
+            let context = format!("{} failed to validate", component.key());
+            component
+                .validate()
+                .map_err(|cause| Error::within(&context, cause))?;
         }
         Ok(())
     }
@@ -523,8 +472,8 @@ impl Config {
     pub fn save(&self, path: &Path) -> Result<(), Error> {
         tracing::info!(target: "config", routine = true, "Saving configuration");
         self.clone().validate()?;
-        make_folder(&self.folder).map_err(Error::File)?;
-        write_private(path, &self.to_json()).map_err(Error::File)
+        make_folder(&self.folder)?;
+        write_private(path, &self.to_json())
     }
 
     /// Returns the path of the peerstore file.
@@ -685,18 +634,20 @@ fn write_section(
 
 /// Parses JSON. If `name` is given, errors include it as the file name.
 fn parse_json<'a>(text: &'a str, name: Option<&str>) -> Result<Json<'a>, Error> {
-    json::parse(text)
-        .map_err(|cause| not_a_config(name.map_or(cause.to_string(), |name| cause.in_file(name))))
+    let parsed = json::parse(text).map_err(|cause| match name.map(str::to_owned) {
+        Some(file) => Error::SyntaxInFile { file, cause },
+        None => Error::Syntax(cause),
+    });
+    parsed.inspect_err(log_malformed)
 }
 
-fn not_a_config(reason: String) -> Error {
+fn log_malformed(reason: &Error) {
     tracing::error!(target: "config", "error parsing JSON: {reason}");
-    Error::Json(reason)
 }
 
 fn source_of(text: &str, name: &str) -> Result<String, Error> {
     let json = parse_json(text, Some(name))?;
     Document::new(&json)
         .map(|document| document.source)
-        .map_err(not_a_config)
+        .inspect_err(log_malformed)
 }

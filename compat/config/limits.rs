@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::Error;
 use super::declare::{Plain, section};
-use super::json::{self, Json, Kind, Writer};
+use super::json::{Json, Kind, Writer};
 use super::section::{Component, Env, Key};
-use super::value::{Value, mismatch};
+use super::value::{Value, mismatch, read_env_json};
 
 section! {
     /// Limits on the requests of each scoped token, counted over all APIs of one peer.
@@ -37,10 +38,6 @@ impl Component for Limits {
     fn key(&self) -> &'static str {
         "limits"
     }
-
-    fn validate(&self) -> Result<(), String> {
-        Ok(())
-    }
 }
 
 /// The keys of an entry in `tokens`.
@@ -52,7 +49,7 @@ const CONCURRENCY: &str = "max_concurrent_requests";
 pub struct TokenLimits(BTreeMap<String, BTreeMap<&'static str, u64>>);
 
 impl Value for TokenLimits {
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         self.0.clear();
         let entries = match &json.kind {
             Kind::Object(entries) => entries,
@@ -70,9 +67,7 @@ impl Value for TokenLimits {
             for (key, value) in keys {
                 let mut known_keys = [RATE, CONCURRENCY].into_iter();
                 let Some(key) = known_keys.find(|known| *known == key.as_str()) else {
-                    return Err(format!(
-                        "{path}: unknown key {key:?}; there are {RATE} and {CONCURRENCY}"
-                    ));
+                    return Err(Error::UnknownKey(path, key.clone(), RATE, CONCURRENCY));
                 };
 
                 if !matches!(value.kind, Kind::Null) {
@@ -84,15 +79,8 @@ impl Value for TokenLimits {
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
-        let Some(text) = env.get(name) else {
-            return Ok(());
-        };
-
-        let text = if text.trim().is_empty() { "null" } else { text };
-        let json =
-            json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;
-        self.read(&json, "", name)
+    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), Error> {
+        read_env_json(self, name, env)
     }
 
     fn write(&mut self, out: &mut Writer, display: bool) {
@@ -118,7 +106,7 @@ impl Value for TokenLimits {
 mod tests {
     use super::*;
 
-    fn parse(text: &str) -> Result<TokenLimits, String> {
+    fn parse(text: &str) -> Result<TokenLimits, Error> {
         let env: Env = [("A".to_owned(), text.to_owned())].into_iter().collect();
         let mut parsed = TokenLimits::default();
         parsed
@@ -149,6 +137,7 @@ mod tests {
             assert!(
                 parse(&format!(r#"{{"deploy": {entry}}}"#))
                     .unwrap_err()
+                    .to_string()
                     .contains("deploy"),
                 "{entry}"
             );

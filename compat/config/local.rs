@@ -1,5 +1,6 @@
 //! The `api.local` section: which users of this machine need no credentials.
 
+use super::Error;
 use super::declare::{Plain, section};
 use super::section::{Component, require};
 
@@ -18,10 +19,11 @@ impl Component for LocalApi {
         "local"
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         require(
             !self.group_only || cfg!(target_os = "linux"),
-            "local.group_only works only on Linux; set it to false, and require a token instead",
+            "local.group_only",
+            "works only on Linux; set it to false, and require a token instead",
         )
     }
 }

@@ -16,8 +16,4 @@ impl Component for Log {
     fn key(&self) -> &'static str {
         "log"
     }
-
-    fn validate(&self) -> Result<(), String> {
-        Ok(())
-    }
 }

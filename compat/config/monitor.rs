@@ -2,6 +2,7 @@
 
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::declare::{OrZero, section};
 use super::section::{Component, require};
 
@@ -19,10 +20,11 @@ impl Component for Pubsubmon {
         "pubsubmon"
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         require(
             self.check_interval > Duration::ZERO,
-            "pubsubmon.check_interval too low",
+            "pubsubmon.check_interval",
+            "too low",
         )
     }
 }

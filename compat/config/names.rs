@@ -8,9 +8,9 @@ use cluster_types::go::size::parse_bytes;
 use cluster_types::go::time::Duration;
 use cluster_types::{Multiaddr, check_published_name, parse_peer_id};
 
-use super::Embedded;
 use super::declare::{AddrList, NonZeroBytes, Plain, WithDays, section};
 use super::section::{Component, require};
+use super::{Embedded, Error};
 
 /// Maximum length of a domain name and of one of its labels. See RFC 1035, section 2.3.4.
 const MAX_HOST_BYTES: usize = 253;
@@ -60,45 +60,48 @@ impl Names {
     /// Fails if a host serves a followed name, which a private peer must not allow: the source
     /// could link to private content whose CID it knows.
     #[doc(hidden)]
-    pub fn check_followed_are_not_served(&self) -> Result<(), String> {
+    pub fn check_followed_are_not_served(&self) -> Result<(), Error> {
         let mut hosts = self.hosts.iter();
         match hosts.find(|(_, name)| self.follow.contains_key(*name)) {
-            Some((host, name)) => Err(format!(
-                "names.follow: a private peer cannot follow {name:?} while it serves that name as \
-                 {host}, because the source could publish private content there"
-            )),
+            Some((host, name)) => Err(Error::FollowedAndServed {
+                name: name.clone(),
+                host: host.clone(),
+            }),
             None => Ok(()),
         }
     }
 
-    fn validate_follow(&self) -> Result<(), String> {
+    fn validate_follow(&self) -> Result<(), Error> {
         for (name, source) in &self.follow {
-            check_published_name(name).map_err(|cause| format!("names.follow: {cause}"))?;
-            require(
-                is_ipns_path(&source_path(source)),
-                &format!(
-                    "names.follow: the source {source:?} is not a path such as \
-                     /ipns/docs.example.org or /ipns/k51..."
-                ),
-            )?;
+            check_published_name(name).map_err(|cause| Error::within("names.follow", cause))?;
+            if !is_ipns_path(&source_path(source)) {
+                let rule = "is not a path such as /ipns/docs.example.org or /ipns/k51...";
+                let cause = Error::InvalidValue("the source", format!("{source:?}"), rule);
+                return Err(Error::within("names.follow", cause));
+            }
         }
 
         for (name, size) in &self.follow_max_sizes {
-            require(
-                parse_bytes(size).is_some_and(|n_bytes| n_bytes > 0),
-                &format!("names.follow_max_sizes: {size:?} of {name:?} is not a size such as 5GB"),
-            )?;
+            if parse_bytes(size).is_none_or(|n_bytes| n_bytes == 0) {
+                let rule = format!("of {name:?} is not a size such as 5GB");
+                return Err(Error::entry("names.follow_max_sizes", size, &rule));
+            }
         }
 
-        require(
-            self.follow_interval >= Duration::from_secs(1),
-            &format!("names.follow_interval {} is below 1s", self.follow_interval),
-        )
+        if self.follow_interval < Duration::from_secs(1) {
+            let value = self.follow_interval.to_string();
+            return Err(Error::InvalidValue(
+                "names.follow_interval",
+                value,
+                "is below 1s",
+            ));
+        }
+        Ok(())
     }
 
     /// Fails if a host also has a meaning in the embedded node's own section, because only one
     /// could apply.
-    pub(super) fn check_against(&self, embedded: &Embedded) -> Result<(), String> {
+    pub(super) fn check_against(&self, embedded: &Embedded) -> Result<(), Error> {
         let links = embedded.dnslinks.keys().map(|host| ("dnslinks", host));
         let gateways = embedded
             .public_gateways
@@ -113,9 +116,8 @@ impl Names {
                 .keys()
                 .any(|own| own.eq_ignore_ascii_case(domain))
             {
-                return Err(format!(
-                    "names.hosts: {host:?} is also in embedded.{key}; remove one of the two"
-                ));
+                let rule = format!("is also in embedded.{key}; remove one of the two");
+                return Err(Error::entry("names.hosts", host, &rule));
             }
         }
         Ok(())
@@ -162,53 +164,54 @@ impl Component for Names {
         "names"
     }
 
-    fn mismatch(&self, text: String) -> String {
-        format!("ipfs_connector.names: {text}")
+    fn mismatch(&self, error: Error) -> Error {
+        Error::within("ipfs_connector.names", error)
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         let mut hosts = BTreeSet::new();
         for (host, name) in &self.hosts {
             if !is_domain(host) {
-                return Err(format!(
-                    "names.hosts: {host:?} is not a host name; write it as docs.example.org, \
-                     without a scheme, a port or a wildcard"
-                ));
+                let rule = "is not a host name; write it as docs.example.org, without a scheme, a \
+                            port or a wildcard";
+                return Err(Error::entry("names.hosts", host, rule));
             }
-            require(
-                hosts.insert(host.to_ascii_lowercase()),
-                &format!("names.hosts lists {host:?} twice"),
-            )?;
+            let is_new = hosts.insert(host.to_ascii_lowercase());
+            require(is_new, "names.hosts", &format!("lists {host:?} twice"))?;
             check_published_name(name)
-                .map_err(|cause| format!("names.hosts: {host:?}: {cause}"))?;
+                .map_err(|cause| Error::within(&format!("names.hosts: {host:?}"), cause))?;
         }
 
         require(
             self.listen_multiaddress.is_empty() || !self.hosts.is_empty(),
-            "names.listen_multiaddress is set, but names.hosts is empty, so the listener would \
-             serve nothing",
+            "names.listen_multiaddress",
+            "is set, but names.hosts is empty, so the listener would serve nothing",
         )?;
 
         let mut keys = BTreeMap::new();
         for (name, key) in &self.ipns_keys {
-            check_published_name(name).map_err(|cause| format!("names.ipns_keys: {cause}"))?;
-            require(
-                !key.is_empty(),
-                &format!("names.ipns_keys: the key of {name:?} is empty"),
-            )?;
+            check_published_name(name).map_err(|cause| Error::within("names.ipns_keys", cause))?;
+            if key.is_empty() {
+                let cause = Error::InvalidValue("the key of", format!("{name:?}"), "is empty");
+                return Err(Error::within("names.ipns_keys", cause));
+            }
             if let Some(other) = keys.insert(key, name) {
-                return Err(format!(
-                    "names.ipns_keys: {other:?} and {name:?} both have the key {key:?}; give \
-                     each name its own key"
-                ));
+                let rule =
+                    format!("and {name:?} both have the key {key:?}; give each name its own key");
+                return Err(Error::entry("names.ipns_keys", other, &rule));
             }
         }
 
         self.validate_follow()?;
-        require(
-            (Duration::from_secs(1)..=MAX_IPNS_TTL).contains(&self.ipns_ttl),
-            &format!("names.ipns_ttl {} is not between 1s and 24h", self.ipns_ttl),
-        )
+        if !(Duration::from_secs(1)..=MAX_IPNS_TTL).contains(&self.ipns_ttl) {
+            let rule = "is not between 1s and 24h";
+            return Err(Error::InvalidValue(
+                "names.ipns_ttl",
+                self.ipns_ttl.to_string(),
+                rule,
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -219,14 +222,14 @@ mod tests {
     use super::super::{Config, Consensus, Engine, Env};
     use super::source_path;
 
-    fn parse(sections: &str, env: &[(&str, &str)]) -> Result<Config, String> {
+    fn parse(sections: &str, env: &[(&str, &str)]) -> Result<Config, Error> {
         let config = Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x")).to_json();
         let config = config.replace("\"ipfshttp\":", &format!("{sections}, \"ipfshttp\":"));
         let env: Env = env
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
-        Config::parse(&config, Path::new("/x"), &env).map_err(|cause| cause.to_string())
+        Config::parse(&config, Path::new("/x"), &env)
     }
 
     #[test]
@@ -297,7 +300,9 @@ mod tests {
             (r#"{"follow_max_sizes": {"a": "big"}}"#, "\"big\" of \"a\""),
             (r#"{"follow_interval": "5ms"}"#, "5ms is below"),
         ] {
-            let message = parse(&format!("\"names\": {section}"), &[]).unwrap_err();
+            let message = parse(&format!("\"names\": {section}"), &[])
+                .unwrap_err()
+                .to_string();
             assert!(message.contains(expected), "{section}: {message}");
         }
     }
@@ -335,7 +340,9 @@ mod tests {
             r#""names": {"hosts": {"a.example": "docs"}, "follow": {"docs": "/ipns/b.example"}}"#;
         parse(names, &[]).unwrap();
 
-        let refusal = parse(names, &[("CLUSTER_NETWORK_PRIVATE", "true")]).unwrap_err();
+        let refusal = parse(names, &[("CLUSTER_NETWORK_PRIVATE", "true")])
+            .unwrap_err()
+            .to_string();
         assert!(refusal.contains("cannot follow \"docs\""), "{refusal}");
     }
 
@@ -351,6 +358,7 @@ mod tests {
             assert!(
                 result
                     .unwrap_err()
+                    .to_string()
                     .contains("\"a.example\" is also in embedded.dnslinks")
             );
         }

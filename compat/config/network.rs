@@ -9,11 +9,11 @@ use cluster_types::{Multiaddr, parse_multiaddr};
 use multiaddr::Protocol;
 use reqwest::Url;
 
-use super::Embedded;
 use super::declare::{AddrList, IfPresent, Plain, section};
 use super::hosts::check_hosts;
 use super::names::is_domain;
 use super::section::{Component, default_addr, require};
+use super::{Embedded, Error};
 
 /// The entry of `address_filters` that stands for [`SERVER_FILTERS`].
 const SERVER: &str = "server";
@@ -93,17 +93,15 @@ section! {
 
 impl NodeNetwork {
     /// Returns the ranges of `address_filters` with the preset expanded.
-    pub fn filtered_ranges(&self) -> Result<Vec<Multiaddr>, String> {
+    pub fn filtered_ranges(&self) -> Result<Vec<Multiaddr>, Error> {
         let mut ranges = Vec::new();
         for text in &self.address_filters {
             match parse_multiaddr(text) {
                 Ok(range) if is_range(&range) => ranges.push(range),
                 _ if text == SERVER => ranges.extend(SERVER_FILTERS.map(default_addr)),
                 _ => {
-                    return Err(format!(
-                        "network.address_filters: {text:?} is neither {SERVER:?} nor a range \
-                         such as /ip4/10.0.0.0/ipcidr/8"
-                    ));
+                    let rule = "is neither \"server\" nor a range such as /ip4/10.0.0.0/ipcidr/8";
+                    return Err(Error::entry("network.address_filters", text, rule));
                 }
             }
         }
@@ -117,14 +115,14 @@ impl NodeNetwork {
     pub fn resolver_urls(
         &self,
         embedded: &Embedded,
-    ) -> Result<BTreeMap<String, Option<Url>>, String> {
+    ) -> Result<BTreeMap<String, Option<Url>>, Error> {
         let mut urls = BTreeMap::new();
         for (suffix, text) in &self.dns_resolvers {
             let bare = suffix.trim_matches('.').to_ascii_lowercase();
-            require(
-                suffix == "." || is_domain(&format!("name.{bare}")),
-                &format!("network.dns_resolvers: {suffix:?} is not a suffix such as eth"),
-            )?;
+            if suffix != "." && !is_domain(&format!("name.{bare}")) {
+                let rule = "is not a suffix such as eth";
+                return Err(Error::entry("network.dns_resolvers", suffix, rule));
+            }
             urls.insert(bare, parse_resolver(text)?);
         }
 
@@ -140,12 +138,14 @@ impl NodeNetwork {
     }
 }
 
-fn parse_resolver(text: &str) -> Result<Option<Url>, String> {
+fn parse_resolver(text: &str) -> Result<Option<Url>, Error> {
     match Url::parse(text) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(Some(url)),
         _ if text == "system" => Ok(None),
-        _ => Err(format!(
-            "network.dns_resolvers: {text:?} is neither \"system\" nor an HTTP or HTTPS URL"
+        _ => Err(Error::entry(
+            "network.dns_resolvers",
+            text,
+            "is neither \"system\" nor an HTTP or HTTPS URL",
         )),
     }
 }
@@ -163,24 +163,21 @@ impl Component for NodeNetwork {
         "network"
     }
 
-    fn mismatch(&self, text: String) -> String {
-        format!("ipfs_connector.network: {text}")
+    fn mismatch(&self, error: Error) -> Error {
+        Error::within("ipfs_connector.network", error)
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         self.filtered_ranges()?;
         self.resolver_urls(&Embedded::default())?;
         check_hosts("network.gateway_allowed_hosts", &self.gateway_allowed_hosts)?;
         require(
             !self.denylists.iter().any(String::is_empty),
-            "network.denylists has an empty path",
+            "network.denylists",
+            "has an empty path",
         )?;
 
-        let has_both = self.ssl_cert_file.is_empty() == self.ssl_key_file.is_empty();
-        require(
-            has_both,
-            "network.ssl_cert_file and network.ssl_key_file must be set together",
-        )
+        super::api::check_tls_pair("network", &self.ssl_cert_file, &self.ssl_key_file)
     }
 }
 
@@ -189,13 +186,13 @@ mod tests {
     use super::super::{Config, Consensus, Engine, Env};
     use super::*;
 
-    fn parse(section: &str) -> Result<Config, String> {
+    fn parse(section: &str) -> Result<Config, Error> {
         let config = Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x")).to_json();
         let config = config.replace(
             "\"ipfshttp\":",
             &format!("\"network\": {section}, \"ipfshttp\":"),
         );
-        Config::parse(&config, Path::new("/x"), &Env::default()).map_err(|cause| cause.to_string())
+        Config::parse(&config, Path::new("/x"), &Env::default())
     }
 
     #[test]
@@ -267,7 +264,7 @@ mod tests {
                 "network.gateway_allowed_hosts: \"http://a\" is not",
             ),
         ] {
-            let message = parse(section).unwrap_err();
+            let message = parse(section).unwrap_err().to_string();
             assert!(message.contains(expected), "{section}: {message}");
         }
     }

@@ -3,8 +3,9 @@
 use cluster_types::Multiaddr;
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::declare::{Addrs, NonEmptyNamed, Plain, section};
-use super::section::{Component, default_addr, require};
+use super::section::{Component, default_addr, require_valid};
 
 section! {
     /// Configuration of the Prometheus endpoint.
@@ -43,9 +44,9 @@ impl Component for Metrics {
         "metrics"
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         let valid = !self.enable_stats || self.reporting_interval >= Duration::ZERO;
-        require(valid, "metrics.reporting_interval is invalid")
+        require_valid(valid, "metrics.reporting_interval")
     }
 }
 
@@ -54,10 +55,10 @@ impl Component for Tracing {
         "tracing"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
+    fn validate(&self) -> Result<(), Error> {
+        require_valid(
             !self.enable_tracing || self.sampling_prob >= 0.0,
-            "tracing.sampling_prob is invalid",
+            "tracing.sampling_prob",
         )
     }
 }

@@ -3,21 +3,59 @@
 use std::sync::Arc;
 
 use pem::Pem as Block;
+use rustls::Error::InconsistentKeys;
+use rustls::InconsistentKeys::Unknown;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
 use rustls::sign::{CertifiedKey, SigningKey};
-use rustls::{Error, InconsistentKeys};
 
 /// The prefix of every error about an unusable certificate or private key.
 pub const LOAD_ERROR: &str = "error loading TLS certificate/key";
 
 const CERTIFICATE: &str = "CERTIFICATE";
 
-/// Parses a PEM certificate chain and its PEM private key. Errors use Go's message if there is an
-/// equivalent.
-pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, String> {
+/// Why a certificate or a private key is unusable. The message is Go's if it has an equivalent.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Error {
+    #[error("tls: malformed PEM block in {0} input: {1}")]
+    Malformed(&'static str, pem::PemError),
+    #[error("tls: failed to find any PEM data in {0} input")]
+    NoData(&'static str),
+    #[error(
+        "tls: failed to find certificate PEM data in certificate input, but did find a private \
+         key; PEM inputs may have been switched"
+    )]
+    KeyForCertificate,
+    #[error("tls: found a certificate rather than a key in the PEM for the private key")]
+    CertificateForKey,
+    #[error(
+        "tls: failed to find \"CERTIFICATE\" PEM block in certificate input after skipping PEM \
+         blocks of the following types: [{}]", .0.join(" ")
+    )]
+    NoCertificate(Vec<String>),
+    #[error(
+        "tls: failed to find PEM block with type ending in \"PRIVATE KEY\" in key input after \
+         skipping PEM blocks of the following types: [{}]", .0.join(" ")
+    )]
+    NoKey(Vec<String>),
+    #[error("tls: failed to parse private key: it is encrypted; store it without a passphrase")]
+    EncryptedKey,
+    #[error(
+        "tls: failed to parse private key: it is no RSA key of 2048 to 8192 bits, no ECDSA key on \
+         P-256, P-384 or P-521, and no Ed25519 key"
+    )]
+    UnsupportedKey,
+    #[error("tls: private key does not match public key")]
+    Mismatch,
+    #[error("x509: the first certificate cannot be read: {0}")]
+    BadCertificate(rustls::Error),
+}
+
+/// Parses a PEM certificate chain and its PEM private key.
+pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, Error> {
     let chain = chain(blocks(certificate, "certificate")?)?;
     let key = signing_key(blocks(key, "key")?)?;
 
@@ -25,13 +63,13 @@ pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, String> 
     match pair.keys_match() {
         // If the public key cannot be derived from the private key, a mismatch only shows in the
         // first handshake.
-        Ok(()) | Err(Error::InconsistentKeys(InconsistentKeys::Unknown)) => Ok(pair),
-        Err(Error::InconsistentKeys(_)) => Err("tls: private key does not match public key".into()),
-        Err(e) => Err(format!("x509: the first certificate cannot be read: {e}")),
+        Ok(()) | Err(InconsistentKeys(Unknown)) => Ok(pair),
+        Err(InconsistentKeys(_)) => Err(Error::Mismatch),
+        Err(cause) => Err(Error::BadCertificate(cause)),
     }
 }
 
-fn chain(blocks: Vec<Block>) -> Result<Vec<CertificateDer<'static>>, String> {
+fn chain(blocks: Vec<Block>) -> Result<Vec<CertificateDer<'static>>, Error> {
     let (found, others): (Vec<Block>, Vec<Block>) = blocks
         .into_iter()
         .partition(|block| block.tag() == CERTIFICATE);
@@ -43,21 +81,13 @@ fn chain(blocks: Vec<Block>) -> Result<Vec<CertificateDer<'static>>, String> {
     }
 
     Err(match &others[..] {
-        [] => "tls: failed to find any PEM data in certificate input".into(),
-        [one] if one.tag().ends_with("PRIVATE KEY") => {
-            "tls: failed to find certificate PEM data in certificate input, but did find a \
-             private key; PEM inputs may have been switched"
-                .into()
-        }
-        others => format!(
-            "tls: failed to find \"CERTIFICATE\" PEM block in certificate input after skipping \
-             PEM blocks of the following types: [{}]",
-            labels(others)
-        ),
+        [] => Error::NoData("certificate"),
+        [one] if one.tag().ends_with("PRIVATE KEY") => Error::KeyForCertificate,
+        others => Error::NoCertificate(labels(others)),
     })
 }
 
-fn signing_key(mut blocks: Vec<Block>) -> Result<Arc<dyn SigningKey>, String> {
+fn signing_key(mut blocks: Vec<Block>) -> Result<Arc<dyn SigningKey>, Error> {
     let is_key =
         |block: &Block| block.tag() == "PRIVATE KEY" || block.tag().ends_with(" PRIVATE KEY");
     if let Some(at) = blocks.iter().position(is_key) {
@@ -65,20 +95,14 @@ fn signing_key(mut blocks: Vec<Block>) -> Result<Arc<dyn SigningKey>, String> {
     }
 
     Err(match &blocks[..] {
-        [] => "tls: failed to find any PEM data in key input".into(),
-        [one] if one.tag() == CERTIFICATE => {
-            "tls: found a certificate rather than a key in the PEM for the private key".into()
-        }
-        others => format!(
-            "tls: failed to find PEM block with type ending in \"PRIVATE KEY\" in key input \
-             after skipping PEM blocks of the following types: [{}]",
-            labels(others)
-        ),
+        [] => Error::NoData("key"),
+        [one] if one.tag() == CERTIFICATE => Error::CertificateForKey,
+        others => Error::NoKey(labels(others)),
     })
 }
 
 /// Parses a private key. PEM labels are unreliable, so PKCS #1, PKCS #8 and SEC 1 are all tried.
-fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, String> {
+fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, Error> {
     let der = || block.contents().to_vec();
     let forms: [PrivateKeyDer<'static>; 3] = [
         PrivatePkcs1KeyDer::from(der()).into(),
@@ -93,25 +117,18 @@ fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, String> {
         return Ok(key);
     }
 
-    let why = if block.headers().get("DEK-Info").is_some() || block.tag().starts_with("ENCRYPTED") {
-        "it is encrypted; store it without a passphrase"
-    } else {
-        "it is no RSA key of 2048 to 8192 bits, no ECDSA key on P-256, P-384 or P-521, and no \
-        Ed25519 key"
-    };
-    Err(format!("tls: failed to parse private key: {why}"))
+    if block.headers().get("DEK-Info").is_some() || block.tag().starts_with("ENCRYPTED") {
+        return Err(Error::EncryptedKey);
+    }
+    Err(Error::UnsupportedKey)
 }
 
-fn labels(blocks: &[Block]) -> String {
-    blocks
-        .iter()
-        .map(|block| block.tag())
-        .collect::<Vec<_>>()
-        .join(" ")
+fn labels(blocks: &[Block]) -> Vec<String> {
+    blocks.iter().map(|block| block.tag().to_owned()).collect()
 }
 
 /// Splits the PEM data of an input into blocks. Text between blocks is skipped.
-fn blocks(data: &[u8], input: &str) -> Result<Vec<Block>, String> {
+fn blocks(data: &[u8], input: &'static str) -> Result<Vec<Block>, Error> {
     // Go allows blank lines in a block. The crate takes each for the end of the block's headers.
     let mut lines: Vec<&[u8]> = Vec::new();
     for line in data.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
@@ -121,8 +138,7 @@ fn blocks(data: &[u8], input: &str) -> Result<Vec<Block>, String> {
         }
     }
 
-    pem::parse_many(lines.join(&b'\n'))
-        .map_err(|cause| format!("tls: malformed PEM block in {input} input: {cause}"))
+    pem::parse_many(lines.join(&b'\n')).map_err(|cause| Error::Malformed(input, cause))
 }
 
 #[cfg(test)]
@@ -134,7 +150,7 @@ mod tests {
     }
 
     fn refused(certificate: &[u8], key: &[u8]) -> String {
-        key_pair(certificate, key).unwrap_err()
+        key_pair(certificate, key).unwrap_err().to_string()
     }
 
     #[test]

@@ -43,10 +43,24 @@ impl Default for ProvideStrategy {
     }
 }
 
-impl FromStr for ProvideStrategy {
-    type Err = String;
+/// Why a text is no [`ProvideStrategy`]. The last field of each variant is the whole text.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StrategyError {
+    /// The text has this word, which is neither a selector nor a modifier.
+    #[error("unknown provide strategy token: {0:?} in {1:?}")]
+    UnknownWord(String, String),
+    /// The text has `all` and another word.
+    #[error("\"all\" strategy cannot be combined with other strategies: {0:?}")]
+    AllCombined(String),
+    /// The text has a modifier, but no selector to which it applies.
+    #[error("+unique/+entities must combine with pinned and/or mfs alone: {0:?}")]
+    StrayModifier(String),
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for ProvideStrategy {
+    type Err = StrategyError;
+
+    fn from_str(text: &str) -> Result<Self, StrategyError> {
         let mut strategy = Self::NOTHING;
         for word in text.split('+') {
             match word {
@@ -58,27 +72,19 @@ impl FromStr for ProvideStrategy {
                 "entities" => strategy.is_by_entity = true,
                 // An empty string selects the default strategy, as in Kubo.
                 "" if text.is_empty() => strategy.has_all = true,
-                other => {
-                    return Err(format!(
-                        "unknown provide strategy token: {other:?} in {text:?}"
-                    ));
-                }
+                other => return Err(StrategyError::UnknownWord(other.into(), text.into())),
             }
         }
 
         let has_selector = strategy.has_pinned || strategy.has_roots || strategy.has_files;
         let has_modifier = strategy.is_by_entity || strategy.is_unique;
         if strategy.has_all && (has_selector || has_modifier) {
-            return Err(format!(
-                "\"all\" strategy cannot be combined with other strategies: {text:?}"
-            ));
+            return Err(StrategyError::AllCombined(text.into()));
         }
 
         let allows_modifier = (strategy.has_pinned || strategy.has_files) && !strategy.has_roots;
         if has_modifier && !allows_modifier {
-            return Err(format!(
-                "+unique/+entities must combine with pinned and/or mfs alone: {text:?}"
-            ));
+            return Err(StrategyError::StrayModifier(text.into()));
         }
 
         Ok(strategy)
@@ -128,7 +134,7 @@ mod tests {
             ("pinned+", "\"\""),
             ("unique", "unique"),
         ] {
-            let refused = text.parse::<ProvideStrategy>().unwrap_err();
+            let refused = text.parse::<ProvideStrategy>().unwrap_err().to_string();
             assert!(refused.contains(named), "{refused}");
         }
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use cluster_types::Multiaddr;
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::authorizations::Authorizations;
 use super::declare::{NonEmpty, NonEmptyAddrs, NonEmptyNamed, Plain, ZeroIs, section};
 use super::hosts::check_allowed_hosts;
@@ -105,46 +106,39 @@ impl Component for Proxy {
 
     /// Validates the keys in the reverse of Go's order and stops at the first error. This gives the
     /// same message as the Go implementation, which reports the last of several errors.
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         check_allowed_hosts(self.key(), &self.allowed_hosts)?;
         self.authorizations.check()?;
 
-        let modes = format!(
-            "ipfsproxy.mode is {:?}, but it must be \"kubo\" or be left out",
-            self.mode
-        );
-        require(self.mode.is_empty() || self.is_kubo_mode(), &modes)?;
-
-        let has_both = self.ssl_cert_file.is_empty() == self.ssl_key_file.is_empty();
+        let mode = &self.mode;
+        let rule = format!("is {mode:?}, but it must be \"kubo\" or be left out");
         require(
-            has_both,
-            "ipfsproxy.ssl_cert_file and ipfsproxy.ssl_key_file must be set together",
+            mode.is_empty() || self.is_kubo_mode(),
+            "ipfsproxy.mode",
+            &rule,
         )?;
+
+        super::api::check_tls_pair("ipfsproxy", &self.ssl_cert_file, &self.ssl_key_file)?;
 
         let enough = self.max_header_bytes >= MIN_MAX_HEADER_BYTES;
-        let limit =
-            format!("ipfsproxy.max_header_size must be greater or equal to {MIN_MAX_HEADER_BYTES}");
-        require(enough, &limit)?;
+        let rule = format!("must be greater or equal to {MIN_MAX_HEADER_BYTES}");
+        require(enough, "ipfsproxy.max_header_size", &rule)?;
 
-        require(
-            self.extract_headers_ttl >= Duration::ZERO,
-            "ipfsproxy.extract_headers_ttl is invalid",
+        let check = |name: &str, span: Duration, rule| {
+            require(span >= Duration::ZERO, &format!("ipfsproxy.{name}"), rule)
+        };
+        check(
+            "extract_headers_ttl",
+            self.extract_headers_ttl,
+            "is invalid",
         )?;
-        require(
-            self.idle_timeout >= Duration::ZERO,
-            "ipfsproxy.idle_timeout invalid",
+        check("idle_timeout", self.idle_timeout, "invalid")?;
+        check("write_timeout", self.write_timeout, "is invalid")?;
+        check(
+            "read_header_timeout",
+            self.read_header_timeout,
+            "is invalid",
         )?;
-        require(
-            self.write_timeout >= Duration::ZERO,
-            "ipfsproxy.write_timeout is invalid",
-        )?;
-        require(
-            self.read_header_timeout >= Duration::ZERO,
-            "ipfsproxy.read_header_timeout is invalid",
-        )?;
-        require(
-            self.read_timeout >= Duration::ZERO,
-            "ipfsproxy.read_timeout is invalid",
-        )
+        check("read_timeout", self.read_timeout, "is invalid")
     }
 }

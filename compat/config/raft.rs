@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use cluster_types::go::time::Duration;
 use cluster_types::{PeerId, parse_peer_id};
 
+use super::Error;
 use super::datastore::resolve_data_path;
 use super::declare::{Codec, DurationCodec, KeyLocation, NonEmpty, Plain, section};
-use super::section::{Component, require};
+use super::section::{Component, require, require_valid};
 
 section! {
     /// Configuration of Raft consensus.
@@ -67,7 +68,7 @@ impl Raft {
 pub(super) struct OrWarn;
 
 impl DurationCodec for OrWarn {
-    fn set(&self, text: &str, value: &mut Duration, _at: KeyLocation<'_>) -> Result<(), String> {
+    fn set(&self, text: &str, value: &mut Duration, _at: KeyLocation<'_>) -> Result<(), Error> {
         let span = Duration::parse(text).unwrap_or_default();
         if span != Duration::ZERO {
             *value = span;
@@ -93,7 +94,7 @@ impl Codec<Vec<PeerId>> for Peers {
         stored: Vec<String>,
         value: &mut Vec<PeerId>,
         _at: KeyLocation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         value.clear();
         for text in &stored {
             match parse_peer_id(text) {
@@ -110,67 +111,45 @@ impl Component for Raft {
         "raft"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
-            self.wait_for_leader_timeout > Duration::ZERO,
-            "wait_for_leader_timeout <= 0",
-        )?;
-        require(
-            self.network_timeout > Duration::ZERO,
-            "network_timeout <= 0",
-        )?;
-        require(self.commit_retries >= 0, "commit_retries is invalid")?;
-        require(
+    fn validate(&self) -> Result<(), Error> {
+        for (key, span) in [
+            ("wait_for_leader_timeout", self.wait_for_leader_timeout),
+            ("network_timeout", self.network_timeout),
+        ] {
+            require(span > Duration::ZERO, key, "<= 0")?;
+        }
+        require_valid(self.commit_retries >= 0, "commit_retries")?;
+        require_valid(
             self.commit_retry_delay > Duration::ZERO,
-            "commit_retry_delay is invalid",
+            "commit_retry_delay",
         )?;
         require(
             self.backups_rotate > 0,
-            "backups_rotate should be larger than 0",
+            "backups_rotate",
+            "should be larger than 0",
         )?;
 
-        let tick = Duration::from_millis(5);
-        require(
-            self.heartbeat_timeout >= tick,
-            "HeartbeatTimeout is too low",
-        )?;
-        require(self.election_timeout >= tick, "ElectionTimeout is too low")?;
-        require(
-            self.commit_timeout >= Duration::from_millis(1),
-            "CommitTimeout is too low",
-        )?;
+        // Go leaves the other keys to hashicorp/raft, whose messages name its own fields.
+        let at_least =
+            |key, span, millis| require(span >= Duration::from_millis(millis), key, "is too low");
+        let heartbeat = self.heartbeat_timeout;
+        let election = self.election_timeout;
+        let lease = self.leader_lease_timeout;
+        at_least("HeartbeatTimeout", heartbeat, 5)?;
+        at_least("ElectionTimeout", election, 5)?;
+        at_least("CommitTimeout", self.commit_timeout, 1)?;
 
-        require(
-            self.max_append_entries > 0,
-            "MaxAppendEntries must be positive",
-        )?;
-        require(
-            self.max_append_entries <= 1024,
-            "MaxAppendEntries is too large",
-        )?;
+        let n_entries = self.max_append_entries;
+        require(n_entries > 0, "MaxAppendEntries", "must be positive")?;
+        require(n_entries <= 1024, "MaxAppendEntries", "is too large")?;
 
-        require(
-            self.snapshot_interval >= tick,
-            "SnapshotInterval is too low",
-        )?;
-        require(
-            self.leader_lease_timeout >= tick,
-            "LeaderLeaseTimeout is too low",
-        )?;
+        at_least("SnapshotInterval", self.snapshot_interval, 5)?;
+        at_least("LeaderLeaseTimeout", lease, 5)?;
 
-        require(
-            self.leader_lease_timeout <= self.heartbeat_timeout,
-            &format!(
-                "LeaderLeaseTimeout ({}) cannot be larger than heartbeat timeout ({})",
-                self.leader_lease_timeout, self.heartbeat_timeout
-            ),
-        )?;
-        require(
-            self.election_timeout >= self.heartbeat_timeout,
-            &format!(
-                "ElectionTimeout ({}) must be equal or greater than Heartbeat Timeout ({})",
-                self.election_timeout, self.heartbeat_timeout
-            ),
-        )
+        let rule = format!("({lease}) cannot be larger than heartbeat timeout ({heartbeat})");
+        require(lease <= heartbeat, "LeaderLeaseTimeout", &rule)?;
+        let rule =
+            format!("({election}) must be equal or greater than Heartbeat Timeout ({heartbeat})");
+        require(election >= heartbeat, "ElectionTimeout", &rule)
     }
 }

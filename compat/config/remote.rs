@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use cluster_types::Multiaddr;
 
+use super::Error;
 use super::declare::{AddrList, Plain, section};
-use super::section::{Component, require};
+use super::section::Component;
 
 section! {
     /// Access to the REST API from other machines.
@@ -35,10 +36,7 @@ impl Component for RemoteApi {
         "remote"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
-            self.ssl_cert_file.is_empty() == self.ssl_key_file.is_empty(),
-            "remote.ssl_cert_file and remote.ssl_key_file must be set together",
-        )
+    fn validate(&self) -> Result<(), Error> {
+        super::api::check_tls_pair("remote", &self.ssl_cert_file, &self.ssl_key_file)
     }
 }

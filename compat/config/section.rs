@@ -14,6 +14,7 @@ use std::path::Path;
 use cluster_types::go::time::Duration;
 use cluster_types::{Multiaddr, parse_multiaddr};
 
+use super::Error;
 use super::declare::TableMapping;
 use super::json::{Json, Kind, Writer};
 use super::settings::{self, Setting};
@@ -87,7 +88,9 @@ pub(super) trait Component: TableMapping {
     }
 
     /// Checks that the component's values are valid.
-    fn validate(&self) -> Result<(), String>;
+    fn validate(&self) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Returns the table that the file is parsed into. It supplies the values of missing keys.
     fn blank_table(&self) -> Self::Table {
@@ -95,8 +98,8 @@ pub(super) trait Component: TableMapping {
     }
 
     /// Maps the error for a JSON value of the wrong type to the component's own message.
-    fn mismatch(&self, text: String) -> String {
-        text
+    fn mismatch(&self, error: Error) -> Error {
+        error
     }
 }
 
@@ -106,9 +109,9 @@ pub(super) trait DynComponent {
     fn key(&self) -> &'static str;
     fn is_present(&self) -> bool;
     fn set_present(&mut self, present: bool);
-    fn load(&mut self, json: &Json<'_>, config_dir: &Path) -> Result<(), String>;
-    fn apply_env(&mut self, env: &Env, config_dir: &Path) -> Result<(), String>;
-    fn validate(&self) -> Result<(), String>;
+    fn load(&mut self, json: &Json<'_>, config_dir: &Path) -> Result<(), Error>;
+    fn apply_env(&mut self, env: &Env, config_dir: &Path) -> Result<(), Error>;
+    fn validate(&self) -> Result<(), Error>;
     fn write(&self, out: &mut Writer, display: bool);
     fn shape(&self) -> Shape;
 
@@ -129,15 +132,15 @@ impl<T: Component> DynComponent for Section<T> {
         self.present = present;
     }
 
-    fn load(&mut self, json: &Json<'_>, config_dir: &Path) -> Result<(), String> {
+    fn load(&mut self, json: &Json<'_>, config_dir: &Path) -> Result<(), Error> {
         load(&mut self.value, json, config_dir)
     }
 
-    fn apply_env(&mut self, env: &Env, config_dir: &Path) -> Result<(), String> {
+    fn apply_env(&mut self, env: &Env, config_dir: &Path) -> Result<(), Error> {
         apply_env(&mut self.value, env, config_dir)
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         self.value.validate()
     }
 
@@ -159,9 +162,9 @@ pub(super) fn load<C: Component>(
     component: &mut C,
     json: &Json<'_>,
     config_dir: &Path,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let mut table = component.blank_table();
-    read_table(&mut table, json, "").map_err(|text| component.mismatch(text))?;
+    read_table(&mut table, json, "").map_err(|error| component.mismatch(error))?;
     apply_table(component, table, config_dir)
 }
 
@@ -170,7 +173,7 @@ pub(super) fn apply_env<C: Component>(
     component: &mut C,
     env: &Env,
     config_dir: &Path,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let mut table = component.to_table(false);
     read_env_table(&mut table, &component.env_prefix(), env)?;
     apply_table(component, table, config_dir)
@@ -180,7 +183,7 @@ fn apply_table<C: Component>(
     component: &mut C,
     table: C::Table,
     config_dir: &Path,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     component.apply(table, component.key(), config_dir)?;
     component.validate()
 }
@@ -296,16 +299,12 @@ pub(super) fn read_table<T: Table>(
     table: &mut T,
     json: &Json<'_>,
     path: &str,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let entries = match &json.kind {
         Kind::Object(entries) => entries,
         Kind::Null => return Ok(()),
         other if path.is_empty() => {
-            return Err(format!(
-                "json: cannot unmarshal {} into Go value of type {}",
-                other.go_type_name(),
-                T::GO_TYPE
-            ));
+            return Err(Error::NotAnObject(other.go_type_name(), T::GO_TYPE));
         }
         other => return Err(mismatch(other, path, T::GO_TYPE)),
     };
@@ -338,7 +337,7 @@ pub(super) fn read_env_table<T: Table>(
     table: &mut T,
     prefix: &str,
     env: &Env,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     for (key, value) in table.keys() {
         let name = format!("{prefix}_{}", key.go.to_ascii_uppercase());
         value.read_env(&name, &key, env)?;
@@ -394,22 +393,23 @@ pub(super) fn set_duration(
     key: &dyn Display,
     text: &str,
     slot: &mut Duration,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     if text.is_empty() {
         return Ok(());
     }
-    *slot = Duration::parse(text).map_err(|reason| format!("error parsing {key}: {reason}"))?;
+    *slot = Duration::parse(text)
+        .map_err(|reason| Error::within(&format!("error parsing {key}"), reason))?;
     Ok(())
 }
 
 /// Parses a list of multiaddresses. Errors start with `context`.
-pub(super) fn parse_addrs(context: &str, texts: &[String]) -> Result<Vec<Multiaddr>, String> {
+pub(super) fn parse_addrs(context: &str, texts: &[String]) -> Result<Vec<Multiaddr>, Error> {
     texts.iter().map(|text| parse_addr(context, text)).collect()
 }
 
 /// Parses a multiaddress. Errors start with `context`.
-pub(super) fn parse_addr(context: &str, text: &str) -> Result<Multiaddr, String> {
-    parse_multiaddr(text).map_err(|reason| format!("{context}: {reason}"))
+pub(super) fn parse_addr(context: &str, text: &str) -> Result<Multiaddr, Error> {
+    parse_multiaddr(text).map_err(|reason| Error::within(context, reason))
 }
 
 /// Formats multiaddresses as strings.
@@ -423,7 +423,24 @@ pub(super) fn default_addr(text: &str) -> Multiaddr {
     text.parse().unwrap_or_else(|_| Multiaddr::empty())
 }
 
-/// Returns `text` as an error unless `valid` is true.
-pub(super) fn require(valid: bool, text: &str) -> Result<(), String> {
-    if valid { Ok(()) } else { Err(text.to_owned()) }
+/// Fails unless `holds`. The message is `key` followed by `rule`.
+pub(super) fn require(holds: bool, key: &str, rule: &str) -> Result<(), Error> {
+    if holds {
+        Ok(())
+    } else {
+        Err(Error::invalid(key, rule))
+    }
+}
+
+/// Like [`require`], with Go's most common rule.
+pub(super) fn require_valid(holds: bool, key: &str) -> Result<(), Error> {
+    require(holds, key, "is invalid")
+}
+
+/// Fails for a negative duration, which the message shows.
+pub(super) fn require_not_negative(key: &'static str, value: Duration) -> Result<(), Error> {
+    if value < Duration::ZERO {
+        return Err(Error::InvalidValue(key, value.to_string(), "is negative"));
+    }
+    Ok(())
 }

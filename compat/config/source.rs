@@ -19,6 +19,7 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
     tracing::info!(target: "config", "loading configuration from {shown}");
 
     let unreachable = |reason: reqwest::Error| {
+        // The URL may hold credentials, and only the innermost cause says what went wrong.
         let reason = reason.without_url();
         let mut cause: &dyn std::error::Error = &reason;
         while let Some(inner) = cause.source() {
@@ -42,9 +43,7 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
     while let Some(chunk) = response.chunk().await.map_err(unreachable)? {
         body.extend_from_slice(&chunk);
         if body.len() as u64 > MAX_FILE_BYTES {
-            return Err(Error::Json(format!(
-                "{shown}: more than {MAX_FILE_BYTES} bytes"
-            )));
+            return Err(Error::SourceTooLarge(url.to_owned()));
         }
     }
 

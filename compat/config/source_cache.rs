@@ -43,10 +43,14 @@ impl CachedConfig {
         };
 
         let path = Self::path(config_dir);
-        let written = disk::make_folder(path.parent().unwrap_or(config_dir))
-            .and_then(|()| serde_json::to_string(&cached).map_err(|cause| cause.to_string()))
-            .and_then(|json| disk::write_private(&path, &json));
-        if let Err(cause) = written {
+        let write = || -> Result<(), Box<dyn std::error::Error>> {
+            disk::make_folder(path.parent().unwrap_or(config_dir))?;
+            Ok(disk::write_private(
+                &path,
+                &serde_json::to_string(&cached)?,
+            )?)
+        };
+        if let Err(cause) = write() {
             let shown = super::display_source(source);
             tracing::warn!(
                 target: "config",

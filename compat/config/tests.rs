@@ -89,8 +89,8 @@ fn with_sections(sections: &str) -> String {
     format!(r#"{{"cluster":{{"listen_multiaddress":"/ip4/127.0.0.1/tcp/1"}}{sections}}}"#)
 }
 
-fn parse(text: &str) -> Result<Config, String> {
-    Config::parse(text, Path::new("/nowhere"), &Env::default()).map_err(|reason| reason.to_string())
+fn parse(text: &str) -> Result<Config, Error> {
+    Config::parse(text, Path::new("/nowhere"), &Env::default())
 }
 
 /// Returns whether two error messages both start with a known prefix after which their text may
@@ -265,13 +265,15 @@ fn lmdb_section_may_accompany_any_datastore() {
     assert_eq!(chosen(r#""lmdb":{},"badger":null"#), Ok("lmdb"));
     assert_eq!(chosen(r#""lmdb":null,"leveldb":{}"#), Ok("leveldb"));
     for none in ["", r#""pebble":null"#, r#""rocks":{}"#] {
-        let reason = chosen(none).unwrap_err();
+        let reason = chosen(none).unwrap_err().to_string();
         assert!(
             reason.starts_with("unknown datastore: the configuration has none of"),
             "{reason}"
         );
     }
-    let reason = chosen(r#""pebble":{},"lmdb":{},"badger3":{}"#).unwrap_err();
+    let reason = chosen(r#""pebble":{},"lmdb":{},"badger3":{}"#)
+        .unwrap_err()
+        .to_string();
     assert!(
         reason.contains("has the sections datastore.badger3 and datastore.pebble; leave one"),
         "{reason}"
@@ -410,7 +412,9 @@ fn tls(name: &str) -> String {
 fn mkdir_error_names_the_blocking_file() {
     let temp = tempfile::tempdir().unwrap();
     std::fs::write(temp.path().join("file"), "").unwrap();
-    let reason = make_folder(&temp.path().join("file/a/b")).unwrap_err();
+    let reason = make_folder(&temp.path().join("file/a/b"))
+        .unwrap_err()
+        .to_string();
     assert_eq!(
         reason,
         format!("mkdir {}/file: a file is in the way", temp.path().display())
@@ -422,7 +426,10 @@ fn mkdir_error_names_the_blocking_file() {
 #[test]
 fn lmdb_map_size_below_minimum_is_refused() {
     let file = with_sections(r#","datastore":{"lmdb":{"map_size_bytes":16777215}}"#);
-    assert_eq!(parse(&file).unwrap_err(), "lmdb.map_size_bytes is invalid");
+    assert_eq!(
+        parse(&file).unwrap_err().to_string(),
+        "lmdb.map_size_bytes is invalid"
+    );
     let file = with_sections(r#","datastore":{"lmdb":{"map_size_bytes":0}}"#);
     assert_eq!(parse(&file).unwrap().datastore.lmdb.map_size_bytes, 1 << 40);
 }
@@ -559,7 +566,8 @@ fn secrets_do_not_show_in_logs() {
 fn flat_layout_is_recognised() {
     let reason =
         parse(r#"{"id":"x","cluster_peers":[],"cluster_multiaddress":"/ip4/0.0.0.0/tcp/9096"}"#)
-            .unwrap_err();
+            .unwrap_err()
+            .to_string();
     assert!(
         reason.starts_with("cluster section is missing, and \"cluster_peers\" belongs to"),
         "{reason}"
@@ -624,12 +632,14 @@ fn identities_load_or_fail_as_in_go() {
             // Errors from the protobuf library differ from Go's, so only their prefix is compared.
             (Err(actual), Some(expected)) if expected.contains("ID: proto: ") => {
                 assert!(
-                    actual.starts_with("error parsing private_key ID: "),
+                    actual
+                        .to_string()
+                        .starts_with("error parsing private_key ID: "),
                     "{actual}"
                 );
             }
             (Err(actual), Some(expected)) => {
-                assert_eq!(without_position(&actual), expected, "{shown}");
+                assert_eq!(without_position(&actual.to_string()), expected, "{shown}");
             }
         }
     }
@@ -759,7 +769,7 @@ fn full_disk_leaves_old_file_intact() {
     write_private(&path, "old").unwrap();
     // The temporary file is a symlink to `/dev/full`, which simulates a full disk.
     std::os::unix::fs::symlink("/dev/full", dir.path().join("service.json.new")).unwrap();
-    let reason = write_private(&path, "new").unwrap_err();
+    let reason = write_private(&path, "new").unwrap_err().to_string();
     assert_eq!(
         reason,
         format!("open {}: no space left on device", path.display())

@@ -2,6 +2,7 @@
 
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::declare::{NonEmpty, section};
 use super::section::{Component, require};
 
@@ -26,23 +27,18 @@ impl Component for Stateless {
         "stateless"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
-            self.max_pin_queue_size > 0,
-            "statelesstracker.max_pin_queue_size too low",
-        )?;
-        require(
-            self.concurrent_pins > 0,
-            "statelesstracker.concurrent_pins is too low",
-        )?;
-        let age = self.priority_pin_max_age;
-        require(
-            age > Duration::ZERO,
-            "statelesstracker.priority_pin_max_age is too low",
-        )?;
-        require(
-            self.priority_pin_max_retries > 0,
-            "statelesstracker.priority_pin_max_retries is too low",
-        )
+    fn validate(&self) -> Result<(), Error> {
+        let key = |name: &str| format!("statelesstracker.{name}");
+        let has_queue = self.max_pin_queue_size > 0;
+        require(has_queue, &key("max_pin_queue_size"), "too low")?;
+
+        for (name, number) in [
+            ("concurrent_pins", self.concurrent_pins),
+            ("priority_pin_max_age", self.priority_pin_max_age.0),
+            ("priority_pin_max_retries", self.priority_pin_max_retries),
+        ] {
+            require(number > 0, &key(name), "is too low")?;
+        }
+        Ok(())
     }
 }

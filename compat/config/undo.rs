@@ -3,8 +3,9 @@
 
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::declare::{DurationCodec, KeyLocation, NonEmpty, WithDays, section};
-use super::section::{Component, require};
+use super::section::{Component, require_not_negative};
 
 /// The retention of a configuration that sets none.
 const UNLIMITED: Duration = Duration(i64::MAX);
@@ -21,7 +22,7 @@ impl DurationCodec for OrUnlimited {
         }
     }
 
-    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String> {
+    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), Error> {
         WithDays.set(text, value, at)
     }
 }
@@ -50,10 +51,7 @@ impl Component for Undo {
         "undo"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
-            self.retention >= Duration::ZERO,
-            &format!("undo.retention {} is negative", self.retention),
-        )
+    fn validate(&self) -> Result<(), Error> {
+        require_not_negative("undo.retention", self.retention)
     }
 }

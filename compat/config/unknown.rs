@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::Config;
 use super::json::{Json, Kind};
+use super::section::require;
+use super::{Config, Error};
 
 /// Maximum number of unknown keys that are logged individually. An unrelated JSON file could have
 /// thousands.
@@ -89,17 +90,16 @@ impl Shape {
 
 /// Fails if a key that restricts access has a value, and a repetition of the key or of its section
 /// removes it.
-pub(super) fn check_access_keys(json: &Json<'_>, shape: &Shape, file: &str) -> Result<(), String> {
+pub(super) fn check_access_keys(json: &Json<'_>, shape: &Shape, file: &str) -> Result<(), Error> {
     let mut emptied = BTreeMap::new();
     collect_emptied(json, shape, "", &mut emptied);
 
-    match emptied.into_iter().find(|(_, is_emptied)| *is_emptied) {
-        Some((path, _)) => Err(format!(
-            "{file}: {path} restricts access, but a repetition of it or of its section removes \
-             its value; keep only one"
-        )),
-        None => Ok(()),
+    let rule = "restricts access, but a repetition of it or of its section removes its value; keep \
+                only one";
+    for (path, is_emptied) in emptied {
+        require(!is_emptied, &path, rule).map_err(|cause| Error::within(file, cause))?;
     }
+    Ok(())
 }
 
 /// Records, for the path of each access key that has a value somewhere in `json`, whether its last
@@ -382,9 +382,8 @@ mod tests {
 
             let shape = Config::absent(Path::new("/x")).shape();
             for text in [file(last, first), file(first, first), file(last, last)] {
-                assert_eq!(
-                    check_access_keys(&json::parse(&text).unwrap(), &shape, "f"),
-                    Ok(()),
+                assert!(
+                    check_access_keys(&json::parse(&text).unwrap(), &shape, "f").is_ok(),
                     "{text}"
                 );
             }

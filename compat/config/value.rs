@@ -8,7 +8,8 @@ use cluster_types::go::number::parse_integer;
 use cluster_types::go::quote::quote;
 use cluster_types::go::size::{exact_bytes, parse_bytes};
 
-use super::json::{Json, Kind, Writer};
+use super::Error;
+use super::json::{self, Json, Kind, Writer};
 use super::section::{Env, Key, Table, read_env_table, read_table, shape_of, write_table};
 use super::settings::SettingKind;
 use super::unknown::Shape;
@@ -17,10 +18,10 @@ use super::unknown::Shape;
 pub(super) trait Value {
     /// Reads the value from JSON. `table` and `path` name the Go struct and field in errors. As in
     /// Go, `null` leaves scalars unchanged and clears most collections.
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String>;
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error>;
 
     /// Reads the environment variable `name`, or for a nested table the variables with that prefix.
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String>;
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error>;
 
     /// Writes the value as JSON. With `display`, secrets are hidden and no key is omitted.
     fn write(&mut self, out: &mut Writer, display: bool);
@@ -46,20 +47,51 @@ pub(super) trait Value {
 }
 
 /// Returns Go's error for a JSON value of the wrong type. `path` has the form `Struct.key.key`.
-pub(super) fn mismatch(kind: &Kind<'_>, path: &str, go_type: &str) -> String {
-    format!(
-        "json: cannot unmarshal {} into Go struct field {path} of type {go_type}",
-        kind.go_type_name()
-    )
+pub(super) fn mismatch(kind: &Kind<'_>, path: &str, go_type: &'static str) -> Error {
+    Error::Mismatch(kind.go_type_name().to_owned(), path.to_owned(), go_type)
+}
+
+/// Returns Go's error for a JSON number that its Go type cannot hold.
+fn unfit_number(text: &str, path: &str, go_type: &'static str) -> Error {
+    Error::Mismatch(format!("number {text}"), path.to_owned(), go_type)
 }
 
 /// Returns Go's error for an environment variable that cannot be parsed.
-fn env_error(name: &str, key: &Key, value: &str, go_type: &str, details: &str) -> String {
-    format!(
-        "envconfig.Process: assigning {name} to {}: converting '{value}' to type {go_type}. \
-         details: {details}",
-        key.go
-    )
+pub(super) fn env_error(
+    name: &str,
+    key: &Key,
+    value: &str,
+    go_type: &'static str,
+    details: &str,
+) -> Error {
+    Error::Variable {
+        name: name.to_owned(),
+        field: key.go,
+        value: value.to_owned(),
+        go_type,
+        details: details.to_owned(),
+    }
+}
+
+/// Returns Go's error for an environment variable that is not a float or a list of floats.
+pub(super) fn float_error(name: &str, key: &Key, value: &str, go_type: &'static str) -> Error {
+    let details = format!(
+        "strconv.ParseFloat: parsing {}: invalid syntax",
+        quote(value)
+    );
+    env_error(name, key, value, go_type, &details)
+}
+
+/// Reads an environment variable that holds JSON. A blank one counts as `null`.
+pub(super) fn read_env_json(value: &mut dyn Value, name: &str, env: &Env) -> Result<(), Error> {
+    let Some(text) = env.get(name) else {
+        return Ok(());
+    };
+
+    let text = if text.trim().is_empty() { "null" } else { text };
+    let json = json::parse(text)
+        .map_err(|error| Error::within(&format!("{name} is not JSON"), error.reason))?;
+    value.read(&json, "", name)
 }
 
 impl Value for String {
@@ -67,7 +99,7 @@ impl Value for String {
         SettingKind::Text
     }
 
-    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), Error> {
         match &json.kind {
             Kind::String(text) => self.clone_from(text),
             Kind::Null => {}
@@ -76,7 +108,7 @@ impl Value for String {
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), Error> {
         if let Some(value) = env.get(name) {
             value.clone_into(self);
         }
@@ -107,11 +139,11 @@ impl Value for DefaultTrue {
         SettingKind::Bool
     }
 
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         self.0.read(json, table, path)
     }
 
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
         self.0.read_env(name, key, env)
     }
 
@@ -129,7 +161,7 @@ impl Value for bool {
         SettingKind::Bool
     }
 
-    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), Error> {
         match json.kind {
             Kind::Bool(value) => *self = value,
             Kind::Null => {}
@@ -138,7 +170,7 @@ impl Value for bool {
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
@@ -175,16 +207,10 @@ macro_rules! integer {
                 SettingKind::Number
             }
 
-            fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
+            fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), Error> {
                 match &json.kind {
                     Kind::Number(text) => {
-                        *self = text.parse().map_err(|_| {
-                            format!(
-                                "json: cannot unmarshal number {text} into Go struct field \
-                                 {path} of type {}",
-                                $go
-                            )
-                        })?;
+                        *self = text.parse().map_err(|_| unfit_number(text, path, $go))?;
                     }
                     Kind::Null => {}
                     other => return Err(mismatch(other, path, $go)),
@@ -192,7 +218,7 @@ macro_rules! integer {
                 Ok(())
             }
 
-            fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+            fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
                 let Some(value) = env.get(name) else {
                     return Ok(());
                 };
@@ -231,7 +257,7 @@ impl Value for Size {
         SettingKind::Text
     }
 
-    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), Error> {
         let text = match &json.kind {
             Kind::Number(text) => *text,
             Kind::String(text) if text.is_empty() => "0",
@@ -240,11 +266,12 @@ impl Value for Size {
             other => return Err(mismatch(other, path, "string")),
         };
 
-        self.0 = parse_bytes(text).ok_or_else(|| format!("{path}: {}: {SIZES}", quote(text)))?;
+        self.0 = parse_bytes(text)
+            .ok_or_else(|| Error::within(&format!("{path}: {}", quote(text)), SIZES))?;
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
@@ -266,15 +293,10 @@ impl Value for f64 {
         SettingKind::Number
     }
 
-    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), Error> {
         match &json.kind {
             Kind::Number(text) => {
-                *self = parse_finite(text).ok_or_else(|| {
-                    format!(
-                        "json: cannot unmarshal number {text} into Go struct field {path} of \
-                        type float64"
-                    )
-                })?;
+                *self = parse_finite(text).ok_or_else(|| unfit_number(text, path, "float64"))?;
             }
             Kind::Null => {}
             other => return Err(mismatch(other, path, "float64")),
@@ -282,18 +304,12 @@ impl Value for f64 {
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
 
-        *self = parse_finite(value).ok_or_else(|| {
-            let details = format!(
-                "strconv.ParseFloat: parsing {}: invalid syntax",
-                quote(value)
-            );
-            env_error(name, key, value, "float64", &details)
-        })?;
+        *self = parse_finite(value).ok_or_else(|| float_error(name, key, value, "float64"))?;
         Ok(())
     }
 
@@ -325,7 +341,7 @@ fn write_texts(texts: &[String], out: &mut Writer) {
     out.close(']');
 }
 
-fn read_texts(items: &[Json<'_>], table: &str, path: &str) -> Result<Vec<String>, String> {
+fn read_texts(items: &[Json<'_>], table: &str, path: &str) -> Result<Vec<String>, Error> {
     let mut texts = vec![String::new(); items.len()];
     for (text, item) in texts.iter_mut().zip(items) {
         text.read(item, table, path)?;
@@ -338,7 +354,7 @@ impl Value for Vec<String> {
         SettingKind::List
     }
 
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         match &json.kind {
             Kind::Array(items) => *self = read_texts(items, table, path)?,
             Kind::Null => self.clear(),
@@ -347,7 +363,7 @@ impl Value for Vec<String> {
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), Error> {
         if let Some(value) = env.get(name) {
             *self = env_items(value).map(str::to_owned).collect();
         }
@@ -373,7 +389,7 @@ impl Value for StringOrList {
         SettingKind::List
     }
 
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         match &json.kind {
             Kind::Array(items) => self.0 = read_texts(items, table, path)?,
             Kind::String(text) if !text.is_empty() => self.0 = vec![text.clone()],
@@ -383,7 +399,7 @@ impl Value for StringOrList {
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
         self.0.read_env(name, key, env)
     }
 
@@ -437,7 +453,7 @@ impl<T: MapItem> Value for Map<T> {
         T::MAP_KIND
     }
 
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         match &json.kind {
             Kind::Object(entries) => {
                 let map = self.get_or_insert_default();
@@ -453,7 +469,7 @@ impl<T: MapItem> Value for Map<T> {
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
@@ -464,6 +480,7 @@ impl<T: MapItem> Value for Map<T> {
                 Some((name, item)) if key.has_urls || !item.contains(':') => {
                     map.insert(name.to_owned(), T::from_env(item));
                 }
+                // The usual message repeats the value, which here holds a password.
                 _ if key.hidden && value.contains(':') => {
                     let details =
                         "invalid map item: write USER:PASSWORD without further colons or commas";
@@ -500,11 +517,11 @@ impl<T: MapItem> Value for Map<T> {
 
 /// Reads and writes a nested table as a JSON object.
 impl<T: Table + Default> Value for Nested<T> {
-    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), Error> {
         read_table(&mut self.0, json, path)
     }
 
-    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, _key: &Key, env: &Env) -> Result<(), Error> {
         read_env_table(&mut self.0, name, env)
     }
 
@@ -538,14 +555,14 @@ impl<T: Value + Default> Value for Optional<T> {
         T::default().kind()
     }
 
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         match json.kind {
             Kind::Null => Ok(()),
             _ => self.0.get_or_insert_default().read(json, table, path),
         }
     }
 
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
         if env.get(name).is_none() {
             return Ok(());
         }
@@ -566,7 +583,7 @@ impl<T: Value + Default> Value for Optional<T> {
 
 /// Reads and writes a nested JSON object that the configuration file may omit.
 impl<T: Table + Default> Value for Option<Nested<T>> {
-    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), Error> {
         match json.kind {
             Kind::Null => *self = None,
             _ => self.get_or_insert_default().read(json, table, path)?,
@@ -574,7 +591,7 @@ impl<T: Table + Default> Value for Option<Nested<T>> {
         Ok(())
     }
 
-    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), Error> {
         self.get_or_insert_default().read_env(name, key, env)
     }
 

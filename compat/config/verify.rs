@@ -3,6 +3,7 @@
 
 use cluster_types::go::time::Duration;
 
+use super::Error;
 use super::declare::{Plain, WithDays, section};
 use super::section::{Component, require};
 
@@ -28,22 +29,18 @@ impl Component for Verify {
         "verify"
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Error> {
         let interval = self.interval;
         let is_off = interval == Duration::ZERO;
         let is_long = interval >= Duration::from_secs(1);
-        require(
-            is_off || is_long,
-            &format!("verify.interval {interval} is neither 0s nor a second or more"),
-        )?;
+        let rule = format!("{interval} is neither 0s nor a second or more");
+        require(is_off || is_long, "verify.interval", &rule)?;
 
         let budget = self.daily_budget;
         let day = Duration::from_hours(24);
         let is_part = (Duration::ZERO..=day).contains(&budget);
-        require(
-            is_part,
-            &format!("verify.daily_budget {budget} is not between 0s and 24h"),
-        )
+        let rule = format!("{budget} is not between 0s and 24h");
+        require(is_part, "verify.daily_budget", &rule)
     }
 }
 
@@ -54,7 +51,7 @@ mod tests {
     use super::super::{Config, Consensus, Engine, Env};
     use super::*;
 
-    fn parse(section: &str, env: &[(&str, &str)]) -> Result<Verify, String> {
+    fn parse(section: &str, env: &[(&str, &str)]) -> Result<Verify, Error> {
         let config_dir = Path::new("/x");
         let text = Config::defaults(Consensus::Crdt, Engine::Lmdb, config_dir).to_json();
         assert!(!text.contains("\"verify\""), "init writes none");
@@ -67,7 +64,7 @@ mod tests {
             .iter()
             .map(|(name, value)| (name.to_string(), value.to_string()))
             .collect();
-        let config = Config::parse(&text, config_dir, &env).map_err(|error| error.to_string())?;
+        let config = Config::parse(&text, config_dir, &env)?;
         Ok(config.verify.value)
     }
 
@@ -92,7 +89,7 @@ mod tests {
             (r#"{"daily_budget": "25h"}"#, "verify.daily_budget 25h0m0s"),
             (r#"{"daily_budget": "much"}"#, "verify.daily_budget"),
         ] {
-            let refused = parse(section, &[]).unwrap_err();
+            let refused = parse(section, &[]).unwrap_err().to_string();
             assert!(refused.contains(named), "{refused}");
         }
     }

@@ -1,5 +1,6 @@
 //! The `pin_tracker.writes` section: when a peer acknowledges a write.
 
+use super::Error;
 use super::declare::{NonEmpty, section};
 use super::section::{Component, require};
 
@@ -42,13 +43,10 @@ impl Component for Writes {
         "writes"
     }
 
-    fn validate(&self) -> Result<(), String> {
-        require(
-            self.acknowledgement == ONE_MACHINE || self.waits_for_second_machine(),
-            &format!(
-                "writes.acknowledgement is {:?}, but it must be {ONE_MACHINE:?} or {TWO_MACHINES:?}",
-                self.acknowledgement
-            ),
-        )
+    fn validate(&self) -> Result<(), Error> {
+        let value = &self.acknowledgement;
+        let is_known = value == ONE_MACHINE || self.waits_for_second_machine();
+        let rule = format!("is {value:?}, but it must be {ONE_MACHINE:?} or {TWO_MACHINES:?}");
+        require(is_known, "writes.acknowledgement", &rule)
     }
 }
